@@ -41,7 +41,9 @@ def _bytes_of(video: Any, *_: Any) -> float:
 class Videos(Controller):
     """Videos: composed from images, split into images, joined, converted.
 
-    Joined and converted videos keep their sound; `Video.AddSound` gives it to one that is composed from images.
+    Joined and converted videos keep their sound; `Video.AddSound` gives it to one that is composed from images. Of
+    several sound tracks the first is used that is not silent. Images are read as an ordinary screen shows them: HDR is
+    tone-mapped, and pixels are square. Videos that are encoded again are deinterlaced, and keep their date and place.
     """
 
     prefix = "Video"
@@ -117,11 +119,12 @@ class Videos(Controller):
     def AddSound(self, context: Context, video: Video, sound: Blob) -> Video:
         """The video with the sound of another video or of a sound file, from its beginning and as long as the images.
 
-        It replaces the video's own sound. The images of an MP4 are copied without loss, others are encoded again.
+        It replaces the video's own sound. The images of an MP4 are copied without loss, unless it is trimmed; others
+        are encoded again.
         """
         with new_film(context) as path:
             images = video.path
-            if video.media_type != "video/mp4":
+            if not decoding.can_be_copied(video):
                 images = path.with_name("images.mp4")
                 encode_again([video], images, crf=18)
             add_sound(images, sound, path)

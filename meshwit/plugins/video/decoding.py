@@ -1,6 +1,6 @@
 """Decodes video files: their format, properties, and frames by number.
 
-Frames are numbered from 0 in the order of display. They are returned upright (phones record a rotation) and in sRGB.
+Frames are numbered from 0 in the order of display. They are returned as `display` shows them.
 Only containers that hold their own data are read: a playlist could make FFmpeg open any file or address that its author
 wrote into it.
 """
@@ -8,6 +8,7 @@ wrote into it.
 from __future__ import annotations
 
 import contextlib
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -17,6 +18,7 @@ import msgspec
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import Picture, label_of
+from meshwit.plugins.video.display import Display
 from meshwit.plugins.video.types import VideoInfo
 
 if TYPE_CHECKING:
@@ -37,6 +39,9 @@ _MEDIA_TYPES = {
 _INDEXED = ("mov", "matroska")
 """Formats with an index, where a search arrives exactly."""
 _WEBM_CODECS = frozenset({"vp8", "vp9", "av1"})
+_MP4_CODECS = frozenset({"h264", "hevc", "mpeg4", "mpeg2video", "mjpeg", "vp9", "av1"})
+_LENGTH_OFF_S = 0.5
+"""Whole files end up to this much before the time that their headers give."""
 
 
 @contextlib.contextmanager
@@ -60,7 +65,7 @@ def _tracks(container: Any) -> str:
 def identify(source: Blob | Path) -> str:
     """The media type of a video, whose first frame is decoded as a check. Raises ValueError."""
     with opened_film(source) as (container, stream):
-        _first_frame(source, container, stream)
+        first_frame(source, container, stream)
         kind = str(container.format.name).split(",", 1)[0]
         if kind == "matroska":
             codecs = {one.codec_context.name for one in container.streams.video}
@@ -68,7 +73,8 @@ def identify(source: Blob | Path) -> str:
         return _MEDIA_TYPES.get(kind, "video/mp4")
 
 
-def _first_frame(source: Blob | Path, container: Any, stream: Any) -> Any:
+def first_frame(source: Blob | Path, container: Any, stream: Any) -> Any:
+    """The first frame of an opened video. Raises ValueError."""
     for frame in container.decode(stream):
         return frame
     raise ValueError(f"{label_of(source)} has no frame that can be decoded")
@@ -77,8 +83,7 @@ def _first_frame(source: Blob | Path, container: Any, stream: Any) -> Any:
 def probe(source: Blob) -> VideoInfo:
     """The properties of a video. Frames are counted, not taken from the header. Raises ValueError."""
     with opened_film(source) as (container, stream):
-        first = _first_frame(source, container, stream)
-        turned = first.rotation % 180 != 0
+        width, height = Display(stream).size(first_frame(source, container, stream))
         codec = str(stream.codec_context.name)
         rate, time_base = stream.average_rate or stream.base_rate, stream.time_base
     times = frame_times(source)
@@ -87,7 +92,6 @@ def probe(source: Blob) -> VideoInfo:
     duration = len(times) / fps if fps else 0.0
     if all(time is not None for time, _ in shown) and time_base is not None:
         duration = float((shown[-1][0] + shown[-1][1] - shown[0][0]) * time_base)
-    width, height = (first.height, first.width) if turned else (first.width, first.height)
     return VideoInfo(width, height, len(times), fps, duration, codec)
 
 
@@ -118,16 +122,21 @@ class FrameTimes(msgspec.Struct, frozen=True):
 
 
 def frame_times(source: Blob) -> FrameTimes:
-    """Times of all frames. Raises ValueError for a video without frames."""
+    """Times of all frames; tells of a file that was copied in part. Raises ValueError for a video without frames."""
     shown: list[tuple[Any, int]] = []
     starts: list[tuple[int, int]] = []
     with opened_film(source) as (container, stream):
         kind = str(container.format.name)
-        for packet in container.demux(stream):
-            if packet.size and not packet.is_discard:
+        end = 0.0
+        for packet in container.demux():
+            end = max(end, ((packet.pts or packet.dts or 0) + (packet.duration or 0)) * float(packet.time_base or 0))
+            if packet.size and packet.stream_index == stream.index and not packet.is_discard:
                 shown.append((packet.pts, packet.duration or 0))
                 if packet.is_keyframe and packet.pts is not None and packet.dts is not None:
                     starts.append((packet.pts, packet.dts))
+        told = float(stream.frames * stream.time_base) if kind == "avi" else (container.duration or 0) / av.time_base
+    if shown and told - end > _LENGTH_OFF_S + end / len(shown):
+        print(f"{label_of(source)} is cut short: it ends after {end:.1f} of its {told:.1f} s", file=sys.stderr)
     if not shown:
         raise ValueError(f"{label_of(source)} has no frames")
     stamps = {time for time, _ in shown}
@@ -155,7 +164,7 @@ def frames(source: Blob, wanted: range, times: FrameTimes | None = None) -> Iter
         number = wanted[0] if wanted[0] < 0 else wanted[-1]
         raise ValueError(f"{label_of(source)} has the frames 0 to {len(times) - 1}, there is no frame {number}")
     with opened_film(source) as (container, stream):
-        left = iter(wanted)
+        left, display = iter(wanted), Display(stream)
         number = next(left)
         start = times.start_before(times.shown[number][0]) if times.exact else None
         if start is not None:
@@ -168,7 +177,7 @@ def frames(source: Blob, wanted: range, times: FrameTimes | None = None) -> Iter
                 continue
             if times.exact and frame.pts > time:
                 break
-            yield upright_picture(frame)
+            yield display.picture(frame)
             following = next(left, None)
             if following is None:
                 return
@@ -176,11 +185,13 @@ def frames(source: Blob, wanted: range, times: FrameTimes | None = None) -> Iter
     raise ValueError(f"{label_of(source)} is broken: frame {number} cannot be decoded")
 
 
-def upright_picture(frame: Any) -> Picture:
-    """The image of a decoded frame."""
-    rgb = frame.reformat(format="rgb24", interpolation="BICUBIC", threads=1)
-    picture: Picture = rgb.to_image()
-    return picture.rotate(frame.rotation, expand=True) if frame.rotation % 360 else picture
+def can_be_copied(source: Blob) -> bool:
+    """True if the packets of a video show the same in a new MP4: none is missing, or trimmed off by an edit list."""
+    with opened_film(source) as (container, stream):
+        if not str(container.format.name).startswith("mov") or stream.codec.canonical_name not in _MP4_CODECS:
+            return False
+        whole = [not packet.is_discard and not packet.is_corrupt for packet in container.demux(stream) if packet.size]
+        return all(whole) and len(whole) >= int(stream.frames)
 
 
 def alike(sources: list[Blob]) -> bool:
@@ -188,9 +199,9 @@ def alike(sources: list[Blob]) -> bool:
     seen = set()
     for source in sources:
         with opened_film(source) as (container, stream):
-            context = stream.codec_context
-            seen.add((context.name, bytes(context.extradata or b""), stream.time_base, stream.average_rate))
-            simple = str(container.format.name).startswith("mov") and len(container.streams) == 1
-        if not simple:
-            return False
+            if len(container.streams) > 1 or not can_be_copied(source):
+                return False
+            context, first = stream.codec_context, first_frame(source, container, stream)
+            shown = Display(stream).size(first), first.rotation, first.color_trc, first.colorspace
+            seen.add((context.name, bytes(context.extradata or b""), stream.time_base, stream.average_rate, shown))
     return len(seen) == 1

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+import sys
 from collections.abc import Generator, Iterator
 from fractions import Fraction
 from pathlib import Path
@@ -32,6 +33,8 @@ RATE = 48_000
 _CODED_SAMPLES = 1024
 _TOLERANCE = RATE // 20
 """Smaller differences between the times of neighbouring parts are roundings, and closing them would click."""
+_SILENT = 0.001
+"""60 dB below the loudest."""
 _SOUND_FILES = f"{READABLE},wav,w64,aiff,caf,mp3,aac,flac"
 
 
@@ -137,17 +140,47 @@ def add_sound(film: Path, sound: Blob, path: Path) -> None:
         raise ValueError(f"the images cannot be copied ({reason.strerror}): use Video.Convert before") from None
 
 
+def heard_track(source: Blob) -> int | None:
+    """The number of the track whose sound is used; None if there is none. Tells of others. Raises ValueError."""
+    with _opened(source) as container:
+        tracks = [int(stream.index) for stream in container.streams.audio]
+    if len(tracks) < 2:
+        return next(iter(tracks), None)
+    heard = [track for track in tracks if _is_heard(source, track)] or tracks[:1]
+    if len(heard) > 1:
+        print(f"{label_of(source)} has {len(heard)} sound tracks: only the first is used", file=sys.stderr)
+    return heard[0]
+
+
+def _is_heard(source: Blob, track: int) -> bool:
+    """False for the track of an input without a microphone, and for one without a decoder."""
+    with _opened(source) as container:
+        if container.streams[track].codec_context is None:
+            return False
+        return any(np.abs(samples).max(initial=0) > _SILENT for _, samples in _samples(container, track))
+
+
 def _sound_of(source: Blob) -> Generator[tuple[Fraction, Samples]]:
     """The sound of a film or a sound file from its beginning, by time. Raises ValueError."""
+    track = heard_track(source)
+    if track is None:
+        raise ValueError(f"{label_of(source)} has no sound")
+    with _opened(source) as container:
+        yield from _samples(container, track)
+
+
+def _samples(container: Any, track: int) -> Iterator[tuple[Fraction, Samples]]:
+    resampler, begin = Resampler(), Fraction(container.start_time or 0, av.time_base)
+    for frame in itertools.chain(container.decode(container.streams[track]), [None]):
+        for time, samples in resampler.samples(frame):
+            yield time - begin, samples
+
+
+@contextlib.contextmanager
+def _opened(source: Blob) -> Iterator[Any]:
     options = {"format_whitelist": _SOUND_FILES, "protocol_whitelist": "file"}
     try:
         with av.open(str(source.path), "r", container_options=options, metadata_errors="ignore") as container:
-            if not container.streams.audio:
-                raise ValueError(f"{label_of(source)} has no sound")
-            stream, resampler = container.streams.audio[0], Resampler()
-            begin = Fraction(container.start_time or 0, av.time_base)
-            for frame in itertools.chain(container.decode(stream), [None]):
-                for time, samples in resampler.samples(frame):
-                    yield time - begin, samples
+            yield container
     except av.FFmpegError as reason:
         raise ValueError(f"{label_of(source)} has no sound that can be read: {reason.strerror}") from None

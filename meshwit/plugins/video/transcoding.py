@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterator, Sequence
 from fractions import Fraction
 from pathlib import Path
@@ -10,9 +11,10 @@ from typing import TYPE_CHECKING, Any
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import Picture
-from meshwit.plugins.video.decoding import opened_film, upright_picture
+from meshwit.plugins.video.decoding import first_frame, frame_times, opened_film
+from meshwit.plugins.video.display import Display
 from meshwit.plugins.video.encoding import MUXING, film_frame, film_size, film_stream
-from meshwit.plugins.video.sound import Resampler, SoundTrack
+from meshwit.plugins.video.sound import Resampler, SoundTrack, heard_track
 
 if TYPE_CHECKING:
     import av
@@ -21,6 +23,12 @@ else:
 
 TICKS = 60_000
 """Per second: images at 24, 25, 30, 48, 50, 60 and 29.97 per second begin with one. MPEG-4 counts to 65,535."""
+_PACE_OFF_S = 0.01
+_METADATA = {
+    **{name: name for name in ("creation_time", "location", "title", "artist", "copyright", "comment")},
+    "com.apple.quicktime.location.iso6709": "location",
+}
+"""Names in the new film, by those in the first of the old ones."""
 
 
 def encode_again(
@@ -38,11 +46,15 @@ def encode_again(
     Raises:
         ValueError: films of different sizes, a number out of range, or a film that is broken.
     """
-    (first, rate), heard = _format_of(sources[0]), any(_has_sound(source) for source in sources)
+    first, rate, metadata = _format_of(sources[0])
+    tracks = [heard_track(source) for source in sources]
     size = film_size(first, width, height)
     with av.open(str(path), "w", format="mp4", container_options=MUXING) as target:
         stream = film_stream(target, rate, crf, size, Fraction(1, TICKS))
-        sound = SoundTrack(target) if heard else None
+        target.metadata.update(metadata)
+        if not _has_one_pace(sources):  # an MP4 has durations in the order of decoding, which B-frames change
+            stream.codec_context.max_b_frames = 0
+        sound = SoundTrack(target) if any(track is not None for track in tracks) else None
         begin, ticks = Fraction(0), -1
         durations: dict[int, int] = {}
 
@@ -53,7 +65,7 @@ def encode_again(
 
         for position, source in enumerate(sources):
             end = begin
-            for time, lasts, part in _parts(source):
+            for time, lasts, part in _parts(source, tracks[position]):
                 if lasts is None:
                     if sound is not None:
                         sound.add(part, begin + time)
@@ -78,21 +90,26 @@ def encode_again(
             sound.close()
 
 
-def _format_of(source: Blob) -> tuple[tuple[int, int], Fraction]:
-    """The size of the upright images, and how many there are in a second."""
-    with opened_film(source) as (_, stream):
+def _format_of(source: Blob) -> tuple[tuple[int, int], Fraction, dict[str, str]]:
+    """The size of the upright images, how many there are in a second, and the metadata that stays true."""
+    with opened_film(source) as (container, stream):
         rate = stream.average_rate or stream.base_rate or Fraction(25)
-    size = next(part.size for _, lasts, part in _parts(source) if lasts is not None)
-    return size, Fraction(rate)
+        told = {name.lower(): text for name, text in container.metadata.items()}
+        size = Display(stream).size(first_frame(source, container, stream))
+    return size, Fraction(rate), {kept: told[name] for name, kept in _METADATA.items() if name in told}
 
 
-def _has_sound(source: Blob) -> bool:
-    with opened_film(source) as (container, _):
-        return bool(container.streams.audio)
+def _has_one_pace(sources: Sequence[Blob]) -> bool:
+    """True if all images of the films last about equally long."""
+    seconds: set[Fraction] = set()
+    for source in sources:
+        with opened_film(source) as (_, stream):
+            seconds |= {lasts * stream.time_base for _, lasts in frame_times(source).shown if lasts}
+    return not seconds or max(seconds) - min(seconds) < _PACE_OFF_S
 
 
-def _parts(source: Blob) -> Iterator[tuple[Fraction, Fraction | None, Any]]:
-    """Images and sound in the order of the file, by time in seconds since the first image.
+def _parts(source: Blob, track: int | None) -> Iterator[tuple[Fraction, Fraction | None, Any]]:
+    """Images and the sound of a track in the order of the file, by time in seconds since the first image.
 
     An image comes with the seconds that it lasts, sound with None.
     """
@@ -100,15 +117,20 @@ def _parts(source: Blob) -> Iterator[tuple[Fraction, Fraction | None, Any]]:
         rate = Fraction(stream.average_rate or stream.base_rate or 25)
         begin = (stream.start_time or 0) * stream.time_base
         stamped = container.format.name != "avi"  # it has times of decoding only
-        resampler, shown = Resampler(), 0
-        for packet in container.demux(stream, *container.streams.audio[:1]):
+        resampler, display, shown = Resampler(), Display(stream), 0
+        times: deque[tuple[Fraction, Fraction]] = deque()
+
+        def images(frame: Any) -> Iterator[tuple[Fraction, Fraction, Picture]]:
+            return ((*times.popleft(), display.picture(whole)) for whole in display.deinterlaced(frame))
+
+        for packet in container.demux(stream, *([] if track is None else [container.streams[track]])):
             for frame in packet.decode():
                 if packet.stream.type == "audio":
                     for time, samples in resampler.samples(frame):
                         yield time - begin, None, samples
                     continue
                 time = frame.pts * frame.time_base - begin if stamped and frame.pts is not None else shown / rate
-                lasts = frame.duration * frame.time_base if frame.duration else 1 / rate
+                times.append((time, frame.duration * frame.time_base if frame.duration else 1 / rate))
                 shown += 1
-                picture: Picture = upright_picture(frame)
-                yield time, lasts, picture
+                yield from images(frame)
+        yield from images(None)

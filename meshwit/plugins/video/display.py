@@ -1,0 +1,66 @@
+"""Frames as a player shows them on an ordinary screen: upright, with square pixels, in the colours of sRGB."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any
+
+from meshwit.lazy import lazy_module
+from meshwit.plugins.image.coding import Picture, checked_size
+from meshwit.plugins.video.tone_mapping import color_table
+
+if TYPE_CHECKING:
+    import av
+else:
+    av = lazy_module("av")
+
+
+class Display:
+    """Shows the frames of one video track."""
+
+    def __init__(self, stream: Any) -> None:
+        self._pixel_aspect = stream.sample_aspect_ratio or 1
+        self._fields: Any = None
+
+    def size(self, frame: Any) -> tuple[int, int]:
+        """Width and height of a frame's image. Raises ValueError."""
+        width, height = self._unturned_size(frame)
+        return (height, width) if frame.rotation % 180 else (width, height)
+
+    def picture(self, frame: Any) -> Picture:
+        """The image of a frame. Raises ValueError."""
+        (width, height), rotation = self._unturned_size(frame), frame.rotation
+        picture: Picture = frame.reformat(width, height, "rgb24", interpolation="BICUBIC", threads=1).to_image()
+        if table := color_table(int(frame.color_trc), int(frame.color_primaries)):
+            picture = picture.filter(table)
+        return picture.rotate(rotation, expand=True) if rotation % 360 else picture
+
+    def deinterlaced(self, frame: Any) -> Iterator[Any]:
+        """Take the next frame, or None after the last. An interlaced one comes back when the next is known."""
+        if self._fields is None and frame is not None and frame.interlaced_frame:
+            self._fields = _deinterlacer(frame)
+        if self._fields is None:
+            yield from () if frame is None else (frame,)
+            return
+        self._fields.vpush(frame)
+        while True:
+            try:
+                yield self._fields.vpull()
+            except (BlockingIOError, EOFError):
+                return
+
+    def _unturned_size(self, frame: Any) -> tuple[int, int]:
+        return checked_size(round(frame.width * self._pixel_aspect), frame.height, "a video")
+
+
+def _deinterlacer(frame: Any) -> Any:
+    """FFmpeg's filter for frames like this one."""
+    graph: Any = av.filter.Graph()
+    source = graph.add(
+        "buffer", video_size=f"{frame.width}x{frame.height}", pix_fmt=frame.format.name, time_base=str(frame.time_base),
+        colorspace=str(int(frame.colorspace)), range=str(int(frame.color_range)),
+    )  # fmt: skip
+    graph.link_nodes(
+        source, graph.add("bwdif", "mode=send_frame:deint=interlaced"), graph.add("buffersink")
+    ).configure()
+    return graph

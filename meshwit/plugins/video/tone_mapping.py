@@ -1,0 +1,56 @@
+"""Brings HDR and wide colours into those of an ordinary screen, by a table of colours.
+
+Transfer functions and primaries have their numbers of ITU-T H.273. FFmpeg's own table takes seconds to be made.
+"""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import TYPE_CHECKING, Any, Final
+
+from meshwit.lazy import lazy_module
+
+if TYPE_CHECKING:
+    import numpy as np
+    from PIL import ImageFilter
+else:
+    np = lazy_module("numpy")
+    ImageFilter = lazy_module("PIL.ImageFilter")
+
+_PQ, _HLG = 16, 18
+_BT2020, _DISPLAY_P3 = 9, 12
+_TO_BT709: Final = {
+    _BT2020: ((1.6605, -0.5876, -0.0728), (-0.1246, 1.1329, -0.0083), (-0.0182, -0.1006, 1.1187)),
+    _DISPLAY_P3: ((1.2249, -0.2249, 0.0), (-0.0421, 1.0421, 0.0), (-0.0196, -0.0786, 1.0983)),
+}
+_WHITE_NITS: Final = 203
+"""White paper in HDR."""
+_KNEE: Final = 0.6
+"""Light up to this share of white stays as it is; all above it shares the rest."""
+_GAMMA: Final = 2.4
+_POINTS: Final = 52
+
+
+@cache
+def color_table(transfer: int, primaries: int) -> ImageFilter.Color3DLUT | None:
+    """The filter for images of a video; None if their colours are ordinary ones."""
+    is_hdr = transfer in (_PQ, _HLG)
+    if not is_hdr and primaries not in _TO_BT709:
+        return None
+    signal = np.indices((_POINTS,) * 3)[::-1].reshape(3, -1).T / (_POINTS - 1)
+    light = _nits(signal, transfer) / _WHITE_NITS if is_hdr else signal**_GAMMA
+    light = light @ np.array(_TO_BT709.get(primaries, np.eye(3))).T
+    if is_hdr:
+        brightest = light.max(axis=1, keepdims=True).clip(_KNEE)
+        above = brightest - _KNEE
+        light *= (_KNEE + above / (1 + above / (1 - _KNEE))) / brightest
+    return ImageFilter.Color3DLUT(_POINTS, (light.clip(0, 1) ** (1 / _GAMMA)).astype(np.float32))
+
+
+def _nits(signal: Any, transfer: int) -> Any:
+    """The light of a screen of 1,000 nits, as ITU-R BT.2100 defines it."""
+    if transfer == _PQ:
+        power = signal ** (1 / 78.84375)
+        return 10_000 * ((power - 0.8359375).clip(0) / (18.8515625 - 18.6875 * power)) ** (1 / 0.1593017578125)
+    scene = np.where(signal <= 0.5, signal**2 / 3, (np.exp((signal - 0.55991073) / 0.17883277) + 0.28466892) / 12)
+    return 1_000 * scene * (scene @ np.array([[0.2627], [0.6780], [0.0593]])) ** 0.2

@@ -1,0 +1,131 @@
+"""Films as cameras leave them: turned, trimmed, interlaced, in HDR, with two sound tracks, copied in part."""
+
+from fractions import Fraction
+
+import numpy as np
+import pytest
+
+pytest.importorskip("av")
+pytest.importorskip("PIL")
+
+import av
+from calling import Desk
+
+from meshwit.plugins.image import load_image
+from meshwit.plugins.image.controller import Images
+from meshwit.plugins.video.controller import Videos
+
+TOP = np.repeat(np.array([255, 0], np.uint8), 24 * 64 * 3).reshape(48, 64, 3)
+"""White above black."""
+
+
+@pytest.fixture
+def desk(tmp_path):
+    return Desk(tmp_path, Images(), Videos())
+
+
+@pytest.fixture
+def clip(desk, tmp_path):
+    def made(
+        images=(TOP,) * 25, name="a.mp4", codec="libx264", fps=25, first=0, turn=0, sounds=(), share=1, **settings
+    ):
+        path = tmp_path / name
+        with av.open(str(path), "w", options={"movflags": "+faststart"}) as container:
+            container.metadata["creation_time"] = "2025-06-14T10:00:00Z"
+            stream = container.add_stream(codec, rate=fps, width=64, height=48)
+            stream.set_display_rotation(turn)
+            for setting, value in settings.items():
+                setattr(stream.codec_context, setting, value)
+            tracks = [container.add_stream("aac", rate=48000, layout="mono") for _ in sounds]
+            for number, image in enumerate(images, first):
+                frame = av.VideoFrame.from_ndarray(image, "rgb24")
+                frame.pts, frame.time_base = number, 1 / Fraction(fps)
+                container.mux(stream.encode(frame))
+            container.mux(stream.encode(None))
+            for track, loudness in zip(tracks, sounds, strict=True):
+                wave = loudness * np.sin(np.arange(48000, dtype=np.float32) / 20)
+                part = av.AudioFrame.from_ndarray(wave[None], "fltp", "mono")
+                part.sample_rate, part.pts = 48000, 0
+                container.mux([*track.encode(part), *track.encode(None)])
+        data = path.read_bytes()
+        return desk("Video.FromBlob", desk.blobs.put(data[: int(len(data) * share)]))
+
+    return made
+
+
+def pixels(desk, film, number=0):
+    return np.asarray(load_image(desk("Video.ExtractFrame", film, number))).astype(int)
+
+
+def test_each_joined_clip_is_upright(desk, clip):
+    whole = desk("Video.Concatenate", [clip(), clip([TOP[::-1].copy()] * 25, turn=180)])
+    assert [pixels(desk, whole, number)[5, 5, 0] > 200 for number in (0, 49)] == [True, True]
+
+
+def test_trimmed_images_stay_away(desk, clip):
+    trimmed = clip(first=-10)
+    assert desk("Video.Probe", desk("Video.Concatenate", [clip(), trimmed])).frames == 40
+    assert desk("Video.Probe", desk("Video.AddSound", trimmed, clip(sounds=[0.5]))).frames == 15
+
+
+def test_a_still_at_the_end_keeps_its_time(desk, clip):
+    whole = desk("Video.Concatenate", [clip(), clip([TOP], fps=Fraction(1, 5))])
+    for film in (whole, desk("Video.AddSound", whole, clip(sounds=[0.5]))):
+        with av.open(str(film.path)) as container:
+            assert container.duration / av.time_base == pytest.approx(6, abs=0.05)
+
+
+def test_prores_gets_sound(desk, clip):
+    film = clip(name="a.mov", codec="prores", pix_fmt="yuv422p10le")
+    assert desk("Video.Probe", desk("Video.AddSound", film, clip(sounds=[0.5]))).frames == 25
+
+
+def test_wide_pixels_become_square_and_the_date_stays(desk, clip):
+    film = clip(sample_aspect_ratio=Fraction(3, 2))
+    converted = desk("Video.Convert", film)
+    assert desk("Video.Probe", film).width == pixels(desk, film).shape[1] == pixels(desk, converted).shape[1] == 96
+    with av.open(str(converted.path)) as container:
+        assert container.metadata["creation_time"].startswith("2025-06-14T10:00:00")
+
+
+def test_hdr_does_not_look_washed_out(desk, clip):
+    red = [np.full((48, 64, 3), (150, 90, 70), np.uint8)] * 2
+    plain = pixels(desk, clip(red, colorspace=9))[9, 9]
+    hlg = pixels(desk, desk("Video.Convert", clip(red, colorspace=9, color_primaries=9, color_trc=18)))[9, 9]
+    assert hlg[0] - hlg[1] > 1.3 * (plain[0] - plain[1])
+
+
+@pytest.mark.parametrize(("transfer", "grey_card", "paper"), [(18, 0.38, 0.75), (16, 0.38, 0.58)])
+def test_reference_levels_of_hdr_become_grey_and_white(desk, clip, transfer, grey_card, paper):
+    images = [np.full((48, 64, 3), round(255 * level), np.uint8) for level in (grey_card, paper, 1)]
+    film = clip(images, colorspace=9, color_primaries=9, color_trc=transfer)
+    grey, white, lamp = (pixels(desk, film, number).mean() for number in range(3))
+    assert 100 < grey < 120 < 215 < white < lamp
+
+
+def test_interlaced_images_lose_their_combs(desk, clip):
+    images = [np.zeros((48, 64, 3), np.uint8) for _ in range(6)]
+    for number, image in enumerate(images):
+        image[0::2, : 10 * number], image[1::2, : 10 * number + 5] = 255, 255
+    film = clip(images, name="a.ts", options={"flags": "+ildct+ilme", "crf": "5"})
+    converted = desk("Video.Convert", film, crf=5)
+    before, after = (np.abs(np.diff(pixels(desk, each, 3), axis=0)).mean() for each in (film, converted))
+    assert after < before / 4
+    assert desk("Video.Probe", converted).frames == 6
+
+
+def test_the_track_with_the_microphone_is_used(desk, clip, capsys):
+    with av.open(str(desk("Video.Convert", clip(sounds=[0.0, 0.5])).path)) as container:
+        assert max(frame.to_ndarray().max() for frame in container.decode(audio=0)) > 0.2
+    assert capsys.readouterr().err == ""
+    desk("Video.Convert", clip(sounds=[0.5, 0.5]))
+    assert "has 2 sound tracks: only the first is used" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("name", ["a.mkv", "a.avi", "a.mp4"])
+def test_a_film_that_was_copied_in_part_is_named(desk, clip, capsys, name):
+    noise = np.random.default_rng(1).integers(0, 255, (100, 48, 64, 3), np.uint8)
+    desk("Video.Convert", clip(noise, name, "mpeg4"))
+    assert capsys.readouterr().err == ""
+    desk("Video.Convert", clip(noise, name, "mpeg4", share=0.5))
+    assert "of its 4.0 s" in capsys.readouterr().err
