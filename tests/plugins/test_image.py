@@ -549,3 +549,41 @@ def test_a_logo_lies_where_it_was_put(desk):
         desk("Image.Overlay", ground, logo, x=50)
     with pytest.raises(ValueError, match="opacity must be from 0 to 1"):
         desk("Image.Overlay", ground, logo, opacity=50.0)
+
+
+def jpeg_with(desk, **options):
+    buffer = io.BytesIO()
+    Pillow.new("RGB", (16, 8)).save(buffer, "JPEG", **options)
+    return desk.blobs.put(buffer.getvalue(), "image/jpeg")
+
+
+@pytest.mark.parametrize("kind", ["JPEG", "PNG", "TIFF", "WEBP"])
+@pytest.mark.parametrize("rights", ["© Atelier Süd 写真".encode(), "© Atelier Süd".encode("latin-1")])
+def test_a_copyright_keeps_its_letters_and_stays_beside_keywords(desk, kind, rights):
+    exif = Pillow.Exif()
+    exif[0x8298], exif[0x8769] = rights, {0x9003: "2025:06:14 10:00:00"}
+    changed = desk("Image.Convert", desk("Image.Resize", jpeg_with(desk, exif=exif, xmp=KEYWORDS.encode()), 8), kind)
+    with Pillow.open(io.BytesIO(changed.read())) as image:
+        assert image.getexif()[0x8298].encode("latin-1") == rights
+        assert b"cake" in image.info["xmp"]
+    assert desk("Image.Taken", changed).isoformat() == "2025-06-14T10:00:00"
+
+
+def test_the_date_of_an_edit_counts_last(desk):
+    exif = Pillow.Exif()
+    exif[0x0132] = "2026:01:01 12:00:00"
+    xmp = KEYWORDS.replace('xmp:Rating="4"', 'xmp:CreateDate="2025-06-14T10:30+02:00"').encode()
+    assert desk("Image.Taken", jpeg_with(desk, exif=exif, xmp=xmp)).isoformat() == "2025-06-14T10:30:00"
+    assert desk("Image.Taken", jpeg_with(desk, exif=exif)).year == 2026
+
+
+def test_fields_of_iptc_stay_unless_xmp_has_them(desk):
+    fields = b"".join(
+        bytes([0x1C, 2, number, 0, len(text)]) + text for number, text in ((116, b"\xa9 A&B"), (25, b"old"))
+    )
+    block = b"Photoshop 3.0\x008BIM\x04\x04\0\0" + len(fields).to_bytes(4, "big") + fields
+    photo = jpeg_with(desk, extra=b"\xff\xed" + (len(block) + 2).to_bytes(2, "big") + block, xmp=KEYWORDS.encode())
+    text = load_image(desk("Image.Resize", photo, 8)).info["xmp"].decode()
+    assert '<dc:rights><rdf:Alt><rdf:li xml:lang="x-default">© A&amp;B<' in text
+    assert ">cake<" in text
+    assert ">old<" not in text

@@ -23,7 +23,7 @@ from meshwit.blob import Blob, BlobSource, size_text
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image import deep
 from meshwit.plugins.image.deep import DeepImage
-from meshwit.plugins.image.metadata import dots_per_inch, lasting_info, orientation_of
+from meshwit.plugins.image.metadata import dots_per_inch, lasting_info, orientation_of, tiff_tags
 
 if TYPE_CHECKING:
     import numpy as np
@@ -336,14 +336,8 @@ def encode_image(image: Picture | DeepImage, kind: str, quality: int | None = No
         return image.encoded(kind, fast=fast)
     if kind == "PNG":
         options["compress_level"] = 1 if fast else 6
-    if kind in _WITH_EXIF and "exif" in image.info:
-        options["exif"] = image.info["exif"]
-        dots = dots_per_inch(image.info["exif"]) if kind != "WEBP" else None
-        options |= {"dpi": dots} if dots is not None else {}
-    elif kind == "TIFF" and "xmp" not in image.info:
-        options["compression"] = "tiff_adobe_deflate"  # Pillow cannot write date and place into a compressed TIFF
-    if kind in _WITH_EXIF and "xmp" in image.info:
-        options |= _xmp_options(kind, image.info["xmp"])
+    if kind in _WITH_EXIF:
+        options |= _metadata_options(kind, image.info)
     if kind in ("JPEG", "BMP"):
         image = flattened(image)
     buffer = io.BytesIO()
@@ -354,13 +348,17 @@ def encode_image(image: Picture | DeepImage, kind: str, quality: int | None = No
     return buffer.getvalue()
 
 
-def _xmp_options(kind: str, xmp: bytes) -> dict[str, Any]:
-    """The options by which Pillow writes XMP into a file."""
-    if kind == "PNG":
-        texts = PngImagePlugin.PngInfo()
-        texts.add_itxt("XML:com.adobe.xmp", xmp.decode())
-        return {"pnginfo": texts}
-    return {"tiffinfo": {700: xmp}} if kind == "TIFF" else {"xmp": xmp}
+def _metadata_options(kind: str, info: dict[Any, Any]) -> dict[str, Any]:
+    """The options by which Pillow writes the metadata of an image into a file."""
+    options = {name: info[name] for name in ("exif", "xmp") if name in info}
+    if kind == "TIFF":  # Pillow cannot write date and place into a compressed one
+        options = {"tiffinfo": tiff_tags(info)} if options else {"compression": "tiff_adobe_deflate"}
+    if kind == "PNG" and "xmp" in options:
+        options["pnginfo"] = PngImagePlugin.PngInfo()
+        options["pnginfo"].add_itxt("XML:com.adobe.xmp", options.pop("xmp").decode())
+    if kind != "WEBP" and "exif" in info and (dots := dots_per_inch(info["exif"])):
+        options["dpi"] = dots
+    return options
 
 
 def flattened(image: Picture, red: int = 255, green: int = 255, blue: int = 255) -> Picture:

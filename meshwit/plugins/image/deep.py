@@ -13,17 +13,17 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from meshwit.lazy import lazy_module
+from meshwit.plugins.image.metadata import tiff_tags
 
 if TYPE_CHECKING:
     import av
     import numpy as np
     from numpy.typing import NDArray
-    from PIL import Image, TiffImagePlugin
+    from PIL import Image
 else:
     av = lazy_module("av")
     np = lazy_module("numpy")
     Image = lazy_module("PIL.Image")
-    TiffImagePlugin = lazy_module("PIL.TiffImagePlugin")
 
 FORMATS = ("PNG", "TIFF")
 """Formats with 16 bits."""
@@ -111,18 +111,11 @@ class DeepImage:
         pixels = self.pixels()
         count = pixels.shape[2]
         data = zlib.compress(pixels.astype("<u2").tobytes())
-        exif = Image.Exif()
-        exif.load(self.info.get("exif", b""))
-        tags = TiffImagePlugin.ImageFileDirectory_v2()
-        for tag in exif:
-            tags[tag] = exif.get_ifd(tag) if tag in (0x8769, 0x8825) else exif[tag]
+        tags = tiff_tags(self.info)
         tags[256], tags[257], tags[258], tags[277], tags[278] = *self.size, (16,) * count, count, self.height
         tags[259], tags[262], tags[273], tags[279] = 8, 2 if count > 1 else 1, 0, len(data)
         if count == 4:
             tags[338] = 2  # transparency, not multiplied into the colours
-        if "xmp" in self.info:
-            tags.tagtype[700] = 1
-            tags[700] = self.info["xmp"]
         if "icc_profile" in self.info:
             tags.tagtype[34675] = 7
             tags[34675] = self.info["icc_profile"]

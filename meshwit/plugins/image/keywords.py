@@ -5,11 +5,17 @@ Only parts that stay true when the pixels change are kept: others tell how a pro
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+import re
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any, Final
 from xml.etree import ElementTree
 
+from meshwit.lazy import lazy_module
+
 if TYPE_CHECKING:
-    from PIL import Image
+    from PIL import Image, IptcImagePlugin
+else:
+    IptcImagePlugin = lazy_module("PIL.IptcImagePlugin")
 
 XMP_BYTES_MAX: Final = 65_000
 """A JPEG holds at most 65,502 bytes of it."""
@@ -29,34 +35,92 @@ _OF_FILE: Final = (
     f"{{{_KEPT['photoshop']}}}ColorMode",
     f"{{{_KEPT['photoshop']}}}ICCProfile",
 )
-_ALSO: Final = (f"{{{_XMP}}}Rating", f"{{{_XMP}}}Label", f"{{{_XMP}}}CreateDate")
+_EXIF: Final = "http://ns.adobe.com/exif/1.0/"
+_DATES: Final = (f"{{{_EXIF}}}DateTimeOriginal", f"{{{_KEPT['photoshop']}}}DateCreated", f"{{{_XMP}}}CreateDate")
+_ALSO: Final = (f"{{{_XMP}}}Rating", f"{{{_XMP}}}Label", *_DATES)
+_IPTC: Final = {
+    5: ("dc", "title", "Alt"),
+    25: ("dc", "subject", "Bag"),
+    80: ("dc", "creator", "Seq"),
+    90: ("photoshop", "City", ""),
+    95: ("photoshop", "State", ""),
+    101: ("photoshop", "Country", ""),
+    105: ("photoshop", "Headline", ""),
+    110: ("photoshop", "Credit", ""),
+    115: ("photoshop", "Source", ""),
+    116: ("dc", "rights", "Alt"),
+    120: ("dc", "description", "Alt"),
+}
+"""Namespace, name and kind of list in XMP, by the number of a field."""
+_ANY_LANGUAGE: Final = {"{http://www.w3.org/XML/1998/namespace}lang": "x-default"}
 
 
 def lasting_xmp(image: Image.Image) -> bytes:
     """The XMP for an image of the same photo; empty if there is none, or if it is damaged."""
-    given = image.info.get("xmp") or b""
-    data = given.encode() if isinstance(given, str) else bytes(given)
-    if not data or b"<!" in data.replace(b"<!--", b""):
-        return b""  # a packet needs no declarations; those of entities could fill the memory
-    try:
-        root = ElementTree.fromstring(data.strip(b"\0 \r\n\t"))
-    except (ElementTree.ParseError, ValueError):
-        return b""  # the image is usable even with damaged metadata
     made = ElementTree.Element(f"{{{_RDF}}}Description", {f"{{{_RDF}}}about": ""})
-    for description in root.iter(f"{{{_RDF}}}Description"):
+    for description in _descriptions(image):
         for name, value in description.attrib.items():
             if _lasts(name):
                 made.set(name, value)
         made.extend(part for part in description if _lasts(part.tag))
+    named = {*made.attrib, *(part.tag for part in made)}
+    made.extend(part for part in _from_iptc(image) if part.tag not in named)
     if len(made.attrib) == 1 and not len(made):
         return b""
     whole = ElementTree.Element("{adobe:ns:meta/}xmpmeta")
     ElementTree.SubElement(whole, f"{{{_RDF}}}RDF").append(made)
-    for prefix, space in {"x": "adobe:ns:meta/", "rdf": _RDF, "xmp": _XMP, **_KEPT}.items():
+    for prefix, space in {"x": "adobe:ns:meta/", "rdf": _RDF, "xmp": _XMP, "exif": _EXIF, **_KEPT}.items():
         ElementTree.register_namespace(prefix, space)
     text = ElementTree.tostring(whole, encoding="unicode")
     found = f'<?xpacket begin="\ufeff" id="W5M0MpCehiHzreSzNTczkc9d"?>{text}<?xpacket end="w"?>'.encode()
     return found if len(found) <= XMP_BYTES_MAX else b""
+
+
+def dates_in_xmp(image: Image.Image) -> list[str]:
+    """Texts that tell when a photo was taken, the surest first."""
+    descriptions = _descriptions(image)
+    return [text for name in _DATES for each in descriptions if (text := each.get(name) or each.findtext(name))]
+
+
+def _descriptions(image: Image.Image) -> list[ElementTree.Element]:
+    given = image.info.get("xmp") or b""
+    data = given.encode() if isinstance(given, str) else bytes(given)
+    if not data or b"<!" in data.replace(b"<!--", b""):
+        return []  # a packet needs no declarations; those of entities could fill the memory
+    try:
+        root = ElementTree.fromstring(data.strip(b"\0 \r\n\t"))
+    except (ElementTree.ParseError, ValueError):
+        return []  # the image is usable even with damaged metadata
+    return [each for whole in root.iter(f"{{{_RDF}}}RDF") for each in whole.findall(f"{{{_RDF}}}Description")]
+
+
+def _from_iptc(image: Any) -> Iterator[ElementTree.Element]:
+    """The fields of IPTC, which older programs write, as XMP."""
+    try:
+        fields = IptcImagePlugin.getiptcinfo(image) or {}
+    except Exception:
+        return  # the image is usable even with damaged metadata
+    for number, (prefix, name, form) in _IPTC.items():
+        given = fields.get((2, number))
+        texts = [_text(each) for each in (given if isinstance(given, list) else [given]) if each]
+        if not texts:
+            continue
+        part = ElementTree.Element(f"{{{_KEPT[prefix]}}}{name}")
+        if form:
+            items = ElementTree.SubElement(part, f"{{{_RDF}}}{form}")
+            for text in texts:
+                ElementTree.SubElement(items, f"{{{_RDF}}}li", _ANY_LANGUAGE if form == "Alt" else {}).text = text
+        else:
+            part.text = texts[0]
+        yield part
+
+
+def _text(data: bytes) -> str:
+    data = re.sub(rb"[\0-\x08\x0b\x0c\x0e-\x1f]", b"", data)  # XML has no such characters
+    try:
+        return data.decode()
+    except UnicodeDecodeError:
+        return data.decode("windows-1252", "replace")
 
 
 def _lasts(name: str) -> bool:

@@ -6,17 +6,20 @@ describe the original file.
 
 from __future__ import annotations
 
+import re
+from collections.abc import Mapping
 from contextlib import suppress
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from meshwit.lazy import lazy_module
-from meshwit.plugins.image.keywords import lasting_xmp
+from meshwit.plugins.image.keywords import dates_in_xmp, lasting_xmp
 
 if TYPE_CHECKING:
-    from PIL import Image
+    from PIL import Image, TiffImagePlugin
 else:
     Image = lazy_module("PIL.Image")
+    TiffImagePlugin = lazy_module("PIL.TiffImagePlugin")
 
 ORIENTATION = 0x0112
 EXIF_BYTES_MAX = 65_000
@@ -31,6 +34,8 @@ _ACROSS, _DOWN, _UNIT, _INCH = 0x011A, 0x011B, 0x0128, 2
 _USUAL_DOTS = (0, 1, 72, 96)
 """What programs write that know no resolution."""
 _TAKEN, _DIGITIZED, _CHANGED = 0x9003, 0x9004, 0x0132
+_DATE = re.compile(r"(\d{4})[-:](\d\d?)[-:](\d\d?)(?:[ T]+(\d\d?)[-:](\d\d?)(?:[-:](\d\d?))?)?")
+_XMP, _BYTES = 700, 1
 
 
 def lasting_info(image: Image.Image) -> dict[Any, bytes]:
@@ -44,8 +49,7 @@ def lasting_exif(image: Image.Image) -> bytes:
     try:
         found = image.getexif()
         lasting = Image.Exif()
-        for tag in _DESCRIBING & set(found):
-            lasting[tag] = found[tag]
+        lasting.update(_writable({tag: found[tag] for tag in _DESCRIBING & set(found)}))
         dots = image.info.get("dpi", (0, 0))
         if _ACROSS not in lasting and round(dots[0]) not in _USUAL_DOTS:
             lasting[_ACROSS], lasting[_DOWN], lasting[_UNIT] = float(dots[0]), float(dots[1]), _INCH
@@ -55,11 +59,35 @@ def lasting_exif(image: Image.Image) -> bytes:
             details[_COLOR_SPACE] = _SRGB
         for tag, part in ((_EXIF, details), (_GPS, dict(found.get_ifd(_GPS)))):
             if part:
-                lasting[tag] = part
+                lasting[tag] = _writable(part)
         data = lasting.tobytes() if len(lasting) else b""
     except Exception:
         return b""  # the image is usable even with damaged metadata
     return data if len(data) <= EXIF_BYTES_MAX else b""
+
+
+def _writable(tags: Mapping[int, Any]) -> dict[int, Any]:
+    """Tags with the bytes of their texts: Pillow reads those as Latin-1, and would write a `?` for all beyond ASCII."""
+    return {tag: _bytes_of(value) if isinstance(value, str) else value for tag, value in tags.items()}
+
+
+def _bytes_of(text: str) -> str | bytes:
+    if text.isascii():
+        return text
+    return text.encode("latin-1" if max(text) <= "\xff" else "utf-8")
+
+
+def tiff_tags(info: Mapping[Any, bytes]) -> TiffImagePlugin.ImageFileDirectory_v2:
+    """The `exif` and `xmp` of an image's `info`, as tags of a TIFF."""
+    exif = Image.Exif()
+    exif.load(info.get("exif", b""))
+    tags = TiffImagePlugin.ImageFileDirectory_v2()
+    for tag, value in _writable(exif).items():
+        tags[tag] = _writable(exif.get_ifd(tag)) if tag in (_EXIF, _GPS) else value
+    if "xmp" in info:
+        tags.tagtype[_XMP] = _BYTES
+        tags[_XMP] = info["xmp"]
+    return tags
 
 
 def dots_per_inch(exif: bytes) -> tuple[float, float] | None:
@@ -79,12 +107,14 @@ def taken_at(image: Image.Image) -> datetime | None:
     try:
         found = image.getexif()
         details = found.get_ifd(_EXIF)
-        texts = [details.get(_TAKEN), details.get(_DIGITIZED), found.get(_CHANGED)]
+        texts = [details.get(_TAKEN), details.get(_DIGITIZED), *dates_in_xmp(image), found.get(_CHANGED)]
     except Exception:
         return None  # the image is usable even with damaged metadata
     for text in texts:
-        with suppress(ValueError):
-            return datetime.strptime(str(text).strip("\0 ")[:19].replace("-", ":"), "%Y:%m:%d %H:%M:%S")
+        if written := _DATE.match(str(text).strip("\0 ")):
+            year, month, day, hour, minute, second = map(int, written.groups("0"))
+            with suppress(ValueError):
+                return datetime(year, month, day, hour, minute, second)
     return None
 
 
