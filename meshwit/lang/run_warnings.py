@@ -65,12 +65,17 @@ class RunWarnings:
             return function  # a computed name may well differ from another by its case alone
         return function if remark is None else self._watched(function, remark, "WIT906", node)
 
+    def result(self, node: ir.InvokeControl) -> Callable[[Any], Any] | None:
+        """The function through which the result of a transform passes; None if it is not watched."""
+        remark = _RESULTS.get(node.activity.name)
+        return None if remark is None else self._watched(lambda result: result, remark, "WIT906", node)
+
     def _watched(
         self,
         function: Callable[..., Any],
         remark: Callable[..., tuple[str, str] | None],
         code: str,
-        node: ir.Operate | ir.Invoke,
+        node: ir.Operate | ir.Invoke | ir.InvokeControl,
     ) -> Callable[..., Any]:
         """The function, which warns once: when `remark` finds a message and its help for a result and its values."""
         told = False
@@ -176,9 +181,20 @@ def _join(joined: Any, left: Any, right: Any, column: str, *_: Any) -> tuple[str
     return None
 
 
+def _twice(keys: Sequence[Any], *_: Any) -> tuple[str, str] | None:
+    """What counts as two keys: the number 8010 of one table, and the text "8010" of another."""
+    numbers = {str(key): key for key in keys if type(key) is int}
+    text = next((key for key in keys if isinstance(key, str) and key in numbers), None)
+    return None if text is None else _unlike(numbers[text], text)
+
+
+_RESULTS: Final[dict[str, Callable[..., tuple[str, str] | None]]] = {
+    "Transform.GroupBy": lambda groups, _: _twice([key for key, _ in groups]),
+}
 _SEARCHES: Final[dict[str, Callable[..., tuple[str, str] | None]]] = {
     "Transform.Contains": _search,
     "Transform.IndexOf": _search,
+    "Transform.Distinct": _twice,
     "Table.Join": _join,
     "Map.Get": _named,
     "Map.Contains": _named,

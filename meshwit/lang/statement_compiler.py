@@ -333,6 +333,7 @@ class StatementCompiler:
         parts = ControlParts(lazies, bodies, arrow, task, captured, owned)
         driver = ControlDriver(node, self.meter, self.expressions.text, self.program.line_of, parts)
         drive = driver.drive if node.arrow is None else driver.drive_transform
+        watched = self.expressions.warnings.result(node)
 
         if not start.waits:
             make = start.run
@@ -340,7 +341,8 @@ class StatementCompiler:
 
         def run(frame: Frame) -> Waiting:
             control = yield from start.run(frame)
-            return (yield from drive(frame, control))
+            result = yield from drive(frame, control)
+            return result if watched is None else watched(result)
 
         return Code(run, waits=True)
 

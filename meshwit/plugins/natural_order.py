@@ -10,6 +10,7 @@ from typing import Any, Final
 _PARTS: Final = re.compile(r"([^0-9]*)([0-9]*)")
 _WHOLE: Final = re.compile(r"-[0-9]+")
 _NUMBER: Final = re.compile(r"-?[0-9]+(?:\.([0-9]+))?")
+_SHARE: Final = re.compile(r"[-+]?[0-9]+(?:[.,][0-9]+)?\s?%")
 
 Key = list[tuple[str, Any, str]]
 
@@ -23,7 +24,10 @@ def by_number(text: str) -> Key:
 
 def key_for(texts: Iterable[str]) -> Callable[[str], Key]:
     """The key by which all of these texts are put in order. If each is a number, with a fraction or without, that is
-    its value. Only versions have a zero at the end of a longer part: 1.10 comes after 1.9."""
+    its value, as for percentages. Only versions have a zero at the end of a longer part: 1.10 comes after 1.9."""
+    texts = list(texts)
+    if all(_SHARE.fullmatch(text) for text in texts):
+        return lambda text: _by_value(text.removesuffix("%").strip().replace(",", "."))
     found = [_NUMBER.fullmatch(text) for text in texts]
     fractions = {each[1] or "" for each in found if each}
     are_versions = len({*map(len, fractions)}) > 1 and any(each[1:].endswith("0") for each in fractions)

@@ -365,3 +365,24 @@ def test_formulas_that_nobody_computed_are_told(desk, capsys):
     assert not capsys.readouterr().out
     assert desk("Table.Read", "t.xlsx") == [{"a": 4, "b": None}]
     assert "t.xlsx: the formula in B2 has no stored result" in capsys.readouterr().out
+
+
+def test_cells_that_are_read_otherwise_than_they_look_are_told(desk, capsys):
+    with xlsxwriter.Workbook(desk.root / "t.xlsx") as book:
+        sheet = book.add_worksheet()
+        sheet.write_row(0, 0, ["city", "code", "share"])
+        sheet.merge_range(1, 0, 2, 0, "Graz")
+        sheet.write_column(1, 1, ["1.1", "1.10"])
+        sheet.write_formula(1, 2, "=1/0", None, "#DIV/0!")
+    desk("Table.Read", "t.xlsx", texts=["cod"])
+    assert capsys.readouterr().out.splitlines() == [
+        "t.xlsx: #DIV/0! in C2 counts as empty",
+        "t.xlsx, line 2, column 1: a merged cell counts for its first row only",
+        't.xlsx has no column "cod" to keep as texts: it has city, code, share',
+        'line 3, column "code": the text "1.10" is read as 1.1: `texts: ["code"]` keeps it',
+    ]
+
+
+def test_a_title_that_may_be_the_name_of_a_column_is_told(desk, capsys):
+    desk("Table.Parse", "place\nGraz, Austria\nBern, Switzerland\n")
+    assert '"place" is taken for a title' in capsys.readouterr().out

@@ -93,12 +93,14 @@ class Spelling(NamedTuple):
         dates: `d/m/y` or `m/d/y`; empty if unknown.
         plain: a lone point is certainly a decimal point: so it is where commas separate the columns.
         texts: columns that stay as they are written.
+        typed: the file tells texts from numbers, as a spreadsheet does.
     """
 
     decimal: str = ""
     dates: str = ""
     plain: bool = False
     texts: frozenset[str] = frozenset()
+    typed: bool = False
 
 
 def read_columns(columns: Sequence[Column], given: Spelling) -> list[Sequence[object]]:
@@ -113,7 +115,14 @@ def _read(column: Column, given: Spelling, points: set[str], orders: set[str]) -
         return column.cells
     if {text.casefold() for text in column.texts} <= {"true", "false"}:
         return [None if text is None else text.casefold() == "true" for text in column.cells]
-    read = _numbers(column, given, points) or _dates(column, orders)
+    numbers = _numbers(column, given, points)
+    changed = [text for text, number in (numbers or {}).items() if text != str(number)] if given.typed else []
+    if numbers and changed:
+        text = min(changed)
+        print(
+            f'{column.place(text)}: the text "{text}" is read as {numbers[text]}: `texts: ["{column.name}"]` keeps it'
+        )
+    read = numbers or _dates(column, orders)
     if read:
         return [read.get(text) for text in column.cells]
     _tell_of_strays(column, given)
@@ -241,10 +250,10 @@ def _stray_date(column: Column) -> tuple[str, str] | None:
     texts = sorted(text for text in column.texts if not NOTHING.fullmatch(text))
     first = [text for text in texts if _YEAR_FIRST.fullmatch(text) or _MONTH_NAME.fullmatch(text)]
     last = [text for text in texts if _YEAR_LAST.fullmatch(text)]
-    others = [text for text in texts if text not in first and text not in last]
+    others = sorted({*texts} - {*first, *last})
     if len(first) + len(last) < 2 or len(others) > max(len(texts) // 4, len(texts) > 2):
         return None
-    wrong = next((text for text in texts if text not in others and not _is_date(text)), None)
+    wrong = next((text for text in sorted(first + last) if not _is_date(text)), None)
     by_order = _orders(column)
     if not others and wrong is None and len(by_order) > 1:
         return by_order[ORDERS[1]], f'"{by_order[ORDERS[1]]}" has the month first, "{by_order[ORDERS[0]]}" the day'

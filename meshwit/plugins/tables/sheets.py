@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
 from meshwit.lazy import is_installed, lazy_module
 from meshwit.plugins.tables.cells import Spelling
-from meshwit.plugins.tables.formulas import without_results
+from meshwit.plugins.tables.formulas import with_errors, without_results
 from meshwit.plugins.tables.texts import Row, named_rows
 from meshwit.plugins.tables.writing import cell_text, clocked
 
@@ -48,7 +48,8 @@ def read_sheet(file: Path, sheet: str, what: str, spelling: Spelling, *, header:
             raise ValueError(f'{what} has no sheet "{sheet}": it has {", ".join(book.sheet_names)}')
         found: list[Row] = []
         for name in [sheet] if sheet else visible or book.sheet_names:
-            cells = book.get_sheet_by_name(name).to_python(skip_empty_area=False)
+            read = book.get_sheet_by_name(name)
+            cells, merged = read.to_python(skip_empty_area=False), read.merged_cell_ranges or []
             found = [Row(line, [_cell(each) for each in row]) for line, row in enumerate(cells, 1)]
             if any(each is not None for row in found for each in row.cells):
                 if not sheet and len(visible) > 1:
@@ -58,13 +59,27 @@ def read_sheet(file: Path, sheet: str, what: str, spelling: Spelling, *, header:
         raise ValueError(f"{what} is protected by a password: save it without one") from None
     except calamine.CalamineError as reason:
         raise ValueError(f"{what} cannot be read as a spreadsheet: {reason}") from None
-    if any(None in row.cells for row in found) and (formulas := without_results(file)):
-        more = f", as do {len(formulas) - 1} more" if len(formulas) > 1 else ""
+    if any(None in row.cells for row in found):
+        _tell_of_gaps(file, what, merged)
+    return named_rows(found, what, spelling._replace(typed=True), header=header)
+
+
+def _tell_of_gaps(file: Path, what: str, merged: Sequence[tuple[tuple[int, int], tuple[int, int]]]) -> None:
+    """Prints which cells count as empty although a spreadsheet program shows something there."""
+
+    def more(cells: Sequence[object]) -> str:
+        return f", as do {len(cells) - 1} more" if len(cells) > 1 else ""
+
+    if formulas := without_results(file):
         print(
-            f"{what}: the formula in {formulas[0]} has no stored result and counts as empty{more}: open the file in a "
-            "spreadsheet program and save it there"
+            f"{what}: the formula in {formulas[0]} has no stored result and counts as empty{more(formulas)}: open the "
+            "file in a spreadsheet program and save it there"
         )
-    return named_rows(found, what, spelling, header=header)
+    if errors := with_errors(file):
+        print(f"{what}: {errors[0][1]} in {errors[0][0]} counts as empty{more(errors)}")
+    if tall := sorted(first for first, last in merged if last[0] > first[0]):
+        line, column = (each + 1 for each in tall[0])
+        print(f"{what}, line {line}, column {column}: a merged cell counts for its first row only{more(tall)}")
 
 
 def _cell(value: Any) -> Any:

@@ -138,6 +138,10 @@ def named_rows(rows: Sequence[Row], what: str, spelling: Spelling, *, header: bo
         if header
         else [f"Column{number}" for number in range(1, columns + 1)]
     )
+    if unknown := sorted(spelling.texts - {*names}):
+        print(f'{what} has no column "{unknown[0]}" to keep as texts: it has {", ".join(names)}')
+    if first == 1 and filled[0].line + 1 == filled[1].line and not any(_has_values(row.cells) for row in body):
+        print(f'{what}, line {filled[0].line}: "{filled[0].cells[0]}" is taken for a title, and left out')
     wide = next((row for row in body if len(row.cells) > len(names)), None)
     if wide is not None:
         raise ValueError(
