@@ -15,7 +15,7 @@ from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.in_process_peer import in_process_peer
 from meshwit.cli.incidents import Incidents
 from meshwit.cli.interrupts import Interrupts, watch
-from meshwit.cli.job_names import ways_back
+from meshwit.cli.job_names import find_job, ways_back
 from meshwit.cli.result_options import ResultOptions
 from meshwit.cli.results import collect
 from meshwit.cli.run_by_peer import attach_by_peer, peer_errors_reported
@@ -31,6 +31,8 @@ from meshwit.peer.control.api import JobView
 from meshwit.peer.control.client import ControlClient
 from meshwit.peer.control.job_names import UNFINISHED
 from meshwit.peer.protocol.job_script import JobScript
+
+LED_WITHIN_S = 30.0
 
 
 class AttachedScript(NamedTuple):
@@ -116,6 +118,17 @@ def _left(view: JobView, options: ResultOptions) -> ExitCode:
     lines = [f"{view.name} continues", *ways_back(view.id)]
     print("\n  ".join(lines), file=sys.stderr)
     return ExitCode.CANCELLED
+
+
+def once_led(client: ControlClient, view: JobView) -> JobView:
+    """The job, after a wait if it was only held until this device, which has just come back, leads it on."""
+    until = time.monotonic() + LED_WITHIN_S
+    while view.state == "held" and not view.to_decide and time.monotonic() < until:
+        if not any(each.me and each.name == view.submitter for each in client.peers()):
+            break
+        time.sleep(0.2)
+        view = find_job(view.id, client)
+    return view
 
 
 def of_no_leader(view: JobView) -> CommandError:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Sequence
 from typing import Annotated
 
@@ -33,7 +34,12 @@ def pick_job(name: str, jobs: Sequence[JobView], me: str = "") -> JobView:
     """
     found = jobs_meant(name, jobs, me)
     if len(found) == 1:
-        return _fit(found[0])
+        meant = _fit(found[0])
+        later = [one for one in jobs if one.name.casefold() == name.strip().casefold() and one.started > meant.started]
+        if later:
+            last = _fit(max(later, key=lambda one: one.started))
+            print(f"this is {meant.id} of {meant.submitter}; {last.id} of {last.submitter} is later", file=sys.stderr)
+        return meant
     if found:
         among = ", ".join(f"{shown(one.id)} ({shown(one.name)}, {shown(one.state)})" for one in found[:10])
         raise CommandError(f"`{shown(name)}` may be any of {len(found)} jobs", f"name it by its id: {among}")

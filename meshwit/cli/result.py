@@ -9,7 +9,7 @@ import click
 
 from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.exit_codes import CommandError, ExitCode
-from meshwit.cli.followed_job import follow_attached, of_no_leader
+from meshwit.cli.followed_job import follow_attached, of_no_leader, once_led
 from meshwit.cli.job_names import JobName, find_job
 from meshwit.cli.job_peer import peer_for_jobs
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
@@ -33,6 +33,7 @@ def result(
     """Print the results of a finished job, and write those that are files."""
     with errors_reported(as_json), peer_for_jobs(home, on) as client:
         meant = find_job(job, client)
+        meant = once_led(client, meant) if wait else meant
         if meant.state in ("interrupted", "held"):
             raise of_no_leader(meant)
         if meant.state in RUNS and not wait:

@@ -7,7 +7,10 @@ import itertools
 import logging
 import time
 from collections.abc import Iterable, Mapping
+from pathlib import Path
 from typing import Final
+
+import msgspec
 
 import meshwit
 from meshwit.bench.load import probe_load
@@ -20,6 +23,7 @@ from meshwit.peer.mesh.interfaces import Interface, current_interfaces, own_host
 from meshwit.peer.mesh.member_contact import MemberContact
 from meshwit.peer.mesh.own_member import OwnMember
 from meshwit.peer.mesh.profile import LoadProfile
+from meshwit.peer.mesh.saved_state import load_state, save_state
 from meshwit.plugins.packages import ControllerPackage, package_of, version_told
 
 LOOK_EVERY_S: Final = 3.0
@@ -39,6 +43,7 @@ class DeviceWatch:
     Args:
         when: the owner's setting that says when the device may work.
         events: tells the owner what befalls the device.
+        folder: of the profile, where a rest outlasts this peer.
     """
 
     def __init__(
@@ -49,6 +54,7 @@ class DeviceWatch:
         benchmarks: BenchmarkService,
         when: When,
         events: DeviceEvents,
+        folder: Path,
     ) -> None:
         self._contact = contact
         self._own = own
@@ -56,11 +62,13 @@ class DeviceWatch:
         self._benchmarks = benchmarks
         self._when = when
         self._events = events
-        self._rests_until = 0.0
+        self._folder = folder
+        self._rests_until = load_state(folder).rests_until
 
     def rest(self, seconds: float) -> str:
         """Work for no other device for so long, from now on; 0 ends that. Returns a text for people."""
-        self._rests_until = time.time() + seconds
+        self._rests_until = time.time() + seconds if seconds else 0.0
+        save_state(self._folder, msgspec.structs.replace(load_state(self._folder), rests_until=self._rests_until))
         self._look_at_load()
         return f"this device {self._own_rest() or 'works for others again'}"
 

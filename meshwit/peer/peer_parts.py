@@ -196,7 +196,7 @@ class Parts:
         await self.contact.finder.start(self.port, [*self._options.peers, *contacts])
         self.device_watch = DeviceWatch(
             self.contact, self._own, jobs.engine, self.benchmark_service, self._options.when,
-            DeviceEvents(self.notices, self.home.folder),
+            DeviceEvents(self.notices, self.home.folder), self.keeper.folder,
         )  # fmt: skip
         advertiser = Advertiser(self.me, self.directory, self.listening_at, self._offers)
         own = self.device_watch.run(), self._save_experience(), self.benchmark_service.run()

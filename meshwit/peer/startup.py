@@ -31,7 +31,7 @@ from meshwit.peer.mesh.membership_keeper import MembershipKeeper
 from meshwit.peer.mesh.mesh_search import MeshPlace, MeshSearch
 from meshwit.peer.mesh.own_member import OwnMember
 from meshwit.peer.mesh.profile import MemberProfile
-from meshwit.peer.mesh.saved_state import SavedState, device_id, load_state, ports_of_other_profiles, save_state
+from meshwit.peer.mesh.saved_state import device_id, load_state, ports_of_other_profiles, save_state
 from meshwit.peer.peer_parts import Parts
 from meshwit.peer.trust.certificates import NAME_LENGTH_MAX, clean_name, expelled_in
 from meshwit.peer.trust.join_effects import Joined
@@ -73,9 +73,10 @@ async def running_parts(
     """
     saved = load_state(profile.folder)
     options = saved.completed(options)
-    chosen = SavedState(
-        options.name, saved.port, options.slots, options.properties or {}, options.functions or (), saved.freed_name
-    )
+    chosen = msgspec.structs.replace(
+        saved, name=options.name, slots=options.slots, properties=options.properties or {},
+        functions=options.functions or (),
+    )  # fmt: skip
     save_state(profile.folder, chosen)  # it may take days until somebody lets this device in
     membership = profile.load_membership()
     if membership is not None:

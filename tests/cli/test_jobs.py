@@ -74,7 +74,7 @@ def test_a_job_that_is_not_there_is_told_as_json_too(served, capsys):
     assert "Main" in json.loads(capsys.readouterr().out)["error"]["hint"]
 
 
-def test_which_job_is_meant():
+def test_which_job_is_meant(capsys):
     known = [
         JobView(id="aa11", name="Main", state="running"),
         JobView(id="aa22", name="Main", state="completed"),
@@ -90,6 +90,7 @@ def test_which_job_is_meant():
     assert pick_job("Other", known).id == "bb44"  # the one that began last
     mine = JobView(id="dd1", name="Other", state="completed", started=1.0, submitter="den")
     assert pick_job("Other", [*known, mine], "den").id == "dd1"  # one of this device before later ones of others
+    assert "this is dd1 of den; bb44 of" in capsys.readouterr().err
     for ambiguous in ("Twice", "aa"):
         with pytest.raises(CommandError, match="may be any of 2 jobs"):
             pick_job(ambiguous, known)

@@ -164,6 +164,9 @@ def test_a_device_that_is_left_to_its_owner_stays_in_the_mesh_and_offers_nothing
         assert "until" in await second.peer.rest(3600)
         await lab.until(lambda: bob().free_slots == 0 and "left to its owner until" in bob().note, "it rests")
         assert bob().state == "alive" and bob().share == 0
+        await second.down()
+        await second.up()
+        await lab.until(lambda: "left to its owner" in second.peer.peers()[0].note, "it rests on after a restart")
         assert "works for others again" in await second.peer.rest(0)
         await lab.until(lambda: bob().free_slots > 0 and "owner" not in bob().note, "it offers itself again")
 

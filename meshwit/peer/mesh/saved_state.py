@@ -36,6 +36,7 @@ class SavedState(msgspec.Struct, frozen=True):
         properties: capabilities that the owner defined.
         functions: packages whose functions members may call.
         freed_name: name of a member that is gone for good: this peer has it now, without the number that was added.
+        rests_until: end of `meshwit rest`, in seconds since 1970.
     """
 
     name: str = ""
@@ -44,6 +45,7 @@ class SavedState(msgspec.Struct, frozen=True):
     properties: dict[str, str] = {}
     functions: tuple[str, ...] = ()
     freed_name: str = ""
+    rests_until: float = 0.0
 
     def completed(self, options: UpOptions) -> UpOptions:
         """The options of a start, with what was chosen before where the owner chooses nothing now."""
