@@ -26,6 +26,7 @@ from meshwit.client import remote_streams, session
 from meshwit.client.direct_calls import DirectCalls
 from meshwit.client.function_calls import PackedFunction, pack_call, pack_function
 from meshwit.client.import_names import import_name
+from meshwit.client.module_settings import SETTINGS
 from meshwit.client.packed_functions import PackedFunctions
 from meshwit.client.pickling_errors import explained
 from meshwit.client.program_modules import MODULES
@@ -53,6 +54,8 @@ NO_FUNCTION: Final = (
     "meshwit.Executor(here=True) runs all functions in this process"
 )
 SAME_PYTHON: Final = f"python == {sys.version_info.major}.{sys.version_info.minor}"
+FIELD_BYTES_MAX: Final = 4 * 1024 * 1024
+"""Longer settings and initializers cross as blobs: a message between peers holds 16 MiB."""
 _log = logging.getLogger("meshwit")
 _FRAME: Final = re.compile(r'  File "(.+)", line (\d+)')
 Call = tuple[tuple[Any, ...], dict[str, Any]]
@@ -112,6 +115,7 @@ class CallStreams:
         """Capabilities of other devices; None until they are needed."""
         self._broken = ""
         self._closed = False
+        SETTINGS.look_anew()
 
     @property
     def here(self) -> bool:
@@ -303,12 +307,18 @@ class CallStreams:
         """This program, with its modules for devices that run pickled calls; others have no business with them."""
         archive = MODULES.current() if self._peer is not None and form.activity == PICKLED.activity else b""
         modules = [self._kept(archive)] if archive else []
-        return current_program(
+        program = current_program(
             self._initializer,
-            "" if self._initializer is None else self._id,
+            self._id,
             [(blob.hash, blob.size) for blob in modules],
             loaded_packages() if self._peer is not None and form.activity == PICKLED.activity else None,
         )
+        for name in ("settings", "values", "initializer") if self._peer is not None else ():
+            if len(data := getattr(program, name)) > FIELD_BYTES_MAX:
+                blob = self._blobs.put(data)
+                stored = program.stored | {name: (blob.hash, blob.size)}
+                program = msgspec.structs.replace(program, stored=stored, **{name: b""})
+        return program
 
     def _kept(self, archive: bytes) -> Blob:
         """The archive of the program's modules, for other devices. On a full disk these get none, and do not help."""

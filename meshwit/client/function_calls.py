@@ -46,7 +46,7 @@ def pack_function(function: Callable[..., Any], blobs: BlobStore) -> PackedFunct
             return PackedFunction(function)
     except Exception:  # pickle raises all kinds for what has no name
         head = b""
-    head = _dumps_by_value(function)
+    head = dumps_with_files(function)
     return PackedFunction(None, head if len(head) <= INLINE_BYTES_MAX else blobs.put(head))
 
 
@@ -60,7 +60,7 @@ def pack_call(function: PackedFunction, arguments: tuple[Any, ...], named: dict[
             return head, _kept(buffers), *code
     except Exception:  # an argument that only cloudpickle can write, or none can
         head = b""
-    head, buffers = pickled(call, _dumps_by_value)
+    head, buffers = pickled(call, dumps_with_files)
     return head, _kept(buffers), *code
 
 
@@ -77,5 +77,6 @@ def _dumps(value: object, protocol: int = 5, buffer_callback: Callable[[Any], ob
     return file.getvalue()
 
 
-def _dumps_by_value(value: object, protocol: int = 5, buffer_callback: Callable[[Any], object] | None = None) -> bytes:
+def dumps_with_files(value: object, protocol: int = 5, buffer_callback: Callable[[Any], object] | None = None) -> bytes:
+    """Pickle by value, and mapped arrays by their files. Raises the errors of pickling."""
     return dumps_by_value(value, protocol, buffer_callback, tuple(REDUCERS.items()))

@@ -7,8 +7,6 @@ is not a dependency of meshwit.
 
 from __future__ import annotations
 
-import importlib
-import pickle
 from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Any
@@ -19,8 +17,8 @@ from joblib.parallel import AutoBatchingMixin, ParallelBackendBase, SequentialBa
 
 from meshwit.client import session
 from meshwit.client.executor import Executor
+from meshwit.client.function_calls import dumps_with_files
 from meshwit.client.program_state import in_task
-from meshwit.lazy import is_installed
 from meshwit.plugins.python import pickled
 
 
@@ -74,7 +72,7 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
 
     def submit(self, func: Callable[[], Any], callback: Callable[[Any], Any] | None = None) -> Future[Any]:
         """Run a batch; `callback` gets the future when the batch has ended."""
-        future = self._started().submit_pickled(*pickled((call, (func,), {}), _dumps))
+        future = self._started().submit_pickled(*pickled((call, (func,), {}), dumps_with_files))
         if callback is not None:
             future.add_done_callback(callback)
         return future
@@ -107,14 +105,4 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
         return self._executor
 
 
-def _pickler() -> Callable[..., bytes]:
-    """cloudpickle, as joblib brings it, for functions of the program itself; else pickle."""
-    for name in ("joblib.externals.cloudpickle", "cloudpickle"):
-        if is_installed(name):
-            dumps: Callable[..., bytes] = importlib.import_module(name).dumps
-            return dumps
-    return pickle.dumps
-
-
-_dumps = _pickler()
 register_parallel_backend("meshwit", MeshwitBackend)

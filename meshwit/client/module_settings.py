@@ -1,22 +1,58 @@
 """Settings that the program has changed in its own modules, as `tools.RATE = 50`, so that tasks find them so.
 
-Worker processes import the modules anew, and would have the values of their files. A setting is a name at the top of a
-module that its file sets to a literal. It has changed if its value is another one now.
+Worker processes import the modules anew, and would have the values of their files. A name that its file sets to a
+literal has changed if its value is another one now. Of other names that cannot be known. In modules beside the program
+their values travel too, and workers compare them with their own: except computed ones, which may describe a device,
+unless the program's text assigns to them.
 """
 
 from __future__ import annotations
 
-import ast
+import contextlib
+import enum
+import io
+import logging
+import os
 import pickle
+import sys
 import threading
-from collections.abc import Mapping
+from collections.abc import Container, Iterator, Mapping
+from functools import cache
 from pathlib import Path
 from types import ModuleType
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
-_PLAIN: Final = frozenset({int, float, complex, str, bytes, bool, type(None), tuple, list, dict, set, frozenset})
-Settings = dict[str, dict[str, Any]]
-"""Values by module and name."""
+from meshwit.client.module_names import ValueOrigin, changed_names, origins
+from meshwit.plugins.by_value import dumps_by_value
+
+COMPARED_BYTES_MAX: Final = 256 * 1024
+"""Values other than literals are pickled for each call, to see whether they have changed. Larger ones are pickled once
+for each executor, and only if the program's text assigns to them."""
+SENT_BYTES_MAX: Final = 256 * 1024 * 1024
+"""For one value: the program and each worker process hold it as a pickle too."""
+_FIXED: Final = frozenset({int, float, complex, str, bytes, bool, type(None)})
+_PLAIN: Final = _FIXED | {tuple, list, dict, set, frozenset}
+_DATA: Final = frozenset({
+    "datetime", "decimal", "fractions", "pathlib", "uuid", "zoneinfo", "collections", "types", "argparse", "re",
+    "configparser", "numpy", "pandas", "scipy", "sklearn", "__main__",
+})  # fmt: skip
+"""Packages whose objects are data, as are those of the program. Others, such as connections, belong to a process."""
+_log = logging.getLogger("meshwit")
+
+
+class PackedSettings(NamedTuple):
+    """`settings` and `values` as in a `CallingProgram`, and a number that changes with them."""
+
+    version: int = 0
+    settings: bytes = b""
+    values: bytes = b""
+
+
+class _ModuleText(NamedTuple):
+    spec: object
+    origins: dict[str, Any]
+    classes: list[str]
+    is_beside: bool
 
 
 class ModuleSettings:
@@ -24,81 +60,178 @@ class ModuleSettings:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._literals: dict[str, tuple[object, dict[str, Any]]] = {}
+        self._texts: dict[str, _ModuleText] = {}
         self._sent: set[tuple[str, str]] = set()
         """Settings that tasks have been given: if they are as in the file again, tasks have to know."""
-        self._data = b""
-        self._version = 0
+        self._kept: dict[tuple[str, str], tuple[object, bytes]] = {}
+        """Values that are not pickled for each call."""
+        self._assigned: set[str] = set()
+        self._cells = 0
+        self._found: tuple[object, object] = {}, {}
+        self._packed = PackedSettings()
 
-    def current(self, modules: Mapping[str, ModuleType]) -> tuple[int, bytes]:
-        """The changed settings, pickled, each value by itself; empty without any. And a number that changes with them.
-
-        Args:
-            modules: the program's own, by name.
-        """
+    def look_anew(self) -> None:
+        """Pickle large values again at the next call: they may have been changed in place."""
         with self._lock:
-            changed: Settings = {}
-            for name, module in modules.items():
-                for setting, literal in self._of_file(name, module).items():
-                    value = vars(module).get(setting)
-                    if (name, setting) in self._sent or _differs(value, literal):
-                        changed.setdefault(name, {})[setting] = value
-            data = _pickled(changed) if changed else b""
-            if data != self._data:
-                self._sent |= {(name, setting) for name, found in changed.items() for setting in found}
-                self._data = data
-                self._version += 1
-            return self._version, self._data
+            self._kept.clear()
 
-    def _of_file(self, name: str, module: ModuleType) -> dict[str, Any]:
-        known = self._literals.get(name)
-        if known is None or known[0] is not module.__spec__:  # it was loaded again
-            known = self._literals[name] = module.__spec__, _literals_in(Path(str(module.__file__)))
-        return known[1]
+    def current(self, modules: Mapping[str, ModuleType]) -> PackedSettings:
+        """The settings in the program's own modules, which are given by name."""
+        with self._lock:
+            texts = {name: self._text_of(name, module) for name, module in modules.items()}
+            if texts:
+                self._read_program()
+            settings: dict[str, dict[str, bytes]] = {}
+            values: dict[str, dict[str, bytes]] = {name: {} for name, text in texts.items() if text.is_beside}
+            sent: dict[int, bytes] = {}
+            imported = []
+            for module, text in texts.items():
+                for name, value, origin in _named(modules[module], text):
+                    if origin is ValueOrigin.IMPORTED and (module, name) not in self._sent:
+                        imported.append((module, name, value))
+                    elif self._travels(module, name, value, origin, modules) and (
+                        data := self._pickled(module, name, value, origin)
+                    ):
+                        found = values if isinstance(origin, ValueOrigin) else settings
+                        found.setdefault(module, {})[name] = sent[id(value)] = data
+                        self._sent.add((module, name))
+            for module, name, value in imported:  # `from tools import LIMITS` holds the former object
+                if id(value) in sent and type(value) not in _FIXED and _is_data(value, modules):
+                    values[module][name] = sent[id(value)]
+                    self._sent.add((module, name))
+            if (settings, values) != self._found:
+                self._found = settings, values
+                packed = (pickle.dumps(each) if each else b"" for each in self._found)
+                self._packed = PackedSettings(self._packed.version + 1, *packed)
+            return self._packed
+
+    def _travels(self, module: str, name: str, value: object, origin: Any, own: Container[str]) -> bool:
+        if (module, name) in self._sent:
+            return True
+        if origin is ValueOrigin.COMPUTED and not self._is_assigned(name):
+            return False
+        if isinstance(origin, ValueOrigin):
+            return _is_data(value, own)
+        return _differs(value, origin) and (type(value) in _PLAIN or _is_data(value, own))
+
+    def _is_assigned(self, name: str) -> bool:
+        return name.rpartition(".")[2] in self._assigned
+
+    def _pickled(self, module: str, name: str, value: object, origin: Any) -> bytes:
+        """The value as a pickle; empty if it stays here."""
+        kept = self._kept.get((module, name))
+        if kept is not None and kept[0] is value:
+            return kept[1]
+        is_literal = not isinstance(origin, ValueOrigin)
+        is_changed = is_literal or self._is_assigned(name)
+        try:
+            data = _dumps(value, SENT_BYTES_MAX if is_changed else COMPARED_BYTES_MAX)
+        except Exception as reason:  # pickle raises all kinds
+            data = b""
+            if is_changed and self._texts[module].is_beside:
+                _tell_once(f"tasks do not get the present value of {module}.{name}: {reason}")
+        is_large = len(data) > COMPARED_BYTES_MAX and not (is_literal and type(value) in _PLAIN)
+        if not data or is_large or type(value) in _FIXED:
+            self._kept[module, name] = value, data
+        return data
+
+    def _text_of(self, name: str, module: ModuleType) -> _ModuleText:
+        known = self._texts.get(name)
+        if known is None or known.spec is not module.__spec__:  # it was loaded again
+            text = _read(module.__file__)
+            folder = Path(getattr(sys.modules["__main__"], "__file__", None) or "notebook").absolute().parent
+            is_beside = Path(os.path.realpath(str(module.__file__))).is_relative_to(os.path.realpath(folder))
+            found = origins(text, vars(module))
+            classes = sorted({each.partition(".")[0] for each in found if "." in each})
+            if not is_beside:
+                found = {each: origin for each, origin in found.items() if not isinstance(origin, ValueOrigin)}
+            known = self._texts[name] = _ModuleText(module.__spec__, found, classes, is_beside)
+            self._assigned |= changed_names(text) if is_beside else set()
+        return known
+
+    def _read_program(self) -> None:
+        """Note the names that the main file assigns to, or new cells of a notebook."""
+        main = vars(sys.modules["__main__"])
+        cells = main.get("_ih") or [_main_text()]
+        if len(cells) != self._cells:
+            self._cells = len(cells)
+            self._assigned.update(*map(changed_names, cells))
+            self._kept.clear()
 
 
 SETTINGS: Final = ModuleSettings()
 """Of this program."""
 
 
-def _literals_in(file: Path) -> dict[str, Any]:
-    """The names that a module sets to a literal at its top."""
-    try:
-        lines = ast.parse(file.read_bytes()).body
-    except (OSError, SyntaxError, ValueError):  # a module written in C
-        return {}
-    found: dict[str, Any] = {}
-    for line in lines:
-        targets = line.targets if isinstance(line, ast.Assign) else [getattr(line, "target", None)]
-        value = getattr(line, "value", None)
-        if isinstance(line, ast.Assign | ast.AnnAssign) and value is not None:
-            for target in targets:
-                if isinstance(target, ast.Name):
-                    try:
-                        found[target.id] = ast.literal_eval(value)
-                    except (ValueError, TypeError, MemoryError, RecursionError):
-                        found.pop(target.id, None)
-    return found
+def _named(module: ModuleType, text: _ModuleText) -> Iterator[tuple[str, Any, Any]]:
+    """Name, value and origin of all that may be a setting in a module and its classes."""
+    spaces: dict[str, Mapping[str, Any]] = {"": vars(module)}
+    for name in text.classes:
+        found = vars(module).get(name)
+        if isinstance(found, type) and not isinstance(found, enum.EnumType):
+            spaces[f"{name}."] = vars(found)
+    if not text.is_beside:
+        for name, literal in text.origins.items():
+            owner, dot, last = name.rpartition(".")
+            yield name, spaces.get(owner + dot, {}).get(last, literal), literal
+        return
+    for prefix, space in spaces.items():
+        for name, value in list(space.items()):
+            if not (callable(value) or type(value) is ModuleType or name.startswith("__")):
+                yield prefix + name, value, text.origins.get(prefix + name, ValueOrigin.COMPUTED)
+
+
+def _is_data(value: Any, own: Container[str], depth: int = 3) -> bool:
+    """False for what belongs to a process, or counts by its identity: a registry of functions, a sentinel."""
+    kind = type(value)
+    if kind in _FIXED or kind is range:
+        return True
+    if isinstance(value, tuple | list | dict | set | frozenset):
+        parts = value.values() if isinstance(value, dict) else value
+        return not depth or all(_is_data(each, own, depth - 1) for each, _ in zip(parts, range(8), strict=False))
+    home = str(kind.__module__)
+    if home.startswith("numpy.random") or kind.__name__ == "memmap" or hasattr(kind, "__get__") or callable(value):
+        return False
+    return home in own or home.partition(".")[0] in _DATA
 
 
 def _differs(value: object, literal: object) -> bool:
-    if type(value) not in _PLAIN:
-        return False
     try:
         return type(value) is not type(literal) or bool(value != literal)
     except Exception:  # it holds arrays, which compare item by item
         return True
 
 
-def _pickled(changed: Settings) -> bytes:
-    """All that can be pickled by name, each value by itself."""
-    kept: dict[str, dict[str, bytes]] = {}
-    for module, found in changed.items():
-        for setting, value in found.items():
-            try:
-                data = pickle.dumps(value)
-            except Exception:  # pickle raises all kinds
-                continue
-            if b"__main__" not in data:
-                kept.setdefault(module, {})[setting] = data
-    return pickle.dumps(kept)
+class _Limited(io.BytesIO):
+    """Ends a pickle that grows too long."""
+
+    limit = 0
+
+    def write(self, data: Any) -> int:
+        if self.tell() + memoryview(data).nbytes > self.limit:
+            raise ValueError(f"it has more than {self.limit >> 20} MiB; pass it as an argument")
+        return super().write(data.raw() if isinstance(data, pickle.PickleBuffer) else data)
+
+
+def _dumps(value: object, bytes_max: int) -> bytes:
+    file = _Limited()
+    file.limit = bytes_max
+    pickle.dump(value, file, 5)
+    data = file.getvalue()
+    return dumps_by_value(value) if b"__main__" in data else data
+
+
+def _read(file: str | None) -> bytes:
+    with contextlib.suppress(OSError):
+        return Path(file or "").read_bytes()
+    return b""
+
+
+@cache
+def _main_text() -> bytes:
+    return _read(getattr(sys.modules["__main__"], "__file__", None))
+
+
+@cache
+def _tell_once(text: str) -> None:
+    _log.warning("%s", text)

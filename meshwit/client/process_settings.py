@@ -18,6 +18,7 @@ from functools import reduce
 from types import ModuleType
 from typing import Any, Final, NamedTuple
 
+from meshwit.client.task_output import logs_elsewhere
 from meshwit.plugins.by_value import dumps_by_value
 
 
@@ -77,7 +78,9 @@ def _of_locale(_: ModuleType) -> Iterator[Setting]:
 
 
 def _logged() -> tuple[int, str | None, str | None]:
-    """Level and format with which the program logs to the terminal."""
+    """Level and format with which tasks log."""
+    if logs_elsewhere():
+        return logging.root.level, logging.BASIC_FORMAT, None
     for handler in logging.root.handlers:
         if isinstance(handler, logging.StreamHandler) and handler.stream in (sys.stderr, sys.stdout):
             form = handler.formatter
@@ -109,6 +112,12 @@ def _pandas_options() -> dict[str, Any]:
     return found
 
 
+def _of_sklearn(sklearn: ModuleType) -> Iterator[Setting]:
+    defaults = getattr(sys.modules.get("sklearn._config"), "_global_config", {})
+    for name, value in sklearn.get_config().items():
+        yield Setting(name, value, defaults.get(name, value), "set_config", named={name: value})
+
+
 _READERS: Final[dict[str, tuple[Callable[[ModuleType], Iterator[Setting]], Callable[[], Any]]]] = {
     "sys": (_of_sys, lambda: (sys.getrecursionlimit(), sys.get_int_max_str_digits())),
     "builtins": (_of_command, lambda: sys.argv),
@@ -117,11 +126,12 @@ _READERS: Final[dict[str, tuple[Callable[[ModuleType], Iterator[Setting]], Calla
     "locale": (_of_locale, lambda: locale.setlocale(locale.LC_ALL)),
     "numpy": (_of_numpy, lambda: (sys.modules["numpy"].geterr(), sys.modules["numpy"].get_printoptions())),
     "pandas": (_of_pandas, _pandas_options),
+    "sklearn": (_of_sklearn, lambda: sys.modules["sklearn"].get_config()),
 }
 """For each module: its settings, and something that differs whenever one of them has changed, in microseconds."""
 
 
-_OF_THREADS: Final = {"decimal", "numpy"}
+_OF_THREADS: Final = {"decimal", "numpy", "sklearn"}
 """Each thread has its own settings there. Those of the main thread count: libraries make calls from threads too."""
 
 

@@ -118,7 +118,7 @@ def code_version() -> int:
 
 def settings_version() -> int:
     """A number that changes whenever a setting of the process, or in one of the program's own modules, has."""
-    return SETTINGS.current(_code.modules())[0] + PROCESS_SETTINGS.current()[0]
+    return SETTINGS.current(_code.modules()).version + PROCESS_SETTINGS.current()[0]
 
 
 def current_program(
@@ -133,16 +133,16 @@ def current_program(
         modules: the archive of its modules, see `program_modules`.
         packages: versions of the packages that it has loaded.
         initializer: a function and its arguments, for one call in each process that takes the program's place.
-        owner: id of the executor that has the initializer: only its calls go to these processes.
+        owner: id of the executor; if it has an initializer, only its calls go to these processes.
     """
     prepared = b"" if initializer is None else dumps_by_value(initializer)
-    tenant = "-".join(filter(None, (_RUN, str(code_version()), owner)))
+    tenant = "-".join(filter(None, (_RUN, str(code_version()), owner if prepared else "")))
     folder = os.getcwd()
     path = [os.path.join(folder, each) for each in sys.path]
-    settings = SETTINGS.current(_code.modules())[1]
+    _, settings, values = SETTINGS.current(_code.modules())
     return CallingProgram(
         tenant, folder, path, dict(os.environ), prepared, list(modules), dict(packages or {}), settings,
-        PROCESS_SETTINGS.current()[1], _name(),
+        PROCESS_SETTINGS.current()[1], _name(), values, owner,
     )  # fmt: skip
 
 

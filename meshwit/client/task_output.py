@@ -13,6 +13,8 @@ _told: set[tuple[str, str]] = set()
 _log = logging.getLogger("meshwit")
 _FILES = re.compile(r"\(((?:uses the file|starts another program).*?)\); it is tried again")
 """The errors of `peer.exec.foreign_files`, in the reason for a device that is left out."""
+_RECORD = re.compile(r"^(DEBUG|INFO|WARNING|ERROR|CRITICAL):([\w.]+):(.*(?:\nTraceback .*(?:\n .*)+\n.*)?)\n?", re.M)
+"""A record in the basic format of `logging`, with its traceback."""
 _NUMBERS = re.compile(r"\d+")
 
 
@@ -35,6 +37,11 @@ def show_left_out(peers: Mapping[str, str]) -> None:
             _log.warning("%s %s not help with a function that %s: %s", who, does, files[1], why)
 
 
+def logs_elsewhere() -> bool:
+    """True if the program logs to more than its terminal, such as a file: then it logs the records of tasks too."""
+    return any(getattr(each, "stream", each) not in (sys.stderr, sys.stdout) for each in logging.root.handlers)
+
+
 def show(text: str, place: int | None, peer: str) -> None:
     """Print the text of a task, each line with its source: `[3 at laptop]`.
 
@@ -43,9 +50,14 @@ def show(text: str, place: int | None, peer: str) -> None:
         place: of its item in its `map`; None for a single call.
         peer: name of the device; empty for this one.
     """
+    source = " ".join(filter(None, ("" if place is None else str(place), f"at {peer}" if peer else "")))
+    mark = f"[{source}] " if source else ""
+    if logs_elsewhere():
+        for level, name, message in _RECORD.findall(text):
+            logging.getLogger(name).log(getattr(logging, level), "%s%s", mark, message)
+        text = _RECORD.sub("", text)
     if sys.stdout is None:  # a program without a console
         return
-    source = " ".join(filter(None, ("" if place is None else str(place), f"at {peer}" if peer else "")))
     with progress_line.put_aside():
-        sys.stdout.write("".join(f"[{source}] {line}\n" if source else f"{line}\n" for line in text.splitlines()))
+        sys.stdout.write("".join(f"{mark}{line}\n" for line in text.splitlines()))
         sys.stdout.flush()

@@ -13,6 +13,7 @@ import io
 import marshal
 import pickle
 import sys
+import weakref
 from collections import ChainMap
 from collections.abc import Callable
 from functools import cache, lru_cache
@@ -69,6 +70,11 @@ class FunctionLoader:
             found.update(self._initial)
         return function
 
+    def clear_caches(self) -> None:
+        """Have all functions that were read with `functools.cache` compute anew."""
+        for each in _caches:
+            each.cache_clear()
+
 
 FUNCTIONS: Final = FunctionLoader()
 """Of this process."""
@@ -81,6 +87,7 @@ class _Globals(dict[str, Any]):
         return new_globals, (dict(self),)
 
 
+_caches: weakref.WeakSet[Any] = weakref.WeakSet()
 _made: list[dict[str, Any]] = []
 
 
@@ -111,7 +118,9 @@ def _reduced_cache(cached: Any) -> str | tuple[Any, ...]:
 
 
 def _cached(function: Callable[..., Any], parameters: dict[str, Any]) -> Any:
-    return lru_cache(**parameters)(function)
+    cached = lru_cache(**parameters)(function)
+    _caches.add(cached)
+    return cached
 
 
 def _reduced_code(code: CodeType) -> tuple[Any, ...]:

@@ -215,3 +215,120 @@ def test_tasks_may_have_tasks_of_their_own(program: Path, by_peer: bool) -> None
     with ServedEngine(Path(os.environ["MESHWIT_HOME"]), installed()) if by_peer else nullcontext():
         done = run_program(program, NESTED)
     assert done.stdout == "[0, 1, 3, 6, 10, 15]\n", done.stderr
+
+
+CONF = """
+import dataclasses, datetime, enum, functools, os, threading, types
+from pathlib import Path
+import numpy, pandas
+
+class Mode(enum.Enum):
+    FAST = 1
+    EXACT = 2
+
+@dataclasses.dataclass
+class Shop:
+    rate: float = 0.0
+    def load(self):
+        self.rate += 1
+
+class Limits:
+    most = 0
+
+DAY, MODE = datetime.date(2020, 1, 1), Mode.FAST
+FACTOR = 1.0
+LATE = None
+FOLDER = Path("a")
+SHOP = Shop()
+SPACE = types.SimpleNamespace(size=0)
+WEIGHTS = numpy.zeros(3)
+LARGE = numpy.zeros(100_000)
+TABLE = pandas.DataFrame({"a": [1]})
+LEVEL = int(os.environ.get("NO_LEVEL", "1"))
+PROCESS = os.getpid()
+LOCK, MISSING = threading.Lock(), object()
+
+def state(given=MISSING):
+    import user
+    return repr((DAY, MODE, FACTOR, LATE, FOLDER, SHOP, SPACE, WEIGHTS, LARGE.sum(), TABLE, LEVEL, Limits.most,
+                 user.SHOP, globals().get("NEW"), given is MISSING, PROCESS == os.getpid()))
+
+@functools.cache
+def note():
+    return Path("note.txt").read_text()
+"""
+CHANGING = """
+import datetime, sys
+from pathlib import Path
+import meshwit, numpy
+import conf, user, unused
+
+with meshwit.Executor() as executor:
+    for n in (2, 3):
+        conf.DAY, conf.FACTOR, conf.FOLDER = datetime.date(2024, 1, n), numpy.float64(n), Path(str(n))
+        conf.LATE, conf.LARGE, conf.MODE = conf.Shop(n), numpy.full(100_000, n), conf.Mode(4 - n)
+        conf.SPACE.size = conf.WEIGHTS[0] = conf.TABLE["b"] = conf.LEVEL = conf.Limits.most = conf.NEW = n
+        conf.SHOP.load()
+        for found in executor.map(lambda _: conf.state(), range(4)):
+            assert found == conf.state(), (found, conf.state())
+    assert not executor.submit(lambda: "unused" in sys.modules).result()
+    conf.LATE = [conf.LOCK]
+    executor.submit(int).result()
+"""
+
+
+@pytest.mark.parametrize("by_peer", [False, True])
+def test_values_in_modules_beside_the_program_are_as_it_has_them(program: Path, by_peer: bool) -> None:
+    (program / "conf.py").write_text(CONF)
+    (program / "user.py").write_text("from conf import SHOP")
+    (program / "unused.py").write_text("SIZES = list(range(3))")
+    with ServedEngine(Path(os.environ["MESHWIT_HOME"]), installed()) if by_peer else nullcontext():
+        done = run_program(program, CHANGING)
+    assert done.returncode == 0, done.stderr
+    [told] = done.stderr.splitlines()
+    assert "conf.LATE" in told and "cannot pickle" in told
+
+
+CACHED = """
+import functools, pathlib
+import conf, meshwit
+
+@functools.cache
+def note():
+    return pathlib.Path("note.txt").read_text()
+
+for text in "abc":
+    pathlib.Path("note.txt").write_text(text)
+    with meshwit.Executor() as executor:
+        assert set(executor.map(lambda _: note() + conf.note(), range(8))) == {2 * text}
+"""
+
+
+def test_a_new_executor_has_empty_caches(program: Path) -> None:
+    (program / "conf.py").write_text(CONF)
+    done = run_program(program, CACHED)
+    assert done.returncode == 0, done.stderr
+
+
+LOGGING = """
+import logging, meshwit, sklearn
+
+def work(x):
+    logging.getLogger("shop").info("item %s as %s", x, sklearn.get_config()["transform_output"])
+    try:
+        1 / x
+    except ZeroDivisionError:
+        logging.exception("failed")
+    print("printed")
+
+logging.basicConfig(filename="log.txt", level=logging.INFO, format="%(name)s %(levelname)s %(message)s")
+sklearn.set_config(transform_output="pandas")
+list(meshwit.map(work, range(2)))
+"""
+
+
+def test_records_of_tasks_go_to_the_log_of_the_program(program: Path) -> None:
+    done = run_program(program, LOGGING)
+    lines = (program / "log.txt").read_text().splitlines()
+    assert {"shop INFO [1] item 1 as pandas", "root ERROR [0] failed", "ZeroDivisionError: division by zero"} < {*lines}
+    assert sorted(done.stdout.splitlines()) == ["[0] printed", "[1] printed"]

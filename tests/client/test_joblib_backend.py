@@ -60,6 +60,13 @@ def test_an_exception_of_a_call_is_raised_and_the_backend_goes_on():
         assert joblib.Parallel()(joblib.delayed(importable.double)(x) for x in [1, 2]) == [2, 4]
 
 
+def test_calls_write_to_a_mapped_array(tmp_path):
+    out = numpy.memmap(tmp_path / "out.dat", "i8", "w+", shape=(8,))
+    with joblib.parallel_config("meshwit", n_jobs=2):
+        joblib.Parallel()(joblib.delayed(numpy.put)(out, place, place + 1) for place in range(8))
+    assert out.tolist() == [1, 2, 3, 4, 5, 6, 7, 8]
+
+
 def test_there_are_as_many_jobs_as_slots():
     with joblib.parallel_config("meshwit"):
         assert joblib.effective_n_jobs(-1) == 2

@@ -147,6 +147,24 @@ import near
 def use(x):
     assert (near.K, near.names()) == (100, ["near.json"])
 """
+CAUGHT = """
+def use(x):
+    try:
+        open("note.txt").close()
+    except:
+        pass
+"""
+IN_THREAD = """
+from concurrent.futures import ThreadPoolExecutor
+def use(x):
+    with ThreadPoolExecutor() as threads:
+        threads.submit(Path(f"out{x}").touch)
+"""
+TEMPORARY = """
+import tempfile
+def use(x):
+    os.path.exists(os.path.join(tempfile.gettempdir(), "of-the-program"))
+"""
 LETTERED = """
 from PIL import ImageFont
 def use(x):
@@ -157,7 +175,10 @@ def use(x):
 """
 
 
-@pytest.mark.parametrize("text", [COPY, ASK, SEARCH, MASKED, LIST, DELETE, MAPPED, FILMED, LETTERED, HIDDEN, BESIDE])
+@pytest.mark.parametrize(
+    "text",
+    [COPY, ASK, SEARCH, MASKED, LIST, DELETE, MAPPED, FILMED, LETTERED, HIDDEN, BESIDE, CAUGHT, IN_THREAD, TEMPORARY],
+)
 def test_functions_that_use_files_run_where_the_program_does(three, program, text):
     """On another device the same names lead to other files, or to none."""
     found, messages = results(
@@ -187,6 +208,13 @@ show(full, 10)
     assert found == [str(program / "note.txt")] * 10
 
 
+def test_temporary_files_that_are_returned_lie_where_the_program_does(three, program):
+    found, _ = results(three[0], program, "import tempfile\nshow(lambda x: (place(), tempfile.mkdtemp()), 10)")
+    for _, folder in found:
+        Path(folder).rmdir()
+    assert {where for where, _ in found} == {"d0"}
+
+
 def test_settings_of_own_modules_are_those_of_the_program(three, program):
     (program / "tools.py").write_text("RATE = 3\nNAMES = {'a': 1}\n\ndef price(x):\n    return x * RATE, NAMES['a']\n")
     found, _ = results(
@@ -205,6 +233,21 @@ print(json.dumps(changed))
 """)  # fmt: skip
     assert {where for where, _ in found} == {"d0", "d1"}
     assert all(price == [100, 7] for _, price in found)
+
+
+def test_settings_and_initializers_may_be_longer_than_a_message(three, program):
+    (program / "tools.py").write_text("DATA = None\n")
+    found, _ = results(
+        three[0], program, """
+import numpy, tools
+tools.DATA = numpy.ones(2_500_000)
+def prepare(given):
+    global GIVEN
+    GIVEN = given
+with meshwit.Executor(initializer=prepare, initargs=(2 * tools.DATA,), requires='peer == "d1"') as executor:
+    print(json.dumps(executor.submit(lambda: (place(), tools.DATA.sum(), GIVEN.sum())).result(60)))
+""")  # fmt: skip
+    assert found == ["d1", 2_500_000, 5_000_000]
 
 
 def test_settings_of_the_process_are_those_of_the_program_everywhere(three, program):

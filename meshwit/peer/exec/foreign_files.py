@@ -1,11 +1,12 @@
 """Ends calls that use files of the program on another device than the program's, where other files, or none, lie.
 
 A function may ask whether a file exists, list a folder, delete, or start a program. None of that fails on the wrong
-device, and its results would be wrong in silence. So the whole call ends there, by an exception that ordinary handlers
-do not catch, and the device of the program makes it.
+device, and its results would be wrong in silence. So the whole call ends there, also if it catches the exception,
+and the device of the program makes it.
 
-Installed packages and temporary files stay in reach, hidden ones for packages too, and drives of the network, which
-hold the same files everywhere. Of libraries that open files without Python, those in `native_files` are noticed.
+Installed packages and what `tempfile` makes stay in reach, hidden files for packages too, and drives of the network,
+which hold the same files everywhere. Of libraries that open files without Python, those in `native_files` are
+noticed.
 """
 
 from __future__ import annotations
@@ -15,11 +16,13 @@ import shutil
 import site
 import sys
 import tempfile
+from collections import deque
 from collections.abc import Callable, Iterator
 from functools import lru_cache
 from pathlib import Path
 from typing import Any, Final
 
+import meshwit
 from meshwit.lazy import lazy_module
 from meshwit.peer.exec import native_files
 from meshwit.plugins.mapped_arrays import PROGRAM_FILE
@@ -35,6 +38,9 @@ _PATHS_IN: Final[dict[str, int]] = {
 }  # fmt: skip
 """Audit events of Python, with the number of their leading arguments that are paths."""
 _LISTS: Final = frozenset({"os.listdir", "os.scandir", "glob.glob", "pathlib.Path.glob", "pathlib.Path.rglob"})
+_MAKES: Final = frozenset({"tempfile.mkstemp", "tempfile.mkdtemp"})
+_MADE_MAX: Final = 1024
+"""Temporary files and folders that are known as those of this process, the latest ones."""
 _PROGRAMS: Final = frozenset({"subprocess.Popen", "os.system", "os.exec", "os.posix_spawn", "os.spawn"})
 _SYSTEM: Final = (
     "/usr", "/etc", "/lib", "/lib32", "/lib64", "/bin", "/sbin", "/proc", "/sys", "/dev", "/opt", "/var", "/run",
@@ -75,11 +81,16 @@ class ForeignFiles:
         self._modules = os.path.realpath(modules)
         self._home = _as_folder(Path.home())
         self._folder = _as_folder(folder)
-        self._here = os.path.dirname(self._folder).encode()
+        self._here = os.path.dirname(self._folder)
         packages = [sys.prefix, sys.base_prefix, sys.exec_prefix, *site.getsitepackages()]
         self._installed = (*map(_as_folder, packages), *(os.path.join(each, "") for each in packages))
-        others = [sys.pycache_prefix or sys.prefix, os.environ.get("SYSTEMROOT", sys.prefix), tempfile.gettempdir()]
-        self._free = tuple(_as_folder(each) for each in (*map(str, own), *packages, *others, *_SYSTEM))
+        others = [sys.pycache_prefix or sys.prefix, os.environ.get("SYSTEMROOT", sys.prefix)]
+        self._needed = tuple(_as_folder(each) for each in (*map(str, own), *packages, *others, *meshwit.__path__))
+        self._temporary = _as_folder(tempfile.gettempdir()), os.path.join(tempfile.gettempdir(), "")
+        self._free = (*self._needed, *self._temporary, *map(_as_folder, _SYSTEM))
+        self._made: deque[str] = deque(maxlen=_MADE_MAX)
+        self._made_now: list[str] = []
+        self._refused = ""
         _network_folders()  # loads a library, which must not happen within a call
         self._calls = False
         self._lstat = os.lstat
@@ -92,13 +103,18 @@ class ForeignFiles:
         """The function, which fails if it uses a file of its program, or leaves one."""
 
         def call(item: Any) -> Any:
-            self._calls = True
+            self._calls, self._refused, self._made_now = True, "", []
             try:
                 value = function(item)
             finally:
                 self._calls = False
                 self._clear()
-            if type(value) is tuple and any(type(part) is bytes and self._here in part for part in value):
+                if self._refused:
+                    raise ForeignFileError(self._refused)
+            left = (path for path in self._made_now if self._exists(path) and _names(value, os.path.basename(path)))
+            if path := next(left, ""):
+                raise ForeignFileError(_told(path))
+            if _names(value, self._here):
                 raise ForeignFileError(_told("names of its current folder"))  # as of `os.path.abspath`
             return value
 
@@ -116,15 +132,22 @@ class ForeignFiles:
             raise ForeignFileError(_told(left[0]))
 
     def _audit(self, event: str, arguments: tuple[Any, ...]) -> None:
+        if event in _MAKES:
+            self._made.append(os.fsdecode(arguments[0]))
+            self._made_now.append(self._made[-1])
         if not self._calls:
             return
         if event in _PATHS_IN:
             for path in arguments[: _PATHS_IN[event]]:
                 self._check("." if path is None else path, lists=event in _LISTS)
         elif event == PROGRAM_FILE:
-            raise ForeignFileError(_told(arguments[0]))
+            self._refuse(_told(arguments[0]))
         elif event in _PROGRAMS and not _asks_for_itself():
-            raise ForeignFileError(f"{STARTS}, which would find the files of another device")
+            self._refuse(f"{STARTS}, which would find the files of another device")
+
+    def _refuse(self, reason: str) -> None:
+        self._refused = self._refused or reason
+        raise ForeignFileError(reason)
 
     def _watched(self, call: Callable[..., Any]) -> Callable[..., Any]:
         def asked(path: Any, *arguments: Any, **named: Any) -> Any:
@@ -140,7 +163,7 @@ class ForeignFiles:
             return  # the number of an open file
         path = os.fsdecode(given)
         if path and path != ":memory:" and self._is_foreign(path, lists=lists) and not _asks_for_itself():
-            raise ForeignFileError(_told(path))
+            self._refuse(_told(path))
 
     def _is_foreign(self, path: str, *, lists: bool) -> bool:
         full = os.path.normpath(path if os.path.isabs(path) else self._folder + path)
@@ -149,12 +172,13 @@ class ForeignFiles:
             return inside == self._folder or not self._exists(full)  # else the call has made it
         if full.startswith(self._modules):
             return lists or not self._exists(full)
-        if inside.startswith(self._free):
+        is_temporary = inside.startswith(self._temporary)
+        if inside.startswith((*self._needed, *self._made) if is_temporary else self._free):
             return False
         if any(part.startswith(".") or part in _CACHES for part in Path(full).parts):
             return inside.startswith(self._home) and self._is_asked_by_program()
         if any(each.startswith(inside) for each in (*self._free, self._folder)):
-            return False  # a folder above, which a search passes through
+            return lists and is_temporary  # a folder above, which a search passes through
         return not inside.startswith(_network_folders())
 
     def _is_asked_by_program(self) -> bool:
@@ -170,6 +194,11 @@ class ForeignFiles:
         except OSError:
             return False
         return True
+
+
+def _names(outcome: object, name: str) -> bool:
+    """True if the pickled result of a call holds this name."""
+    return type(outcome) is tuple and any(type(part) is bytes and os.fsencode(name) in part for part in outcome)
 
 
 def _told(path: str) -> str:

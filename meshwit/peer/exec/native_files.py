@@ -6,14 +6,14 @@ program `foreign_files` has to hear of it. So the functions listed here raise th
 
 from __future__ import annotations
 
-import importlib.abc
-import importlib.machinery
 import os
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from functools import wraps
 from types import ModuleType
 from typing import Any, Final
+
+from meshwit.peer.exec.import_watch import ImportWatch
 
 OPENERS: Final[Mapping[str, tuple[str, ...]]] = {
     "av": ("open",),
@@ -42,28 +42,7 @@ def install() -> None:
     for name in OPENERS:
         if name in sys.modules:
             _watch(sys.modules[name])
-    sys.meta_path.insert(0, _Finder())
-
-
-class _Finder(importlib.abc.MetaPathFinder):
-    """Finds nothing itself: has the functions of a module watched as soon as it is loaded."""
-
-    def find_spec(
-        self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
-    ) -> importlib.machinery.ModuleSpec | None:
-        if name not in OPENERS:
-            return None
-        others = (each for each in sys.meta_path if each is not self and hasattr(each, "find_spec"))
-        spec = next(filter(None, (each.find_spec(name, path, target) for each in others)), None)
-        if spec is not None and spec.loader is not None:
-            load = spec.loader.exec_module
-
-            def exec_module(module: ModuleType) -> None:
-                load(module)
-                _watch(module)
-
-            spec.loader.exec_module = exec_module  # type: ignore[method-assign]
-        return spec
+    sys.meta_path.insert(0, ImportWatch(OPENERS, _watch))
 
 
 def _watch(module: ModuleType) -> None:

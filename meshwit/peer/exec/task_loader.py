@@ -7,9 +7,7 @@ over a network chooses what is imported.
 from __future__ import annotations
 
 import contextlib
-import importlib
 import os
-import pickle
 import sys
 import tempfile
 import time
@@ -26,6 +24,7 @@ from meshwit.lang.task_unpacking import load_task
 from meshwit.peer.blobs.store import BlobStore
 from meshwit.peer.exec.foreign_files import ForeignFiles
 from meshwit.peer.exec.messages import UnfitWorkerError
+from meshwit.peer.exec.program_settings import ProgramSettings
 from meshwit.peer.exec.progress_page import tell_progress
 from meshwit.peer.exec.task_threads import THREADS
 from meshwit.peer.exec.unpacked_modules import MODULES, unpacked
@@ -57,14 +56,17 @@ class Workshop(Codec):
         self._controllers: dict[str, Controller] = {}
         self.registry = Registry(())
         self._tenant = ""
+        self._settings = ProgramSettings()
         self._variables = dict(os.environ)
         self.foreign_files: ForeignFiles | None = None
 
     def take_place_of(self, calling: Mapping[str, Any]) -> None:
         """Take the place of the one program that this process works for: see `protocol.calling_program`."""
+        stored = calling.get("stored", {})
+        calling = {**calling, **{name: self._blobs.view(hash) for name, (hash, _) in stored.items()}}
         self._use_environment(calling)
         if self._tenant:
-            _set(calling["settings"], calling["calls"])
+            self._settings.take(calling)
             return
         if calling["folder"]:
             with contextlib.suppress(OSError):  # a folder that was removed since: files there fail with their names
@@ -76,7 +78,7 @@ class Workshop(Codec):
             os.chdir(folder)
             self.foreign_files = ForeignFiles(folder, [self._blobs.folder, self._scratch], self._scratch / MODULES)
         sys.path[:] = [*path, *(each for each in sys.path if each not in path)]
-        _set(calling["settings"], calling["calls"])
+        self._settings.take(calling)
         if calling["initializer"]:
             FUNCTIONS.initialize(calling["initializer"])
         self._tenant = calling["tenant"]
@@ -216,14 +218,6 @@ def _with_equal_packages(
         return value
 
     return call
-
-
-def _set(settings: bytes, calls: bytes) -> None:
-    """Give modules of the program the values that it has changed there, and the process its other settings."""
-    for module, setter, arguments, named in pickle.loads(calls) if calls else ():
-        getattr(importlib.import_module(module), setter)(*arguments, **named)
-    for name, values in (pickle.loads(settings) if settings else {}).items():
-        vars(importlib.import_module(name)).update({each: pickle.loads(value) for each, value in values.items()})
 
 
 _workshop: Workshop | None = None

@@ -34,6 +34,9 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
         settings: pickled values that it has changed in its own modules, by module and name; may be empty.
         name: of its file, for people.
         calls: pickled calls that give a process its other settings, as the precision of decimal numbers; may be empty.
+        values: as `settings`, but they may be unchanged, and count once their module is imported.
+        executor: id of the one that makes the calls.
+        stored: hash and size of blobs that hold fields which are too long for a message, by their names.
     """
 
     tenant: str
@@ -46,6 +49,9 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
     settings: bytes = b""
     calls: bytes = b""
     name: str = ""
+    values: bytes = b""
+    executor: str = ""
+    stored: dict[str, tuple[str, int]] = {}
 
     def elsewhere(self, *, same_person: bool) -> CallingProgram:
         """As other devices learn of it. Its variables, which may hold passwords, stay with its person."""

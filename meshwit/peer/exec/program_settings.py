@@ -1,0 +1,79 @@
+"""Gives a worker process the settings of its program: see `client.module_settings` and `client.process_settings`."""
+
+from __future__ import annotations
+
+import contextlib
+import importlib
+import pickle
+import sys
+from collections import deque
+from collections.abc import Mapping
+from functools import cache, reduce
+from types import ModuleType
+from typing import Any, Final
+
+from meshwit.peer.exec.import_watch import ImportWatch
+from meshwit.plugins.by_value import FUNCTIONS
+
+EXECUTORS_MAX: Final = 256
+"""Executors of one program that are remembered."""
+_CACHED: Final = type(cache(int))
+
+
+class ProgramSettings:
+    """Those of the one program that this process works for."""
+
+    def __init__(self) -> None:
+        self._given: dict[tuple[str, str], bytes] = {}
+        self._values: dict[str, dict[str, bytes]] = {}
+        self._executors: deque[str] = deque(maxlen=EXECUTORS_MAX)
+        self._watch = ImportWatch(self._values, self._give_values)
+
+    def take(self, calling: Mapping[str, Any]) -> None:
+        """Take the settings in the fields of a `CallingProgram`. Raises the errors of imports and of pickling."""
+        for module, setter, arguments, named in pickle.loads(calling["calls"]) if calling["calls"] else ():
+            getattr(importlib.import_module(module), setter)(*arguments, **named)
+        self._values.clear()
+        self._values.update(pickle.loads(calling["values"]) if calling.get("values") else {})
+        if self._values and self._watch not in sys.meta_path:
+            sys.meta_path.insert(0, self._watch)
+        loaded = [sys.modules[name] for name in self._values if name in sys.modules]
+        if calling.get("executor", "") not in self._executors:
+            self._executors.append(calling.get("executor", ""))
+            _clear_caches(loaded)
+        for each in loaded:
+            self._give_values(each)
+        for name, settings in (pickle.loads(calling["settings"]) if calling["settings"] else {}).items():
+            for setting, data in settings.items():
+                self._give(importlib.import_module(name), setting, data)
+
+    def _give_values(self, module: ModuleType) -> None:
+        for name, data in self._values.get(module.__name__, {}).items():
+            try:
+                self._give(module, name, data)
+            except Exception as reason:  # pickle raises all kinds
+                print(f"{module.__name__}.{name} has the value of its file here, not that of the program: {reason}")
+
+    def _give(self, module: ModuleType, name: str, data: bytes) -> None:
+        """Set a value once: tasks and initializers may change it. An equal one stays, since others refer to it."""
+        if self._given.get((module.__name__, name)) != data:
+            *classes, last = name.split(".")
+            owner = reduce(getattr, classes, module)
+            if not _has(owner, last, data):
+                setattr(owner, last, FUNCTIONS.load(data))
+            self._given[module.__name__, name] = data
+
+
+def _has(owner: object, name: str, data: bytes) -> bool:
+    with contextlib.suppress(Exception):  # pickle raises all kinds
+        return pickle.dumps(getattr(owner, name), 5) == data
+    return False
+
+
+def _clear_caches(modules: list[ModuleType]) -> None:
+    """Have functions with `functools.cache` compute anew, as in the new processes of another pool."""
+    FUNCTIONS.clear_caches()
+    for module in modules:
+        for value in list(vars(module).values()):
+            if type(value) is _CACHED:
+                value.cache_clear()
