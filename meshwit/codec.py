@@ -29,6 +29,8 @@ from typing import Any, Final, TypeAlias
 import msgspec
 from msgspec.msgpack import Ext
 
+from meshwit.long_lists import FIELDS, PART_ITEMS, decoded_in_parts, encoded_in_parts, parts_of, types_in
+
 Buffer: TypeAlias = bytes | bytearray | memoryview
 
 INLINE_BYTES_MAX: Final = 64 * 1024 - 1
@@ -40,8 +42,11 @@ ITEMS_MAX: Final = 5_000_000
 would never end here."""
 
 _TUPLE, _INT, _BYTES, _DECIMAL, _DATETIME, _TIMEDELTA, _UUID, _ARRAY, _SCALAR, _REGISTERED, _TUPLES = range(1, 12)
+_ENCODED: Final = 12
+"""Only between a peer and its own worker processes: older peers do not know it."""
 
 _PLAIN: Final = frozenset({type(None), bool, int, float, str})
+_NOTHING: Final[frozenset[type]] = frozenset()
 _ONLY_TUPLES: Final = {tuple}
 _INT_MIN, _INT_MAX = -(2**63), 2**64 - 1
 _INT_BYTES_MAX: Final = 1 << 20
@@ -50,6 +55,15 @@ _DTYPE: Final = re.compile(r"[<>|=][biufcSUV]\d{1,9}|[<>][mM]8(\[\d{0,9}[A-Za-zÎ
 
 class CodecError(ValueError):
     """A value cannot be encoded (the error names its type), or bytes are not an encoded value."""
+
+
+@dataclass(frozen=True, slots=True)
+class UnreadValue:
+    """A value that is encoded already, for a process that passes it on and does not read it. It arrives as the value.
+    A value may hold one of them: with more, a few bytes could stand for endless values."""
+
+    header: Buffer
+    buffers: Sequence[Buffer] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,11 +133,23 @@ class Codec:
             CodecError: the bytes are not what `encode` returns, whatever is wrong with them.
         """
         try:
-            return msgspec.msgpack.decode(header, ext_hook=_Decoding(self, buffers, 0).extension)
+            return decoded_in_parts(header, _Decoding(self, buffers, 0, [1]).value)
         except CodecError:
             raise
         except Exception as error:
             raise CodecError(f"not an encoded value: {type(error).__name__}: {error}") from error
+
+    def decode_around(self, header: Buffer, buffers: Sequence[Buffer], name: str) -> dict[str, Any]:
+        """Return a dict, with the value under a name as it came, perhaps a table of a million rows, to be passed on.
+        Raises CodecError."""
+        try:
+            found = FIELDS.decode(header)
+        except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
+            raise CodecError(f"not an encoded dict: {error}") from None
+        return {
+            key: UnreadValue(value, buffers) if key == name else self.decode(value, buffers)
+            for key, value in found.items()
+        }
 
     def registered(self, python_type: type) -> WireType | None:
         """Return the encoding for instances of ``python_type``, also if a base class is registered."""
@@ -185,7 +211,7 @@ class _Encoding:
             return self._list(value, depth)
         if kind is tuple:
             flat = not self.wide and set(map(type, value)) <= _PLAIN
-            return Ext(_TUPLE, _ENCODER.encode(value if flat else [self.tree(each, depth + 1) for each in value]))
+            return Ext(_TUPLE, _ENCODER.encode(value if flat else self._trees(value, depth)))
         if kind is dict:
             return self._mapping(value, depth)
         simple = _SIMPLE.get(kind)
@@ -194,6 +220,10 @@ class _Encoding:
             return Ext(code, write(value))
         if kind is bytes or kind is bytearray or kind is memoryview:
             return self._bytes(value)
+        if kind is UnreadValue:
+            place = self._aside(memoryview(value.header))
+            self.buffers += map(memoryview, value.buffers)
+            return Ext(_ENCODED, _ENCODER.encode([place, len(value.buffers)]))
         numpy = sys.modules.get("numpy")
         if numpy is not None:
             if kind is numpy.ndarray or kind is numpy.memmap:
@@ -209,12 +239,17 @@ class _Encoding:
         return Ext(_REGISTERED, _ENCODER.encode([wire_type.tag, self.tree(wire_type.encode(value), depth + 1)]))
 
     def _list(self, values: list[Any], depth: int) -> object:
-        kinds = set(map(type, values))
-        if not self.wide:
-            if kinds <= _PLAIN:
-                return values
-            if kinds == _ONLY_TUPLES and _PLAIN.issuperset(map(type, chain.from_iterable(values))):
-                return Ext(_TUPLES, _ENCODER.encode(values))
+        kinds = types_in(values)
+        if not self.wide and kinds == _ONLY_TUPLES and all(map(_are_flat, parts_of(values))):
+            return Ext(_TUPLES, encoded_in_parts(values, _ENCODER.encode))
+        are_plain = not self.wide and kinds <= _PLAIN
+        if len(values) <= PART_ITEMS:
+            return values if are_plain else self._trees(values, depth)
+        return msgspec.Raw(
+            encoded_in_parts(values, lambda part: _ENCODER.encode(part if are_plain else self._trees(part, depth)))
+        )
+
+    def _trees(self, values: Sequence[Any], depth: int) -> list[object]:
         return [self.tree(value, depth + 1) for value in values]
 
     def _mapping(self, mapping: dict[Any, Any], depth: int) -> object:
@@ -223,7 +258,8 @@ class _Encoding:
                 raise CodecError(f"a dict with a key of type {_type_name(type(key))} cannot cross; keys must be str")
         if not self.wide and set(map(type, mapping.values())) <= _PLAIN:
             return mapping
-        return {key: self.tree(value, depth + 1) for key, value in mapping.items()}
+        tree, plain = self.tree, _PLAIN if not self.wide else _NOTHING
+        return {key: value if type(value) in plain else tree(value, depth + 1) for key, value in mapping.items()}
 
     def _bytes(self, value: bytes | bytearray | memoryview) -> object:
         view = memoryview(value)
@@ -251,6 +287,10 @@ class _Encoding:
     def _aside(self, view: memoryview) -> int:
         self.buffers.append(view)
         return len(self.buffers) - 1
+
+
+def _are_flat(tuples: Iterable[tuple[Any, ...]]) -> bool:
+    return _PLAIN.issuperset(map(type, chain.from_iterable(tuples)))
 
 
 def _datetime_bytes(value: datetime.datetime) -> bytes:
@@ -282,14 +322,19 @@ _FLAT_TUPLES: Final = msgspec.msgpack.Decoder(list[tuple[Any, ...]], ext_hook=_n
 
 
 class _Decoding:
-    """Decodes one value. Extensions hold MessagePack of their own; ``depth`` counts them."""
+    """Decodes one value. Extensions hold MessagePack of their own; ``depth`` counts them, and ``left`` is empty once an
+    `UnreadValue` was read."""
 
-    __slots__ = ("buffers", "codec", "depth")
+    __slots__ = ("buffers", "codec", "depth", "left")
 
-    def __init__(self, codec: Codec, buffers: Sequence[Buffer], depth: int) -> None:
+    def __init__(self, codec: Codec, buffers: Sequence[Buffer], depth: int, left: list[int]) -> None:
         self.codec = codec
         self.buffers = buffers
         self.depth = depth
+        self.left = left
+
+    def value(self, data: Buffer) -> Any:
+        return msgspec.msgpack.decode(data, ext_hook=self.extension)
 
     def extension(self, code: int, data: memoryview) -> object:
         match code:
@@ -322,13 +367,22 @@ class _Decoding:
                 return self.codec.tagged(tag).decode(inner)
             case 11:  # _TUPLES
                 return _FLAT_TUPLES.decode(data)
+            case 12:  # _ENCODED
+                return self._encoded(*self._inner(data, tuple[int, int]))
         raise CodecError(f"unknown extension {code}")
 
     def _inner(self, data: memoryview, shape: Any) -> Any:
         if self.depth > DEPTH_MAX:
             raise CodecError(f"nested deeper than {DEPTH_MAX}")
-        deeper = _Decoding(self.codec, self.buffers, self.depth + 1)
+        deeper = _Decoding(self.codec, self.buffers, self.depth + 1, self.left)
         return msgspec.msgpack.decode(data, type=shape, ext_hook=deeper.extension)
+
+    def _encoded(self, place: int, count: int) -> Any:
+        if not self.left or count < 0:
+            raise CodecError("a value holds more than one that was encoded before")
+        self.left.clear()
+        inner = self.buffers[place + 1 : place + 1 + count]
+        return _Decoding(self.codec, inner, self.depth + 1, self.left).value(self._buffer(place))
 
     def _buffer(self, index: int) -> Buffer:
         if not 0 <= index < len(self.buffers):

@@ -19,6 +19,7 @@ VAGUE_NAMES = {"utils", "util", "helpers", "helper", "common", "manager", "base"
 
 SHARED = {
     "meshwit.codec", "meshwit.blob", "meshwit.lazy", "meshwit.events", "meshwit.outcome", "meshwit.ids",
+    "meshwit.long_lists",
     "meshwit.records", "meshwit.version", "meshwit.text_encoding", "meshwit.written_files", "meshwit.whole_files",
 }  # fmt: skip
 """Names that every part may use."""
@@ -70,6 +71,7 @@ SHELLS = {
     "meshwit/peer/leader/leader_service.py",
     "meshwit/peer/leader/running_job.py",
     "meshwit/peer/leader/lanes_reporter.py",
+    "meshwit/peer/leader/long_work.py",
     "meshwit/peer/leader/worker_messenger.py",
     "meshwit/peer/leader/worker_reports.py",
     "meshwit/peer/worker/worker_service.py",

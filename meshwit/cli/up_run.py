@@ -22,6 +22,9 @@ from meshwit.peer.system.memory_release import keep_what_is_loaded, use_one_aren
 
 REDRAW_AFTER_S: Final = 2.0
 """Seconds between redraws for loads alone. They change all the time, and an idle peer must not be busy drawing them."""
+SWITCH_S: Final = 0.0005
+"""Wait of the loop for a thread that computes, after each of its calls of the system. With Python's 5 ms, ten reads
+take as long as a turn may; lower, and two such threads mostly wake each other."""
 REDRAW_PAUSE_S: Final = 0.2
 SUBSCRIBE_AGAIN_AFTER_S: Final = 0.5
 
@@ -46,6 +49,7 @@ def run_peer(
         CommandError: the peer could not start, or could not continue.
     """
     use_one_arena()
+    sys.setswitchinterval(SWITCH_S)
     try:
         if asyncio.run(_run(make, options, prompt, screen, ready)):
             start_again()

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from meshwit.lang.tree import Span
 from meshwit.lang.wishes import Exceeded
+from meshwit.long_lists import PART_ITEMS, parts_of
 
 CHARACTERS_PER_ITEM: Final = 16
 """An item of a collection takes about 36 bytes, a character 1 to 4."""
@@ -27,10 +28,11 @@ class HeldValues:
         items_max: items of collections that the job may hold; texts count by their length.
     """
 
-    __slots__ = ("_bound", "_fresh", "_places", "_statement", "items_max")
+    __slots__ = ("_bound", "_fresh", "_places", "_statement", "items_max", "largest")
 
     def __init__(self, items_max: int) -> None:
         self.items_max = items_max
+        self.largest = 0
         self._places: dict[int, Sequence[Any]] = {}
         self._bound = 0
         self._statement = -1
@@ -57,6 +59,8 @@ class HeldValues:
         self._fresh = self._fresh + size if statement == self._statement else size
         self._statement = statement
         self._bound += size
+        if size > self.largest:
+            self.largest = size
         if self._bound <= self.items_max:
             return size
         held = _size(self._places.values(), set()) + self._fresh
@@ -96,6 +100,8 @@ def _size(values: Any, seen: set[int]) -> int:
 
 def _holds_little(values: Collection[Any]) -> bool:
     """True if a collection contains numbers, or short texts: nothing larger than itself."""
+    if type(values) is list and len(values) > PART_ITEMS:
+        return all(map(_holds_little, parts_of(values)))
     if type(next(iter(values), None)) in _NUMBERS:
         with suppress(TypeError, OverflowError):  # to add numbers takes a fifth of the time of a look at their types
             sum(values)

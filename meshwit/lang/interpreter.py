@@ -87,6 +87,11 @@ class Interpreter:
         """True if the last `advance` stopped only to let other jobs have a turn."""
         return self._meter.steps >= self._meter.breath
 
+    @property
+    def largest_made(self) -> int:
+        """Items of the largest value that the script has made."""
+        return self._meter.held.largest
+
     def advance(self) -> list[Request]:
         """Runs until everything waits or other jobs should have a turn; returns the new requests in order."""
         self._meter.breath = self._meter.steps + self._limits.steps_per_turn

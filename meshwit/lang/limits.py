@@ -11,7 +11,7 @@ class JobLimits(msgspec.Struct, frozen=True):
     Attributes:
         steps: statements and operations of control flow. An endless loop fails after so many, about 20 s. Too low
             stops correct loops; too high lets a mistake occupy the leader for longer.
-        steps_per_turn: steps without a wish, about 10 ms, after which other jobs have a turn.
+        steps_per_turn: steps without a wish, 1 to 20 ms, after which other jobs have a turn.
         job_depth: depth of jobs that call jobs.
         branches: branches of one parallel block that run at a time; the rest wait.
         items_held: items of collections, and texts by their length, that variables hold at a time: about 2 GB. Too
@@ -21,7 +21,7 @@ class JobLimits(msgspec.Struct, frozen=True):
     """
 
     steps: int = 10_000_000
-    steps_per_turn: int = 10_000
+    steps_per_turn: int = 1_000
     job_depth: int = 100
     branches: int = 256
     items_held: int = 50_000_000

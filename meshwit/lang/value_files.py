@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from datetime import datetime, timedelta
+from decimal import Decimal
 from typing import Any, NamedTuple
 
 import msgspec
 
 from meshwit.blob import Blob
 from meshwit.lang.value_text import NESTING_MAX
+from meshwit.long_lists import types_in
 
 
 class Place(NamedTuple):
@@ -32,7 +35,7 @@ def _places(value: Any, at: tuple[int | str, ...], empty: dict[int, Any]) -> Ite
         return
     found = nested = False
     for key, part in _parts(value):
-        if part is not None and not isinstance(part, (int, float, str)):
+        if type(part) not in _PLAIN:
             nested = True
             for place in _places(part, (*at, key), empty):
                 found = True
@@ -41,15 +44,15 @@ def _places(value: Any, at: tuple[int | str, ...], empty: dict[int, Any]) -> Ite
         empty[id(value)] = value  # the reference keeps its id from being reused
 
 
-_PLAIN = frozenset((int, float, str, bool, type(None)))
+_PLAIN = frozenset((int, float, str, bool, type(None), datetime, timedelta, Decimal))
 """Types without parts, so that rows of a million numbers are passed over at once."""
 
 
 def _parts(value: Any) -> Iterable[tuple[int | str, Any]]:
     match value:
         case list() | tuple():
-            return () if _PLAIN.issuperset(map(type, value)) else enumerate(value)
-        case Mapping():
+            return () if types_in(value) <= _PLAIN else enumerate(value)
+        case dict() | Mapping():
             return value.items()
         case msgspec.Struct():
             return ((name, getattr(value, name)) for name in value.__struct_fields__)

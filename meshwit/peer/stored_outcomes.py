@@ -1,7 +1,7 @@
 """Outcomes of jobs that have ended, from the records that are stored here. Shell.
 
 Records hold what tasks and waits gave, not the values of variables: the script runs again with those answers. A long
-loop of the script runs again too: others have their turns meanwhile, and a slow outcome is read once for all who ask.
+loop of the script runs again too, so all of it runs on threads, and a slow outcome is read once for all who ask.
 """
 
 from __future__ import annotations
@@ -96,10 +96,9 @@ class StoredOutcomes:
         leader = self._leader_service.leader_of(
             program, spec.name, arguments, StepSettings(), journal=replay.journal, replicated_id=spec.id
         )
-        leader.begin_replay(self._loop.time())
+        await asyncio.to_thread(leader.begin_replay, self._loop.time())
         while leader.wants_turn:
-            await asyncio.sleep(0)
-            leader.turn(self._loop.time())
+            await asyncio.to_thread(leader.turn, self._loop.time())
         outcome = outcome_of(leader)
         end = replay.end
         if end.state is JobState.COMPLETED and leader.state is not JobState.COMPLETED:

@@ -33,6 +33,12 @@ class PlainCodec(Codec):
         except (ValueError, EOFError, TypeError) as reason:
             raise CodecError(f"not an encoded value: {reason}") from None
 
+    def decode_around(self, header: Buffer, buffers: Sequence[Buffer], name: str) -> dict[str, Any]:
+        found = self.decode(header)
+        if not isinstance(found, dict):
+            raise CodecError("not an encoded dict")
+        return found
+
 
 def _wrapped(value: object) -> Any:
     match value:

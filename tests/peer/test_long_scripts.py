@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import Coroutine
 from pathlib import Path
 from typing import Any, TypeVar
@@ -10,6 +11,7 @@ from typing import Any, TypeVar
 import msgspec
 import pytest
 
+from meshwit.events import Traced
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import PeerError, Submission
 from meshwit.peer.control.job_outline import JobOutline
@@ -78,5 +80,61 @@ def test_the_loop_turns_between_many_quick_calls(tmp_path: Path) -> None:
             turns, outcome = await turns_during(job.outcome())
             assert turns > 10
             assert outcome.returned == [3000]
+
+    asyncio.run(main())
+
+
+TABLE = """Job:Main()
+{
+    MapCollection:rows = Table.Read("rows.csv");
+    MapCollection:sorted = Transform.Sort(row in rows) => 0 - row.Number;
+    ObjectCollection:copies = Grid.ForEach(n in [1, 2, 3, 4]) => Table.Select(sorted, ["Number", "Day"]);
+    Table.Write("sorted.csv", sorted);
+    Return(copies[3][0].Number, copies[0].Count);
+}"""
+
+
+def test_the_loop_goes_through_no_long_table(tmp_path: Path) -> None:
+    """Counted in calls of functions on its thread, not in time."""
+    rows = 40_000
+    (tmp_path / "rows.csv").write_text("Number,Day\n" + "".join(f"{n},2026-03-01\n" for n in range(rows)))
+    calls = [0]
+
+    def count(frame, event, _) -> None:
+        if frame.f_code.co_name == "_run_once":
+            calls.append(0)
+        calls[-1] += event == "call"
+
+    async def main() -> None:
+        settings = PeerSettings(workers=2, blobs=tmp_path / "blobs", journal=tmp_path / "jobs.sqlite")
+        async with JobEngine(installed(), settings) as engine:
+            asked = Submission(text=TABLE, filename="job.wit", job="Main", arguments=[], roots=(tmp_path,))
+            job = await JobRequests(engine, tmp_path).submit(asked, lambda _: None)
+            sys.setprofile(count)
+            try:
+                outcome = await job.outcome()
+                _, stored = await engine.replicated.outcome(job.id)
+            finally:
+                sys.setprofile(None)
+            assert outcome.returned == [rows - 1, rows], outcome.error
+            assert stored.variables == outcome.variables
+
+    asyncio.run(main())
+    assert (tmp_path / "sorted.csv").read_text().splitlines()[1].startswith(f"{rows - 1},")
+    assert max(calls) < rows / 2
+
+
+def test_a_script_that_runs_on_a_thread_is_paused_and_cancelled(tmp_path: Path) -> None:
+    async def main() -> None:
+        async with JobEngine(installed(), PeerSettings(workers=1, blobs=tmp_path / "blobs")) as engine:
+            text = "Job:Main() { IntCollection:xs = Int.Range(0, 50000); Trace(1); Int:n = 0; While(true) { n = 1; } }"
+            asked = Submission(text=text, filename="job.wit", job="Main", arguments=[])
+            traced = asyncio.Event()
+            job = await JobRequests(engine, tmp_path).submit(asked, lambda it: isinstance(it, Traced) and traced.set())
+            await asyncio.wait_for(traced.wait(), 60)
+            await job.pause()
+            await job.resume()
+            await job.cancel()
+            assert (await job.outcome()).state is JobState.CANCELLED
 
     asyncio.run(main())

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from itertools import islice
 from typing import Any, Final
 
@@ -86,7 +87,7 @@ async def job_results(jobs: JobsApi, job: str) -> ResultsView:
     return ResultsView(
         state=outcome.state,
         script=run.script,
-        results=result_views(outcome) or await jobs.pictures(job),
+        results=await asyncio.to_thread(result_views, outcome) or await jobs.pictures(job),
         error=error.message if error is not None else "",
         line=error.line if error is not None else 0,
         trace=outcome.trace,

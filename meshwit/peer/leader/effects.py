@@ -60,6 +60,10 @@ class StepOver(msgspec.Struct, frozen=True):
     lengths: list[float] = []
 
 
+class AdvanceScript(msgspec.Struct, frozen=True):
+    """Run the script on a thread, and hand what it returns to `JobLeader.advanced`."""
+
+
 class RunInline(msgspec.Struct, frozen=True):
     """Call an inline activity in this process and answer at once; such activities return the time or random values."""
 
@@ -136,7 +140,16 @@ class JobEnded(msgspec.Struct, frozen=True):
 
 RecordEffect: TypeAlias = RecordAnswer | RecordResults | RecordConclusion | RecordIntent | RecordSleep
 Effect: TypeAlias = (
-    PrepareStep | Assign | SendToWorker | StepOver | RunInline | EmitEvent | DeliverOutcomes | JobEnded | RecordEffect
+    PrepareStep
+    | Assign
+    | SendToWorker
+    | StepOver
+    | AdvanceScript
+    | RunInline
+    | EmitEvent
+    | DeliverOutcomes
+    | JobEnded
+    | RecordEffect
 )
 
 
@@ -145,9 +158,11 @@ class WorkerReport(msgspec.Struct, frozen=True):
 
     Attributes:
         unfit: its values could not be read: the leader's own version of them is recorded.
+        values: as they were read.
     """
 
     peer: PeerId
     done: TaskResults
     buffers: Sequence[Buffer]
     unfit: bool = False
+    values: Sequence[Any] = ()

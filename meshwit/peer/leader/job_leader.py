@@ -23,7 +23,7 @@ from meshwit.lang.value_text import short_text
 from meshwit.lang.wishes import CallWish, ItemFailure, Path, Request, SleepWish, StepWish, Tracing, Wish, Withdrawal
 from meshwit.outcome import JobState, TaskFault
 from meshwit.peer.leader.common_leader import Leader
-from meshwit.peer.leader.effects import Effect, JobEnded, RunInline
+from meshwit.peer.leader.effects import AdvanceScript, Effect, JobEnded, RunInline
 from meshwit.peer.leader.item_estimates import ItemEstimates
 from meshwit.peer.leader.job_steps import JobSteps, StepAnswer
 from meshwit.peer.leader.journal import Answer, Journal
@@ -32,6 +32,7 @@ from meshwit.peer.leader.partial_results import partial_results
 from meshwit.peer.leader.progress_reporter import ProgressReporter
 from meshwit.peer.leader.questions import Question, doubtful_wishes, files_elsewhere, may_have_run
 from meshwit.peer.leader.recovered_work import RecoveredBatch
+from meshwit.peer.leader.script_runner import ScriptRunner
 from meshwit.peer.leader.script_waits import ScriptWaits
 from meshwit.peer.leader.step_run import StepOutcomes, StepRun
 from meshwit.peer.leader.step_settings import StepSettings
@@ -62,6 +63,7 @@ class JobLeader(Leader):
     Attributes:
         parameters: their texts, for a person who starts the job again.
         questions: about items, for a person to answer; set if the job ended as HELD.
+        script: runs it; after `AdvanceScript` the shell does.
     """
 
     def __init__(
@@ -88,6 +90,7 @@ class JobLeader(Leader):
         self.timeline = Timeline()
         self.questions: list[Question] = []
         self._interpreter = Interpreter(program, job, arguments, limits=limits)
+        self.script = ScriptRunner(self._interpreter, arguments)
         self._numbers = numbers
         self._limits = limits
         self._defaults = defaults
@@ -127,6 +130,7 @@ class JobLeader(Leader):
     def begin_replay(self, now: float) -> None:
         """Begin to `replay`; each `turn` goes on with it while `wants_turn` is true."""
         self._only_replays = True
+        self.script.may_leave = False
         self.start(now)
 
     def step_down(self, now: float, *, over: bool = False) -> list[Effect]:
@@ -147,15 +151,21 @@ class JobLeader(Leader):
     @property
     def wants_turn(self) -> bool:
         """True if `turn` is due: the script ran long without a wish, and yielded to others."""
-        return self._runs and (self._interpreter.ready or len(self._made) > 0)
+        return self._runs and (self.script.ready or len(self._made) > 0)
 
     def turn(self, now: float) -> list[Effect]:
         """Go on after the script has yielded."""
         return self._go_on(now)
 
+    def advanced(self, requests: list[Request], now: float) -> list[Effect]:
+        """Take what the script wishes after `AdvanceScript`."""
+        self.script.came_back(requests)
+        return self._go_on(now)
+
     def inline_answered(self, path: Path, answer: Answer, now: float) -> list[Effect]:
-        """Take the answer of an inline activity."""
-        self._answer(path, answer)
+        """Take the answer of an inline activity; one that came too late is of no use."""
+        if self.journal_effects.waits(path):
+            self._answer(path, answer)
         return self._go_on(now)
 
     def tick(self, now: float) -> list[Effect]:
@@ -272,15 +282,20 @@ class JobLeader(Leader):
         if self._had_long_answer:
             self._had_long_answer = False
             return self._take_effects()
-        while self._runs and (self._interpreter.ready or self._made.due):
-            if self._interpreter.ready:
-                since = self.journal_effects.answers
-                for request in self._interpreter.advance():
+        script = self.script
+        while self._runs and (script.ready or self._made.due):
+            if script.ready:
+                advanced = script.advance(self.journal_effects.answers)
+                if advanced is None:
+                    self._effects.append(AdvanceScript())
+                    continue
+                since, requests = advanced
+                for request in requests:
                     self._request(request, since, now)
-                if self._interpreter.state is not InterpreterState.RUNNING:
+                if script.is_over:
                     self._interpreter_ended(now)
                     break
-                if self._interpreter.ready and not self._interpreter.out_of_breath:
+                if script.ready and not script.out_of_breath:
                     continue
                 if self._made.has_long:
                     break
@@ -291,7 +306,7 @@ class JobLeader(Leader):
             for wish, since in self._made.take():
                 self.journal_effects.wished(wish.path, since)
                 self._begin(wish, now)
-            if self._interpreter.out_of_breath:
+            if script.out_of_breath:
                 break
         return self._take_effects()
 
@@ -345,11 +360,8 @@ class JobLeader(Leader):
     def _answer(self, path: Path, answer: Answer, *, concludes: bool = False) -> None:
         self._made.over(path)
         self._answers.record(path, answer, concludes=concludes)
-        if answer.failure is not None:
-            self._interpreter.fail(path, answer.failure)
-        else:
-            self._interpreter.resolve(path, answer.value)
-            self._had_long_answer |= isinstance(answer.value, list) and len(answer.value) >= LONG
+        self.script.answer(path, answer.value, answer.failure)
+        self._had_long_answer |= isinstance(answer.value, list) and len(answer.value) >= LONG
 
     def _trace(self, request: Tracing, now: float) -> None:
         self._traced += len(request.text)

@@ -8,6 +8,7 @@ import secrets
 import time
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, assert_never
 
@@ -16,10 +17,12 @@ from meshwit.events import Lane
 from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.expression_compiler import fail_with
+from meshwit.lang.wishes import Request
 from meshwit.outcome import JobState, Outcome, TaskFault
 from meshwit.peer.leader.activity_estimates import ActivityEstimates, fingerprints
 from meshwit.peer.leader.blob_origins import BlobOrigins
 from meshwit.peer.leader.effects import (
+    AdvanceScript,
     DeliverOutcomes,
     Effect,
     EmitEvent,
@@ -40,6 +43,7 @@ from meshwit.peer.leader.explanations import explain, outcome_of
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.journal import Answer, Journal
 from meshwit.peer.leader.lanes_reporter import LanesReporter
+from meshwit.peer.leader.long_work import LongWork
 from meshwit.peer.leader.running_job import OnEvent, OnOutcomes, RunningJob
 from meshwit.peer.leader.step_settings import StepSettings
 from meshwit.peer.leader.stream_leader import StreamLeader
@@ -114,6 +118,7 @@ class LeaderService:
         self._steps: dict[int, RunningJob] = {}
         self._origins = BlobOrigins()
         self._messenger = WorkerMessenger(me, codec, store, send, self._origins.of_all, self.heard, stored, owners)
+        self._long_work = LongWork(self._messenger, self.heard, self.perform)
         self._reports = WorkerReports(
             me, codec, fetch, self._origins, self.workers, self._steps, self.heard, self.perform
         )  # fmt: skip
@@ -123,6 +128,7 @@ class LeaderService:
         """Cancel all jobs."""
         for job in list(self.jobs):
             self.cancel(job)
+        self._long_work.close()
         self._messenger.close()
         self._lanes_reporter.close()
         self._reports.close()
@@ -277,18 +283,22 @@ class LeaderService:
                 case Assign():
                     self._assign(effect)
                 case SendToWorker(peer=peer, message=message):
-                    self._messenger.send(peer, message)
+                    if not self._long_work.holds(message.step, effect):
+                        self._messenger.send(peer, message)
                 case StepOver(step=step, activity=activity, seen=seen, items=items, lengths=lengths):
                     self._steps.pop(step, None)
-                    self._messenger.forget(step)
+                    self._forget(step)
                     self.speeds.learn(activity, seen)
                     if lengths and (prints := fingerprints(self._codec, items)) is not None:
                         self.lengths.learn(activity, prints, lengths)
+                case AdvanceScript():
+                    self._long_work.advance(job, self._advanced)
                 case RunInline() if (calls := calls + 1) > QUICK_CALLS_PER_TURN:
                     self._loop.call_soon(self._go_on, job, effect)
                 case RunInline():
-                    answer = self._call_inline(effect)
-                    pending += job.leader.inline_answered(effect.path, answer, self._loop.time())
+                    if not self._long_work.calls(effect, self._call_inline, partial(self._answer_inline, job, effect)):
+                        answer = self._call_inline(effect)
+                        pending += job.leader.inline_answered(effect.path, answer, self._loop.time())
                 case DeliverOutcomes(outcomes=outcomes):
                     assert job.on_outcomes is not None
                     job.on_outcomes(outcomes)
@@ -309,6 +319,15 @@ class LeaderService:
             self._lanes_reporter.start()
         return recorded
 
+    def _advanced(self, job: RunningJob, requests: list[Request]) -> None:
+        if job in self.jobs:
+            assert isinstance(job.leader, JobLeader)
+            self.perform(job, job.leader.advanced(requests, self._loop.time()))
+
+    def _answer_inline(self, job: RunningJob, effect: RunInline, answer: Answer) -> None:
+        if job in self.jobs:
+            self.perform(job, job.leader.inline_answered(effect.path, answer, self._loop.time()))
+
     def _go_on(self, job: RunningJob, effect: Effect) -> None:
         """Perform an effect for which a job had no time in its last turn."""
         if job in self.jobs:
@@ -319,15 +338,23 @@ class LeaderService:
         job.unschedule()
         for step in [step for step, running in self._steps.items() if running is job]:
             del self._steps[step]
-            self._messenger.forget(step)
+            self._forget(step)
         job.ended.set()
+
+    def _forget(self, step: int) -> None:
+        self._long_work.forget(step)
+        self._messenger.forget(step)
 
     def _prepare(self, job: RunningJob, effect: PrepareStep) -> None:
         self._steps[effect.step] = job
+        if self._long_work.holds(effect.step, effect) or self._long_work.encodes(job, effect):
+            return
         worker = self.workers.get(effect.peer)
         self._messenger.open(job, effect, same_person=worker is not None and worker.own)
 
     def _assign(self, effect: Assign) -> None:
+        if self._long_work.holds(effect.step, effect):
+            return
         unsendable = self._messenger.assign(effect)
         if unsendable is not None:
             self._loop.call_soon(self._fail_unsendable, effect, unsendable)

@@ -134,7 +134,7 @@ class WorkerMessenger:
         settings, own = effect.settings, effect.peer == self._me
         blobs, calling = encoded.blobs, job.calling
         if calling is not None:
-            blobs = blobs if own else [*blobs, *calling.modules]
+            blobs = blobs if own else [*blobs, *calling.modules, *calling.stored.values()]
             calling = calling if own else calling.elsewhere(same_person=same_person)
         opened = OpenStep(
             effect.step, job.id, encoded.header, settings.priority, settings.one_at_a_time, sorted(settings.exclusive),
@@ -197,21 +197,33 @@ class WorkerMessenger:
 
     # --- encoding ----------------------------------------------------------------------------------------------
 
+    def knows(self, step: int) -> bool:
+        """True if a step is encoded, or cannot be."""
+        return step in self._steps or step in self._unsendable
+
+    def encode(self, effect: PrepareStep) -> EncodedStep | str:
+        """Encode a step, on any thread; returns the reason if its captured values cannot be encoded."""
+        try:
+            header, buffers, blobs = self._codec.encode_with_blobs(
+                {"task": pack(effect.task), "captured": effect.captured}
+            )
+        except (CodecError, OSError) as reason:
+            return str(reason) or "its values cannot be encoded"
+        names = (call.activity.name for call in activities_in(effect.task))
+        return EncodedStep(header, buffers, list(blobs), wanted_for(names, self._owners))
+
+    def take(self, step: int, encoded: EncodedStep | str) -> None:
+        """Take what `encode` returned."""
+        if isinstance(encoded, str):
+            self._unsendable[step] = encoded
+        else:
+            self._steps[step] = encoded
+
     def _encoded(self, effect: PrepareStep) -> EncodedStep | None:
         """The step, encoded at the first call; None if its captured values cannot be encoded."""
-        encoded = self._steps.get(effect.step)
-        if encoded is None and effect.step not in self._unsendable:
-            try:
-                header, buffers, blobs = self._codec.encode_with_blobs(
-                    {"task": pack(effect.task), "captured": effect.captured}
-                )
-            except (CodecError, OSError) as reason:
-                self._unsendable[effect.step] = str(reason) or "its values cannot be encoded"
-                return None
-            names = (call.activity.name for call in activities_in(effect.task))
-            software = wanted_for(names, self._owners)
-            encoded = self._steps[effect.step] = EncodedStep(header, buffers, list(blobs), software)
-        return encoded
+        if not self.knows(effect.step):
+            self.take(effect.step, self.encode(effect))
+        return self._steps.get(effect.step)
 
     def _with_holders(self, opened: OpenStep, encoded: EncodedStep) -> OpenStep:
         """Name the peers that have the step's blobs: their makers, and workers that got the step before."""

@@ -12,7 +12,8 @@ from meshwit.ids import PeerId
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.blob_origins import BlobOrigins
 from meshwit.peer.leader.effects import Effect, WorkerReport
-from meshwit.peer.leader.reported_results import read_results
+from meshwit.peer.leader.long_values import LONG_BYTES
+from meshwit.peer.leader.reported_results import ReportedResults, read_results
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.tasks import (
@@ -80,6 +81,7 @@ class WorkerReports:
         self._perform = perform
         self._loop = asyncio.get_running_loop()
         self._tasks: set[asyncio.Task[None]] = set()
+        self._behind: dict[tuple[PeerId, int], list[tuple[ToLeader, Sequence[Buffer]]]] = {}
         self._told: dict[PeerId, tuple[float, list[ToldFraction]]] = {}
 
     def lanes_elsewhere(self) -> Iterator[Lane]:
@@ -108,11 +110,18 @@ class WorkerReports:
         job = self._steps.get(message.step)
         if job is None:
             return
+        behind = self._behind.get((peer, message.step))
+        if behind is not None:
+            behind.append((message, buffers))
+            return
         leader = job.leader
         match message:
             case TaskResults():
                 if message.blobs and peer != self._me:
                     self._spawn(self._take_with_blobs(peer, message, buffers))
+                elif len(message.header) >= LONG_BYTES and message.items.sane:
+                    self._behind[peer, message.step] = []
+                    self._spawn(self._take_long(peer, message, buffers))
                 else:
                     self._take_results(peer, message, buffers, {})
             case BatchesBegun(step=step, batches=batches):
@@ -140,18 +149,32 @@ class WorkerReports:
         faults = {number: TaskFault("unencodable", reason) for number in report.items.numbers} if reason else {}
         self._take_results(peer, report, buffers, faults)
 
+    async def _take_long(self, peer: PeerId, report: TaskResults, buffers: Sequence[Buffer]) -> None:
+        """Take results that take long to read, on a thread. What the peer says of the step meanwhile comes after
+        them."""
+        try:
+            read = await asyncio.to_thread(read_results, report, buffers, self._codec, {})
+        finally:
+            behind = self._behind.pop((peer, report.step))
+        self._take_read(peer, report, buffers, read)
+        for message, its_buffers in behind:
+            self.received(peer, message, its_buffers)
+
     def _take_results(
         self, peer: PeerId, report: TaskResults, buffers: Sequence[Buffer], faults: Mapping[int, TaskFault]
     ) -> None:
+        if report.step in self._steps and report.items.sane:
+            self._take_read(peer, report, buffers, read_results(report, buffers, self._codec, faults))
+
+    def _take_read(self, peer: PeerId, report: TaskResults, buffers: Sequence[Buffer], read: ReportedResults) -> None:
         job = self._steps.get(report.step)
-        if job is None or not report.items.sane:
+        if job is None:
             return
-        read = read_results(report, buffers, self._codec, faults)
         effects = job.leader.results(
             report.step, peer, read.numbers, read.values, read.seconds, read.faults, report.outputs, report.worker,
             self._loop.time(),
         )  # fmt: skip
-        received = WorkerReport(peer, report, buffers, read.unfit)
+        received = WorkerReport(peer, report, buffers, read.unfit, read.values)
         recorded = self._perform(job, effects, received)
         if report.number and not recorded and job.recorder is not None:
             job.recorder.nothing_new(job, received)

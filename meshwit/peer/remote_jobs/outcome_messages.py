@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, TypeAlias
 
@@ -10,6 +11,7 @@ import msgspec
 from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.ids import PeerId
 from meshwit.outcome import JobError, Outcome
+from meshwit.peer.leader.long_values import LONG_BYTES
 from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.remote_jobs import JobOutcome
 from meshwit.peer.protocol.tasks import BlobRef
@@ -36,6 +38,8 @@ class OutcomeReader:
         reason = await self._fetch(blobs, [peer]) if blobs else ""
         if reason:
             raise FilesMissingError(reason)
+        if len(message.header) >= LONG_BYTES:
+            return await asyncio.to_thread(read_outcome, message, buffers, self._codec)
         return read_outcome(message, buffers, self._codec)
 
 

@@ -14,6 +14,7 @@ from meshwit.codec import Codec
 from meshwit.ids import PeerId
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control.api import PeerError
+from meshwit.peer.leader.long_values import is_long
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.protocol.event_encoding import encode_printable
 from meshwit.peer.protocol.job_script import JobScript
@@ -149,8 +150,15 @@ class RemoteJobsServer:
             self._send_outcome(peer, message.key, script, outcome)
 
     def _send_outcome(self, peer: PeerId, key: int, script: JobScript, outcome: Outcome) -> None:
-        message, buffers = outcome_message(key, script, outcome, self._codec)
-        self._send(peer, message, buffers)
+        write = partial(outcome_message, key, script, outcome, self._codec)
+
+        async def send_long() -> None:
+            self._send(peer, *await asyncio.to_thread(write))
+
+        if is_long([*outcome.variables.values(), *outcome.returned, *outcome.partial.values()]):
+            self._spawn(send_long())
+        else:
+            self._send(peer, *write())
 
     def _closed(self, key: tuple[PeerId, int], ended: RunningJob | None) -> None:
         """Forget a watcher, and send it the outcome if the job has ended."""

@@ -42,6 +42,8 @@ CHUNK_BYTES_MAX: Final = 4 * 1024 * 1024
 """Size from which a chunk of results takes no more."""
 RECENT_BYTES_MAX: Final = 64 * 1024 * 1024
 """Limit for the records that stay in memory after they were written, since standbys are about to need them."""
+_LIST_OF_ONE: Final = b"\x91"
+"""In MessagePack; the item follows."""
 
 
 class _Chunk:
@@ -105,7 +107,7 @@ class RecordBuilder:
                 if answer.failure is not None:
                     self.add(AnswerRecord(path, since, None, answer.failure))
                 else:
-                    self._add_answer(path, since, answer.value)
+                    self._add_answer(path, since, answer.value, report)
             case RecordConclusion(path=path, since=since, failure=failure):
                 self._chunks.pop(path, None)
                 self.add(StepEndRecord(path, since, failure))
@@ -148,9 +150,9 @@ class RecordBuilder:
 
     # --- inside ------------------------------------------------------------------------------------------------------
 
-    def _add_answer(self, path: Path, since: int, value: Any) -> None:
+    def _add_answer(self, path: Path, since: int, value: Any, report: WorkerReport | None) -> None:
         try:
-            content, buffers = content_of(self._codec, value)
+            content, buffers = _as_reported(value, report) or content_of(self._codec, value)
         except (CodecError, OSError) as reason:
             self.add(AnswerRecord(path, since, None, Failure(f"the value could not be recorded: {reason}")))
             return
@@ -187,6 +189,14 @@ def content_of(codec: Codec, value: object) -> tuple[Content, list[Buffer]]:
     """Encode a value for a record; returns its content and its buffers. Raises CodecError."""
     header, buffers, blobs = codec.encode_with_blobs(value)
     return Content(header, [each.nbytes for each in buffers], list(blobs)), list(buffers)
+
+
+def _as_reported(value: object, report: WorkerReport | None) -> tuple[Content, list[Buffer]] | None:
+    """As `content_of`, without the work, if the value is the only one of a worker's report."""
+    if report is None or report.unfit or report.done.header[:1] != _LIST_OF_ONE or report.values[0] is not value:
+        return None
+    sizes = [memoryview(each).nbytes for each in report.buffers]
+    return Content(bytes(report.done.header[1:]), sizes, list(report.done.blobs)), list(report.buffers)
 
 
 def _size(record: LogRecord) -> int:

@@ -77,6 +77,7 @@ class MemoryTrimmer:
         self._collecting_s = 0.0
         self._left = 0
         self._begun = 0
+        self._was_busy = False
         self._usual = gc.get_threshold()
 
     def job_began(self) -> None:
@@ -98,7 +99,8 @@ class MemoryTrimmer:
 
     def _trim(self) -> None:
         self._timer = None
-        is_busy = self._is_busy()
+        was_busy, self._was_busy = self._was_busy, self._is_busy()
+        is_busy = was_busy or self._was_busy  # values of a job are held for some seconds after its end
         if not is_busy or (self._begun > 1 and self._collecting_s < PAUSE_S):
             self._collecting_s = collect()
         self._begun = 0

@@ -75,8 +75,8 @@ class TaskPrograms:
         """
         if reason := unlike(self._software, opened.software):
             raise StepRefusedError(reason)
-        sent = self._codec.decode(opened.header, self._all_buffers(opened, buffers))
-        if not isinstance(sent, dict) or not isinstance(sent.get("captured"), list):
+        sent = self._codec.decode_around(opened.header, self._all_buffers(opened, buffers), "captured")
+        if "captured" not in sent:
             raise StepRefusedError("what was sent is no step")
         controllers, activity = self._controllers(sent.get("task"), own=own)
         if reason := self._package_change(controllers):

@@ -2,34 +2,40 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Hashable, Sequence
 from typing import Any, Final
 
 from meshwit.lang.equality import same
 from meshwit.lang.types import describe
 from meshwit.lang.value_text import NESTING_MAX
+from meshwit.long_lists import sorted_in_parts
 from meshwit.plugins.natural_order import key_for
 
 _PARTS_MAX: Final = 1_000_000
 """Parts of one value that are compared. An array can effectively contain itself, and so be endless."""
 
 
-def sort_keys(values: Sequence[Any]) -> list[tuple[bool, Any]]:
-    """The keys to sort by: numbers in texts count by their value, NULL comes last."""
+def sort_keys(values: Sequence[Any]) -> list[Any]:
+    """The keys to sort by: numbers in texts count by their value."""
     key = key_for(value for value in values if isinstance(value, str))
-    return [(value is None, key(value) if isinstance(value, str) else value) for value in values]
+    return [key(value) if isinstance(value, str) else value for value in values]
 
 
 def in_order(items: Sequence[Any], keys: Sequence[Any], *, descending: bool = False) -> list[Any]:
-    """The items in the order of their keys; equal ones keep theirs. Raises ValueError if keys cannot be compared."""
+    """The items in the order of their keys; equal ones keep theirs. NULL and NaN come last in either order. Raises
+    ValueError if keys cannot be compared."""
+    given: list[int] = []
+    missing: list[int] = []
+    for at, key in enumerate(keys):
+        (missing if key is None or (isinstance(key, float) and math.isnan(key)) else given).append(at)
     try:
         made = sort_keys(keys)
-        places = sorted(range(len(items)), key=made.__getitem__, reverse=descending)
+        # In tuples, equal keys are not asked for their order, which maps and records do not have.
+        places = sorted_in_parts(given, lambda at: (made[at],), reverse=descending)
     except TypeError:
         raise ValueError("only values of one kind can be put in order, such as numbers, dates or texts") from None
-    if descending:  # NULL comes last in either order
-        places = [at for at in places if keys[at] is not None] + [at for at in places if keys[at] is None]
-    return [items[at] for at in places]
+    return [items[at] for at in places + missing]
 
 
 def identity(value: Any) -> Hashable:
@@ -66,6 +72,6 @@ def extreme(values: Sequence[Any], choose: Callable[..., Any], name: str) -> Any
         raise ValueError(f"{name} of nothing: the collection has no values")
     keys = sort_keys(given)
     try:
-        return given[choose(range(len(given)), key=keys.__getitem__)]
+        return given[choose(range(len(given)), key=lambda at: (keys[at],))]
     except TypeError:
         raise ValueError(f"{name} needs values of one kind, such as numbers, dates or texts") from None

@@ -1,0 +1,85 @@
+"""Longest wait for a peer while it leads a large job: `python -m benchmarks.loop_holds`.
+
+Two peers run on this device: one leads, the other works and stands by. The leader's control API is asked every 5 ms,
+from the start of a job until its outcome has arrived, and the slowest answer counts. That is the longest time for which
+its loop was held, and whatever the system adds. The best of all rounds counts.
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import http.client
+import tempfile
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from benchmarks.household import CONTROLLER
+from benchmarks.long_script import long_script
+from benchmarks.loopback import Peers
+from benchmarks.ratio import Verdict, at_most, main
+from meshwit.peer.control import runtime_file
+
+ROWS = 200_000
+LONGEST_MS = 50
+STEP = """Job:Main()
+{{
+    LongCollection:values = Grid.ForEach(number in Int.Range(0, {})) => Long(number);
+    Return(values.Count);
+}}
+"""
+SCRIPTS = {
+    "a script of 10,000 lines": long_script(10_000),
+    "a loop of 500,000 rounds": "Job:Main() { Long:sum = 0; Loop(500000) { sum = sum + 3; } }",
+    f"a table of {ROWS:,} rows": """Job:Main()
+{
+    MapCollection:sales = Table.Read("sales.csv");
+    MapCollection:large = Transform.Filter(row in sales) => row.Amount > 10;
+    MapCollection:sorted = Transform.Sort(row in large) => row.Amount;
+    Table.Write("sorted.csv", Table.Select(sorted, ["Day", "Amount"]));
+    Return(sorted.Count);
+}
+""",
+    "a step of 1,000,000 items": STEP.format(1_000_000),
+    "a step of 10,000,000 items": STEP.format(10_000_000),
+}
+
+
+def loop_holds(options: argparse.Namespace) -> list[Verdict]:
+    with tempfile.TemporaryDirectory() as name, contextlib.chdir(name):
+        rows = (f"{n},2026-03-{n % 28 + 1:02},shop {n % 97},{n * 7919 % 10_000 / 10}\n" for n in range(ROWS))
+        Path("sales.csv").write_text("Number,Day,Shop,Amount\n" + "".join(rows))
+        peers = Peers(Path(name), "Chores", CONTROLLER)
+        try:
+            peers.up("leader")
+            [(_, leader)] = runtime_file.running(peers.home)
+            peers.up("standby")
+            verdicts = []
+            for title, script in SCRIPTS.items():
+                Path("work.wit").write_text(script)
+                waits = [1000 * _longest_wait(peers, leader) for _ in range(options.rounds)]
+                print(f"{title}: {', '.join(f'{each:.0f}' for each in waits)} ms", flush=True)
+                verdicts.append(at_most(f"longest wait beside {title}", LONGEST_MS, min(waits), "ms"))
+            return verdicts
+        finally:
+            peers.command("down", "--all")
+
+
+def _longest_wait(peers: Peers, leader: runtime_file.RuntimeFile) -> float:
+    longest = 0.0
+    connection = http.client.HTTPConnection("127.0.0.1", leader.port)
+    with contextlib.closing(connection), ThreadPoolExecutor(1) as thread:
+        job = thread.submit(peers.command, "run", "work.wit", "--quiet")
+        while not job.done():
+            began = time.perf_counter()
+            connection.request("GET", "/v1/nothing", headers={"Authorization": f"Bearer {leader.token}"})
+            connection.getresponse().read()
+            longest = max(longest, time.perf_counter() - began)
+            time.sleep(0.005)
+        job.result()
+    return longest
+
+
+if __name__ == "__main__":
+    main([loop_holds], __doc__)

@@ -1,0 +1,91 @@
+"""Works through long lists in parts, so that other threads run in between.
+
+A function in C holds Python's global lock until it returns: one call on a million items stops the loop of a peer, on
+whichever thread it is made.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+T = TypeVar("T")
+
+PART_ITEMS: Final = 10_000
+"""Items of one part: rows of a table take some 5 ms to be encoded or sorted."""
+PART_BYTES: Final = 512 * 1024
+"""MessagePack of one part, which takes as long to be decoded."""
+_ITEM_BYTES_MIN: Final = 16
+"""Shorter items, such as numbers, are decoded faster than they are told apart."""
+_LEVELS: Final = 4
+"""Depth to which long lists are looked for; each level reads over all bytes once."""
+
+_ITEMS: Final = msgspec.msgpack.Decoder(list[msgspec.Raw])
+FIELDS: Final = msgspec.msgpack.Decoder(dict[str, msgspec.Raw])
+"""Decodes the names of a map, and leaves its values as they are."""
+
+
+def parts_of(values: Sequence[T]) -> Iterator[Sequence[T]]:
+    """The values in parts."""
+    return (values[first : first + PART_ITEMS] for first in range(0, len(values), PART_ITEMS))
+
+
+def types_in(values: Sequence[Any]) -> set[type]:
+    """The types of the values."""
+    if len(values) <= PART_ITEMS:
+        return set(map(type, values))
+    return {kind for part in parts_of(values) for kind in set(map(type, part))}
+
+
+def sorted_in_parts(values: Sequence[T], key: Callable[[T], Any], *, reverse: bool = False) -> list[T]:
+    """As `sorted`."""
+    runs = [sorted(part, key=key, reverse=reverse) for part in parts_of(values)]
+    return runs[0] if len(runs) == 1 else list(heapq.merge(*runs, key=key, reverse=reverse))
+
+
+def encoded_in_parts(values: Sequence[T], encode: Callable[[Sequence[T]], bytes]) -> bytes:
+    """A list as MessagePack; `encode` writes a short one."""
+    parts = (encode(part)[len(_list_mark(len(part))) :] for part in parts_of(values))
+    return b"".join([_list_mark(len(values)), *parts])
+
+
+def decoded_in_parts(data: Any, decode: Callable[[Any], Any], levels: int = _LEVELS) -> Any:
+    """The value in MessagePack; `decode` reads a short one."""
+    if len(data) <= PART_BYTES or not levels:
+        return decode(data)
+    view = memoryview(data)
+    mark = view[0]
+    if 0x80 <= mark < 0x90 or mark == 0xDE:  # a map of up to 65,535
+        return {name: decoded_in_parts(value, decode, levels - 1) for name, value in FIELDS.decode(data).items()}
+    is_list = 0x90 <= mark < 0xA0 or mark in (0xDC, 0xDD)
+    if not is_list or (mark == 0xDD and len(data) < _ITEM_BYTES_MIN * int.from_bytes(view[1:5], "big")):
+        return decode(data)
+    values = []
+    for part in _grouped(_ITEMS.decode(data)):
+        if len(part) == 1:
+            values.append(decoded_in_parts(part[0], decode, levels - 1))
+        else:
+            values += decode(b"".join([_list_mark(len(part)), *part]))
+    return values
+
+
+def _grouped(items: Iterable[Any]) -> Iterator[list[Any]]:
+    """Encoded items in parts; a longer item is a part by itself."""
+    part: list[Any] = []
+    size = 0
+    for item in items:
+        size += len(item)
+        if part and size > PART_BYTES:
+            yield part
+            part, size = [], len(item)
+        part.append(item)
+    yield part
+
+
+def _list_mark(count: int) -> bytes:
+    if count < 16:
+        return bytes([0x90 + count])
+    return b"\xdc" + count.to_bytes(2, "big") if count < 65_536 else b"\xdd" + count.to_bytes(4, "big")

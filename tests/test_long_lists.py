@@ -1,0 +1,62 @@
+"""Long lists give the same in parts as in one go."""
+
+from __future__ import annotations
+
+import datetime
+import random
+
+import msgspec
+import pytest
+
+from meshwit.codec import Codec, CodecError, UnreadValue
+from meshwit.long_lists import PART_BYTES, PART_ITEMS, decoded_in_parts, sorted_in_parts
+
+codec = Codec()
+DAY = datetime.datetime(2026, 3, 1)
+
+
+@pytest.mark.parametrize("count", [PART_ITEMS, PART_ITEMS + 1, PART_ITEMS + 16, 65_535, 65_536])
+def test_a_long_list_is_plain_messagepack(count):
+    values = [{"number": number} for number in range(count)]
+    assert codec.encode(values)[0] == msgspec.msgpack.encode(values)
+
+
+@pytest.mark.parametrize(
+    "item", [lambda n: (n, "a"), lambda n: {"day": DAY, "n": n}, lambda n: n << 49, lambda n: [(n, DAY)] if n else None]
+)
+def test_long_values_come_back_as_they_were(item):
+    value = {"first": 1, "rows": [[item(number) for number in range(70_000)], b"x" * 100_000]}
+    assert codec.decode(*codec.encode(value)) == value
+
+
+def test_no_part_of_a_table_is_decoded_that_is_longer_than_a_part():
+    value = {"variables": [7, [{"name": f"the row {number}"} for number in range(100_000)], 8]}
+    lengths = []
+
+    def decode(data):
+        lengths.append(len(data))
+        return msgspec.msgpack.decode(data)
+
+    assert decoded_in_parts(msgspec.msgpack.encode(value), decode) == value
+    assert max(lengths) <= PART_BYTES + 5 < sum(lengths)
+
+
+def test_a_long_value_that_is_cut_is_refused():
+    with pytest.raises(CodecError):
+        codec.decode(codec.encode(["a text of some length"] * 100_000)[0][:-3])
+
+
+@pytest.mark.parametrize("reverse", [False, True])
+@pytest.mark.parametrize("count", [0, 5, 3 * PART_ITEMS + 1])
+def test_equal_items_keep_their_order(count, reverse):
+    key = random.Random(1).choices(range(50), k=count).__getitem__
+    assert sorted_in_parts(range(count), key, reverse=reverse) == sorted(range(count), key=key, reverse=reverse)
+
+
+def test_a_value_is_passed_on_without_being_read():
+    sent = {"task": [b"t" * 70_000], "captured": [DAY, b"c" * 80_000]}
+    passed = codec.decode_around(*codec.encode(sent), "captured")
+    assert isinstance(passed["captured"], UnreadValue)
+    assert codec.decode(*codec.encode(passed)) == sent
+    with pytest.raises(CodecError, match="more than one"):
+        codec.decode(*codec.encode([passed, passed]))
