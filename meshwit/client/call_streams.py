@@ -23,6 +23,7 @@ import msgspec
 from meshwit.bench.allowed_functions import capabilities_for, needed_for
 from meshwit.blob import Blob
 from meshwit.client import remote_streams, session
+from meshwit.client.call_groups import CallGroup
 from meshwit.client.direct_calls import DirectCalls
 from meshwit.client.function_calls import PackedFunction, pack_call, pack_function
 from meshwit.client.import_names import import_name
@@ -159,12 +160,30 @@ class CallStreams:
             explained(reason, function)
             return [_failed(reason) for _ in calls]
         stream = stream or self._stream(PICKLED if packed.code is None else BY_VALUE, needs)
-        found = [self._packed(function, packed, call, stream, always_code=limited) for call in calls]
+        found = [self._packed(function, packed, call, always_code=limited) for call in calls]
+        if stream.takes_blobs:
+            self._arrays.share([each[1] for each in found if isinstance(each, tuple)])
         if len(found) == 1 and isinstance(found[0], tuple) and not places and stream.shortcut is not None:
             return [stream.shortcut.submit(found[0]) or stream.submit(found[0])]
         good = [at for at, each in enumerate(found) if isinstance(each, tuple)]
         submitted = iter(stream.submit_many([found[at] for at in good], [places[at] for at in good] if places else ()))
         return [next(submitted) if isinstance(each, tuple) else each for each in found]
+
+    def call_group(
+        self, function: Callable[..., Any], calls: list[tuple[Any, ...]], needs: StreamNeeds, first: int
+    ) -> CallGroup | None:
+        """Run calls of a `map` as one task, from the place `first` on; None if they have to go one by one."""
+        if needs.retries or self._shared_module(function):
+            return None
+        try:
+            packed = self._functions.packed(function)
+            with_code = packed.code is not None or self._tasks_max is not None
+            stream = self._stream(BY_VALUE if with_code else PICKLED, needs)
+            if isinstance(packed.code, Blob) or not stream.takes_blobs:
+                return None
+            return CallGroup(stream, packed, calls, first, with_code=with_code)
+        except Exception:  # one by one, each call gets its own error
+            return None
 
     def call_activity(
         self, name: str, calls: list[Call], needs: StreamNeeds, places: Sequence[int] = ()
@@ -182,7 +201,10 @@ class CallStreams:
     def call_pickled(self, call: bytes, buffers: list[memoryview], needs: StreamNeeds) -> Future[Any]:
         """Run a call that is already pickled. Raises RuntimeError once closed."""
         stream = self._stream(PICKLED if b"cloudpickle" not in call else CODE_PICKLED, needs)
-        return stream.submit((call, self._crossing(buffers, stream)))
+        crossing = [*buffers]
+        if stream.takes_blobs:
+            self._arrays.share([crossing])
+        return stream.submit((call, crossing))
 
     def close(self, *, cancel_waiting: bool = False) -> None:
         """Accept no more calls; with `cancel_waiting` cancel those that have not left."""
@@ -225,7 +247,7 @@ class CallStreams:
         return module if any(name in self._allowed for name in capabilities_for(module)) else ""
 
     def _packed(
-        self, function: Callable[..., Any], packed: PackedFunction, call: Call, stream: Stream, *, always_code: bool
+        self, function: Callable[..., Any], packed: PackedFunction, call: Call, *, always_code: bool
     ) -> tuple[Any, ...] | Future[Any]:
         """The item for a call, or a future that has failed because it cannot be pickled."""
         try:
@@ -234,10 +256,7 @@ class CallStreams:
             return _failed(explained(reason, function, *call))
         if always_code and not code:
             code = [None]
-        return head, self._crossing(buffers, stream), *code
-
-    def _crossing(self, buffers: list[memoryview], stream: Stream) -> list[memoryview | Blob]:
-        return [self._arrays.crossing(each) if stream.takes_blobs else each for each in buffers]
+        return head, buffers, *code
 
     def _stream(self, form: CallForm, needs: StreamNeeds) -> Stream:
         version = code_version(), environment_version(), settings_version()

@@ -12,33 +12,28 @@ from __future__ import annotations
 
 import atexit
 import copy
-import itertools
-import math
 import os
 import threading
-import warnings
-from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence, Sized
 from concurrent.futures import Executor as FuturesExecutor
 from concurrent.futures import Future
 from types import TracebackType
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 
 from meshwit.bench.sizes import size_in_bytes
-from meshwit.client import session
 from meshwit.client.call_streams import NO_FUNCTION as NO_FUNCTION
 from meshwit.client.call_streams import NO_PICKLE as NO_PICKLE
 from meshwit.client.call_streams import Call, CallStreams
 from meshwit.client.import_names import import_name as import_name
+from meshwit.client.map_runs import AHEAD_MAX as AHEAD_MAX
+from meshwit.client.map_runs import CHUNK as CHUNK
+from meshwit.client.map_runs import CHUNK_MAX as CHUNK_MAX
+from meshwit.client.map_runs import MapRun
 from meshwit.client.progress_line import ProgressLine
 from meshwit.peer.protocol.stream_needs import StreamNeeds
 
-AHEAD_MAX: Final = 4096
-"""Results that `map` computes before they are taken."""
-CHUNK: Final = 64
-CHUNK_MAX: Final = 1024
 Function = str | Callable[..., Any]
 
 
@@ -81,7 +76,7 @@ class Executor(FuturesExecutor):
         self._streams = CallStreams(here=here, tasks_max=max_workers, initializer=prepare)
         self._needs = StreamNeeds(requires, retries, cores, size_in_bytes(memory))
         self._lock = threading.Lock()
-        self._runs: list[_MapRun] = []
+        self._runs: list[MapRun] = []
         """Calls of `map` that have not all been submitted."""
         self.on_demand = False
         """The program may end before the calls have."""
@@ -169,14 +164,19 @@ class Executor(FuturesExecutor):
             progress: show how many calls have ended, and the time left, in terminals and notebooks.
         """
         sizes = [len(each) for each in iterables if isinstance(each, Sized)]
-        run = _MapRun(fn, ((each, {}) for each in zip(*iterables, strict=False)), bool(sizes))
-        if progress:
-            run.progress = ProgressLine(min(sizes, default=None))
-        self._fill(run, CHUNK)
+        run = MapRun(
+            zip(*iterables, strict=False),
+            bool(sizes),
+            lambda calls, first: self._submit(fn, [(each, {}) for each in calls], range(first, first + len(calls))),
+            lambda calls, first: (
+                None if isinstance(fn, str) else self._streams.call_group(fn, calls, self._needs, first)
+            ),
+            ProgressLine(min(sizes, default=None)) if progress else None,
+        )
         if run.more:
             with self._lock:
                 self._runs.append(run)
-        return self._results(run, timeout)
+        return run.results(timeout)
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         """Accept no more calls; `cancel_futures` cancels those that have not left."""
@@ -184,7 +184,7 @@ class Executor(FuturesExecutor):
             runs = self._runs[:]
             self._runs.clear()
         for run in runs if not cancel_futures else ():
-            self._finish(run)
+            run.finish()
         self._streams.close(cancel_waiting=cancel_futures)
         if wait:
             self._streams.wait()
@@ -216,62 +216,6 @@ class Executor(FuturesExecutor):
         if not self.on_demand:
             _finish_at_exit(self)
         return futures
-
-    def _fill(self, run: _MapRun, count: float) -> None:
-        while run.more and count > 0:
-            some = list(itertools.islice(run.calls, int(min(count, CHUNK_MAX))))
-            run.more = bool(some)
-            if some:
-                futures = self._submit(run.fn, some, range(run.count, run.count + len(some)))
-                run.ahead += futures
-                if run.progress is not None:
-                    for future in futures:
-                        future.add_done_callback(run.progress.ended)
-                run.count += len(some)
-                count -= len(some)
-
-    def _finish(self, run: _MapRun) -> None:
-        """Submit the rest of the calls; of endless ones there is none."""
-        if run.is_sized:
-            self._fill(run, math.inf)
-        elif run.more and next(run.calls, None) is not None:
-            warnings.warn(
-                "Executor.map: inputs without a length may be endless, so the rest of them was not run; "
-                "give a list, or take all results",
-                RuntimeWarning,
-                stacklevel=3,
-            )
-        run.more = False
-
-    def _results(self, run: _MapRun, timeout: float | None) -> Iterator[Any]:
-        look_ahead = CHUNK
-        ahead = run.ahead
-        try:
-            while ahead:
-                if run.more and len(ahead) <= look_ahead // 2:
-                    if ahead[0].done():  # results come faster than they are taken
-                        look_ahead = min(AHEAD_MAX, look_ahead * 2)
-                    self._fill(run, look_ahead - len(ahead))
-                yield session.waited(ahead.popleft(), timeout)  # keeps no reference to the result
-        finally:
-            run.more = False
-            for future in ahead:
-                future.cancel()
-            if run.progress is not None:
-                run.progress.close()
-
-
-class _MapRun:
-    """The calls of one `map`: those to come, and the futures whose results have not been taken."""
-
-    def __init__(self, fn: Function, calls: Iterator[Call], is_sized: bool) -> None:
-        self.fn = fn
-        self.calls = calls
-        self.is_sized = is_sized
-        self.ahead: deque[Future[Any]] = deque()
-        self.progress: ProgressLine | None = None
-        self.count = 0
-        self.more = True
 
 
 _open_executors: set[Executor] = set()

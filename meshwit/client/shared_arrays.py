@@ -11,7 +11,8 @@ import hashlib
 import shutil
 import threading
 from collections import OrderedDict
-from typing import Final, NamedTuple
+from collections.abc import Sequence
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -43,19 +44,30 @@ class SharedArrays:
         self._lock = threading.Lock()
         self._known: OrderedDict[tuple[int, int], _Known] = OrderedDict()
 
-    def crossing(self, buffer: memoryview) -> memoryview | Blob:
-        """The buffer as it crosses: as it is, or as a blob with its bytes."""
-        if buffer.nbytes < SHARED_BYTES_MIN:
-            return buffer
+    def share(self, calls: Sequence[list[Any]]) -> None:
+        """Put blobs in the places of shared buffers, among those of calls that are made at one moment."""
+        places: dict[tuple[int, int], list[tuple[list[Any], int]]] = {}
+        for buffers in calls:
+            for at, buffer in enumerate(buffers):
+                if buffer.nbytes >= SHARED_BYTES_MIN:
+                    key = np.frombuffer(buffer, np.uint8).ctypes.data, buffer.nbytes
+                    places.setdefault(key, []).append((buffers, at))
+        for key, found in places.items():
+            buffers, at = found[0]
+            crossing = self._crossing(key, buffers[at], is_repeated=len(found) > 1)
+            for buffers, at in found:
+                buffers[at] = crossing
+
+    def _crossing(self, key: tuple[int, int], buffer: memoryview, *, is_repeated: bool) -> memoryview | Blob:
+        """The buffer at an address as it crosses: as it is, or as a blob with its bytes."""
         data = np.frombuffer(buffer, np.uint8)
-        key = data.ctypes.data, buffer.nbytes
         with self._lock:
             sample = _sample(data)
             known = self._known.pop(key, None)
             blob = known.blob if known is not None else None
             comes_again = known is not None and known.sample == sample
             if not (blob is not None and comes_again and self._holds(blob, data)):
-                wanted = comes_again or buffer.nbytes > ALONE_BYTES_MAX
+                wanted = is_repeated or comes_again or buffer.nbytes > ALONE_BYTES_MAX
                 blob = self._put(buffer) if wanted else None
             self._known[key] = _Known(sample, blob)
             if len(self._known) > REMEMBERED_MAX:

@@ -103,7 +103,7 @@ class Stream(abc.ABC):
         self._flying: dict[int, Entry] = {}
         self._taken = 0
         """Items taken from the queue but not yet in `_flying`."""
-        self._next = 0
+        self._next = self._followed = 0
         self.convert: Callable[[Any], Any] = lambda value: value
         """Makes the result of a future from the value that arrived, or raises the exception of the future."""
         self.fault: Callable[[TaskFault], Exception] = task_error
@@ -169,6 +169,24 @@ class Stream(abc.ABC):
             self._heir._adopt(entries)
         elif self._over is not None:
             self._fail_all()
+        self._want()
+
+    def submit_ahead(self, item: Any) -> Future[Any]:
+        """As `submit`, for an item that others may `follow`: until then the stream does not end."""
+        with self._lock:
+            if self._closed:
+                raise RuntimeError("the stream is closed")
+            self._followed += 1
+        return self.submit(item)
+
+    def follow(self, entries: Sequence[Entry], calls: int) -> None:
+        """Run these next, even if the stream is closed by now, and count further calls that the item has made."""
+        for entry in reversed(entries):
+            self.leave()
+            self.returned(entry)
+        with self._lock:
+            self.direct += calls
+            self._followed -= 1
         self._want()
 
     def count_direct(self, calls: int) -> None:
@@ -327,7 +345,7 @@ class Stream(abc.ABC):
     def _all_left(self) -> bool:
         """True if the last item has left and no more will come."""
         with self._lock:
-            return self._closed and not self._waiting and not self._taken
+            return self._closed and not (self._waiting or self._taken or self._followed)
 
     def _came(self, outcomes: Iterable[tuple[int, Any | TaskFault]], slots: int = 0) -> None:
         """Deliver outcomes that arrived, and adjust the window."""

@@ -6,6 +6,7 @@ import logging
 import re
 import sys
 from collections.abc import Mapping
+from itertools import groupby
 
 from meshwit.client import progress_line
 
@@ -15,6 +16,8 @@ _FILES = re.compile(r"\(((?:uses the file|starts another program).*?)\); it is t
 """The errors of `peer.exec.foreign_files`, in the reason for a device that is left out."""
 _RECORD = re.compile(r"^(DEBUG|INFO|WARNING|ERROR|CRITICAL):([\w.]+):(.*(?:\nTraceback .*(?:\n .*)+\n.*)?)\n?", re.M)
 """A record in the basic format of `logging`, with its traceback."""
+_OF_GROUP = re.compile(r"^\[item (\d{1,18})\] (.*\n?)", re.M)
+"""A line as `peer.exec.grouped_calls` marks it."""
 _NUMBERS = re.compile(r"\d+")
 
 
@@ -50,6 +53,10 @@ def show(text: str, place: int | None, peer: str) -> None:
         place: of its item in its `map`; None for a single call.
         peer: name of the device; empty for this one.
     """
+    if place is None and (lines := _OF_GROUP.findall(text)):
+        for item, some in groupby(lines, key=lambda line: line[0]):
+            show("".join(line for _, line in some), int(item), peer)
+        text = _OF_GROUP.sub("", text)
     source = " ".join(filter(None, ("" if place is None else str(place), f"at {peer}" if peer else "")))
     mark = f"[{source}] " if source else ""
     if logs_elsewhere():

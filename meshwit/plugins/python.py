@@ -12,6 +12,7 @@ package's own functions do: `numpy.testing` has one that runs any text.
 from __future__ import annotations
 
 import importlib
+import math
 import mmap
 import pickle
 import traceback
@@ -66,11 +67,11 @@ class Python(Controller):
             raise ValueError("a pickle is bytes")
         try:
             head, results = _result_of(call, buffers or (), code)
-            if not context.for_program:
-                return True, head, results
-            return True, head, [context.blobs.put(each) if each.nbytes > ALONE_BYTES_MAX else each for each in results]
+            # Copies: results leave after further calls, which may fill the same array anew.
+            most = ALONE_BYTES_MAX if context.for_program else math.inf
+            return True, head, [context.blobs.put(each) if each.nbytes > most else bytes(each) for each in results]
         except Exception as reason:
-            head, parts = _pickled_reason(reason)
+            head, parts = pickled_reason(reason)
             if context.for_program and not parts and len(head) <= REASON_BYTES_MAX:
                 raise PickledError(reason.with_traceback(_inner(reason)), head) from None
             return False, head, parts
@@ -83,14 +84,14 @@ def answer_of(
     try:
         good, (head, parts) = True, _result_of(call, buffers, code)
     except Exception as reason:
-        good, (head, parts) = False, _pickled_reason(reason)
+        good, (head, parts) = False, pickled_reason(reason)
     return good, head, [bytes(each) for each in parts]
 
 
 def _result_of(call: bytes, buffers: Iterable[Buffer | Blob], code: object) -> tuple[bytes, list[memoryview]]:
     function, arguments, named = loaded(call, buffers)
-    function = function if code is None else _function_of(code)
-    return _pickled_result(function(*arguments, **named))
+    function = function if code is None else function_of(code)
+    return pickled_result(function(*arguments, **named))
 
 
 def pickled(value: object, dumps: Callable[..., bytes] = pickle.dumps) -> tuple[bytes, list[memoryview]]:
@@ -113,7 +114,7 @@ def _own(buffer: Buffer | Blob) -> Buffer:
         return memoryview(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_COPY))
 
 
-def _function_of(code: object) -> Callable[..., Any]:
+def function_of(code: object) -> Callable[..., Any]:
     """The function that its code defines: the same one for each call, so that it keeps what it holds."""
     if not isinstance(code, bytes | Blob):
         raise ValueError("code is bytes or a blob")
@@ -131,7 +132,7 @@ def _large_function(code: Blob) -> Any:
     return FUNCTIONS.load(code.read())
 
 
-def _pickled_result(value: object) -> tuple[bytes, list[memoryview]]:
+def pickled_result(value: object) -> tuple[bytes, list[memoryview]]:
     """A result as a pickle; what only the program can import, as its own classes, by value."""
     try:
         return pickled(value)
@@ -139,7 +140,7 @@ def _pickled_result(value: object) -> tuple[bytes, list[memoryview]]:
         return pickled(value, dumps_by_value)
 
 
-def _pickled_reason(reason: Exception) -> tuple[bytes, list[memoryview]]:
+def pickled_reason(reason: Exception) -> tuple[bytes, list[memoryview]]:
     """The exception with the end of its traceback; only the text if the exception cannot be pickled."""
     text = "".join(traceback.format_exception(reason.with_traceback(_inner(reason)))).rstrip()
     end = text.splitlines()[-TRACEBACK_LINES:]
@@ -147,7 +148,7 @@ def _pickled_reason(reason: Exception) -> tuple[bytes, list[memoryview]]:
     lines = "\n".join(end[first:])
     for each in (reason, _Restorable(reason)):
         try:
-            head, buffers = _pickled_result((each, lines))
+            head, buffers = pickled_result((each, lines))
             pickle.loads(head, buffers=buffers)  # some exceptions can be pickled but not restored
         except Exception:
             continue

@@ -1,0 +1,125 @@
+"""Sends short calls of a `map` in groups: a task and a future of its own cost fifty times as much as an empty call.
+
+A group is one task, see `peer.exec.grouped_calls`. Calls that it has not made become tasks of their own, and so do all
+if the task fails, and one that failed on another device: failures are judged call by call.
+"""
+
+from __future__ import annotations
+
+import os
+import pickle
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future
+from itertools import chain
+from typing import Any, Final
+
+from meshwit.client.function_calls import PackedFunction, pack_call
+from meshwit.client.streams import Entry, Stream
+from meshwit.peer.exec.grouped_calls import FIXED, GroupOutcome, call_all
+from meshwit.plugins.python import loaded
+
+GROUP_BYTES_MAX: Final = 1 << 20
+"""Calls with more data gain nothing from a group."""
+
+
+class CallGroup:
+    """Calls that run as one task.
+
+    Args:
+        calls: the arguments of each.
+        first: place of the first in its `map`.
+        with_code: items of the stream have a place for a function's code.
+
+    Attributes:
+        future: ends when the task has, and the attributes below are set.
+        values: results of the first calls.
+        rest: futures of the others.
+        call_s: seconds for one call; infinite unless all went well.
+
+    Raises:
+        Exception: the calls are too large, or one cannot be pickled.
+    """
+
+    def __init__(
+        self, stream: Stream, function: PackedFunction, calls: Sequence[tuple[Any, ...]], first: int, *, with_code: bool
+    ) -> None:
+        self.future: Future[None] = Future()
+        self.values: list[Any] = []
+        self.rest: list[Future[Any]] = []
+        self.call_s = float("inf")
+        self._stream = stream
+        self._function = function
+        self._first = first
+        self._code = (function.code,) if with_code else ()
+        self._is_cancelled = False
+        self._calls = calls if FIXED.issuperset(map(type, chain.from_iterable(calls))) else self._pickled(calls)
+        call = pickle.dumps((call_all, (*function, self._calls, first, os.getcwd()), {}), 5)
+        if len(call) > GROUP_BYTES_MAX:
+            raise ValueError("the calls are too large for a group")
+        self._task = stream.submit_ahead((call, [], None) if with_code else (call, []))
+        self._task.add_done_callback(self._ended)
+
+    def cancel(self) -> None:
+        """Cancel the calls that have not left."""
+        self._is_cancelled = True
+        for future in (self._task, *self.rest):
+            future.cancel()
+
+    def add_done_callback(self, ended: Callable[[Future[Any]], object]) -> None:
+        """Call a function once for each call that has ended."""
+
+        def tell(future: Future[None]) -> None:
+            for _ in self.values:
+                ended(future)
+            for each in self.rest:
+                each.add_done_callback(ended)
+
+        self.future.add_done_callback(tell)
+
+    def _pickled(self, calls: Sequence[tuple[Any, ...]]) -> list[Any]:
+        found, size = [], 0
+        for arguments in calls:
+            head, buffers, *_ = pack_call(self._function, arguments, {})
+            size += len(head) + sum(map(len, buffers))
+            if size > GROUP_BYTES_MAX:
+                raise ValueError("the calls are too large for a group")
+            found.append([head, [*map(bytes, buffers)]])
+        return found
+
+    def _ended(self, task: Future[Any]) -> None:
+        again: list[Entry] = []
+        made = 0
+        try:
+            if task.cancelled() or self._is_cancelled:
+                self.future.cancel()
+                return
+            if task.exception() is None:
+                self._take(task.result())
+            made = len(self.values) + len(self.rest)
+            for place, call in enumerate(self._calls[made:], self._first + made):
+                head, buffers, *_ = pack_call(self._function, call, {}) if type(call) is tuple else call
+                again.append(Entry(Future(), (head, buffers, *self._code), place=place))
+            self.rest += [entry.future for entry in again]
+            self.future.set_result(None)
+        except Exception as reason:  # as for a function whose module was loaded again meanwhile
+            self.future.set_exception(reason)
+        finally:
+            self._stream.follow(again, max(0, made - 1))
+
+    def _take(self, outcome: GroupOutcome) -> None:
+        try:
+            self.values.extend(loaded(*each) if type(each) is tuple else each for each in outcome.values)
+        except Exception:  # a result cannot be read: its own future tells why
+            left = outcome.values[len(self.values) :]
+            for each in left:
+                self._settle(True, *(each if type(each) is tuple else (pickle.dumps(each), [])))
+        if outcome.failure is not None:
+            self._settle(False, *outcome.failure)
+        if len(self.values) == len(self._calls):
+            self.call_s = outcome.seconds / len(self._calls)
+
+    def _settle(self, *outcome: Any) -> None:
+        entry = Entry(Future(), None, place=self._first + len(self.values) + len(self.rest))
+        self.rest.append(entry.future)
+        self._stream.leave()
+        self._stream.settled(entry, outcome)

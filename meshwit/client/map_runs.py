@@ -1,0 +1,141 @@
+"""The calls of one `map`: how many run ahead of the results that are taken, and which of them go in groups."""
+
+from __future__ import annotations
+
+import math
+import time
+import warnings
+from collections import deque
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future
+from itertools import islice
+from typing import Any, Final, TypeAlias
+
+from meshwit.client import session
+from meshwit.client.call_groups import CallGroup
+from meshwit.client.progress_line import ProgressLine
+
+AHEAD_MAX: Final = 4096
+"""Results that `map` computes before they are taken."""
+CHUNK: Final = 64
+CHUNK_MAX: Final = 1024
+SHORT_S: Final = 0.001
+"""Calls go in groups once their results follow each other within this time."""
+GROUP_S: Final = 0.01
+"""Work of a group. Lower: tasks cost more than their calls; higher: slots end unevenly."""
+
+Submit: TypeAlias = Callable[[list[tuple[Any, ...]], int], list[Future[Any]]]
+SubmitGroup: TypeAlias = Callable[[list[tuple[Any, ...]], int], CallGroup | None]
+
+
+class MapRun:
+    """See the module.
+
+    Args:
+        calls: the arguments of each.
+        is_sized: they are known to end.
+        submit: runs calls, of which the first has that place.
+        submit_group: runs them as a group, if they can be one.
+
+    Attributes:
+        more: calls may be left that are not submitted.
+    """
+
+    def __init__(
+        self,
+        calls: Iterator[tuple[Any, ...]],
+        is_sized: bool,
+        submit: Submit,
+        submit_group: SubmitGroup,
+        progress: ProgressLine | None,
+    ) -> None:
+        self.more = True
+        self._calls = calls
+        self._is_sized = is_sized
+        self._submit = submit
+        self._submit_group = submit_group
+        self._progress = progress
+        self._ahead: deque[Future[Any] | CallGroup] = deque()
+        self._submitted = self._taken = 0
+        self._look_ahead = CHUNK
+        self._group = 0
+        """Calls in a group; 0 while they go one by one."""
+        self._groups_from = 0
+        """Groups that did not pay are tried again after as many calls again."""
+        self._since = 0.0, 0
+        self._fill(CHUNK)
+
+    def finish(self) -> None:
+        """Submit the rest of the calls; of endless ones there is none."""
+        if self._is_sized:
+            self._fill(math.inf)
+        elif self.more and next(self._calls, None) is not None:
+            warnings.warn(
+                "Executor.map: inputs without a length may be endless, so the rest of them was not run; "
+                "give a list, or take all results",
+                RuntimeWarning,
+                stacklevel=3,
+            )
+        self.more = False
+
+    def results(self, timeout: float | None) -> Iterator[Any]:
+        """The results in order. Raises the exception of a call, and TimeoutError."""
+        ahead = self._ahead
+        try:
+            while ahead:
+                self._keep_ahead()
+                if isinstance(ahead[0], CallGroup):
+                    yield from self._values_of(ahead[0], timeout)
+                else:
+                    self._taken += 1
+                    yield session.waited(ahead.popleft(), timeout)  # type: ignore[arg-type]  # keeps no reference
+                if not ahead:
+                    self._fill(self._look_ahead)
+        finally:
+            self.more = False
+            for each in ahead:
+                each.cancel()
+            if self._progress is not None:
+                self._progress.close()
+
+    def _values_of(self, group: CallGroup, timeout: float | None) -> list[Any]:
+        session.waited(group.future, timeout)
+        self._ahead.popleft()
+        self._ahead.extendleft(reversed(group.rest))
+        self._taken += len(group.values)
+        if group.call_s > SHORT_S:
+            self._end_groups()
+        elif self._group:
+            self._group = min(AHEAD_MAX // 2, int(GROUP_S / max(group.call_s, 1e-9)))
+            self._look_ahead = AHEAD_MAX
+        return group.values
+
+    def _keep_ahead(self) -> None:
+        if self._taken == 1:  # the first result has waited for processes to start
+            self._since = time.perf_counter(), 1
+        if not self.more or self._submitted - self._taken > self._look_ahead // 2:
+            return
+        (since, taken), self._since = self._since, (time.perf_counter(), self._taken)
+        if self._taken >= self._groups_from and self._since[0] - since < SHORT_S * (self._taken - taken):
+            self._group = self._group or CHUNK // 2
+        elif isinstance(self._ahead[0], Future) and self._ahead[0].done():  # results come faster than they are taken
+            self._look_ahead = min(AHEAD_MAX, self._look_ahead * 2)
+        self._fill(self._look_ahead - (self._submitted - self._taken))
+
+    def _fill(self, count: float) -> None:
+        while self.more and count > 0:
+            some = list(islice(self._calls, int(min(count, self._group or CHUNK_MAX))))
+            self.more = bool(some)
+            if some:
+                group = self._submit_group(some, self._submitted) if self._group else None
+                if self._group and group is None:
+                    self._end_groups()
+                for each in self._submit(some, self._submitted) if group is None else [group]:
+                    self._ahead.append(each)
+                    if self._progress is not None:
+                        each.add_done_callback(self._progress.ended)
+                self._submitted += len(some)
+                count -= len(some)
+
+    def _end_groups(self) -> None:
+        self._group, self._groups_from = 0, 2 * self._submitted

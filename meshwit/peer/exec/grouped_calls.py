@@ -1,0 +1,74 @@
+"""Makes many short calls of a function as one task: the worker's side of `client.call_groups`."""
+
+from __future__ import annotations
+
+import os
+import pickle
+import time
+from collections.abc import Callable, Sequence
+from typing import Any, Final, NamedTuple
+
+from meshwit.peer.exec.output_capture import take_output
+from meshwit.plugins.python import function_of, loaded, pickled_reason, pickled_result
+
+GROUP_S_MAX: Final = 0.1
+"""Calls that have not begun after this time go back: they may be long ones, which other slots should share."""
+PRINTED_MAX: Final = 4096
+"""Characters of output after which they go back too: that of one task is limited."""
+FIXED: Final = frozenset({int, float, complex, str, bytes, bool, type(None)})
+"""Types of values that no call can change. Others are pickled one by one, so that no two calls share them."""
+
+
+class GroupOutcome(NamedTuple):
+    """What became of the first calls of a group.
+
+    Attributes:
+        values: their results; a tuple is a pickle with its buffers.
+        failure: the pickled exception of the call behind them, if it has failed on the program's device.
+    """
+
+    values: list[Any]
+    seconds: float
+    failure: tuple[Any, ...] | None
+
+
+def call_all(
+    function: Callable[..., Any], code: bytes | None, calls: Sequence[Any], first: int, folder: str
+) -> GroupOutcome:
+    """Make calls until one fails or the time is over.
+
+    Args:
+        function: unless `code` has it by value.
+        calls: for each a tuple of its arguments, or a list of its pickle and buffers.
+        first: place of the first in its `map`, for what they print.
+        folder: of the program; processes of other devices have another.
+    """
+    function = function if code is None else function_of(code)
+    values: list[Any] = []
+    printed: list[str] = []
+    failure, is_at_home = None, os.getcwd() == folder
+    clock, lseek = time.perf_counter, os.lseek
+    began = clock()
+    try:
+        for place, call in enumerate(calls, first):
+            try:
+                value = function(*(call if type(call) is tuple else loaded(*call)[1]))
+                values.append(value if type(value) in FIXED else _kept(*pickled_result(value)))
+            except Exception as reason:
+                frames = reason.__traceback__
+                failure = _kept(*pickled_reason(reason.with_traceback(frames.tb_next if frames else None)))
+            except BaseException:  # as of `sys.exit`: a task of its own tells of it
+                break
+            if lseek(1, 0, os.SEEK_CUR):
+                printed += [f"[item {place}] {line}\n" for line in take_output(1).splitlines()]
+                if sum(map(len, printed)) > PRINTED_MAX:
+                    break
+            if failure or clock() - began > GROUP_S_MAX:
+                break
+    finally:
+        os.write(1, "".join(printed).encode())
+    return GroupOutcome(values, clock() - began, failure if is_at_home else None)
+
+
+def _kept(head: bytes, buffers: list[memoryview]) -> tuple[Any, ...]:
+    return head, [pickle.PickleBuffer(bytes(each)) for each in buffers]
