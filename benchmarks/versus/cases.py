@@ -44,7 +44,8 @@ class Case:
 CASES = {
     case.name: case
     for case in (
-        Case("equal", "1000 equal", 1000, variants=True),
+        Case("equal", "1000 equal", 1000),
+        Case("strategies", "1000 equal, by each strategy", 1000, variants=True),
         Case("lognormal", "1000 lognormal, sigma 1", 1000, sigma=1.0),
         Case("few", "40 equal", 40),
         Case("skewed", "100 lognormal, sigma 1.5", 100, sigma=1.5),

@@ -24,7 +24,11 @@ INDEX = "VERSUS_INDEX"
 SLOWED = "slowed"
 """Name of a file that exists while the fastest machine is slow."""
 
+LATE_S_MAX = 0.0003
+"""A process that wakes later was kept waiting by others, which counts against their system."""
+
 _taken: list[int] = []
+_late_s = 0.0
 
 
 def claim(index: int, pid: int) -> None:
@@ -61,9 +65,19 @@ def double(array: Any) -> Any:
 
 def compute(work: float) -> int:
     """Sleep as long as this machine needs for the work."""
+    began = time.perf_counter()
     seconds = work / SPEEDS[index()]
     if index() == 0 and (Path(os.environ[FOLDER]) / SLOWED).exists():
         seconds /= SLOWED_TO
     if seconds:
-        time.sleep(seconds)
+        sleep_until(began + seconds)
     return 0
+
+
+def sleep_until(end: float) -> None:
+    """Sleep until a time of `perf_counter`. A process wakes late, so its next sleep is shorter by as much: else
+    machines would be slower than the ideal takes them to be."""
+    global _late_s
+    end -= _late_s
+    time.sleep(max(0.0, end - time.perf_counter()))
+    _late_s = min(LATE_S_MAX, time.perf_counter() - end)

@@ -23,6 +23,7 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 from benchmarks.versus import machines
+from benchmarks.versus.bare_tls import BareTls
 from benchmarks.versus.cases import SPEEDS
 from benchmarks.versus.mesh import Mesh, MeshByLinks
 from benchmarks.versus.system import System
@@ -130,7 +131,7 @@ class Ray(System):
 
         def compute(work: float) -> int:
             if work:
-                time.sleep(work / speeds[ray.get_runtime_context().get_node_id()])
+                machines.sleep_until(time.perf_counter() + work / speeds[ray.get_runtime_context().get_node_id()])
             return 0
 
         self.remote = ray.remote(num_cpus=1)(compute)
@@ -203,6 +204,7 @@ class HyperQueue(_Commands):
 SYSTEMS: dict[str, type[System]] = {
     "meshwit": Mesh,
     "meshwit-by-links": MeshByLinks,
+    "bare-tls": BareTls,
     "dask": Dask,
     "ray": Ray,
     "hyperqueue": HyperQueue,
