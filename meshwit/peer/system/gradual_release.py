@@ -1,0 +1,33 @@
+"""Frees long lists in parts: Python frees one in a single go, which takes a second for a million rows. Shell."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections.abc import Iterable
+from typing import Any, Final
+
+from meshwit.long_lists import PART_ITEMS
+
+LOOK_S: Final = 0.5
+LOOKS: Final = 120
+"""A list that others still use after so many looks is left to them."""
+
+
+def long_lists(values: Iterable[object]) -> list[list[Any]]:
+    """The long lists among values, each once."""
+    return list({id(each): each for each in values if type(each) is list and len(each) > PART_ITEMS}.values())
+
+
+async def release(lists: list[list[Any]]) -> None:
+    """Empty each of these lists as soon as nothing else refers to it, so that nobody can see that."""
+    lists.insert(0, [])  # shows how many references Python counts for such a one
+    for _ in range(LOOKS):
+        alone, *counts = (sys.getrefcount(lists[at]) for at in range(len(lists)))
+        for at in [at for at, count in enumerate(counts, 1) if count == alone]:
+            while lists[at]:
+                del lists[at][-PART_ITEMS // 4 :]
+                await asyncio.sleep(0)
+        if not any(lists):
+            return
+        await asyncio.sleep(LOOK_S)
