@@ -386,3 +386,10 @@ def test_cells_that_are_read_otherwise_than_they_look_are_told(desk, capsys):
 def test_a_title_that_may_be_the_name_of_a_column_is_told(desk, capsys):
     desk("Table.Parse", "place\nGraz, Austria\nBern, Switzerland\n")
     assert '"place" is taken for a title' in capsys.readouterr().out
+
+
+def test_one_faulty_line_does_not_make_one_column_in_silence(desk, capsys):
+    with pytest.raises(ValueError, match="line 3: a quotation mark is not closed"):
+        desk("Table.Parse", 't,note\n1,ok\n2,"loose cable\n3,ok\n')
+    desk("Table.Parse", "t   a   b\n1   2   3\n2       4\n")
+    assert "line 3: 2 values where others have 3" in capsys.readouterr().out

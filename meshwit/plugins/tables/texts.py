@@ -7,6 +7,7 @@ import io
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from itertools import islice, zip_longest
 from typing import Any, Final, NamedTuple
 
@@ -57,7 +58,7 @@ def read_text(text: str, what: str, spelling: Spelling, *, header: bool = True) 
     elif any(each in lines for each in SEPARATORS):
         separator = _separator(lines, spelling.decimal, header=header)
     else:
-        lines, separator = _aligned(lines), "\t"
+        lines, separator = _aligned(lines, what), "\t"
     with without_collecting():  # a large table would take twice as long
         rows = list(_rows(lines, separator, what, skipped))
         return named_rows(rows, what, spelling._replace(plain=separator in ",\t"), header=header)
@@ -83,7 +84,7 @@ def _cell(text: str) -> str | None:
     return (text[1:] if text[:1] == "'" and _GUARDED.match(text) else text) or None
 
 
-def _aligned(text: str) -> str:
+def _aligned(text: str, what: str) -> str:
     """A text whose columns are aligned with blanks, with tabs between them; any other one unchanged."""
     lines = [line.strip() for line in text.split("\n")]
     for gap in (_GAP, _BLANKS):
@@ -91,6 +92,13 @@ def _aligned(text: str) -> str:
         below = [cell for row in rows[1:] for cell in row]
         if len({*map(len, rows)}) == 1 and len(rows[0]) > 1 and (gap is _GAP or all(map(_NUMBER.fullmatch, below))):
             return "\n".join(gap.sub("\t", line) for line in lines)
+    widths = {number: len(_GAP.split(line)) for number, line in enumerate(lines, 1) if line}
+    for width, count in Counter(widths.values()).most_common(1):
+        if width > 1 and 2 * count > len(widths):
+            odd = next(number for number, each in widths.items() if each != width)
+            print(
+                f"{what}, line {odd}: {widths[odd]} values where others have {width}, so each line counts as one text"
+            )
     return text
 
 
@@ -99,12 +107,15 @@ def _separator(text: str, decimal: str, *, header: bool) -> str:
     one divides the rows or none the names, is their decimal point."""
 
     def evenness(separator: str) -> tuple[float, int]:
-        try:
-            widths = [len(row.cells) for row in islice(_rows(text, separator, ""), _EXAMINED_ROWS) if any(row.cells)]
-        except ValueError:
-            return 0, 0
+        widths: list[int] = []
+        with suppress(ValueError):  # the rows before a faulty one count; the reader names it
+            widths += (len(row.cells) for row in islice(_rows(text, separator, ""), _EXAMINED_ROWS) if any(row.cells))
+            return share(widths, len(widths))
+        return share(widths, _EXAMINED_ROWS + 1)
+
+    def share(widths: list[int], rows: int) -> tuple[float, int]:
         (width, count), *_ = Counter(widths).most_common(1) or [(1, 0)]
-        return (count / len(widths) if width > 1 else 0), width
+        return (count / rows if width > 1 else 0), width
 
     sample = "\n".join(islice(io.StringIO(text), _EXAMINED_ROWS))
     others = [each for each in SEPARATORS if each != "," and evenness(each)[1] > 1]
