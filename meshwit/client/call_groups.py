@@ -6,7 +6,6 @@ if the task fails, and one that failed on another device: failures are judged ca
 
 from __future__ import annotations
 
-import os
 import pickle
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
@@ -53,7 +52,7 @@ class CallGroup:
         self._code = (function.code,) if with_code else ()
         self._is_cancelled = False
         self._calls = calls if FIXED.issuperset(map(type, chain.from_iterable(calls))) else self._pickled(calls)
-        call = pickle.dumps((call_all, (*function, self._calls, first, os.getcwd()), {}), 5)
+        call = pickle.dumps((call_all, (*function, self._calls, first), {}), 5)
         if len(call) > GROUP_BYTES_MAX:
             raise ValueError("the calls are too large for a group")
         self._task = stream.submit_ahead((call, [], None) if with_code else (call, []))

@@ -15,6 +15,7 @@ import threading
 import uuid
 from collections.abc import Callable, Sequence
 from concurrent.futures import BrokenExecutor, Future
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final, NamedTuple
 
@@ -84,6 +85,20 @@ CODE_PICKLED: Final = CallForm("Python.CallPickled", 2, SAME_PYTHON, NO_PICKLE)
 BY_VALUE: Final = CallForm("Python.CallPickled", 3, SAME_PYTHON, NO_PICKLE)
 
 
+@dataclass(slots=True)
+class ProgramMoment:
+    """The program as it was at the first calls of a `map`, for all later ones; filled when it is first needed.
+
+    Attributes:
+        version: of its code, environment and settings.
+        programs: as the activities that make calls get it, by their names.
+    """
+
+    version: object = None
+    function: PackedFunction | None = None
+    programs: dict[str, CallingProgram] = field(default_factory=dict)
+
+
 class CallStreams:
     """See the module. Safe for threads.
 
@@ -102,10 +117,11 @@ class CallStreams:
     ) -> None:
         self._tasks_max = tasks_max
         self._initializer = initializer
-        self._id = uuid.uuid4().hex
+        self.id = uuid.uuid4().hex
+        """Worker processes empty the caches of functions for each new one."""
         self._lock = threading.Lock()
-        self._streams: dict[tuple[CallForm, StreamNeeds], tuple[object, Stream]] = {}
-        """Each with the versions of code and environment that it was opened for."""
+        self._streams: dict[tuple[CallForm, StreamNeeds], tuple[ProgramMoment, Stream]] = {}
+        """Each with the state of the program that it was opened for."""
         self._former: list[Stream] = []
         self._peer = None if here or in_task() else first_peer()
         self._blobs = BlobStore(user_folder())
@@ -134,7 +150,12 @@ class CallStreams:
         return self._stream(PICKLED, StreamNeeds()).slots
 
     def call_function(
-        self, function: Callable[..., Any], calls: list[Call], needs: StreamNeeds, places: Sequence[int] = ()
+        self,
+        function: Callable[..., Any],
+        calls: list[Call],
+        needs: StreamNeeds,
+        moment: ProgramMoment,
+        places: Sequence[int] = (),
     ) -> list[Future[Any]]:
         """Run calls of a function; `places` are theirs in their `map`. Those that cannot be pickled fail. Raises
         RuntimeError once closed."""
@@ -149,17 +170,17 @@ class CallStreams:
                 pass
             else:
                 hint = NO_FUNCTION.format(package=module.partition(".")[0])
-                return self._stream(CallForm("Python.Call", 3, needed_for(module), hint), needs).submit_many(
+                return self._stream(CallForm("Python.Call", 3, needed_for(module), hint), needs, moment).submit_many(
                     items, places
                 )
         limited = self._tasks_max is not None  # one stream counts the tasks
-        stream = self._stream(BY_VALUE, needs) if limited else None
+        stream = self._stream(BY_VALUE, needs, moment) if limited else None
         try:
-            packed = self._functions.packed(function)
+            packed = moment.function = moment.function or self._functions.packed(function)
         except Exception as reason:  # pickle raises all kinds
             explained(reason, function)
             return [_failed(reason) for _ in calls]
-        stream = stream or self._stream(PICKLED if packed.code is None else BY_VALUE, needs)
+        stream = stream or self._stream(PICKLED if packed.code is None else BY_VALUE, needs, moment)
         found = [self._packed(function, packed, call, always_code=limited) for call in calls]
         if stream.takes_blobs:
             self._arrays.share([each[1] for each in found if isinstance(each, tuple)])
@@ -170,15 +191,20 @@ class CallStreams:
         return [next(submitted) if isinstance(each, tuple) else each for each in found]
 
     def call_group(
-        self, function: Callable[..., Any], calls: list[tuple[Any, ...]], needs: StreamNeeds, first: int
+        self,
+        function: Callable[..., Any],
+        calls: list[tuple[Any, ...]],
+        needs: StreamNeeds,
+        moment: ProgramMoment,
+        first: int,
     ) -> CallGroup | None:
         """Run calls of a `map` as one task, from the place `first` on; None if they have to go one by one."""
         if needs.retries or self._shared_module(function):
             return None
         try:
-            packed = self._functions.packed(function)
+            packed = moment.function = moment.function or self._functions.packed(function)
             with_code = packed.code is not None or self._tasks_max is not None
-            stream = self._stream(BY_VALUE if with_code else PICKLED, needs)
+            stream = self._stream(BY_VALUE if with_code else PICKLED, needs, moment)
             if isinstance(packed.code, Blob) or not stream.takes_blobs:
                 return None
             return CallGroup(stream, packed, calls, first, with_code=with_code)
@@ -258,46 +284,51 @@ class CallStreams:
             code = [None]
         return head, buffers, *code
 
-    def _stream(self, form: CallForm, needs: StreamNeeds) -> Stream:
-        version = code_version(), environment_version(), settings_version()
+    def _stream(self, form: CallForm, needs: StreamNeeds, moment: ProgramMoment | None = None) -> Stream:
+        moment = moment or ProgramMoment()
+        moment.version = moment.version or (code_version(), environment_version(), settings_version())
         with self._lock:
             if self._closed:
                 raise RuntimeError("cannot schedule new futures after shutdown: the executor has been shut down")
             if self._broken:
                 raise BrokenExecutor(self._broken)
-            opened_for, stream = self._streams.get((form, needs), ((), None))
-            if stream is None or opened_for != version or stream.has_ended:
+            opened_for, stream = self._streams.get((form, needs), (moment, None))
+            if opened_for.version == moment.version:
+                moment.programs = opened_for.programs
+            if stream is None or opened_for.version != moment.version or stream.has_ended:
                 if stream is not None:  # its functions may be older than the program now
                     stream.close()
                     self._former = [*(each for each in self._former if not each.wait(0)), stream]
-                stream = self._open(form, needs)
+                former, stream = stream, self._open(form, needs, moment)
+                if former is not None and former.pending and self._tasks_max is not None:
+                    stream.begin_after(former)
                 if self._peer is not None:
-                    stream.successor = partial(self._open_here, form, needs)
+                    stream.successor = partial(self._open_here, form, needs, moment)
                     activity = installed().offer.activities.get(form.activity)
                     stream.repeatable = activity is None or not activity.once
-                self._streams[form, needs] = version, stream
+                self._streams[form, needs] = moment, stream
             return stream
 
-    def _open_here(self, form: CallForm, needs: StreamNeeds) -> Stream:
+    def _open_here(self, form: CallForm, needs: StreamNeeds, moment: ProgramMoment) -> Stream:
         """The stream that goes on in this process when the peer of this device is gone."""
         with self._lock:
             if self._peer is not None:
                 self._peer = None
                 _log.warning("the peer of this device has stopped: the program goes on alone, on this device")
-            return self._open(form, needs)
+            return self._open(form, needs, moment)
 
-    def _open(self, form: CallForm, needs: StreamNeeds) -> Stream:
-        stream = self._opened(form, needs)
+    def _open(self, form: CallForm, needs: StreamNeeds, moment: ProgramMoment) -> Stream:
+        stream = self._opened(form, needs, moment)
         stream.hint = form.hint
         stream.tasks_max = self._tasks_max or stream.tasks_max
         if form.activity == PICKLED.activity:
             stream.convert = _unpickled
             stream.fault = self._fault
             if not needs.retries:
-                stream.shortcut = DirectCalls(stream, partial(self._lend, needs))
+                stream.shortcut = DirectCalls(stream, partial(self._lend, needs, moment))
         return stream
 
-    def _lend(self, needs: StreamNeeds) -> tuple[Stream, str]:
+    def _lend(self, needs: StreamNeeds, moment: ProgramMoment) -> tuple[Stream, str]:
         """A stream to this device alone, and its name."""
         name = ""
         if self._peer is not None:
@@ -306,10 +337,12 @@ class CallStreams:
             needs = msgspec.structs.replace(
                 needs, requires=f"({needs.requires}) and {here}" if needs.requires else here
             )
-        return self._opened(PICKLED, needs), name
+        return self._opened(PICKLED, needs, moment), name
 
-    def _opened(self, form: CallForm, needs: StreamNeeds) -> Stream:
-        calling = self._program(form) if form.activity.casefold().startswith("python.") else None
+    def _opened(self, form: CallForm, needs: StreamNeeds, moment: ProgramMoment) -> Stream:
+        calling = moment.programs.get(form.activity)
+        if calling is None and form.activity.casefold().startswith("python."):
+            calling = moment.programs[form.activity] = self._program(form)
         if self._peer is None:
             return session.stream(
                 form.activity, arguments=form.arguments, requires=needs.requires, retries=needs.retries,
@@ -328,7 +361,7 @@ class CallStreams:
         modules = [self._kept(archive)] if archive else []
         program = current_program(
             self._initializer,
-            self._id,
+            self.id,
             [(blob.hash, blob.size) for blob in modules],
             loaded_packages() if self._peer is not None and form.activity == PICKLED.activity else None,
         )

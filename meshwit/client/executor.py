@@ -23,9 +23,10 @@ from typing import Any
 import msgspec
 
 from meshwit.bench.sizes import size_in_bytes
+from meshwit.client.call_groups import CallGroup
 from meshwit.client.call_streams import NO_FUNCTION as NO_FUNCTION
 from meshwit.client.call_streams import NO_PICKLE as NO_PICKLE
-from meshwit.client.call_streams import Call, CallStreams
+from meshwit.client.call_streams import Call, CallStreams, ProgramMoment
 from meshwit.client.import_names import import_name as import_name
 from meshwit.client.map_runs import AHEAD_MAX as AHEAD_MAX
 from meshwit.client.map_runs import CHUNK as CHUNK
@@ -140,7 +141,7 @@ class Executor(FuturesExecutor):
             RuntimeError: after `shutdown`.
             BrokenExecutor: the initializer has failed.
         """
-        return self._submit(fn, [(args, kwargs)])[0]
+        return self._submit(fn, [(args, kwargs)], ProgramMoment())[0]
 
     def map(
         self,
@@ -164,15 +165,19 @@ class Executor(FuturesExecutor):
             progress: show how many calls have ended, and the time left, in terminals and notebooks.
         """
         sizes = [len(each) for each in iterables if isinstance(each, Sized)]
-        run = MapRun(
-            zip(*iterables, strict=False),
-            bool(sizes),
-            lambda calls, first: self._submit(fn, [(each, {}) for each in calls], range(first, first + len(calls))),
-            lambda calls, first: (
-                None if isinstance(fn, str) else self._streams.call_group(fn, calls, self._needs, first)
-            ),
-            ProgressLine(min(sizes, default=None)) if progress else None,
-        )
+        moment = ProgramMoment()
+
+        def submit(calls: list[tuple[Any, ...]], first: int) -> list[Future[Any]]:
+            return self._submit(fn, [(each, {}) for each in calls], moment, range(first, first + len(calls)))
+
+        def submit_group(calls: list[tuple[Any, ...]], first: int) -> CallGroup | None:
+            if isinstance(fn, str) or timeout is not None:
+                return None
+            return self._streams.call_group(fn, calls, self._needs, moment, first)
+
+        inputs = [tuple(each) if isinstance(each, list | set | dict) else each for each in iterables]  # as they are now
+        line = ProgressLine(min(sizes, default=None)) if progress else None
+        run = MapRun(zip(*inputs, strict=False), bool(sizes), submit, submit_group, line)
         if run.more:
             with self._lock:
                 self._runs.append(run)
@@ -202,17 +207,24 @@ class Executor(FuturesExecutor):
         """Number of pickled calls that can run at the same time."""
         return self._streams.slots
 
+    def _with_warm_caches(self) -> Executor:
+        """This executor as one of those that programs make unawares: `functools.cache` outlasts it."""
+        self._streams.id = ""
+        return self
+
     def submit_pickled(self, call: bytes, buffers: list[memoryview]) -> Future[Any]:
         """Run a call that is already pickled, see `plugins.python.pickled`: function, arguments, keyword arguments."""
         return self._streams.call_pickled(call, buffers, self._needs)
 
     # --- inside --------------------------------------------------------------------------------------------------
 
-    def _submit(self, fn: Function, calls: list[Call], places: Sequence[int] = ()) -> list[Future[Any]]:
+    def _submit(
+        self, fn: Function, calls: list[Call], moment: ProgramMoment, places: Sequence[int] = ()
+    ) -> list[Future[Any]]:
         if isinstance(fn, str):
             futures = self._streams.call_activity(fn, calls, self._needs, places)
         else:
-            futures = self._streams.call_function(fn, calls, self._needs, places)
+            futures = self._streams.call_function(fn, calls, self._needs, moment, places)
         if not self.on_demand:
             _finish_at_exit(self)
         return futures
@@ -252,7 +264,7 @@ def map(fn: Function, /, *iterables: Iterable[Any], timeout: float | None = None
     Raises:
         TypeError, ValueError: as `Executor.submit`.
     """
-    executor = Executor(here=here)
+    executor = Executor(here=here)._with_warm_caches()
     executor.on_demand = True  # what nobody takes is not computed
     return _mapped(executor, executor.map(fn, *iterables, timeout=timeout))
 

@@ -101,7 +101,7 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
 
     def _started(self) -> Executor:
         if self._executor is None:
-            self._executor = Executor(here=self._here, requires=self._requires)
+            self._executor = Executor(here=self._here, requires=self._requires)._with_warm_caches()
         return self._executor
 
 

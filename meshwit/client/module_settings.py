@@ -1,9 +1,9 @@
 """Settings that the program has changed in its own modules, as `tools.RATE = 50`, so that tasks find them so.
 
 Worker processes import the modules anew, and would have the values of their files. A name that its file sets to a
-literal has changed if its value is another one now. Of other names that cannot be known. In modules beside the program
-their values travel too, and workers compare them with their own: except computed ones, which may describe a device,
-unless the program's text assigns to them.
+literal has changed if its value is another one now. Of other names that cannot be known, and they may describe a
+device or hold a random generator: they travel from modules beside the program if its text may change them. Workers
+compare them with their own.
 """
 
 from __future__ import annotations
@@ -17,17 +17,17 @@ import pickle
 import sys
 import threading
 from collections.abc import Container, Iterator, Mapping
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from types import ModuleType
 from typing import Any, Final, NamedTuple
 
-from meshwit.client.module_names import ValueOrigin, changed_names, origins
+from meshwit.client.module_names import ALL, ValueOrigin, changed_names, origins
 from meshwit.plugins.by_value import dumps_by_value
 
 COMPARED_BYTES_MAX: Final = 256 * 1024
 """Values other than literals are pickled for each call, to see whether they have changed. Larger ones are pickled once
-for each executor, and only if the program's text assigns to them."""
+for each executor, and for each cell of a notebook."""
 SENT_BYTES_MAX: Final = 256 * 1024 * 1024
 """For one value: the program and each worker process hold it as a pickle too."""
 _FIXED: Final = frozenset({int, float, complex, str, bytes, bool, type(None)})
@@ -61,8 +61,6 @@ class ModuleSettings:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._texts: dict[str, _ModuleText] = {}
-        self._sent: set[tuple[str, str]] = set()
-        """Settings that tasks have been given: if they are as in the file again, tasks have to know."""
         self._kept: dict[tuple[str, str], tuple[object, bytes]] = {}
         """Values that are not pickled for each call."""
         self._assigned: set[str] = set()
@@ -87,18 +85,18 @@ class ModuleSettings:
             imported = []
             for module, text in texts.items():
                 for name, value, origin in _named(modules[module], text):
-                    if origin is ValueOrigin.IMPORTED and (module, name) not in self._sent:
+                    if origin is ValueOrigin.IMPORTED:
                         imported.append((module, name, value))
                     elif self._travels(module, name, value, origin, modules) and (
                         data := self._pickled(module, name, value, origin)
                     ):
                         found = values if isinstance(origin, ValueOrigin) else settings
                         found.setdefault(module, {})[name] = sent[id(value)] = data
-                        self._sent.add((module, name))
             for module, name, value in imported:  # `from tools import LIMITS` holds the former object
-                if id(value) in sent and type(value) not in _FIXED and _is_data(value, modules):
+                if name in self._assigned and type(value) in _FIXED:
+                    values[module][name] = pickle.dumps(value, 5)
+                elif id(value) in sent and type(value) not in _FIXED and _is_data(value, modules):
                     values[module][name] = sent[id(value)]
-                    self._sent.add((module, name))
             if (settings, values) != self._found:
                 self._found = settings, values
                 packed = (pickle.dumps(each) if each else b"" for each in self._found)
@@ -106,16 +104,19 @@ class ModuleSettings:
             return self._packed
 
     def _travels(self, module: str, name: str, value: object, origin: Any, own: Container[str]) -> bool:
-        if (module, name) in self._sent:
-            return True
-        if origin is ValueOrigin.COMPUTED and not self._is_assigned(name):
-            return False
+        if callable(value) and (hasattr(value, "__name__") or isinstance(value, partial)):
+            home = getattr(value, "__module__", ""), getattr(value, "__qualname__", "")
+            is_set = not isinstance(origin, ValueOrigin) or name.rpartition(".")[2] in self._assigned
+            return is_set and home != (module, name)
         if isinstance(origin, ValueOrigin):
-            return _is_data(value, own)
+            return self._may_be_changed(module, name, value, own) and _is_data(value, own)
         return _differs(value, origin) and (type(value) in _PLAIN or _is_data(value, own))
 
-    def _is_assigned(self, name: str) -> bool:
-        return name.rpartition(".")[2] in self._assigned
+    def _may_be_changed(self, module: str, name: str, value: object, own: Container[str]) -> bool:
+        """True if the program's text names the value, or a field of it, where it changes something."""
+        *_, owner, last = f"{module}.{name}".split(".")
+        fields = getattr(value, "__dict__", ()) if type(value).__module__ in own else ()
+        return not self._assigned.isdisjoint((last, owner + ALL, *fields))
 
     def _pickled(self, module: str, name: str, value: object, origin: Any) -> bytes:
         """The value as a pickle; empty if it stays here."""
@@ -123,13 +124,14 @@ class ModuleSettings:
         if kept is not None and kept[0] is value:
             return kept[1]
         is_literal = not isinstance(origin, ValueOrigin)
-        is_changed = is_literal or self._is_assigned(name)
         try:
-            data = _dumps(value, SENT_BYTES_MAX if is_changed else COMPARED_BYTES_MAX)
+            data = _dumps(value)
         except Exception as reason:  # pickle raises all kinds
             data = b""
-            if is_changed and self._texts[module].is_beside:
+            if self._texts[module].is_beside:
                 _tell_once(f"tasks do not get the present value of {module}.{name}: {reason}")
+        if b"numpy.random" in data or b"\x06random\x94\x8c\x06Random" in data:
+            _tell_once(f"{module}.{name} holds a random generator, from which each process draws the same numbers")
         is_large = len(data) > COMPARED_BYTES_MAX and not (is_literal and type(value) in _PLAIN)
         if not data or is_large or type(value) in _FIXED:
             self._kept[module, name] = value, data
@@ -141,12 +143,12 @@ class ModuleSettings:
             text = _read(module.__file__)
             folder = Path(getattr(sys.modules["__main__"], "__file__", None) or "notebook").absolute().parent
             is_beside = Path(os.path.realpath(str(module.__file__))).is_relative_to(os.path.realpath(folder))
-            found = origins(text, vars(module))
+            found = origins(text)
             classes = sorted({each.partition(".")[0] for each in found if "." in each})
             if not is_beside:
                 found = {each: origin for each, origin in found.items() if not isinstance(origin, ValueOrigin)}
             known = self._texts[name] = _ModuleText(module.__spec__, found, classes, is_beside)
-            self._assigned |= changed_names(text) if is_beside else set()
+            self._assigned |= changed_names(text, name.rpartition(".")[2]) if is_beside else set()
         return known
 
     def _read_program(self) -> None:
@@ -177,7 +179,7 @@ def _named(module: ModuleType, text: _ModuleText) -> Iterator[tuple[str, Any, An
         return
     for prefix, space in spaces.items():
         for name, value in list(space.items()):
-            if not (callable(value) or type(value) is ModuleType or name.startswith("__")):
+            if not (type(value) is ModuleType or name.startswith("__")):
                 yield prefix + name, value, text.origins.get(prefix + name, ValueOrigin.COMPUTED)
 
 
@@ -205,18 +207,18 @@ def _differs(value: object, literal: object) -> bool:
 class _Limited(io.BytesIO):
     """Ends a pickle that grows too long."""
 
-    limit = 0
-
     def write(self, data: Any) -> int:
-        if self.tell() + memoryview(data).nbytes > self.limit:
-            raise ValueError(f"it has more than {self.limit >> 20} MiB; pass it as an argument")
+        if self.tell() + memoryview(data).nbytes > SENT_BYTES_MAX:
+            raise ValueError(f"it has more than {SENT_BYTES_MAX >> 20} MiB; pass it as an argument")
         return super().write(data.raw() if isinstance(data, pickle.PickleBuffer) else data)
 
 
-def _dumps(value: object, bytes_max: int) -> bytes:
+def _dumps(value: object) -> bytes:
     file = _Limited()
-    file.limit = bytes_max
-    pickle.dump(value, file, 5)
+    try:
+        pickle.dump(value, file, 5)
+    except (pickle.PicklingError, AttributeError):  # it holds a lambda
+        return dumps_by_value(value)
     data = file.getvalue()
     return dumps_by_value(value) if b"__main__" in data else data
 

@@ -93,9 +93,10 @@ class RemoteStream(Stream):
                     if not entries:
                         break
                     self._send(entries)
+                is_over = self._all_left()
                 if self.direct:
                     self._send([])
-                if self._all_left():
+                if is_over:
                     self._connection.send(encode(CloseStream()))
                     return
 

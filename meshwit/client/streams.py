@@ -173,11 +173,12 @@ class Stream(abc.ABC):
 
     def submit_ahead(self, item: Any) -> Future[Any]:
         """As `submit`, for an item that others may `follow`: until then the stream does not end."""
-        with self._lock:
-            if self._closed:
-                raise RuntimeError("the stream is closed")
-            self._followed += 1
-        return self.submit(item)
+        self._expect(1)
+        try:
+            return self.submit(item)
+        except RuntimeError:
+            self._expect(-1)
+            raise
 
     def follow(self, entries: Sequence[Entry], calls: int) -> None:
         """Run these next, even if the stream is closed by now, and count further calls that the item has made."""
@@ -186,8 +187,27 @@ class Stream(abc.ABC):
             self.returned(entry)
         with self._lock:
             self.direct += calls
-            self._followed -= 1
-        self._want()
+        self._expect(-1)
+
+    def _expect(self, count: int) -> None:
+        with self._lock:
+            self._followed += count
+            heir = self._heir
+        if heir is not None:
+            heir._expect(count)
+        elif count < 0 and self._closed:
+            self._want()
+
+    def begin_after(self, former: Stream) -> None:
+        """Let no item leave until another stream has ended, so that `tasks_max` holds for both."""
+        tasks_max, self.tasks_max, self.shortcut = self.tasks_max, 0, None
+
+        def wait() -> None:
+            former.wait()
+            self.tasks_max = tasks_max
+            self._want()
+
+        threading.Thread(target=wait, name="meshwit turn", daemon=True).start()
 
     def count_direct(self, calls: int) -> None:
         """Count calls that its tasks have answered besides their items. Ends a `leave`."""
@@ -222,13 +242,11 @@ class Stream(abc.ABC):
             heir = self._heir
             if heir is None:
                 self._waiting.appendleft(entry)
-        try:
-            if heir is not None:
-                heir._adopt([entry])
-            elif self._over is not None:
-                self._fail_all()
-        except RuntimeError as reason:  # closed in the meantime
-            entry.future.set_exception(reason)
+        if heir is not None:
+            heir.leave()
+            heir.returned(entry)
+        elif self._over is not None:
+            self._fail_all()
         self._want()
 
     @property
@@ -402,7 +420,7 @@ class Stream(abc.ABC):
             self._waiting.clear()
             if self.repeatable:
                 self._flying = {}
-            self._heir = heir
+            self._heir, heir._followed = heir, self._followed
             closed = self._closed
         heir._adopt(entries)
         if closed:

@@ -263,6 +263,8 @@ from pathlib import Path
 import meshwit, numpy
 import conf, user, unused
 
+unused.SIZES.append(3)
+
 with meshwit.Executor() as executor:
     for n in (2, 3):
         conf.DAY, conf.FACTOR, conf.FOLDER = datetime.date(2024, 1, n), numpy.float64(n), Path(str(n))
@@ -332,3 +334,67 @@ def test_records_of_tasks_go_to_the_log_of_the_program(program: Path) -> None:
     lines = (program / "log.txt").read_text().splitlines()
     assert {"shop INFO [1] item 1 as pandas", "root ERROR [0] failed", "ZeroDivisionError: division by zero"} < {*lines}
     assert sorted(done.stdout.splitlines()) == ["[0] printed", "[1] printed"]
+
+
+UNTOUCHED = """
+import os, types
+
+class Sampler:
+    def __init__(self):
+        self.process, self.letters = os.getpid(), set("abcdefgh")
+
+SAMPLER = Sampler()
+WEIGHTS = {SAMPLER: 1}
+STATE = types.SimpleNamespace(line=None, count=0)
+
+def connect():
+    STATE.line = "open"
+
+def look():
+    return SAMPLER.process == os.getpid(), WEIGHTS[SAMPLER], STATE.line, STATE.count
+"""
+COUNTING = """
+import os, time, lib, meshwit
+
+def alone():
+    os.mkdir("busy")
+    time.sleep(0.2)
+    os.rmdir("busy")
+    return lib.look()
+
+with meshwit.Executor(1, initializer=lib.connect) as executor:
+    futures = []
+    for _ in range(8):
+        lib.STATE.count += 1
+        futures.append(executor.submit(alone))
+found = [each.result() for each in futures]
+assert found == [(True, 1, "open", count) for count in range(1, 9)], found
+"""
+
+
+def test_a_changing_setting_leaves_other_values_the_initializer_and_the_limit_alone(program: Path) -> None:
+    (program / "lib.py").write_text(UNTOUCHED)
+    done = run_program(program, COUNTING)
+    assert done.returncode == 0, done.stderr
+
+
+SWEEP = """
+import os, conf, meshwit
+
+with meshwit.Executor() as executor:
+    runs, items = [], list(range(300))
+    for gain in range(3):
+        conf.GAIN, conf.CHOOSE, os.environ["GAIN"] = gain, [min, max, lambda _: 7][gain], str(gain)
+        runs.append(executor.map(lambda _: (gain, conf.GAIN, conf.CHOOSE([1, 2]), os.environ["GAIN"]), items))
+    items.clear()
+    found = list(zip(*runs))
+assert found == [((0, 0, 1, "0"), (1, 1, 2, "1"), (2, 2, 7, "2"))] * 300, set(found)
+"""
+
+
+@pytest.mark.parametrize("by_peer", [False, True])
+def test_each_map_of_a_sweep_keeps_its_parameters(program: Path, by_peer: bool) -> None:
+    (program / "conf.py").write_text("GAIN = 0\nCHOOSE = min\n")
+    with ServedEngine(Path(os.environ["MESHWIT_HOME"]), installed()) if by_peer else nullcontext():
+        done = run_program(program, SWEEP)
+    assert done.returncode == 0, done.stderr

@@ -92,3 +92,20 @@ def test_a_call_that_kills_its_process_fails_alone():
     with pytest.raises(meshwit.TaskError):
         found.extend(meshwit.map(lambda x: os._exit(1) if x == 70 else x, range(COUNT)))
     assert found == list(range(70))
+
+
+def test_calls_behind_a_group_go_on_when_the_peer_stops(tmp_path, monkeypatch):
+    def work(x):
+        while x == 70 and not (tmp_path / "gate").exists():
+            time.sleep(0.01)
+        time.sleep(0.2 if x == 70 else 0)
+        return x
+
+    monkeypatch.setenv("MESHWIT_HOME", str(tmp_path))
+    with ServedEngine(tmp_path, installed()):
+        executor = meshwit.Executor()
+        results = executor.map(work, range(100))
+        first = list(islice(results, 33))
+        executor.shutdown(wait=False)
+    (tmp_path / "gate").touch()
+    assert [*first, *results] == list(range(100))

@@ -77,7 +77,11 @@ class ForeignFiles:
         modules: beginning of the folders with the program's modules, which other files lie beside at home.
     """
 
+    are_watched = False
+    """True in a process that works for the program of another device."""
+
     def __init__(self, folder: Path, own: list[Path], modules: Path) -> None:
+        ForeignFiles.are_watched = True
         self._modules = os.path.realpath(modules)
         self._home = _as_folder(Path.home())
         self._folder = _as_folder(folder)

@@ -5,9 +5,11 @@ from __future__ import annotations
 import os
 import pickle
 import time
+import traceback
 from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
 
+from meshwit.peer.exec.foreign_files import ForeignFiles
 from meshwit.peer.exec.output_capture import take_output
 from meshwit.plugins.python import function_of, loaded, pickled_reason, pickled_result
 
@@ -32,21 +34,18 @@ class GroupOutcome(NamedTuple):
     failure: tuple[Any, ...] | None
 
 
-def call_all(
-    function: Callable[..., Any], code: bytes | None, calls: Sequence[Any], first: int, folder: str
-) -> GroupOutcome:
+def call_all(function: Callable[..., Any], code: bytes | None, calls: Sequence[Any], first: int) -> GroupOutcome:
     """Make calls until one fails or the time is over.
 
     Args:
         function: unless `code` has it by value.
         calls: for each a tuple of its arguments, or a list of its pickle and buffers.
         first: place of the first in its `map`, for what they print.
-        folder: of the program; processes of other devices have another.
     """
     function = function if code is None else function_of(code)
     values: list[Any] = []
     printed: list[str] = []
-    failure, is_at_home = None, os.getcwd() == folder
+    failure = None
     clock, lseek = time.perf_counter, os.lseek
     began = clock()
     try:
@@ -57,8 +56,8 @@ def call_all(
             except Exception as reason:
                 frames = reason.__traceback__
                 failure = _kept(*pickled_reason(reason.with_traceback(frames.tb_next if frames else None)))
-            except BaseException:  # as of `sys.exit`: a task of its own tells of it
-                break
+            except BaseException:  # as of `sys.exit`, which must not end the program
+                failure = pickle.dumps((None, traceback.format_exc().rstrip())), []
             if lseek(1, 0, os.SEEK_CUR):
                 printed += [f"[item {place}] {line}\n" for line in take_output(1).splitlines()]
                 if sum(map(len, printed)) > PRINTED_MAX:
@@ -67,7 +66,7 @@ def call_all(
                 break
     finally:
         os.write(1, "".join(printed).encode())
-    return GroupOutcome(values, clock() - began, failure if is_at_home else None)
+    return GroupOutcome(values, clock() - began, None if ForeignFiles.are_watched else failure)
 
 
 def _kept(head: bytes, buffers: list[memoryview]) -> tuple[Any, ...]:

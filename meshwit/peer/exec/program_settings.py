@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import enum
 import importlib
 import pickle
 import sys
@@ -25,14 +26,17 @@ class ProgramSettings:
 
     def __init__(self) -> None:
         self._given: dict[tuple[str, str], bytes] = {}
+        self._of_files: dict[tuple[str, str], tuple[object, object]] = {}
         self._values: dict[str, dict[str, bytes]] = {}
         self._executors: deque[str] = deque(maxlen=EXECUTORS_MAX)
+        self._has_initializer = False
         self._watch = ImportWatch(self._values, self._give_values)
 
     def take(self, calling: Mapping[str, Any]) -> None:
         """Take the settings in the fields of a `CallingProgram`. Raises the errors of imports and of pickling."""
         for module, setter, arguments, named in pickle.loads(calling["calls"]) if calling["calls"] else ():
             getattr(importlib.import_module(module), setter)(*arguments, **named)
+        self._has_initializer = bool(calling["initializer"])
         self._values.clear()
         self._values.update(pickle.loads(calling["values"]) if calling.get("values") else {})
         if self._values and self._watch not in sys.meta_path:
@@ -41,11 +45,22 @@ class ProgramSettings:
         if calling.get("executor", "") not in self._executors:
             self._executors.append(calling.get("executor", ""))
             _clear_caches(loaded)
+        changed = pickle.loads(calling["settings"]) if calling["settings"] else {}
+        for module, name in list(self._given):
+            if name not in changed.get(module, ()) and name not in self._values.get(module, ()):
+                self._take_back(module, name)
         for each in loaded:
             self._give_values(each)
-        for name, settings in (pickle.loads(calling["settings"]) if calling["settings"] else {}).items():
+        for name, settings in changed.items():
             for setting, data in settings.items():
                 self._give(importlib.import_module(name), setting, data)
+
+    def _take_back(self, module: str, name: str) -> None:
+        """Give a name the value of its file again."""
+        del self._given[module, name]
+        owner, value = self._of_files.pop((module, name), (None, ...))
+        if value is not ...:
+            setattr(owner, name.rpartition(".")[2], value)
 
     def _give_values(self, module: ModuleType) -> None:
         for name, data in self._values.get(module.__name__, {}).items():
@@ -56,18 +71,34 @@ class ProgramSettings:
 
     def _give(self, module: ModuleType, name: str, data: bytes) -> None:
         """Set a value once: tasks and initializers may change it. An equal one stays, since others refer to it."""
-        if self._given.get((module.__name__, name)) != data:
+        given = self._given.get((module.__name__, name))
+        if given != data:
             *classes, last = name.split(".")
             owner = reduce(getattr, classes, module)
-            if not _has(owner, last, data):
-                setattr(owner, last, FUNCTIONS.load(data))
+            present = getattr(owner, last, ...)
+            if _pickled(present) != data:
+                self._of_files.setdefault((module.__name__, name), (owner, present))
+                value = FUNCTIONS.load(data)
+                if given is not None and self._has_initializer:
+                    _keep_own_parts(present, FUNCTIONS.load(given), value)
+                setattr(owner, last, value)
             self._given[module.__name__, name] = data
 
 
-def _has(owner: object, name: str, data: bytes) -> bool:
+def _pickled(value: object) -> bytes:
     with contextlib.suppress(Exception):  # pickle raises all kinds
-        return pickle.dumps(getattr(owner, name), 5) == data
-    return False
+        return pickle.dumps(value, 5)
+    return b""
+
+
+def _keep_own_parts(present: Any, before: Any, now: Any) -> None:
+    """Give a new value the fields of the present one that the program has not changed: an initializer set them."""
+    parts = [each if isinstance(each, dict) else getattr(each, "__dict__", None) for each in (present, before, now)]
+    own, old, new = parts
+    if own and old and new and type(present) is type(now) and not isinstance(now, enum.Enum):
+        new.update(
+            {key: own[key] for key in old.keys() & new.keys() & own.keys() if _pickled(old[key]) == _pickled(new[key])}
+        )
 
 
 def _clear_caches(modules: list[ModuleType]) -> None:

@@ -56,12 +56,14 @@ class Workshop(Codec):
         self._controllers: dict[str, Controller] = {}
         self.registry = Registry(())
         self._tenant = ""
+        self._calling: Mapping[str, Any] = {}
         self._settings = ProgramSettings()
         self._variables = dict(os.environ)
         self.foreign_files: ForeignFiles | None = None
 
     def take_place_of(self, calling: Mapping[str, Any]) -> None:
         """Take the place of the one program that this process works for: see `protocol.calling_program`."""
+        self._calling = calling
         stored = calling.get("stored", {})
         calling = {**calling, **{name: self._blobs.view(hash) for name, (hash, _) in stored.items()}}
         self._use_environment(calling)
@@ -82,6 +84,16 @@ class Workshop(Codec):
         if calling["initializer"]:
             FUNCTIONS.initialize(calling["initializer"])
         self._tenant = calling["tenant"]
+
+    def in_place_of(self, calling: Mapping[str, Any], function: Callable[[Any], Any]) -> Callable[[Any], Any]:
+        """The function, which finds the program as it was for its step, also between calls of later steps."""
+
+        def call(item: Any) -> Any:
+            if self._calling is not calling:
+                self.take_place_of(calling)
+            return function(item)
+
+        return call
 
     def _use_environment(self, calling: Mapping[str, Any]) -> None:
         """Set the variables that the program has now; on another device not those that name a place there."""
@@ -259,4 +271,5 @@ def load(program: Mapping[str, Any]) -> Callable[[Any], Any]:
     function = load_task(program["task"], program["captured"], _workshop.registry.offer, function_of, print)
     if _workshop.foreign_files is not None and calling is not None:
         function = _with_equal_packages(_workshop.foreign_files.checked(function), calling["packages"], _workshop)
-    return THREADS.limited(function, program.get("cores", 0))
+    function = THREADS.limited(function, program.get("cores", 0))
+    return function if calling is None else _workshop.in_place_of(calling, function)

@@ -281,7 +281,8 @@ class StreamLeader(Leader):
         done_by = {self._name_of(peer): count for peer, count in self._step.done_by.items()}
         event = self._progress.event(self._step, done_by, now - self._started, now)
         if self.direct:
-            peers = {name: count + self.direct for name, count in done_by.items()}  # it has one worker
+            tasks = max(1, sum(done_by.values()))  # with several workers, their shares are estimates
+            peers = {name: count + round(self.direct * count / tasks) for name, count in done_by.items()}
             event = msgspec.structs.replace(
                 event, done=event.done + self.direct, total=event.total + self.direct, peers=peers
             )

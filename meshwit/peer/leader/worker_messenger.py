@@ -207,7 +207,7 @@ class WorkerMessenger:
             header, buffers, blobs = self._codec.encode_with_blobs(
                 {"task": pack(effect.task), "captured": effect.captured}
             )
-        except (CodecError, OSError) as reason:
+        except Exception as reason:  # a controller's own types may raise anything
             return str(reason) or "its values cannot be encoded"
         names = (call.activity.name for call in activities_in(effect.task))
         return EncodedStep(header, buffers, list(blobs), wanted_for(names, self._owners))
