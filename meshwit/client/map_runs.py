@@ -106,18 +106,22 @@ class MapRun:
         if group.call_s > SHORT_S:
             self._end_groups()
         elif self._group:
-            self._group = min(AHEAD_MAX // 2, int(GROUP_S / max(group.call_s, 1e-9)))
+            self._group = min(AHEAD_MAX // 2, math.ceil(GROUP_S / max(group.call_s, 1e-9)))
             self._look_ahead = AHEAD_MAX
         return group.values
 
     def _keep_ahead(self) -> None:
         if self._taken == 1:  # the first result has waited for processes to start
             self._since = time.perf_counter(), 1
-        if not self.more or self._submitted - self._taken > self._look_ahead // 2:
+        room = self._look_ahead - (self._submitted - self._taken)
+        if self._group:
+            self._fill(room - room % self._group)
+            return
+        if not self.more or room < self._look_ahead // 2:
             return
         (since, taken), self._since = self._since, (time.perf_counter(), self._taken)
         if self._taken >= self._groups_from and self._since[0] - since < SHORT_S * (self._taken - taken):
-            self._group = self._group or CHUNK // 2
+            self._group = CHUNK // 2
         elif isinstance(self._ahead[0], Future) and self._ahead[0].done():  # results come faster than they are taken
             self._look_ahead = min(AHEAD_MAX, self._look_ahead * 2)
         self._fill(self._look_ahead - (self._submitted - self._taken))
