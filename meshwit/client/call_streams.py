@@ -299,6 +299,7 @@ class CallStreams:
                 if stream is not None:  # its functions may be older than the program now
                     stream.close()
                     self._former = [*(each for each in self._former if not each.wait(0)), stream]
+                moment = ProgramMoment(moment.version, programs=moment.programs)  # a stream must not keep the function
                 former, stream = stream, self._open(form, needs, moment)
                 if former is not None and former.pending and self._tasks_max is not None:
                     stream.begin_after(former)

@@ -160,11 +160,6 @@ def use(x):
     with ThreadPoolExecutor() as threads:
         threads.submit(Path(f"out{x}").touch)
 """
-TEMPORARY = """
-import tempfile
-def use(x):
-    os.path.exists(os.path.join(tempfile.gettempdir(), "of-the-program"))
-"""
 LETTERED = """
 from PIL import ImageFont
 def use(x):
@@ -177,7 +172,7 @@ def use(x):
 
 @pytest.mark.parametrize(
     "text",
-    [COPY, ASK, SEARCH, MASKED, LIST, DELETE, MAPPED, FILMED, LETTERED, HIDDEN, BESIDE, CAUGHT, IN_THREAD, TEMPORARY],
+    [COPY, ASK, SEARCH, MASKED, LIST, DELETE, MAPPED, FILMED, LETTERED, HIDDEN, BESIDE, CAUGHT, IN_THREAD],
 )
 def test_functions_that_use_files_run_where_the_program_does(three, program, text):
     """On another device the same names lead to other files, or to none."""

@@ -4,7 +4,7 @@ A function may ask whether a file exists, list a folder, delete, or start a prog
 device, and its results would be wrong in silence. So the whole call ends there, also if it catches the exception,
 and the device of the program makes it.
 
-Installed packages and what `tempfile` makes stay in reach, hidden files for packages too, and drives of the network,
+Installed packages and temporary files stay in reach, hidden files for packages too, and drives of the network,
 which hold the same files everywhere. Of libraries that open files without Python, those in `native_files` are
 noticed.
 """
@@ -16,7 +16,6 @@ import shutil
 import site
 import sys
 import tempfile
-from collections import deque
 from collections.abc import Callable, Iterator
 from functools import lru_cache
 from pathlib import Path
@@ -39,8 +38,6 @@ _PATHS_IN: Final[dict[str, int]] = {
 """Audit events of Python, with the number of their leading arguments that are paths."""
 _LISTS: Final = frozenset({"os.listdir", "os.scandir", "glob.glob", "pathlib.Path.glob", "pathlib.Path.rglob"})
 _MAKES: Final = frozenset({"tempfile.mkstemp", "tempfile.mkdtemp"})
-_MADE_MAX: Final = 1024
-"""Temporary files and folders that are known as those of this process, the latest ones."""
 _PROGRAMS: Final = frozenset({"subprocess.Popen", "os.system", "os.exec", "os.posix_spawn", "os.spawn"})
 _SYSTEM: Final = (
     "/usr", "/etc", "/lib", "/lib32", "/lib64", "/bin", "/sbin", "/proc", "/sys", "/dev", "/opt", "/var", "/run",
@@ -92,7 +89,6 @@ class ForeignFiles:
         self._needed = tuple(_as_folder(each) for each in (*map(str, own), *packages, *others, *meshwit.__path__))
         self._temporary = _as_folder(tempfile.gettempdir()), os.path.join(tempfile.gettempdir(), "")
         self._free = (*self._needed, *self._temporary, *map(_as_folder, _SYSTEM))
-        self._made: deque[str] = deque(maxlen=_MADE_MAX)
         self._made_now: list[str] = []
         self._refused = ""
         _network_folders()  # loads a library, which must not happen within a call
@@ -137,8 +133,7 @@ class ForeignFiles:
 
     def _audit(self, event: str, arguments: tuple[Any, ...]) -> None:
         if event in _MAKES:
-            self._made.append(os.fsdecode(arguments[0]))
-            self._made_now.append(self._made[-1])
+            self._made_now.append(os.fsdecode(arguments[0]))
         if not self._calls:
             return
         if event in _PATHS_IN:
@@ -176,13 +171,12 @@ class ForeignFiles:
             return inside == self._folder or not self._exists(full)  # else the call has made it
         if full.startswith(self._modules):
             return lists or not self._exists(full)
-        is_temporary = inside.startswith(self._temporary)
-        if inside.startswith((*self._needed, *self._made) if is_temporary else self._free):
+        if inside.startswith(self._free):
             return False
         if any(part.startswith(".") or part in _CACHES for part in Path(full).parts):
             return inside.startswith(self._home) and self._is_asked_by_program()
         if any(each.startswith(inside) for each in (*self._free, self._folder)):
-            return lists and is_temporary  # a folder above, which a search passes through
+            return False  # a folder above, which a search passes through
         return not inside.startswith(_network_folders())
 
     def _is_asked_by_program(self) -> bool:
