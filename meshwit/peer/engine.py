@@ -296,7 +296,7 @@ class JobEngine:
             self._exchange.link_down(peer)
             self.services.unlinked(peer)
 
-    def job_frame(self, peer: PeerId, frame: bytes) -> None:
+    def job_frame(self, peer: PeerId, frame: bytes | memoryview) -> None:
         """Take a frame of Channel.JOB."""
         if peer in self.routes:
             self.services.spoke(peer)

@@ -103,7 +103,7 @@ class JobRequests:
 
     def listen(self, links: Links) -> None:
         """Take the frames of the channels for jobs, for blobs, and for memory shared within a device."""
-        links.on_message(Channel.JOB, lambda link, payload: self.engine.job_frame(link.peer, payload))
+        links.on_frame(Channel.JOB, lambda link, payload: self.engine.job_frame(link.peer, payload))
         links.on_message(Channel.BLOB, lambda link, payload: self.engine.blob_frame(link.peer, payload))
         links.on_message(Channel.DEVICE, lambda link, payload: self.engine.device_frame(link.peer, payload))
 

@@ -14,6 +14,7 @@ from meshwit.peer.protocol.replication import LeaderHeartbeat
 from meshwit.peer.protocol.route import MessageRoute, RouteLink
 from meshwit.peer.protocol.tasks import WorkerHeartbeat
 from meshwit.peer.protocol.transfer import GoneError, Parcel, TransferError
+from meshwit.peer.system.spare_memory import SpareMemory
 from meshwit.peer.wire.frames import Channel
 
 
@@ -32,12 +33,14 @@ class PeerRoutes:
         self._misbehaved = misbehaved
         self._links: dict[PeerId, RouteLink] = {}
         self._routes: dict[PeerId, MessageRoute] = {}
+        self._memory = SpareMemory()
         self.memory_transfer = MemoryTransfer(me, blobs, partial(self.send_frame, Channel.DEVICE), misbehaved)
 
     def close(self) -> None:
         """Stop sending."""
         for route in self._routes.values():
             route.close()
+        self._memory.drop()
         self.memory_transfer.close()
 
     def peers(self) -> list[PeerId]:
@@ -50,7 +53,9 @@ class PeerRoutes:
     def add(self, peer: PeerId, link: RouteLink) -> None:
         """A peer is linked."""
         transfer = self.memory_transfer
-        self._routes[peer] = MessageRoute(link, partial(transfer.place, peer), partial(transfer.view, peer))
+        self._routes[peer] = MessageRoute(
+            link, partial(transfer.place, peer), partial(transfer.view, peer), self._memory.room_for
+        )
         self._links[peer] = link
         transfer.link_up(peer)
 
@@ -78,7 +83,7 @@ class PeerRoutes:
         link = self._links.get(peer)
         return link is not None and link.send(channel, payload)
 
-    def receive(self, peer: PeerId, frame: bytes) -> Parcel | None:
+    def receive(self, peer: PeerId, frame: Buffer) -> Parcel | None:
         """Take a frame of a message; returns the message that it completes."""
         route = self._routes.get(peer)
         if route is not None:
@@ -86,6 +91,6 @@ class PeerRoutes:
                 return route.receive(frame)
             except TransferError as error:
                 self._misbehaved(peer, str(error))
-            except GoneError as error:
+            except (GoneError, MemoryError) as error:
                 self._links[peer].fail(str(error))
         return None

@@ -102,7 +102,8 @@ class Transport(asyncio.Transport):
         if not self._reading:
             self._waiting.append(data)
         elif not self._closing:
-            self.connection.data_received(data)
+            self.connection.parser.room(len(data))[: len(data)] = data
+            self.connection.buffer_updated(len(data))
 
     def broken(self) -> None:
         """The stream has ended."""

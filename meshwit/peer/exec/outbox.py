@@ -46,10 +46,11 @@ class WorkerOutbox:
         worker = self._workers[slot]
         if worker is not None:
             pieces = self._unsent.setdefault(worker, [])
-            pieces += frame(write_message(message), inline)
+            framed = frame(write_message(message), inline)
             dropped = self._segments.take_dropped(worker.name)
-            if dropped:
+            if dropped:  # first, so that the results of this message can use them
                 pieces += frame(write_message(SegmentsFreed(dropped)))
+            pieces += framed
 
     def flush(self) -> None:
         """Write all messages."""

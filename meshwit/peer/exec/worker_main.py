@@ -332,7 +332,7 @@ class WorkerRuntime:
         pieces = frame(write_message(message), inline or ())
         names = self._segments.take_dropped(_POOL)
         if names:
-            pieces += frame(write_message(SegmentsFreed(names)))
+            pieces[:0] = frame(write_message(SegmentsFreed(names)))
         with self._writing:
             try:
                 for piece in pieces:

@@ -14,7 +14,16 @@ from typing import Final, Protocol
 
 from meshwit.codec import Buffer
 from meshwit.peer.protocol.messages import PeerMessage
-from meshwit.peer.protocol.transfer import Frame, Packer, Parcel, PlaceBuffer, TransferError, Unpacker, ViewSegment
+from meshwit.peer.protocol.transfer import (
+    Frame,
+    MakeRoom,
+    Packer,
+    Parcel,
+    PlaceBuffer,
+    TransferError,
+    Unpacker,
+    ViewSegment,
+)
 from meshwit.peer.wire.frames import Channel
 
 UNFINISHED_BYTES_MAX: Final = 2 * 1024**3
@@ -42,12 +51,19 @@ class MessageRoute:
     Args:
         place: puts large buffers into memory that the other peer sees, without the link.
         view: reads buffers that the other peer has put there.
+        room: gives the memory for buffers that arrive.
     """
 
-    def __init__(self, link: RouteLink, place: PlaceBuffer = lambda _: None, view: ViewSegment | None = None) -> None:
+    def __init__(
+        self,
+        link: RouteLink,
+        place: PlaceBuffer = lambda _: None,
+        view: ViewSegment | None = None,
+        room: MakeRoom | None = None,
+    ) -> None:
         self._link = link
         self._packer = Packer(place)
-        self._unpacker = Unpacker(UNFINISHED_BYTES_MAX, view)
+        self._unpacker = Unpacker(UNFINISHED_BYTES_MAX, view, room)
         self._queue: deque[Iterator[Frame]] = deque()
         self._pump: asyncio.Task[None] | None = None
         self._closed = False
@@ -68,7 +84,7 @@ class MessageRoute:
             for frame in self._packer.frames(message):
                 self._link.send(Channel.JOB, *frame)
 
-    def receive(self, frame: bytes) -> Parcel | None:
+    def receive(self, frame: Buffer) -> Parcel | None:
         """Take a frame; return the message that it completes. Raises TransferError and GoneError."""
         return self._unpacker.receive(frame)
 

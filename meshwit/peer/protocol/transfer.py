@@ -22,10 +22,10 @@ from meshwit.peer.protocol.messages import PeerMessage
 MESSAGE: Final = 0
 PIECE: Final = 1
 LONG_MESSAGE: Final = 2
-PIECE_BYTES: Final = 512 * 1024
-"""A frame may have 1 MiB; shorter pieces let messages between them leave sooner."""
+PIECE_BYTES: Final = 240 * 1024
+"""A frame may have 1 MiB. A piece fits one read of asyncio and the cache of a core; shorter ones cost more calls."""
 PIECE_BYTES_MIN: Final = 64 * 1024
-"""For all but the last piece of a stream: the objects around shorter ones would take more memory than their bytes."""
+"""For all but the last piece of a stream, so that a few bytes cannot make the receiver set memory aside."""
 HEADER_BYTES_MAX: Final = 64 * 1024
 """Longer headers go as a stream."""
 MESSAGE_BYTES_MAX: Final = 16 * 1024 * 1024
@@ -41,6 +41,8 @@ PlaceBuffer: TypeAlias = Callable[[Buffer], SegmentRef | None]
 """Puts a buffer where the receiver can read it; None if it has to be sent."""
 ViewSegment: TypeAlias = Callable[[SegmentRef], Buffer]
 """Reads a buffer that the sender has put there. Raises ValueError if there is none."""
+MakeRoom: TypeAlias = Callable[[int], memoryview]
+"""Gives the memory for a buffer of so many bytes. Raises MemoryError."""
 
 
 Frame: TypeAlias = tuple[bytes, Buffer]
@@ -121,14 +123,13 @@ class GoneError(Exception):
 
 
 class _Stream:
-    """A buffer that is being received. Its pieces stay as they came until all are here: joining them earlier would
-    write the bytes twice."""
+    """A buffer that is being received."""
 
-    __slots__ = ("missing", "pieces", "size")
+    __slots__ = ("data", "missing", "size")
 
-    def __init__(self, size: int) -> None:
-        self.size = self.missing = size
-        self.pieces: list[memoryview] = []
+    def __init__(self, data: memoryview) -> None:
+        self.data = data
+        self.size = self.missing = len(data)
 
 
 class Unpacker:
@@ -137,47 +138,51 @@ class Unpacker:
     Args:
         bytes_max: for all streams that no message has named yet.
         view: reads buffers in shared memory.
+        room: gives the memory for buffers that arrive.
     """
 
-    def __init__(self, bytes_max: int, view: ViewSegment | None = None) -> None:
+    def __init__(self, bytes_max: int, view: ViewSegment | None = None, room: MakeRoom | None = None) -> None:
+        self._room = room or (lambda size: memoryview(bytearray(size)))
         self._bytes_max = bytes_max
         self._view = view
         self._bytes = 0
         self._streams: dict[int, _Stream] = {}
 
-    def receive(self, frame: bytes) -> Parcel | None:
-        """Take a frame; return the message that it completes. Raises TransferError and GoneError."""
+    def receive(self, frame: Buffer) -> Parcel | None:
+        """Take a frame, of which no view is kept; return the message that it completes. Raises TransferError,
+        GoneError and MemoryError."""
         kind = frame[0] if frame else -1
         if kind == MESSAGE:
-            return self._message(memoryview(frame)[1:])
+            return self._message(bytes(frame[1:]))
         if kind == LONG_MESSAGE and len(frame) == _LONG_MESSAGE.size:
             (_, stream) = _LONG_MESSAGE.unpack(frame)
             incoming = self._streams.get(stream)
             if incoming is not None and incoming.size > MESSAGE_BYTES_MAX:
                 raise TransferError(f"a message of more than {MESSAGE_BYTES_MAX} bytes")
-            return self._message(memoryview(self._taken(stream)).cast("B"))
+            return self._message(self._taken(stream))
         if kind != PIECE or len(frame) < _PIECE.size:
             raise TransferError("a frame of unknown kind")
         self._piece(frame)
         return None
 
-    def _piece(self, frame: bytes) -> None:
+    def _piece(self, frame: Buffer) -> None:
         _, stream, size = _PIECE.unpack_from(frame)
-        incoming = self._streams.get(stream)
-        if incoming is None:
-            if self._bytes + size > self._bytes_max or len(self._streams) >= STREAMS_MAX:
-                raise TransferError(f"more than {self._bytes_max} bytes under way")
-            incoming = self._streams[stream] = _Stream(size)
-            self._bytes += size
         data = memoryview(frame)[_PIECE.size :]
-        if size != incoming.size or len(data) > incoming.missing or (incoming.pieces and not incoming.missing):
+        incoming = self._streams.get(stream)
+        if incoming is None and (self._bytes + size > self._bytes_max or len(self._streams) >= STREAMS_MAX):
+            raise TransferError(f"more than {self._bytes_max} bytes under way")
+        missing = size if incoming is None else incoming.missing
+        if len(data) > missing or (incoming is not None and (size != incoming.size or not missing)):
             raise TransferError("a stream longer than announced")
-        if len(data) < min(PIECE_BYTES_MIN, incoming.missing):
+        if len(data) < min(PIECE_BYTES_MIN, missing):
             raise TransferError("a stream in pieces that are too short")
-        incoming.pieces.append(data)
+        if incoming is None:
+            incoming = self._streams[stream] = _Stream(self._room(size))
+            self._bytes += size
+        incoming.data[size - missing : size - missing + len(data)] = data
         incoming.missing -= len(data)
 
-    def _message(self, payload: memoryview) -> Parcel:
+    def _message(self, payload: Buffer) -> Parcel:
         try:
             envelope = _decoder.decode(payload)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
@@ -208,4 +213,4 @@ class Unpacker:
         if incoming is None or incoming.missing:
             raise TransferError("a message before its buffers")
         self._bytes -= incoming.size
-        return incoming.pieces[0] if len(incoming.pieces) == 1 else b"".join(incoming.pieces)
+        return incoming.data.toreadonly()

@@ -21,6 +21,8 @@ from meshwit.peer.wire.traffic import Traffic
 
 WRITE_BYTES: Final = 64 * 1024
 """Bytes joined into one write, and bytes that the transport may buffer."""
+_RECORD_BYTES: Final = 17 * 1024
+"""TLS may hold the beginning of one record besides the input that it counts."""
 _BURST_S: Final = 1.0
 """Seconds of input above the allowed rate before reading pauses."""
 
@@ -28,8 +30,8 @@ _BURST_S: Final = 1.0
 class ConnectionOwner(Protocol):
     """The reader of a connection."""
 
-    def frame_received(self, connection: Connection, channel: int, payload: bytes) -> None:
-        """Handles the next frame."""
+    def frame_received(self, connection: Connection, channel: int, payload: memoryview) -> None:
+        """Handles the next frame; its payload is overwritten after the call."""
 
     def connection_ended(self, connection: Connection, end: LinkEnd) -> None:
         """Handles the end: no more frames come, and queued ones are not sent. Called once."""
@@ -38,7 +40,7 @@ class ConnectionOwner(Protocol):
 class NoOwner:
     """The owner until TLS is up: it accepts no frames."""
 
-    def frame_received(self, connection: Connection, channel: int, payload: bytes) -> None:
+    def frame_received(self, connection: Connection, channel: int, payload: memoryview) -> None:
         """Closes the connection: no frame may come yet."""
         connection.fail(LinkEnd("protocol", "nobody reads here", local=True))
 
@@ -46,7 +48,7 @@ class NoOwner:
         """Does nothing."""
 
 
-class Connection(asyncio.Protocol):
+class Connection(asyncio.BufferedProtocol):
     """One connection, from the start of TLS.
 
     Args:
@@ -117,14 +119,18 @@ class Connection(asyncio.Protocol):
         """The SSL object of the transport; None without TLS."""
         return self._transport.get_extra_info("ssl_object") if self._transport is not None else None
 
-    def data_received(self, data: bytes) -> None:
+    def get_buffer(self, sizehint: int) -> memoryview:
+        """Room for all input that TLS holds: it drops the rest if the connection ends."""
+        return self.parser.room(sizehint + _RECORD_BYTES)
+
+    def buffer_updated(self, nbytes: int) -> None:
         if self.end is not None or self._finishing:
             return
-        self.traffic.bytes_in += len(data)
+        self.traffic.bytes_in += nbytes
         before = self.traffic.messages_in
-        self.parser.feed(data)
+        self.parser.filled(nbytes)
         self._deliver()
-        self._slow_down(len(data), self.traffic.messages_in - before)
+        self._slow_down(nbytes, self.traffic.messages_in - before)
 
     def eof_received(self) -> None:
         self._lost(LinkEnd("closed", "the connection was closed without notice"))
@@ -220,16 +226,11 @@ class Connection(asyncio.Protocol):
             batch: list[Payload] = []
             size = 0
             while queue and size < WRITE_BYTES:
-                piece = queue.popleft()
-                length = _bytes_of(piece)
-                if length > WRITE_BYTES:  # in parts, since the buffers of TLS grow badly
-                    whole = memoryview(piece).cast("B")
-                    queue.appendleft(whole[WRITE_BYTES:])
-                    piece, length = whole[:WRITE_BYTES], WRITE_BYTES
-                batch.append(piece)
-                size += length
+                batch.append(queue.popleft())
+                size += _bytes_of(batch[-1])
             self._queued -= size
-            transport.write(batch[0] if len(batch) == 1 else b"".join(batch))
+            long = [memoryview(batch.pop()).cast("B")] if size > 2 * WRITE_BYTES else []  # not worth a copy
+            transport.writelines([b"".join(batch), *long] if batch else long)
         if self._waiters and self._queued <= self._settings.output_bytes_max // 2:
             self._wake()
         if self._finishing and not queue and not transport.is_closing():

@@ -2,12 +2,13 @@
 
 A frame is 4 bytes of length (big-endian, of everything after them), 1 byte of channel, and the payload. Each channel
 has a limit. A longer frame is an error as soon as its first five bytes have arrived, so none of it is stored. The
-parser stores one chunk of input, or the pieces of one incomplete frame. Unknown channels have the common limit and are
-passed on like others: a newer peer may have more channels.
+parser has one buffer, for an incomplete frame and a chunk of input: TLS decrypts into it, and payloads are views of it.
+Unknown channels have the common limit and are passed on like others: a newer peer may have more channels.
 """
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Mapping
 from enum import IntEnum
 from typing import Final, TypeAlias
@@ -40,6 +41,11 @@ LIMITS: Final[Mapping[int, int]] = {
     Channel.DEVICE: 512 * 1024,
 }
 """Payload bytes by channel, for channels with a lower limit."""
+_HEADER: Final = struct.Struct(">IB")
+_NOTHING: Final = memoryview(bytearray())
+_SHORT_BYTES: Final = 32 * 1024
+_SHORT_FRAMES: Final = 32
+"""After so many short frames in a row, a buffer that has grown for long ones is given back."""
 
 
 class WireFrameError(Exception):
@@ -55,7 +61,7 @@ def frame_header(channel: int, payload_bytes: int) -> bytes:
     """The five bytes before a payload. Raises ValueError if the payload is longer than its channel allows."""
     if payload_bytes > payload_bytes_max(channel):
         raise ValueError(f"{payload_bytes} bytes are too many for one frame: {payload_bytes_max(channel)} are allowed")
-    return (payload_bytes + 1).to_bytes(4, "big") + bytes((channel,))
+    return _HEADER.pack(payload_bytes + 1, channel)
 
 
 class FrameParser:
@@ -67,44 +73,43 @@ class FrameParser:
 
     def __init__(self, only: int | None = None) -> None:
         self.only = only
-        self._chunk: bytes = b""
-        self._at = 0
-        self._pieces: list[bytes] = []
-        self._channel = 0
-        self._missing = 0
+        self._buffer = _NOTHING
+        self._at = self._end = 0
+        self._short_frames = 0
 
     @property
     def buffered_bytes(self) -> int:
         """Bytes stored: the rest of a chunk, and the beginning of a frame."""
-        return len(self._chunk) - self._at + sum(map(len, self._pieces))
+        return self._end - self._at
 
     def feed(self, chunk: bytes) -> None:
         """Takes the next bytes of the stream."""
-        at = 0
-        if self._missing:
-            at = min(self._missing, len(chunk))
-            self._pieces.append(chunk if at == len(chunk) else chunk[:at])
-            self._missing -= at
-            if self._missing:
-                return
-        if self._at == len(self._chunk):
-            self._chunk, self._at = chunk, at
-        else:
-            self._chunk, self._at = self._chunk[self._at :] + chunk[at:], 0
+        self.room(len(chunk))[: len(chunk)] = chunk
+        self.filled(len(chunk))
 
-    def next_frame(self) -> tuple[int, bytes] | None:
+    def room(self, size: int) -> memoryview:
+        """A place for at least so many further bytes, see `filled`. Payloads of earlier frames may be overwritten."""
+        rest = self._buffer[self._at : self._end]
+        needed = len(rest) + size
+        is_wasteful = self._short_frames >= _SHORT_FRAMES and needed < _SHORT_BYTES < len(self._buffer) // 2
+        if needed > len(self._buffer) or is_wasteful:
+            self._buffer = memoryview(bytearray(needed + needed // 2))
+        elif not self._at:
+            return self._buffer[self._end :]
+        self._buffer[: len(rest)] = rest
+        self._at, self._end = 0, len(rest)
+        return self._buffer[self._end :]
+
+    def filled(self, size: int) -> None:
+        """Takes the next bytes of the stream, which were written into the last `room`."""
+        self._end += size
+
+    def next_frame(self) -> tuple[int, memoryview] | None:
         """The next frame as channel and payload; None if more bytes are needed. Raises WireFrameError."""
-        if self._pieces:
-            if self._missing:
-                return None
-            payload = b"".join(self._pieces)
-            self._pieces.clear()
-            return self._channel, payload
-        chunk, at = self._chunk, self._at
-        if len(chunk) - at < HEADER_BYTES:
+        at = self._at
+        if self._end - at < HEADER_BYTES:
             return None
-        length = int.from_bytes(chunk[at : at + 4], "big")
-        channel = chunk[at + 4]
+        length, channel = _HEADER.unpack_from(self._buffer, at)
         if length < 1:
             raise WireFrameError("a frame without a length")
         if self.only is not None and channel != self.only:
@@ -112,10 +117,8 @@ class FrameParser:
         if length - 1 > payload_bytes_max(channel):
             raise WireFrameError(f"a frame of {length} bytes on channel {channel}, more than are allowed")
         end = at + 4 + length
-        if end > len(chunk):
-            self._channel, self._missing = channel, end - len(chunk)
-            self._pieces = [chunk[at + HEADER_BYTES :]]
-            self._chunk, self._at = b"", 0
+        if end > self._end:
             return None
         self._at = end
-        return channel, chunk[at + HEADER_BYTES : end]
+        self._short_frames = self._short_frames + 1 if length < _SHORT_BYTES else 0
+        return channel, self._buffer[at + HEADER_BYTES : end]

@@ -47,9 +47,9 @@ class HandshakeRunner:
         if isinstance(handshake, ClientHandshake):
             self._perform(handshake.start())
 
-    def frame_received(self, connection: Connection, channel: int, payload: bytes) -> None:
+    def frame_received(self, connection: Connection, channel: int, payload: memoryview) -> None:
         """Handles the next message of the other side."""
-        self._perform(self.handshake.receive(payload))
+        self._perform(self.handshake.receive(bytes(payload)))
 
     def connection_ended(self, connection: Connection, end: LinkEnd) -> None:
         """Handles a connection that broke during the handshake."""

@@ -90,13 +90,13 @@ class JoinStream:
         self._connection.finish()
         self._over(LinkEnd("closed", "closed here", local=True))
 
-    def frame_received(self, connection: Connection, channel: int, payload: bytes) -> None:
+    def frame_received(self, connection: Connection, channel: int, payload: memoryview) -> None:
         """Handles a frame of the connection."""
         self._count += 1
         if self._count > _MESSAGES_MAX:
             connection.fail(LinkEnd("protocol", "too many messages", local=True))
             return
-        self._queue.append(payload)
+        self._queue.append(bytes(payload))
         self._arrived.set()
         if len(self._queue) >= _QUEUE_MAX and not self._held:
             self._held = True

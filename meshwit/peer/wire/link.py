@@ -39,6 +39,7 @@ from meshwit.peer.wire.session_messages import (
 from meshwit.peer.wire.traffic import Traffic
 
 Handler: TypeAlias = Callable[["Link", bytes], None]
+FrameHandler: TypeAlias = Callable[["Link", memoryview], None]
 _LOG: Final = logging.getLogger(__name__)
 ANSWER_S: Final = 2.0
 """Time in which a peer answers if it runs. Lower: it counts as restarted while the link is busy. Higher: a device that
@@ -74,7 +75,7 @@ class Link:
         info: PeerInfo,
         outgoing_stays: bool,
         address: Address,
-        handlers: Mapping[int, Handler],
+        handlers: Mapping[int, FrameHandler],
         owner: LinkOwner,
     ) -> None:
         self.peer = info.id
@@ -167,10 +168,10 @@ class Link:
             for connection in self._connections():
                 connection.release()
 
-    def frame_received(self, connection: Connection, channel: int, payload: bytes) -> None:
+    def frame_received(self, connection: Connection, channel: int, payload: memoryview) -> None:
         """Handles a frame of one of its connections."""
         if channel == Channel.SESSION:
-            self._session(connection, payload)
+            self._session(connection, bytes(payload))
             return
         if channel in (Channel.HANDSHAKE, Channel.JOIN) or connection in self._over_received:
             self.fail(f"a message on channel {channel} out of turn")

@@ -25,7 +25,7 @@ from meshwit.peer.wire.handshake import Authority, Proved
 from meshwit.peer.wire.handshake_factory import HandshakeFactory
 from meshwit.peer.wire.handshake_runner import HandshakeRunner
 from meshwit.peer.wire.join_stream import JoinStream
-from meshwit.peer.wire.link import Handler, Link
+from meshwit.peer.wire.link import FrameHandler, Handler, Link
 from meshwit.peer.wire.link_dialer import LinkDialer
 from meshwit.peer.wire.link_errors import CHECKING, DOUBLED, LinkEnd, LinkError
 from meshwit.peer.wire.peer_info import PeerInfo
@@ -110,7 +110,7 @@ class Links:
         self._transport = transport
         self._rng = rng or random.Random()
         self._handshakes = HandshakeFactory(key, transport, authority, info, verify, entropy)
-        self._handlers: dict[int, Handler] = {}
+        self._handlers: dict[int, FrameHandler] = {}
         self._links: dict[PeerId, Link] = {}
         self.links: Mapping[PeerId, Link] = MappingProxyType(self._links)
         self._gone: OrderedDict[PeerId, bytes] = OrderedDict()
@@ -147,6 +147,10 @@ class Links:
 
     def on_message(self, channel: int, handler: Handler) -> None:
         """Sets the handler of a channel: `handler(link, payload)`. Messages of a channel without one are dropped."""
+        self.on_frame(channel, lambda link, payload: handler(link, bytes(payload)))
+
+    def on_frame(self, channel: int, handler: FrameHandler) -> None:
+        """As `on_message` without a copy: the payload is overwritten after the call."""
         self._handlers[channel] = handler
 
     async def start(self, hosts: Sequence[str] = ("0.0.0.0", "::"), port: int = 0) -> int:

@@ -296,3 +296,13 @@ def test_consecutive_numbers_are_sent_as_two_numbers():
 )
 def test_attack_spans_that_cannot_be_meant(sent):
     assert not sent.sane
+
+
+@given(parcels)
+def test_a_frame_may_be_overwritten_once_it_is_received(sent):
+    lending, keeping = Unpacker(ROOM), Unpacker(ROOM)
+    for frame in frames_of(Packer(), *sent):
+        lent = memoryview(bytearray(frame))
+        parcel = lending.receive(lent)
+        lent[:] = bytes(len(lent))
+        assert parcel == keeping.receive(frame)

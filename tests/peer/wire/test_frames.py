@@ -24,7 +24,7 @@ def frame(channel: int, payload: bytes) -> bytes:
 def frames(parser: FrameParser) -> list[tuple[int, bytes]]:
     found = []
     while (each := parser.next_frame()) is not None:
-        found.append(each)
+        found.append((each[0], bytes(each[1])))
     return found
 
 
@@ -94,3 +94,11 @@ def test_fuzz_any_bytes_give_frames_or_a_frame_error(chunks, only):
             assert parser.buffered_bytes <= HEADER_BYTES + PAYLOAD_BYTES_MAX + 64
     except WireFrameError:
         pass
+
+
+def test_the_buffer_of_a_long_frame_is_given_back():
+    parser = FrameParser()
+    for payload in [bytes(PAYLOAD_BYTES_MAX), *[b"short"] * 100]:
+        parser.feed(frame(5, payload))
+        assert frames(parser) == [(5, payload)]
+    assert len(parser.room(100)) < 1000
