@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from meshwit.client.executor import Executor, map
     from meshwit.client.mesh import attach, jobs, peers, submit
     from meshwit.client.session import Session, compile, run, run_async
-    from meshwit.client.streams import TaskError
+    from meshwit.client.task_errors import TaskError
     from meshwit.lang.diagnostics import Diagnostic, ScriptError
     from meshwit.lang.program import Program
     from meshwit.outcome import JobError, JobState, Outcome
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 _HOMES = {
     "Executor": "meshwit.client.executor",
-    "TaskError": "meshwit.client.streams",
+    "TaskError": "meshwit.client.task_errors",
     "map": "meshwit.client.executor",
     "Diagnostic": "meshwit.lang.diagnostics",
     "JobError": "meshwit.outcome",

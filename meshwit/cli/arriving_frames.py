@@ -11,7 +11,7 @@ from meshwit.blob import Blob
 from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.frame_making import Calls, Work
 from meshwit.client.mesh import MeshJob
-from meshwit.client.streams import TaskError
+from meshwit.client.task_errors import TaskError
 from meshwit.lang.control import Failure
 from meshwit.outcome import JobState
 from meshwit.peer.blobs.store import BlobStore, user_folder

@@ -20,7 +20,7 @@ from meshwit.cli.result_files import write_blob
 from meshwit.cli.scene_finding import result_of, said
 from meshwit.cli.terminal import duration_text
 from meshwit.client.executor import Executor
-from meshwit.client.streams import TaskError
+from meshwit.client.task_errors import TaskError
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.plugins.blender.blenders import close_blender
 from meshwit.plugins.blender.frame_places import FramePlaces, MadeFrames

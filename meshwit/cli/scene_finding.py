@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.client.executor import Executor
-from meshwit.client.streams import StreamEndedError, TaskError
+from meshwit.client.task_errors import StreamEndedError, TaskError
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control.client import first_peer
 from meshwit.plugins.blender.blend_file import texts_in, version_of

@@ -120,5 +120,4 @@ class CallGroup:
     def _settle(self, *outcome: Any) -> None:
         entry = Entry(Future(), None, place=self._first + len(self.values) + len(self.rest))
         self.rest.append(entry.future)
-        self._stream.leave()
-        self._stream.settled(entry, outcome)
+        self._stream.deliver(entry, outcome)

@@ -34,7 +34,8 @@ from meshwit.client.pickling_errors import explained
 from meshwit.client.program_modules import MODULES
 from meshwit.client.program_state import code_version, current_program, environment_version, in_task, settings_version
 from meshwit.client.shared_arrays import SharedArrays
-from meshwit.client.streams import Stream, TaskError, task_error
+from meshwit.client.streams import Stream
+from meshwit.client.task_errors import TaskError, task_error
 from meshwit.codec import CodecError
 from meshwit.outcome import TaskFault
 from meshwit.peer.blobs.store import BlobStore, user_folder

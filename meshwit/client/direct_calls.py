@@ -122,8 +122,7 @@ class DirectCalls:
             if self._is_closed:
                 self._lent.close()
             with Listener() as listener:
-                task = self._lent.submit((pickled((serve, (listener.address, listener.key), {}))[0], []))
-                self._lent.leave()
+                task = self._lent.submit_ahead((pickled((serve, (listener.address, listener.key), {}))[0], []))
                 line = _accepted(listener, task)
         except Exception as reason:  # whatever it is: the stream can run the calls
             _log.debug("no direct calls: %s", reason)
@@ -140,7 +139,7 @@ class DirectCalls:
         if call is not None:
             self._stream.returned(call)
         if task is not None and self._lent is not None:
-            self._lent.count_direct(max(0, self._served - 1))  # the task itself is one
+            self._lent.follow([], max(0, self._served - 1))  # the task itself is one
             wait([task], LENT_S)
         self._has_thread = False
 

@@ -8,12 +8,13 @@ from __future__ import annotations
 import asyncio
 import queue
 import threading
-from typing import Any, TypeAlias
+from typing import Any, TypeAlias, cast
 
 import msgspec
 
 from meshwit import events
-from meshwit.client.streams import Stream, StreamEndedError
+from meshwit.client.streams import Stream
+from meshwit.client.task_errors import StreamEndedError
 from meshwit.lang import program as ir
 from meshwit.outcome import JobState, TaskFault
 from meshwit.peer.engine import JobEngine
@@ -47,6 +48,7 @@ class LocalStream(Stream):
         self._outcomes: queue.SimpleQueue[_Handed] = queue.SimpleQueue()
         self._last_sent = False
         self._job: RunningJob = peer.open_stream(task, self._outcomes.put, needs=needs, calling=calling)
+        self._window.slots = max(self.slots, cast(StreamLeader, self._job.leader).slots)
         self._job.watch(self._seen)
         threading.Thread(target=self._hand_out, name="meshwit outcomes", daemon=True).start()
 

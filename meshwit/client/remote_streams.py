@@ -11,7 +11,8 @@ import threading
 from typing import Final
 
 from meshwit import events
-from meshwit.client.streams import Entry, Stream, StreamEndedError
+from meshwit.client.streams import Entry, Stream
+from meshwit.client.task_errors import StreamEndedError
 from meshwit.codec import Codec, CodecError
 from meshwit.peer.control import job_client
 from meshwit.peer.control.client import ControlClient

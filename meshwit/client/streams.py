@@ -1,7 +1,6 @@
 """Streams: the same call for any number of items, with a future for each outcome.
 
-A stream sends only as many items as keep the peers busy. The others wait here, where they can still be cancelled. The
-window doubles while items return within `EARLY_S` of being sent, and halves if they take longer than `LATE_S`.
+A stream sends only as many items as keep the peers busy. The others wait here, where they can still be cancelled.
 Subclasses decide where the items go: to a peer in this process, or to the running peer of this device.
 """
 
@@ -18,47 +17,15 @@ from types import TracebackType
 from typing import Any, Final, NamedTuple, Protocol
 
 from meshwit.client import task_output
+from meshwit.client.stream_window import WINDOW_MAX, StreamWindow
+from meshwit.client.task_errors import StreamEndedError, task_error
 from meshwit.events import PeersLeftOut, StreamEvent
 from meshwit.outcome import TaskFault
 
-WINDOW_MAX: Final = 4096
-WINDOW_PER_SLOT: Final = 4
-EARLY_S: Final = 0.2
-LATE_S: Final = 2.0
 LACKS: Final = "lacks python."
 """Part of the reason if peers allow no functions or pickles."""
 WAIT_SLICE_S: Final = 0.5
 """On Windows a wait without a timeout cannot be interrupted from the keyboard."""
-
-
-class TaskError(Exception):
-    """A task ended without a value.
-
-    Attributes:
-        message: the reason.
-        traceback: its last lines on the peer that ran the task; may be empty.
-        kind: `raised` by the activity, `killed`, beyond its `timeout` or `memory` limit, `unencodable` and so on.
-        peer: name of the peer that ran the task.
-    """
-
-    def __init__(self, message: str, traceback: str = "", kind: str = "raised", peer: str = "") -> None:
-        super().__init__(message)
-        self.message = message
-        self.traceback = traceback
-        self.kind = kind
-        self.peer = peer
-
-    def __str__(self) -> str:
-        return f"{self.message}\n{self.traceback}".rstrip()
-
-
-def task_error(fault: TaskFault) -> TaskError:
-    """The exception for a task that failed without one of its own."""
-    return TaskError(fault.message, fault.traceback, fault.kind, fault.peer)
-
-
-class StreamEndedError(Exception):
-    """The stream ended before the task did: it was cancelled, or no peer leads it any more."""
 
 
 class Entry(NamedTuple):
@@ -123,7 +90,7 @@ class Stream(abc.ABC):
         self.direct = 0
         """Calls that its tasks have answered besides their items, and that its leader has not counted."""
         self._heir: Stream | None = None
-        self._window = self._window_min = max(1, slots) * WINDOW_PER_SLOT
+        self._window = StreamWindow(slots)
         self._closed = False
         self._cancelled = False
         self._woken = False
@@ -195,7 +162,7 @@ class Stream(abc.ABC):
             heir = self._heir
         if heir is not None:
             heir._expect(count)
-        elif count < 0 and self._closed:
+        elif count < 0:
             self._want()
 
     def begin_after(self, former: Stream) -> None:
@@ -209,13 +176,6 @@ class Stream(abc.ABC):
 
         threading.Thread(target=wait, name="meshwit turn", daemon=True).start()
 
-    def count_direct(self, calls: int) -> None:
-        """Count calls that its tasks have answered besides their items. Ends a `leave`."""
-        with self._lock:
-            self.direct += calls
-            self._taken -= 1
-        self._want()
-
     @property
     def is_idle(self) -> bool:
         """True if none of its calls waits or runs."""
@@ -228,7 +188,7 @@ class Stream(abc.ABC):
 
     def settled(self, entry: Entry, outcome: Any | TaskFault) -> None:
         """Deliver the outcome of a call that somebody else ran."""
-        self._deliver(entry, outcome)
+        self.deliver(entry, outcome)
         with self._lock:
             self._taken -= 1
             more = bool(self._waiting) or self._closed
@@ -263,7 +223,7 @@ class Stream(abc.ABC):
     @property
     def slots(self) -> int:
         """Number of tasks that can run at the same time, as far as known."""
-        return self._window_min // WINDOW_PER_SLOT
+        return self._window.slots
 
     def close(self) -> None:
         """Accept no more items; those submitted before still run."""
@@ -334,7 +294,7 @@ class Stream(abc.ABC):
         found: list[Entry] = []
         with self._lock:
             self._woken = False
-            room = min(count_max, min(self._window, self.tasks_max) - len(self._flying) - self._taken)
+            room = min(count_max, min(self._window.size, self.tasks_max) - len(self._flying) - self._taken)
             while self._waiting and len(found) < room:
                 entry = self._waiting.popleft()
                 if entry.future.running() or entry.future.set_running_or_notify_cancel():
@@ -367,28 +327,18 @@ class Stream(abc.ABC):
 
     def _came(self, outcomes: Iterable[tuple[int, Any | TaskFault]], slots: int = 0) -> None:
         """Deliver outcomes that arrived, and adjust the window."""
-        oldest: float | None = None
-        found: list[tuple[Entry, Any]] = []
         with self._lock:
-            for number, value in outcomes:
-                entry = self._flying.pop(number, None)
-                if entry is not None:
-                    oldest = entry.sent if oldest is None else min(oldest, entry.sent)
-                    found.append((entry, value))
-            if slots:
-                self._window_min = slots * WINDOW_PER_SLOT
-            if oldest is not None:
-                took_s = time.monotonic() - oldest
-                factor = 2.0 if took_s < EARLY_S else 0.5 if took_s > LATE_S else 1.0
-                window = int(self._window * factor) if self._waiting or factor < 1 else self._window
-                self._window = max(self._window_min, min(WINDOW_MAX, window))
+            found = [(entry, value) for number, value in outcomes if (entry := self._flying.pop(number, None))]
             more = bool(self._waiting)
+            self._window.slots = slots or self._window.slots
+            if found:
+                self._window.returned(time.monotonic() - min(entry.sent for entry, _ in found), others_wait=more)
         if more:
             self._want()
         for entry, value in found:
-            self._deliver(entry, value)
+            self.deliver(entry, value)
 
-    def _deliver(self, entry: Entry, outcome: Any | TaskFault) -> None:
+    def deliver(self, entry: Entry, outcome: Any | TaskFault) -> None:
         """Give a future its outcome."""
         try:
             if isinstance(outcome, TaskFault):

@@ -16,7 +16,7 @@ import numpy as np
 import pytest
 
 import meshwit
-from meshwit.client.streams import TaskError
+from meshwit.client.task_errors import TaskError
 from meshwit.peer.exec import served_calls
 from meshwit.peer.exec.local_line import Listener, connect
 from meshwit.plugins.discovery import installed

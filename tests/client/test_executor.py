@@ -22,7 +22,7 @@ import threadpoolctl
 import meshwit
 from meshwit.client import session as client
 from meshwit.client.executor import AHEAD_MAX, import_name
-from meshwit.client.streams import StreamEndedError, TaskError
+from meshwit.client.task_errors import StreamEndedError, TaskError
 from tests import importable
 
 PATIENCE_S = 30.0

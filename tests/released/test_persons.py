@@ -36,7 +36,10 @@ def calls(device: Member, folder: Path, *names: str) -> tuple[list[str], str]:
     arguments = [sys.executable, str(program), str(folder), *names]
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
     with device.host.popen(arguments, env=device.environment, text=True, **pipes) as process:
-        printed, messages = process.communicate(timeout=90)
+        try:
+            printed, messages = process.communicate(timeout=90)
+        finally:
+            process.kill()
         return printed.split(), messages
 
 

@@ -11,17 +11,14 @@ from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.peer.leader.item_estimates import ItemEstimates
 from meshwit.peer.rates.item_durations import ITEMS_MAX, ItemDurations
+from meshwit.peer.sched.config import LINK_BYTES_PER_S
 from meshwit.peer.sched.data_locality import DataLocality
 from meshwit.plugins.registry import Registry
 
-BATCH_BYTES_MAX: Final = 8 * 1024 * 1024
-"""Approximate size of a batch; a larger one would make a worker wait for its first item."""
 NEAR_ITEMS_MAX: Final = 5_000
 """The data of steps with more items are not located, since that costs the leader time for each item."""
 NEAR_BYTES_MIN: Final = 1024 * 1024
 """The place of smaller data does not matter: they are moved in no time."""
-LINK_BYTES_PER_S: Final = 100e6
-"""Assumed speed of a link."""
 
 
 class ActivityEstimates(ItemEstimates):
@@ -55,17 +52,16 @@ class ActivityEstimates(ItemEstimates):
         except Exception:
             return None  # a failed estimate costs a good order, never the job
 
-    def batch_items_max(self, items: Sequence[Any]) -> int | None:
-        sample = [items[0], items[len(items) // 2], items[-1]] if items else []
+    def item_bytes(self, items: Sequence[Any]) -> float:
+        sample = [items[0], items[len(items) // 2], items[-1]] if len(items) > 3 else items
         size = 0
         for item in sample:
             try:
                 header, buffers = self._codec.encode(item)
             except (CodecError, OSError):
-                return None
+                return 0.0
             size += len(header) + sum(buffer.nbytes for buffer in buffers)
-        mean = size / len(sample) if sample else 0.0
-        return max(1, int(BATCH_BYTES_MAX / mean)) if mean * 4096 > BATCH_BYTES_MAX else None
+        return size / len(sample) if sample else 0.0
 
     def near(self, items: Sequence[Any]) -> DataLocality | None:
         if len(items) > NEAR_ITEMS_MAX or not any(self._blobs(each) for each in (items[:1], items[-1:])):

@@ -21,9 +21,9 @@ class ItemEstimates:
         """Work of each item as measured in an earlier run; None if unknown."""
         return None
 
-    def batch_items_max(self, items: Sequence[Any]) -> int | None:
-        """Limit of items in one message, by their size; None for the usual number."""
-        return None
+    def item_bytes(self, items: Sequence[Any]) -> float:
+        """Mean size of an item in a message; 0 if unknown."""
+        return 0.0
 
     def near(self, items: Sequence[Any]) -> DataLocality | None:
         """Peers that have the data of the items; None if unknown, or if it does not matter."""

@@ -200,6 +200,7 @@ class LeaderService:
         leader = StreamLeader(
             task, self._registry.offer, settings, workers=self.workers.values(), numbers=self._numbers,
             peer=self.name, owners=self.owners, for_program=calling is not None,
+            estimates=ActivityEstimates(self._registry, self._codec, self.lengths, self._holders),
         )  # fmt: skip
         running = RunningJob(
             new_id(), leader, None, roots,

@@ -11,7 +11,7 @@ from meshwit.lang.offer import Activity
 from meshwit.lang.task_packing import activities_in
 from meshwit.lang.wishes import CallWish, StepWish
 from meshwit.peer.leader.item_estimates import ItemEstimates, expected_works
-from meshwit.peer.leader.step_run import StepRun
+from meshwit.peer.leader.step_run import SCHEDULING, StepRun
 from meshwit.peer.leader.step_settings import StepSettings, call_settings, grid_settings
 
 
@@ -50,5 +50,5 @@ def grid_step(
     return StepRun(
         number, wish.path, wish.task, wish.captured, wish.items, settings_of(wish, defaults),
         activity=name, span=wish.span, single=False, works=expected_works(estimates, name, wish), results=results,
-        batch_items_max=estimates.batch_items_max(wish.items), near=estimates.near(wish.items),
+        config=SCHEDULING.for_items_of(estimates.item_bytes(wish.items)), near=estimates.near(wish.items),
     )  # fmt: skip

@@ -71,7 +71,7 @@ class StepRun:
         single: bool,
         works: Sequence[float] | None = None,
         results: dict[int, Any] | None = None,
-        batch_items_max: int | None = None,
+        config: SchedulerConfig = SCHEDULING,
         near: DataLocality | None = None,
         complete: bool = True,
     ) -> None:
@@ -86,9 +86,6 @@ class StepRun:
         self.activity = activity
         self.span = span
         self.single = single
-        config = SCHEDULING
-        if batch_items_max is not None:
-            config = msgspec.structs.replace(config, batch_items_max=batch_items_max)
         self.scheduler = GridScheduler(
             settings.strategy, len(items), works,
             complete=complete, config=config, once=settings.once, known=results or (), near=near,

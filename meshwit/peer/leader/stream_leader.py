@@ -27,16 +27,17 @@ from meshwit.outcome import JobState, TaskFault
 from meshwit.peer.leader.common_leader import Leader
 from meshwit.peer.leader.effects import DeliverOutcomes, Effect, JobEnded
 from meshwit.peer.leader.ineligibility_messages import no_eligible_worker
+from meshwit.peer.leader.item_estimates import ItemEstimates
 from meshwit.peer.leader.journal import Answer
 from meshwit.peer.leader.step_progress import StepProgress
-from meshwit.peer.leader.step_run import StepOutcomes, StepRun
+from meshwit.peer.leader.step_run import SCHEDULING, StepOutcomes, StepRun
 from meshwit.peer.leader.step_settings import StepSettings
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.software import ControllerVersion
 
 IN_FLIGHT_MAX: Final = 8192
-BATCH_ITEMS_MAX: Final = 1024
-"""Limited because the size of future items is unknown."""
+STREAM_SCHEDULING: Final = msgspec.structs.replace(SCHEDULING, batch_items_max=1024)
+"""Batches are shorter because the size of items is known from samples only."""
 REPORT_INTERVAL_S: Final = 0.1
 FOREIGN: Final = (
     "belongs to another person, or to nobody. If it is yours, run `meshwit mine NAME`; if not, `meshwit up "
@@ -59,6 +60,7 @@ class StreamLeader(Leader):
         numbers: gives step numbers, unique within the peer.
         peer: name of this peer, for messages.
         owners: the controller of each activity here.
+        estimates: of the size of items.
         for_program: a Python program on this device calls its own functions. So this device runs them whatever they
             require, unless they name a `peer`, and the others of its person run any function. Results are pickles then,
             which can run any code in the program. So other people's devices get such calls only if this one takes
@@ -75,8 +77,10 @@ class StreamLeader(Leader):
         numbers: itertools.count[int],
         peer: str = "",
         owners: Mapping[str, ControllerVersion] | None = None,
+        estimates: ItemEstimates | None = None,
         for_program: bool = False,
     ) -> None:
+        self._estimates = estimates or ItemEstimates()
         self._activities = [call.activity for call in activities_in(task)]
         self._requires = str(settings.requires)
         self._for_program = for_program
@@ -89,7 +93,7 @@ class StreamLeader(Leader):
         self.returned: list[Any] = []
         self._step = StepRun(
             next(numbers), (), task, [], [], msgspec.structs.replace(settings, skip_failed=True),
-            activity=name, span=_NOWHERE, single=False, batch_items_max=BATCH_ITEMS_MAX, complete=False,
+            activity=name, span=_NOWHERE, single=False, config=STREAM_SCHEDULING, complete=False,
         )  # fmt: skip
         if for_program:
             self._step.judge = next((worker.id for worker in workers if worker.home), self._step.judge)
@@ -238,11 +242,20 @@ class StreamLeader(Leader):
             room = IN_FLIGHT_MAX - self.in_flight
             if self._queue and room > 0:
                 items = [self._queue.popleft() for _ in range(min(room, len(self._queue)))]
+                self._allow_for_size(items)
                 self._dispatcher.carry_out(self._step, self._step.append(items, now), now)
             if self._closed and not self._queue and not self.in_flight:
                 self._report(now)
                 self._end(JobState.COMPLETED, events.Completed(at=now - self._started))
         return self._take_effects()
+
+    def _allow_for_size(self, items: list[Any]) -> None:
+        """Schedule by the size of these items, unless larger ones may still wait."""
+        scheduler = self._step.scheduler
+        if len(items) + self.in_flight > 1:
+            config = STREAM_SCHEDULING.for_items_of(self._estimates.item_bytes(items))
+            if config.send_s > scheduler.config.send_s or not scheduler.pending_count:
+                scheduler.configure(config)
 
     def _recorded(
         self, step: StepRun, recorded: StepOutcomes, faults: dict[int, TaskFault], peer: PeerId, now: float

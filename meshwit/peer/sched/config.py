@@ -2,7 +2,14 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 import msgspec
+
+BATCH_BYTES_MAX: Final = 8 * 1024 * 1024
+"""Approximate size of a batch; a larger one would make a worker wait for its first item."""
+LINK_BYTES_PER_S: Final = 100e6
+"""Assumed speed of a link."""
 
 
 class SchedulerConfig(msgspec.Struct, frozen=True, kw_only=True):
@@ -20,6 +27,8 @@ class SchedulerConfig(msgspec.Struct, frozen=True, kw_only=True):
         load_max: share of one core that messages may cost the leader. Effects as for `message_s`.
         delay_s: from a report to the start of the next task, both ways over the network. Too low: take-backs that gain
             nothing. Too high: none where they would help.
+        send_s: time in which an item crosses a link. Too low: large items are sent twice for no gain. Too high: they
+            stay with stragglers.
         waste_max: work of losing runs, as a share of the step's work. Too low: stragglers stay. Too high: wasted
             energy.
         beats: peers send several heartbeats within `silence_min_s`, whatever they run, so that silence alone shows a
@@ -42,6 +51,7 @@ class SchedulerConfig(msgspec.Struct, frozen=True, kw_only=True):
     message_s: float = 0.0001
     load_max: float = 0.25
     delay_s: float = 0.003
+    send_s: float = 0.0
     waste_max: float = 0.05
     beats: bool = False
     silence_min_s: float = 0.5
@@ -49,3 +59,10 @@ class SchedulerConfig(msgspec.Struct, frozen=True, kw_only=True):
     first_report_s: float = 10.0
     window: int = 256
     balanced_batches: int = 4096
+
+    def for_items_of(self, size: float) -> SchedulerConfig:
+        """These settings for items of so many bytes."""
+        if size * self.batch_items_max <= BATCH_BYTES_MAX:
+            return self
+        most = max(1, int(BATCH_BYTES_MAX / size))
+        return msgspec.structs.replace(self, batch_items_max=most, send_s=size / LINK_BYTES_PER_S)

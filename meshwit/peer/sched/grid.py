@@ -126,6 +126,10 @@ class GridScheduler:
                 effects.append(self._assignment.give(holder, items, work, Reason.SHARE, now))
         return effects + self._everyone(now)
 
+    def configure(self, config: SchedulerConfig) -> None:
+        """Use these settings for further decisions."""
+        self.config = self._forecast.config = config
+
     def append(self, count: int, works: Sequence[float] | None, now: float) -> list[Effect]:
         """Add items; they need estimates exactly if the first ones had them. Raises ValueError otherwise."""
         if (works is None) != (self._works is None) and self._count:

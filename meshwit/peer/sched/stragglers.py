@@ -90,6 +90,7 @@ class Stragglers:
                 (free[number] + forecast.moving_s(each, items) + work * forecast.pace_s(each), number)
                 for number, each in enumerate(takers)
             )  # fmt: skip
+            sooner = max(sooner, now + len(items) * forecast.config.send_s + work * forecast.pace_s(takers[best]))
             if sooner + forecast.delay_s + _MARGIN * (sooner - now) >= end:
                 failures += 1
                 if failures >= _FAILURES_MAX:
@@ -161,6 +162,7 @@ class Stragglers:
         if batch.left == 1:
             length = forecast.rates.elsewhere_s(taker.rate, batch.owner.rate, batch.left_work, elapsed)
         moving = forecast.moving_s(taker, self._ledger.left_of(batch)) if forecast.moves else 0.0
+        moving += batch.left * forecast.config.send_s
         sooner = max(now, forecast.free_at(taker, now)[0]) + moving + length
         if sooner + 2 * forecast.delay_s + _MARGIN * length >= end:
             return []

@@ -12,7 +12,7 @@ import pytest
 import meshwit
 from meshwit.client import remote_streams
 from meshwit.client.remote_streams import open_stream
-from meshwit.client.streams import StreamEndedError, TaskError
+from meshwit.client.task_errors import StreamEndedError, TaskError
 from meshwit.outcome import TaskFault
 from meshwit.peer.control import job_client, stream_socket
 from meshwit.peer.control.api import PeerError

@@ -8,12 +8,14 @@ from typing import Any
 import pytest
 
 from meshwit import events
+from meshwit.codec import Codec
 from meshwit.ids import PeerId
 from meshwit.lang.item_calls import item_call
 from meshwit.lang.task_packing import activities_in, pack
 from meshwit.lang.task_unpacking import load_task
 from meshwit.outcome import JobState, TaskFault
 from meshwit.peer.leader import stream_leader
+from meshwit.peer.leader.activity_estimates import ActivityEstimates
 from meshwit.peer.leader.effects import (
     DeliverOutcomes,
     Effect,
@@ -27,7 +29,9 @@ from meshwit.peer.leader.stream_leader import StreamLeader
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.stream_needs import StreamNeeds
 from meshwit.peer.protocol.tasks import CancelItems, CloseStep, ReturnItems
+from meshwit.peer.rates.item_durations import ItemDurations
 from meshwit.peer.sched.effects import Assign
+from meshwit.plugins.registry import Registry
 from tests.peer.leader.leading import GIB, OFFER, peer
 
 
@@ -307,3 +311,13 @@ def test_reports_of_a_peer_that_was_never_given_the_stream_change_nothing():
     assert effects == []
     led.runs()
     assert led.outcomes == {0: 2, 1: 4}
+
+
+@pytest.mark.parametrize(("size", "most"), [(10, 7), (4_000_000, 2), (9_000_000, 1)])
+def test_batches_of_large_items_are_short(size, most):
+    estimates = ActivityEstimates(Registry(()), Codec(), ItemDurations(), lambda _: frozenset())
+    task = item_call(OFFER, "Lab.Double")
+    workers = [peer("a", slots=1)]
+    leader = StreamLeader(task, OFFER, StepSettings(), workers=workers, numbers=itertools.count(1), estimates=estimates)
+    effects = leader.start(0.0) + leader.append([bytes(size)] * 1000, 0.0)
+    assert max(len(each.numbers) for each in effects if isinstance(each, Assign)) == most
