@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import importlib
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -82,7 +83,11 @@ def one_array(options: argparse.Namespace) -> list[Verdict]:
 
 def _most_memory(run: Callable[[], None]) -> int:
     def used() -> int:
-        return sum(each.memory_full_info().pss for each in processes)
+        maps = [mapped for each in processes for mapped in each.memory_maps()]
+        files: Counter[str] = Counter()
+        for each in maps:  # not by PSS, whose shares shift while the processes are read one by one
+            files[each.path] = max(files[each.path], each.rss - each.anonymous)
+        return sum(each.anonymous for each in maps) + files.total()
 
     processes = [psutil.Process(), *psutil.Process().children(recursive=True)]
     most = before = used()

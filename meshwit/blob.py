@@ -43,7 +43,7 @@ class Blob:
         media_type: such as `image/png`; `application/octet-stream` if unknown.
     """
 
-    __slots__ = ("_source", "hash", "media_type", "size")
+    __slots__ = ("__weakref__", "_source", "hash", "media_type", "size")
 
     def __init__(self, hash: str, size: int, media_type: str, source: BlobSource | None = None) -> None:
         self.hash = hash

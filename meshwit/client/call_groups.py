@@ -7,14 +7,14 @@ if the task fails, and one that failed on another device: failures are judged ca
 from __future__ import annotations
 
 import pickle
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from concurrent.futures import Future
-from itertools import chain
+from itertools import islice
 from typing import Any, Final
 
 from meshwit.client.function_calls import PackedFunction, pack_call
 from meshwit.client.streams import Entry, Stream
-from meshwit.peer.exec.grouped_calls import FIXED, GroupOutcome, call_all
+from meshwit.peer.exec.grouped_calls import FIXED, FlatCalls, GroupOutcome, call_all
 from meshwit.plugins.python import loaded
 
 GROUP_BYTES_MAX: Final = 1 << 20
@@ -40,7 +40,7 @@ class CallGroup:
     """
 
     def __init__(
-        self, stream: Stream, function: PackedFunction, calls: Sequence[tuple[Any, ...]], first: int, *, with_code: bool
+        self, stream: Stream, function: PackedFunction, calls: FlatCalls, first: int, *, with_code: bool
     ) -> None:
         self.future: Future[None] = Future()
         self.values: list[Any] = []
@@ -51,7 +51,7 @@ class CallGroup:
         self._first = first
         self._code = (function.code,) if with_code else ()
         self._is_cancelled = False
-        self._calls = calls if FIXED.issuperset(map(type, chain.from_iterable(calls))) else self._pickled(calls)
+        self._calls = calls if FIXED.issuperset(map(type, calls.arguments)) else self._pickled(calls)
         call = pickle.dumps((call_all, (*function, self._calls, first), {}), 5)
         if len(call) > GROUP_BYTES_MAX:
             raise ValueError("the calls are too large for a group")
@@ -75,7 +75,7 @@ class CallGroup:
 
         self.future.add_done_callback(tell)
 
-    def _pickled(self, calls: Sequence[tuple[Any, ...]]) -> list[Any]:
+    def _pickled(self, calls: FlatCalls) -> list[Any]:
         found, size = [], 0
         for arguments in calls:
             head, buffers, *_ = pack_call(self._function, arguments, {})
@@ -95,7 +95,8 @@ class CallGroup:
             if task.exception() is None:
                 self._take(task.result())
             made = len(self.values) + len(self.rest)
-            for place, call in enumerate(self._calls[made:], self._first + made):
+            left = islice(self._calls, made, None) if made < len(self._calls) else ()
+            for place, call in enumerate(left, self._first + made):
                 head, buffers, *_ = pack_call(self._function, call, {}) if type(call) is tuple else call
                 again.append(Entry(Future(), (head, buffers, *self._code), place=place))
             self.rest += [entry.future for entry in again]
@@ -106,8 +107,9 @@ class CallGroup:
             self._stream.follow(again, max(0, made - 1))
 
     def _take(self, outcome: GroupOutcome) -> None:
+        unpickled = (loaded(*each) if type(each) is tuple else each for each in outcome.values)
         try:
-            self.values.extend(loaded(*each) if type(each) is tuple else each for each in outcome.values)
+            self.values.extend(outcome.values if FIXED.issuperset(map(type, outcome.values)) else unpickled)
         except Exception:  # a result cannot be read: its own future tells why
             left = outcome.values[len(self.values) :]
             for each in left:

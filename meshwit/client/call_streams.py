@@ -6,10 +6,8 @@ of a package by name only, calls of such functions take that form, with plain ar
 
 from __future__ import annotations
 
-import linecache
 import logging
 import pickle
-import re
 import sys
 import threading
 import uuid
@@ -35,12 +33,13 @@ from meshwit.client.program_modules import MODULES
 from meshwit.client.program_state import code_version, current_program, environment_version, in_task, settings_version
 from meshwit.client.shared_arrays import SharedArrays
 from meshwit.client.streams import Stream
-from meshwit.client.task_errors import TaskError, task_error
+from meshwit.client.task_errors import exception_of, task_error
 from meshwit.codec import CodecError
 from meshwit.outcome import TaskFault
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control.client import first_peer
 from meshwit.peer.control.job_messages import OpenStream
+from meshwit.peer.exec.grouped_calls import FlatCalls
 from meshwit.peer.protocol.calling_program import CallingProgram
 from meshwit.peer.protocol.stream_needs import StreamNeeds
 from meshwit.plugins.discovery import installed
@@ -60,7 +59,6 @@ SAME_PYTHON: Final = f"python == {sys.version_info.major}.{sys.version_info.mino
 FIELD_BYTES_MAX: Final = 4 * 1024 * 1024
 """Longer settings and initializers cross as blobs: a message between peers holds 16 MiB."""
 _log = logging.getLogger("meshwit")
-_FRAME: Final = re.compile(r'  File "(.+)", line (\d+)')
 Call = tuple[tuple[Any, ...], dict[str, Any]]
 """Positional and keyword arguments."""
 
@@ -88,16 +86,25 @@ BY_VALUE: Final = CallForm("Python.CallPickled", 3, SAME_PYTHON, NO_PICKLE)
 
 @dataclass(slots=True)
 class ProgramMoment:
-    """The program as it was at the first calls of a `map`, for all later ones; filled when it is first needed.
+    """The program as it is now.
 
     Attributes:
         version: of its code, environment and settings.
-        programs: as the activities that make calls get it, by their names.
+        programs: as the activities that make calls get it, by their names; filled when it is first needed.
     """
 
-    version: object = None
-    function: PackedFunction | None = None
+    version: object = field(default_factory=lambda: (code_version(), environment_version(), settings_version()))
     programs: dict[str, CallingProgram] = field(default_factory=dict)
+
+
+@dataclass(slots=True)
+class CallSeries:
+    """Calls that all find their function and the program as the first did: those of a `map`, or a single one."""
+
+    function: Callable[..., Any]
+    needs: StreamNeeds
+    moment: ProgramMoment = field(default_factory=ProgramMoment)
+    packed: PackedFunction | None = None
 
 
 class CallStreams:
@@ -126,7 +133,7 @@ class CallStreams:
         self._former: list[Stream] = []
         self._peer = None if here or in_task() else first_peer()
         self._blobs = BlobStore(user_folder())
-        self._arrays = SharedArrays(self._blobs)
+        self._arrays = SharedArrays(self._blobs, here=self.here)
         self._functions = PackedFunctions(lambda function: pack_function(function, self._blobs))
         self._codec = installed().codec(self._blobs.wire_type())
         self._allowed: set[str] | None = None
@@ -150,16 +157,10 @@ class CallStreams:
         """Number of pickled calls that can run at the same time."""
         return self._stream(PICKLED, StreamNeeds()).slots
 
-    def call_function(
-        self,
-        function: Callable[..., Any],
-        calls: list[Call],
-        needs: StreamNeeds,
-        moment: ProgramMoment,
-        places: Sequence[int] = (),
-    ) -> list[Future[Any]]:
+    def call_function(self, series: CallSeries, calls: list[Call], places: Sequence[int] = ()) -> list[Future[Any]]:
         """Run calls of a function; `places` are theirs in their `map`. Those that cannot be pickled fail. Raises
         RuntimeError once closed."""
+        function = series.function
         if not callable(function):
             raise TypeError(f"{type(function).__name__} is not a function")
         module = self._shared_module(function)
@@ -171,18 +172,17 @@ class CallStreams:
                 pass
             else:
                 hint = NO_FUNCTION.format(package=module.partition(".")[0])
-                return self._stream(CallForm("Python.Call", 3, needed_for(module), hint), needs, moment).submit_many(
-                    items, places
-                )
-        limited = self._tasks_max is not None  # one stream counts the tasks
-        stream = self._stream(BY_VALUE, needs, moment) if limited else None
+                form = CallForm("Python.Call", 3, needed_for(module), hint)
+                return self._stream(form, series.needs, series.moment).submit_many(items, places)
+        self._check_open()
         try:
-            packed = moment.function = moment.function or self._functions.packed(function)
+            packed = series.packed = series.packed or self._functions.packed(function)
         except Exception as reason:  # pickle raises all kinds
             explained(reason, function)
             return [_failed(reason) for _ in calls]
-        stream = stream or self._stream(PICKLED if packed.code is None else BY_VALUE, needs, moment)
-        found = [self._packed(function, packed, call, always_code=limited) for call in calls]
+        form = self._form_for(packed)
+        stream = self._stream(form, series.needs, series.moment)
+        found = [self._packed(function, packed, call, always_code=form is BY_VALUE) for call in calls]
         if stream.takes_blobs:
             self._arrays.share([each[1] for each in found if isinstance(each, tuple)])
         if len(found) == 1 and isinstance(found[0], tuple) and not places and stream.shortcut is not None:
@@ -191,24 +191,15 @@ class CallStreams:
         submitted = iter(stream.submit_many([found[at] for at in good], [places[at] for at in good] if places else ()))
         return [next(submitted) if isinstance(each, tuple) else each for each in found]
 
-    def call_group(
-        self,
-        function: Callable[..., Any],
-        calls: list[tuple[Any, ...]],
-        needs: StreamNeeds,
-        moment: ProgramMoment,
-        first: int,
-    ) -> CallGroup | None:
-        """Run calls of a `map` as one task, from the place `first` on; None if they have to go one by one."""
-        if needs.retries or self._shared_module(function):
+    def call_group(self, series: CallSeries, calls: FlatCalls, first: int) -> CallGroup | None:
+        """Run further calls of a `map` as one task, from the place `first` on; None if they have to go one by one."""
+        packed = series.packed
+        if packed is None or isinstance(packed.code, Blob) or series.needs.retries:
             return None
         try:
-            packed = moment.function = moment.function or self._functions.packed(function)
-            with_code = packed.code is not None or self._tasks_max is not None
-            stream = self._stream(BY_VALUE if with_code else PICKLED, needs, moment)
-            if isinstance(packed.code, Blob) or not stream.takes_blobs:
-                return None
-            return CallGroup(stream, packed, calls, first, with_code=with_code)
+            form = self._form_for(packed)
+            stream = self._stream(form, series.needs, series.moment)
+            return CallGroup(stream, packed, calls, first, with_code=form is BY_VALUE) if stream.takes_blobs else None
         except Exception:  # one by one, each call gets its own error
             return None
 
@@ -258,7 +249,18 @@ class CallStreams:
     def _closing(self) -> list[Stream]:
         with self._lock:
             self._closed = True
+            self._arrays.forget()
             return self._all()
+
+    def _check_open(self) -> None:
+        if self._closed:
+            raise RuntimeError("cannot schedule new futures after shutdown: the executor has been shut down")
+        if self._broken:
+            raise BrokenExecutor(self._broken)
+
+    def _form_for(self, packed: PackedFunction) -> CallForm:
+        """With a limit, all calls take one form: their stream counts the tasks."""
+        return PICKLED if packed.code is None and self._tasks_max is None else BY_VALUE
 
     def _shared_module(self, function: Callable[..., Any]) -> str:
         """The module of a function that another device runs by its name; empty if none does."""
@@ -287,20 +289,15 @@ class CallStreams:
 
     def _stream(self, form: CallForm, needs: StreamNeeds, moment: ProgramMoment | None = None) -> Stream:
         moment = moment or ProgramMoment()
-        moment.version = moment.version or (code_version(), environment_version(), settings_version())
         with self._lock:
-            if self._closed:
-                raise RuntimeError("cannot schedule new futures after shutdown: the executor has been shut down")
-            if self._broken:
-                raise BrokenExecutor(self._broken)
+            self._check_open()
             opened_for, stream = self._streams.get((form, needs), (moment, None))
-            if opened_for.version == moment.version:
+            if stream is not None and not stream.has_ended and opened_for.version == moment.version:
                 moment.programs = opened_for.programs
-            if stream is None or opened_for.version != moment.version or stream.has_ended:
+            else:
                 if stream is not None:  # its functions may be older than the program now
                     stream.close()
                     self._former = [*(each for each in self._former if not each.wait(0)), stream]
-                moment = ProgramMoment(moment.version, programs=moment.programs)  # a stream must not keep the function
                 former, stream = stream, self._open(form, needs, moment)
                 if former is not None and former.pending and self._tasks_max is not None:
                     stream.begin_after(former)
@@ -385,7 +382,7 @@ class CallStreams:
     def _fault(self, fault: TaskFault) -> Exception:
         """The exception of a task that failed; an initializer that fails breaks the executor."""
         if fault.pickled:
-            return _exception(*pickle.loads(fault.pickled))
+            return exception_of(*pickle.loads(fault.pickled))
         if self._initializer is None or fault.kind != "unloadable":
             return task_error(fault)
         if not self._broken:
@@ -406,25 +403,4 @@ def _unpickled(outcome: Any) -> Any:
     value = loaded(head, buffers)
     if good:
         return value
-    raise _exception(*value)
-
-
-def _exception(reason: Exception | None, lines: str) -> Exception:
-    """The exception of a function, with the end of its traceback; a `TaskError` if it could not be pickled."""
-    if reason is None:
-        return TaskError(lines.rpartition("\n")[2], lines)
-    reason.add_note(f"where it ran:\n{_with_source(lines)}")
-    return reason
-
-
-def _with_source(lines: str) -> str:
-    """The traceback with the lines of a notebook or a console, which only this process knows."""
-    found: list[str] = []
-    given = lines.splitlines()
-    for line, following in zip(given, [*given[1:], ""], strict=True):
-        found.append(line)
-        frame = _FRAME.match(line)
-        if frame is not None and not following.startswith("    "):
-            source = linecache.getline(frame[1], int(frame[2])).strip()
-            found += [f"    {source}"] if source else []
-    return "\n".join(found)
+    raise exception_of(*value)

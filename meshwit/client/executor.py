@@ -26,13 +26,14 @@ from meshwit.bench.sizes import size_in_bytes
 from meshwit.client.call_groups import CallGroup
 from meshwit.client.call_streams import NO_FUNCTION as NO_FUNCTION
 from meshwit.client.call_streams import NO_PICKLE as NO_PICKLE
-from meshwit.client.call_streams import Call, CallStreams, ProgramMoment
+from meshwit.client.call_streams import Call, CallSeries, CallStreams
 from meshwit.client.import_names import import_name as import_name
 from meshwit.client.map_runs import AHEAD_MAX as AHEAD_MAX
 from meshwit.client.map_runs import CHUNK as CHUNK
 from meshwit.client.map_runs import CHUNK_MAX as CHUNK_MAX
 from meshwit.client.map_runs import MapRun
 from meshwit.client.progress_line import ProgressLine
+from meshwit.peer.exec.grouped_calls import FlatCalls
 from meshwit.peer.protocol.stream_needs import StreamNeeds
 
 Function = str | Callable[..., Any]
@@ -141,7 +142,7 @@ class Executor(FuturesExecutor):
             RuntimeError: after `shutdown`.
             BrokenExecutor: the initializer has failed.
         """
-        return self._submit(fn, [(args, kwargs)], ProgramMoment())[0]
+        return self._submit(self._series(fn), [(args, kwargs)])[0]
 
     def map(
         self,
@@ -165,19 +166,19 @@ class Executor(FuturesExecutor):
             progress: show how many calls have ended, and the time left, in terminals and notebooks.
         """
         sizes = [len(each) for each in iterables if isinstance(each, Sized)]
-        moment = ProgramMoment()
+        series = self._series(fn)
 
-        def submit(calls: list[tuple[Any, ...]], first: int) -> list[Future[Any]]:
-            return self._submit(fn, [(each, {}) for each in calls], moment, range(first, first + len(calls)))
+        def submit(calls: FlatCalls, first: int) -> list[Future[Any]]:
+            return self._submit(series, [(each, {}) for each in calls], range(first, first + len(calls)))
 
-        def submit_group(calls: list[tuple[Any, ...]], first: int) -> CallGroup | None:
-            if isinstance(fn, str) or timeout is not None:
+        def submit_group(calls: FlatCalls, first: int) -> CallGroup | None:
+            if isinstance(series, str) or timeout is not None:
                 return None
-            return self._streams.call_group(fn, calls, self._needs, moment, first)
+            return self._streams.call_group(series, calls, first)
 
         inputs = [tuple(each) if isinstance(each, list | set | dict) else each for each in iterables]  # as they are now
         line = ProgressLine(min(sizes, default=None)) if progress else None
-        run = MapRun(zip(*inputs, strict=False), bool(sizes), submit, submit_group, line)
+        run = MapRun(inputs, bool(sizes), submit, submit_group, line)
         if run.more:
             with self._lock:
                 self._runs.append(run)
@@ -218,13 +219,14 @@ class Executor(FuturesExecutor):
 
     # --- inside --------------------------------------------------------------------------------------------------
 
-    def _submit(
-        self, fn: Function, calls: list[Call], moment: ProgramMoment, places: Sequence[int] = ()
-    ) -> list[Future[Any]]:
-        if isinstance(fn, str):
-            futures = self._streams.call_activity(fn, calls, self._needs, places)
+    def _series(self, fn: Function) -> CallSeries | str:
+        return fn if isinstance(fn, str) else CallSeries(fn, self._needs)
+
+    def _submit(self, series: CallSeries | str, calls: list[Call], places: Sequence[int] = ()) -> list[Future[Any]]:
+        if isinstance(series, str):
+            futures = self._streams.call_activity(series, calls, self._needs, places)
         else:
-            futures = self._streams.call_function(fn, calls, self._needs, moment, places)
+            futures = self._streams.call_function(series, calls, places)
         if not self.on_demand:
             _finish_at_exit(self)
         return futures

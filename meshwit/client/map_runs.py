@@ -6,14 +6,15 @@ import math
 import time
 import warnings
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
-from itertools import islice
+from itertools import chain, islice
 from typing import Any, Final, TypeAlias
 
 from meshwit.client import session
 from meshwit.client.call_groups import CallGroup
 from meshwit.client.progress_line import ProgressLine
+from meshwit.peer.exec.grouped_calls import FlatCalls
 
 AHEAD_MAX: Final = 4096
 """Results that `map` computes before they are taken."""
@@ -24,15 +25,15 @@ SHORT_S: Final = 0.001
 GROUP_S: Final = 0.01
 """Work of a group. Lower: tasks cost more than their calls; higher: slots end unevenly."""
 
-Submit: TypeAlias = Callable[[list[tuple[Any, ...]], int], list[Future[Any]]]
-SubmitGroup: TypeAlias = Callable[[list[tuple[Any, ...]], int], CallGroup | None]
+Submit: TypeAlias = Callable[[FlatCalls, int], list[Future[Any]]]
+SubmitGroup: TypeAlias = Callable[[FlatCalls, int], CallGroup | None]
 
 
 class MapRun:
     """See the module.
 
     Args:
-        calls: the arguments of each.
+        inputs: one for each argument of the calls.
         is_sized: they are known to end.
         submit: runs calls, of which the first has that place.
         submit_group: runs them as a group, if they can be one.
@@ -43,14 +44,15 @@ class MapRun:
 
     def __init__(
         self,
-        calls: Iterator[tuple[Any, ...]],
+        inputs: Sequence[Iterable[Any]],
         is_sized: bool,
         submit: Submit,
         submit_group: SubmitGroup,
         progress: ProgressLine | None,
     ) -> None:
         self.more = True
-        self._calls = calls
+        self._arity = max(1, len(inputs))
+        self._arguments = iter(inputs[0]) if len(inputs) == 1 else chain.from_iterable(zip(*inputs, strict=False))
         self._is_sized = is_sized
         self._submit = submit
         self._submit_group = submit_group
@@ -69,7 +71,7 @@ class MapRun:
         """Submit the rest of the calls; of endless ones there is none."""
         if self._is_sized:
             self._fill(math.inf)
-        elif self.more and next(self._calls, None) is not None:
+        elif self.more and self._next(1):
             warnings.warn(
                 "Executor.map: inputs without a length may be endless, so the rest of them was not run; "
                 "give a list, or take all results",
@@ -128,7 +130,7 @@ class MapRun:
 
     def _fill(self, count: float) -> None:
         while self.more and count > 0:
-            some = list(islice(self._calls, int(min(count, self._group or CHUNK_MAX))))
+            some = self._next(int(min(count, self._group or CHUNK_MAX)))
             self.more = bool(some)
             if some:
                 group = self._submit_group(some, self._submitted) if self._group else None
@@ -140,6 +142,9 @@ class MapRun:
                         each.add_done_callback(self._progress.ended)
                 self._submitted += len(some)
                 count -= len(some)
+
+    def _next(self, count: int) -> FlatCalls:
+        return FlatCalls(list(islice(self._arguments, count * self._arity)), self._arity)
 
     def _end_groups(self) -> None:
         self._group, self._groups_from = 0, 2 * self._submitted

@@ -37,9 +37,14 @@ class _Known(NamedTuple):
 
 
 class SharedArrays:
-    """The large buffers that a program has sent. Safe for threads."""
+    """The large buffers that a program has sent. Safe for threads.
 
-    def __init__(self, blobs: BlobStore) -> None:
+    Args:
+        here: a peer in this process runs all calls, which hold the handles of their blobs until they have ended.
+    """
+
+    def __init__(self, blobs: BlobStore, *, here: bool) -> None:
+        self._store = blobs.lend if here else blobs.put
         self._blobs = blobs
         self._lock = threading.Lock()
         self._known: OrderedDict[tuple[int, int], _Known] = OrderedDict()
@@ -57,6 +62,11 @@ class SharedArrays:
             crossing = self._crossing(key, buffers[at], is_repeated=len(found) > 1)
             for buffers, at in found:
                 buffers[at] = crossing
+
+    def forget(self) -> None:
+        """Keep no blobs for further calls."""
+        with self._lock:
+            self._known.clear()
 
     def _crossing(self, key: tuple[int, int], buffer: memoryview, *, is_repeated: bool) -> memoryview | Blob:
         """The buffer at an address as it crosses: as it is, or as a blob with its bytes."""
@@ -79,7 +89,7 @@ class SharedArrays:
             disk = shutil.disk_usage(self._blobs.folder)
             if disk.free - buffer.nbytes < disk.total * DISK_FREE_SHARE_MIN:
                 return None
-            return self._blobs.put(buffer)
+            return self._store(buffer)
         except OSError:
             return None
 

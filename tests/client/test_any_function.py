@@ -398,3 +398,22 @@ def test_each_map_of_a_sweep_keeps_its_parameters(program: Path, by_peer: bool) 
     with ServedEngine(Path(os.environ["MESHWIT_HOME"]), installed()) if by_peer else nullcontext():
         done = run_program(program, SWEEP)
     assert done.returncode == 0, done.stderr
+
+
+SHARED_ARRAY = """
+import numpy, meshwit
+
+array = numpy.ones(1_000_000)
+with meshwit.Executor() as executor:
+    first = executor.map(numpy.sum, [array] * 40)
+    array += 1
+    second = executor.map(numpy.sum, [array] * 40)
+assert (set(first), set(second)) == ({1e6}, {2e6})
+"""
+
+
+def test_shared_arrays_leave_no_files_without_a_peer(program: Path) -> None:
+    done = run_program(program, SHARED_ARRAY)
+    assert done.returncode == 0, done.stderr
+    cache = Path(os.environ["XDG_CACHE_HOME"])
+    assert [each for each in cache.rglob("*") if each.stat().st_size >= 8_000_000] == []

@@ -18,6 +18,7 @@ import stat
 import tempfile
 import threading
 import time
+import weakref
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
@@ -67,6 +68,13 @@ class BlobStore:
         """Store bytes. Raises OSError if the disk does not accept them. Incomplete files are never visible."""
         view = memoryview(data).cast("B")
         return self._keep(self.handle(view, media_type), iter([view]))
+
+    def lend(self, data: memoryview) -> Blob:
+        """Store bytes for processes of this device, for as long as the returned handle lives. The name is random, since
+        a hash takes longer than the writing: other devices would refuse it. Raises OSError."""
+        blob = self._keep(self.bind(secrets.token_hex(32), data.nbytes, DEFAULT_MEDIA_TYPE), iter([data]))
+        weakref.finalize(blob, _remove, self._place(blob.hash), os.getpid()).atexit = False  # calls run at exit too
+        return blob
 
     def handle(self, data: bytes | memoryview, media_type: str = DEFAULT_MEDIA_TYPE) -> Blob:
         """The handle to these bytes, whether they are stored or not."""
@@ -284,6 +292,12 @@ def file_hash(file: BinaryIO) -> str:
     while piece := file.read(_CHUNK_BYTES):
         digest.update(piece)
     return digest.hexdigest()
+
+
+def _remove(path: Path, owner: int) -> None:
+    if os.getpid() == owner:  # and no fork of it
+        with contextlib.suppress(OSError):  # Windows keeps a mapped file: it is evicted later
+            path.unlink()
 
 
 def _chunks(path: Path) -> Iterator[bytes]:

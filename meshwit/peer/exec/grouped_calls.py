@@ -6,7 +6,8 @@ import os
 import pickle
 import time
 import traceback
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
 from meshwit.peer.exec.foreign_files import ForeignFiles
@@ -17,8 +18,24 @@ GROUP_S_MAX: Final = 0.1
 """Calls that have not begun after this time go back: they may be long ones, which other slots should share."""
 PRINTED_MAX: Final = 4096
 """Characters of output after which they go back too: that of one task is limited."""
+WRITE_S_MIN: Final = 6e-7
+"""A shorter call cannot have printed, and asking the system would take longer than the call."""
 FIXED: Final = frozenset({int, float, complex, str, bytes, bool, type(None)})
 """Types of values that no call can change. Others are pickled one by one, so that no two calls share them."""
+
+
+@dataclass(slots=True)
+class FlatCalls:
+    """The arguments of calls in one list, `arity` for each: a tuple for each would cost more than an empty call."""
+
+    arguments: list[Any]
+    arity: int
+
+    def __len__(self) -> int:
+        return len(self.arguments) // self.arity
+
+    def __iter__(self) -> Iterator[tuple[Any, ...]]:
+        return zip(*[iter(self.arguments)] * self.arity, strict=True)
 
 
 class GroupOutcome(NamedTuple):
@@ -34,7 +51,7 @@ class GroupOutcome(NamedTuple):
     failure: tuple[Any, ...] | None
 
 
-def call_all(function: Callable[..., Any], code: bytes | None, calls: Sequence[Any], first: int) -> GroupOutcome:
+def call_all(function: Callable[..., Any], code: bytes | None, calls: Iterable[Any], first: int) -> GroupOutcome:
     """Make calls until one fails or the time is over.
 
     Args:
@@ -47,9 +64,9 @@ def call_all(function: Callable[..., Any], code: bytes | None, calls: Sequence[A
     printed: list[str] = []
     failure = None
     clock, lseek = time.perf_counter, os.lseek
-    began = clock()
+    began = now = clock()
     try:
-        for place, call in enumerate(calls, first):
+        for call in calls:
             try:
                 value = function(*(call if type(call) is tuple else loaded(*call)[1]))
                 values.append(value if type(value) in FIXED else _kept(*pickled_result(value)))
@@ -58,11 +75,16 @@ def call_all(function: Callable[..., Any], code: bytes | None, calls: Sequence[A
                 failure = _kept(*pickled_reason(reason.with_traceback(frames.tb_next if frames else None)))
             except BaseException:  # as of `sys.exit`, which must not end the program
                 failure = pickle.dumps((None, traceback.format_exc().rstrip())), []
+            before, now = now, clock()
+            if now - before < WRITE_S_MIN and not failure:
+                continue
             if lseek(1, 0, os.SEEK_CUR):
+                place = first + len(values) - (0 if failure else 1)
                 printed += [f"[item {place}] {line}\n" for line in take_output(1).splitlines()]
                 if sum(map(len, printed)) > PRINTED_MAX:
                     break
-            if failure or clock() - began > GROUP_S_MAX:
+            now = clock()
+            if failure or now - began > GROUP_S_MAX:
                 break
     finally:
         os.write(1, "".join(printed).encode())

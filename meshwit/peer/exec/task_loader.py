@@ -63,7 +63,11 @@ class Workshop(Codec):
 
     def take_place_of(self, calling: Mapping[str, Any]) -> None:
         """Take the place of the one program that this process works for: see `protocol.calling_program`."""
+        self._calling = {}  # after a failure it has a part of one state, and a part of another
+        self._become(calling)
         self._calling = calling
+
+    def _become(self, calling: Mapping[str, Any]) -> None:
         stored = calling.get("stored", {})
         calling = {**calling, **{name: self._blobs.view(hash) for name, (hash, _) in stored.items()}}
         self._use_environment(calling)
