@@ -19,7 +19,7 @@ import threading
 from collections.abc import Container, Iterator, Mapping
 from functools import cache, partial
 from pathlib import Path
-from types import ModuleType
+from types import FunctionType, ModuleType
 from typing import Any, Final, NamedTuple
 
 from meshwit.client.module_names import ALL, ValueOrigin, changed_names, origins
@@ -82,11 +82,13 @@ class ModuleSettings:
             settings: dict[str, dict[str, bytes]] = {}
             values: dict[str, dict[str, bytes]] = {name: {} for name, text in texts.items() if text.is_beside}
             sent: dict[int, bytes] = {}
-            imported = []
+            imported, functions = [], []
             for module, text in texts.items():
                 for name, value, origin in _named(modules[module], text):
                     if origin is ValueOrigin.IMPORTED:
                         imported.append((module, name, value))
+                    elif type(value) is FunctionType and value.__qualname__ == name and value.__module__ == module:
+                        functions.append((module, name, value))
                     elif self._travels(module, name, value, origin, modules) and (
                         data := self._pickled(module, name, value, origin)
                     ):
@@ -97,6 +99,10 @@ class ModuleSettings:
                     values[module][name] = pickle.dumps(value, 5)
                 elif id(value) in sent and type(value) not in _FIXED and _is_data(value, modules):
                     values[module][name] = sent[id(value)]
+            for module, name, function in functions if sent else ():  # and so does `def check(x, limits=LIMITS)`
+                for field, defaults in _defaults_among(function, sent):
+                    if data := self._pickled(module, f"{name}.{field}", defaults, ValueOrigin.COMPUTED):
+                        values.setdefault(module, {})[f"{name}.{field}"] = data
             if (settings, values) != self._found:
                 self._found = settings, values
                 packed = (pickle.dumps(each) if each else b"" for each in self._found)
@@ -181,6 +187,14 @@ def _named(module: ModuleType, text: _ModuleText) -> Iterator[tuple[str, Any, An
         for name, value in list(space.items()):
             if not (type(value) is ModuleType or name.startswith("__")):
                 yield prefix + name, value, text.origins.get(prefix + name, ValueOrigin.COMPUTED)
+
+
+def _defaults_among(function: FunctionType, ids: Container[int]) -> Iterator[tuple[str, object]]:
+    """The fields with default arguments of a function that hold one of these objects, and no sentinel."""
+    by_name = (function.__kwdefaults__ or {}).values()
+    for field, values in (("__defaults__", function.__defaults__ or ()), ("__kwdefaults__", by_name)):
+        if any(id(each) in ids and type(each) not in _FIXED for each in values) and object not in map(type, values):
+            yield field, getattr(function, field)
 
 
 def _is_data(value: Any, own: Container[str], depth: int = 3) -> bool:

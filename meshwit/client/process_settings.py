@@ -13,24 +13,45 @@ import locale
 import logging
 import sys
 import threading
+import warnings
 from collections.abc import Callable, Iterator
 from functools import reduce
 from types import ModuleType
 from typing import Any, Final, NamedTuple
 
-from meshwit.client.task_output import logs_elsewhere
+from meshwit.client.task_output import logs_elsewhere, named_loggers
+from meshwit.peer.exec import task_messages
 from meshwit.plugins.by_value import dumps_by_value
 
 
 class Setting(NamedTuple):
-    """A setting with its default, and the call that makes it."""
+    """A setting with its default.
+
+    Attributes:
+        setter: the function that makes it, with its module.
+        before: its arguments before the value; None if the value goes by the name of the setting.
+    """
 
     name: str
     value: Any
     default: Any
     setter: str
-    arguments: tuple[Any, ...] = ()
-    named: dict[str, Any] = {}
+    before: tuple[Any, ...] | None = ()
+
+    def call(self, value: object) -> tuple[str, str, tuple[Any, ...], dict[str, Any]]:
+        """Module, function, arguments and named ones that set this value."""
+        module, _, function = self.setter.rpartition(".")
+        if self.before is None:
+            return module, function, (), {self.name: value}
+        return module, function, (*self.before, value), {}
+
+
+class SettingCalls(NamedTuple):
+    """`calls` and `resets` as in a `CallingProgram`, and a number that changes with them."""
+
+    version: int = 0
+    calls: bytes = b""
+    resets: bytes = b""
 
 
 _NUMPY: Final[dict[str, dict[str, Any]]] = {
@@ -45,19 +66,20 @@ _DECIMAL: Final = decimal.Context(
     [decimal.InvalidOperation, decimal.DivisionByZero, decimal.Overflow],
 )  # fmt: skip
 """What Python starts with; a program may change `DefaultContext`."""
+_MESSAGES: Final = task_messages.__name__
 _DEPTH: Final = 1000
 _CATEGORIES: Final = (locale.LC_COLLATE, locale.LC_MONETARY, locale.LC_NUMERIC, locale.LC_TIME)
 
 
 def _of_sys(_: ModuleType) -> Iterator[Setting]:
     depth, digits = max(sys.getrecursionlimit(), _DEPTH), sys.get_int_max_str_digits()
-    yield Setting("depth", depth, _DEPTH, "setrecursionlimit", (depth,))
-    yield Setting("digits", digits, sys.int_info.default_max_str_digits, "set_int_max_str_digits", (digits,))
+    yield Setting("depth", depth, _DEPTH, "sys.setrecursionlimit")
+    yield Setting("digits", digits, sys.int_info.default_max_str_digits, "sys.set_int_max_str_digits")
 
 
 def _of_command(_: ModuleType) -> Iterator[Setting]:
     """The arguments with which the program was started; they are no setting that a function makes."""
-    yield Setting("argv", list(sys.argv), [], "setattr", (sys, "argv", list(sys.argv)))
+    yield Setting("argv", list(sys.argv), [], "builtins.setattr", (sys, "argv"))
 
 
 def _rules(context: decimal.Context) -> tuple[Any, ...]:
@@ -68,43 +90,56 @@ def _rules(context: decimal.Context) -> tuple[Any, ...]:
 
 def _of_decimal(_: ModuleType) -> Iterator[Setting]:
     context = decimal.getcontext()
-    yield Setting("context", _rules(context), _rules(_DECIMAL), "setcontext", (context.copy(),))
+    if _rules(context) != _rules(_DECIMAL):
+        yield Setting("context", context.copy(), _DECIMAL, "decimal.setcontext")
 
 
 def _of_locale(_: ModuleType) -> Iterator[Setting]:
     for category in _CATEGORIES:
         name = locale.setlocale(category)
-        yield Setting(str(category), name, "C", "setlocale", (category, name))
+        yield Setting(str(category), name, "C", "locale.setlocale", (category,))
 
 
-def _logged() -> tuple[int, str | None, str | None]:
-    """Level and format with which tasks log."""
+def _root_log() -> tuple[int, str | None, str | None] | int:
+    """Level and format with which tasks log, see `task_messages.log_like`."""
     if logs_elsewhere():
-        return logging.root.level, logging.BASIC_FORMAT, None
+        return logging.root.level
     for handler in logging.root.handlers:
-        if isinstance(handler, logging.StreamHandler) and handler.stream in (sys.stderr, sys.stdout):
-            form = handler.formatter
-            return logging.root.level, *((form._fmt, form.datefmt) if form is not None else (None, None))
-    return logging.WARNING, None, None
+        if (form := handler.formatter) is not None:
+            return logging.root.level, form._fmt, form.datefmt
+    return logging.root.level if logging.root.handlers else logging.WARNING, None, None
+
+
+def _log_levels() -> dict[str, int]:
+    return {each.name: each.level for each in named_loggers() if each.level}
 
 
 def _of_logging(_: ModuleType) -> Iterator[Setting]:
-    level, form, dates = logged = _logged()
-    named = {"level": level, "format": form or "%(message)s", "datefmt": dates, "force": True}
-    yield Setting("root", logged, (logging.WARNING, None, None), "basicConfig", named=named)
+    yield Setting("root", _root_log(), (logging.WARNING, None, None), f"{_MESSAGES}.log_like")
+    for name, level in _log_levels().items():
+        yield Setting(name, level, logging.NOTSET, f"{_MESSAGES}.set_level", (name,))
+
+
+def _of_warnings(_: ModuleType) -> Iterator[Setting]:
+    filters = [
+        (action, text, (kind.__module__, kind.__qualname__), module, line)
+        for action, text, kinds, module, line in warnings.filters
+        for kind in (kinds if isinstance(kinds, tuple) else (kinds,))
+    ]
+    yield Setting("filters", filters, [], f"{_MESSAGES}.filter_warnings")
 
 
 def _of_numpy(numpy: ModuleType) -> Iterator[Setting]:
     for setter, values in (("seterr", numpy.geterr()), ("set_printoptions", numpy.get_printoptions())):
         for name, default in _NUMPY[setter].items():
-            yield Setting(name, values[name], default, setter, named={name: values[name]})
+            yield Setting(name, values[name], default, f"numpy.{setter}", None)
 
 
 def _of_pandas(_: ModuleType) -> Iterator[Setting]:
     options = getattr(sys.modules.get("pandas._config.config"), "_registered_options", {})
     for name, option in options.items():
         value = reduce(dict.__getitem__, name.split("."), _pandas_options())
-        yield Setting(name, value, option.defval, "set_option", (name, value))
+        yield Setting(name, value, option.defval, "pandas.set_option", (name,))
 
 
 def _pandas_options() -> dict[str, Any]:
@@ -115,14 +150,15 @@ def _pandas_options() -> dict[str, Any]:
 def _of_sklearn(sklearn: ModuleType) -> Iterator[Setting]:
     defaults = getattr(sys.modules.get("sklearn._config"), "_global_config", {})
     for name, value in sklearn.get_config().items():
-        yield Setting(name, value, defaults.get(name, value), "set_config", named={name: value})
+        yield Setting(name, value, defaults.get(name, value), "sklearn.set_config", None)
 
 
 _READERS: Final[dict[str, tuple[Callable[[ModuleType], Iterator[Setting]], Callable[[], Any]]]] = {
     "sys": (_of_sys, lambda: (sys.getrecursionlimit(), sys.get_int_max_str_digits())),
     "builtins": (_of_command, lambda: sys.argv),
     "decimal": (_of_decimal, lambda: _rules(decimal.getcontext())),
-    "logging": (_of_logging, _logged),
+    "logging": (_of_logging, lambda: (_root_log(), _log_levels())),
+    "warnings": (_of_warnings, lambda: warnings.filters),
     "locale": (_of_locale, lambda: locale.setlocale(locale.LC_ALL)),
     "numpy": (_of_numpy, lambda: (sys.modules["numpy"].geterr(), sys.modules["numpy"].get_printoptions())),
     "pandas": (_of_pandas, _pandas_options),
@@ -131,8 +167,9 @@ _READERS: Final[dict[str, tuple[Callable[[ModuleType], Iterator[Setting]], Calla
 """For each module: its settings, and something that differs whenever one of them has changed, in microseconds."""
 
 
-_OF_THREADS: Final = {"decimal", "numpy", "sklearn"}
-"""Each thread has its own settings there. Those of the main thread count: libraries make calls from threads too."""
+_OF_THREADS: Final = {"decimal", "numpy", "sklearn", "warnings"}
+"""Threads have their own settings there, or change them for moments. The main thread counts: libraries make calls from
+others too."""
 
 
 class ProcessSettings:
@@ -142,13 +179,11 @@ class ProcessSettings:
         self._lock = threading.Lock()
         self._states: dict[str, Any] = {}
         self._found: dict[str, list[Setting]] = {}
-        self._values: dict[tuple[str, str], Any] = {}
-        """Those that tasks have been given: if one has its default again, tasks have to know."""
-        self._data = b""
-        self._version = 0
+        self._changed: list[Setting] = []
+        self._calls = SettingCalls()
 
-    def current(self) -> tuple[int, bytes]:
-        """The calls that make the changed settings, pickled; empty without any. And a number that changes with them."""
+    def current(self) -> SettingCalls:
+        """The calls that make the changed settings."""
         is_main = threading.current_thread() is threading.main_thread()
         with self._lock:
             is_new = False
@@ -162,21 +197,15 @@ class ProcessSettings:
                     is_new = True
             if is_new:
                 self._pack()
-            return self._version, self._data
+            return self._calls
 
     def _pack(self) -> None:
-        changed = {
-            (module, each.name): each
-            for module, found in self._found.items()
-            for each in found
-            if each.value != each.default or (module, each.name) in self._values
-        }
-        values = {key: each.value for key, each in changed.items()}
-        if values != self._values:
-            self._values = values
-            self._version += 1
-            calls = [(module, each.setter, each.arguments, each.named) for (module, _), each in changed.items()]
-            self._data = dumps_by_value(calls)
+        changed = [each for found in self._found.values() for each in found if each.value != each.default]
+        if changed != self._changed:
+            self._changed = changed
+            calls = [each.call(each.value) for each in changed]
+            resets = {(each.setter, each.name): each.call(each.default) for each in changed}
+            self._calls = SettingCalls(self._calls.version + 1, dumps_by_value(calls), dumps_by_value(resets))
 
 
 def _is_loaded(module: str) -> bool:

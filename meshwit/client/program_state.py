@@ -118,7 +118,7 @@ def code_version() -> int:
 
 def settings_version() -> int:
     """A number that changes whenever a setting of the process, or in one of the program's own modules, has."""
-    return SETTINGS.current(_code.modules()).version + PROCESS_SETTINGS.current()[0]
+    return SETTINGS.current(_code.modules()).version + PROCESS_SETTINGS.current().version
 
 
 def current_program(
@@ -140,9 +140,10 @@ def current_program(
     folder = os.getcwd()
     path = [os.path.join(folder, each) for each in sys.path]
     _, settings, values = SETTINGS.current(_code.modules())
+    _, calls, resets = PROCESS_SETTINGS.current()
     return CallingProgram(
         tenant, folder, path, dict(os.environ), prepared, list(modules), dict(packages or {}), settings,
-        PROCESS_SETTINGS.current()[1], _name(), values, owner,
+        calls, _name(), values, owner, resets=resets,
     )  # fmt: skip
 
 

@@ -9,13 +9,16 @@ from collections.abc import Mapping
 from itertools import groupby
 
 from meshwit.client import progress_line
+from meshwit.peer.exec.task_messages import HANDLED
 
 _told: set[tuple[str, str]] = set()
 _log = logging.getLogger("meshwit")
 _FILES = re.compile(r"\(((?:uses the file|starts another program).*?)\); it is tried again")
 """The errors of `peer.exec.foreign_files`, in the reason for a device that is left out."""
-_RECORD = re.compile(r"^(DEBUG|INFO|WARNING|ERROR|CRITICAL):([\w.]+):(.*(?:\nTraceback .*(?:\n .*)+\n.*)?)\n?", re.M)
-"""A record in the basic format of `logging`, with its traceback."""
+_RECORD = re.compile(
+    r"^(DEBUG|INFO|WARNING|ERROR|CRITICAL):([\w. -]+!?):(.*(?:\nTraceback .*(?:\n .*)+\n.*)?)\n?", re.M
+)
+"""A record as `peer.exec.task_messages` prints it, with its traceback."""
 _OF_GROUP = re.compile(r"^\[item (\d{1,18})\] (.*\n?)", re.M)
 """A line as `peer.exec.grouped_calls` marks it."""
 _NUMBERS = re.compile(r"\d+")
@@ -40,9 +43,16 @@ def show_left_out(peers: Mapping[str, str]) -> None:
             _log.warning("%s %s not help with a function that %s: %s", who, does, files[1], why)
 
 
+def named_loggers() -> list[logging.Logger]:
+    """All loggers of the program but the root."""
+    return [each for each in list(logging.root.manager.loggerDict.values()) if isinstance(each, logging.Logger)]
+
+
 def logs_elsewhere() -> bool:
-    """True if the program logs to more than its terminal, such as a file: then it logs the records of tasks too."""
-    return any(getattr(each, "stream", each) not in (sys.stderr, sys.stdout) for each in logging.root.handlers)
+    """True if the program logs in more ways than by the root logger to its terminal: then it logs for its tasks too."""
+    return any(getattr(each, "stream", each) not in (sys.stderr, sys.stdout) for each in logging.root.handlers) or any(
+        not isinstance(each, logging.NullHandler) for logger in named_loggers() for each in logger.handlers
+    )
 
 
 def show(text: str, place: int | None, peer: str) -> None:
@@ -61,7 +71,10 @@ def show(text: str, place: int | None, peer: str) -> None:
     mark = f"[{source}] " if source else ""
     if logs_elsewhere():
         for level, name, message in _RECORD.findall(text):
-            logging.getLogger(name).log(getattr(logging, level), "%s%s", mark, message)
+            logger = logging.getLogger(name.removesuffix(HANDLED))
+            record = logger.makeRecord(logger.name, getattr(logging, level), "", 0, mark + message, (), None)
+            if logger.isEnabledFor(record.levelno) and (logging.root.handlers or not name.endswith(HANDLED)):
+                (logging.root if name.endswith(HANDLED) else logger).handle(record)
         text = _RECORD.sub("", text)
     if sys.stdout is None:  # a program without a console
         return

@@ -417,3 +417,79 @@ def test_shared_arrays_leave_no_files_without_a_peer(program: Path) -> None:
     assert done.returncode == 0, done.stderr
     cache = Path(os.environ["XDG_CACHE_HOME"])
     assert [each for each in cache.rglob("*") if each.stat().st_size >= 8_000_000] == []
+
+
+NAMED_LOGS = """
+import logging, meshwit, own_log
+
+def work(x):
+    logging.getLogger("shop.till").debug("sold %s", x)
+    logging.getLogger("other").debug("not wanted")
+    own_log.note(x)
+
+logging.getLogger("shop").addHandler(logging.FileHandler("shop.txt"))
+logging.getLogger("shop").setLevel(logging.DEBUG)
+list(meshwit.map(work, range(2)))
+"""
+OWN_LOG = """
+import logging
+logging.getLogger("own").addHandler(logging.FileHandler("own.txt"))
+
+def note(x):
+    logging.getLogger("own").warning("noted %s", x)
+"""
+
+
+def test_named_loggers_get_each_record_of_tasks_once(program: Path) -> None:
+    (program / "own_log.py").write_text(OWN_LOG)
+    done = run_program(program, NAMED_LOGS)
+    assert (done.stdout, done.stderr) == ("", "")
+    assert sorted((program / "shop.txt").read_text().splitlines()) == ["[0] sold 0", "[1] sold 1"]
+    assert sorted((program / "own.txt").read_text().splitlines()) == ["noted 0", "noted 1"]
+
+
+FILTERS = """
+import warnings, meshwit
+with warnings.catch_warnings(action="ignore"):
+    import dated
+
+class Doubt(UserWarning):
+    pass
+
+with meshwit.Executor() as executor:
+    with warnings.catch_warnings(action="error"):
+        warnings.simplefilter("ignore", Doubt)
+        assert executor.submit(lambda: dated.ONE).result() == 1
+        assert executor.submit(warnings.warn, "unseen", Doubt).result() is None
+        assert type(executor.submit(warnings.warn, "raised").exception()) is UserWarning
+    executor.submit(warnings.warn, "shown").result()
+"""
+
+
+def test_filters_of_warnings_hold_in_tasks(program: Path) -> None:
+    (program / "dated.py").write_text("import warnings\nwarnings.warn('dated', DeprecationWarning)\nONE = 1\n")
+    done = run_program(program, FILTERS)
+    assert done.returncode == 0, done.stderr
+    assert "shown" in done.stdout and "unseen" not in done.stdout
+
+
+TWO_MAPS = """
+import decimal, meshwit, limits
+
+def digits(_):
+    return decimal.getcontext().prec
+
+with meshwit.Executor() as executor:
+    earlier = executor.map(digits, range(300))
+    decimal.getcontext().prec = 50
+    assert set(executor.map(digits, range(300))) == {50}
+    assert set(earlier) == {28}
+    limits.MOST["a"] = 2
+    assert executor.submit(limits.most).result() == limits.most() == (2, 2)
+"""
+
+
+def test_earlier_maps_keep_their_settings_and_default_arguments_follow_the_program(program: Path) -> None:
+    (program / "limits.py").write_text("MOST = {'a': 1}\ndef most(x=MOST, *, y=MOST):\n    return x['a'], y['a']\n")
+    done = run_program(program, TWO_MAPS)
+    assert done.returncode == 0, done.stderr

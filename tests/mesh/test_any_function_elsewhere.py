@@ -425,3 +425,22 @@ print(json.dumps(["".join(one.get("text", "") for one in cell.outputs).strip() f
 """)
     (line,), _ = printed(three[0], program, "notebook.py")
     assert [re.sub(r"\n+", "\n", each).replace("[0 at d1]", "[0]") for each in json.loads(line)] == PRINTED
+
+
+def test_a_file_that_stays_in_the_temporary_folder_of_another_device_is_named(three, program):
+    text = """
+import tempfile
+
+def write(x):
+    with tempfile.NamedTemporaryFile():
+        file = Path(tempfile.gettempdir(), f"left-{os.getpid()}")
+        file.touch()
+    return file
+
+with meshwit.Executor(requires='peer == "d1"') as executor:
+    for file in set(executor.map(write, range(6))):
+        file.unlink()
+"""
+    lines, _ = printed(three[0], program, "-c", START + text)
+    assert lines and len(lines) < 6
+    assert all(re.match(r"\[\d at d1\] .*left-\d+ stays on this device", line) for line in lines)

@@ -30,6 +30,7 @@ psutil = lazy_module("psutil")
 
 USES: Final = "uses the file"
 STARTS: Final = "starts another program"
+STAYS: Final = "stays on this device, like all files in folders of the system: write results beside the program"
 _PATHS_IN: Final[dict[str, int]] = {
     "open": 1, "os.listdir": 1, "os.scandir": 1, "os.remove": 1, "os.rmdir": 1, "os.mkdir": 1, "os.rename": 2,
     "os.link": 2, "os.symlink": 2, "os.truncate": 1, "os.chmod": 1, "os.chown": 1, "os.utime": 1, "os.chdir": 1,
@@ -87,9 +88,11 @@ class ForeignFiles:
         self._installed = (*map(_as_folder, packages), *(os.path.join(each, "") for each in packages))
         others = [sys.pycache_prefix or sys.prefix, os.environ.get("SYSTEMROOT", sys.prefix)]
         self._needed = tuple(_as_folder(each) for each in (*map(str, own), *packages, *others, *meshwit.__path__))
-        self._temporary = _as_folder(tempfile.gettempdir()), os.path.join(tempfile.gettempdir(), "")
-        self._free = (*self._needed, *self._temporary, *map(_as_folder, _SYSTEM))
+        temporary = _as_folder(tempfile.gettempdir()), os.path.join(tempfile.gettempdir(), "")
+        self._free = (*self._needed, *temporary, *map(_as_folder, _SYSTEM))
         self._made_now: list[str] = []
+        self._written_now: set[str] = set()
+        self._tells_left = True
         self._refused = ""
         _network_folders()  # loads a library, which must not happen within a call
         self._calls = False
@@ -104,6 +107,7 @@ class ForeignFiles:
 
         def call(item: Any) -> Any:
             self._calls, self._refused, self._made_now = True, "", []
+            self._written_now.clear()
             try:
                 value = function(item)
             finally:
@@ -116,9 +120,20 @@ class ForeignFiles:
                 raise ForeignFileError(_told(path))
             if _names(value, self._here):
                 raise ForeignFileError(_told("names of its current folder"))  # as of `os.path.abspath`
+            if self._written_now and self._tells_left:
+                self._tell_left()
             return value
 
         return call
+
+    def _tell_left(self) -> None:
+        """Say once that a call has left a file under a name of its own choice, as in the temporary folder."""
+        for path in self._written_now:
+            is_private = path.startswith((*self._needed, *self._made_now, "/dev/", "/proc/")) or _is_hidden(path)
+            if path.startswith(self._free) and not is_private and os.path.isfile(path):
+                print(f"{path} {STAYS}")
+                self._tells_left = False
+                return
 
     def _clear(self) -> None:
         left = sorted(os.listdir(self._folder))
@@ -139,6 +154,8 @@ class ForeignFiles:
         if event in _PATHS_IN:
             for path in arguments[: _PATHS_IN[event]]:
                 self._check("." if path is None else path, lists=event in _LISTS)
+            if event == "open" and arguments[2] & os.O_CREAT and not isinstance(arguments[0], int):
+                self._written_now.add(os.fsdecode(arguments[0]))
         elif event == PROGRAM_FILE:
             self._refuse(_told(arguments[0]))
         elif event in _PROGRAMS and not _asks_for_itself():
@@ -173,7 +190,7 @@ class ForeignFiles:
             return lists or not self._exists(full)
         if inside.startswith(self._free):
             return False
-        if any(part.startswith(".") or part in _CACHES for part in Path(full).parts):
+        if _is_hidden(full):
             return inside.startswith(self._home) and self._is_asked_by_program()
         if any(each.startswith(inside) for each in (*self._free, self._folder)):
             return False  # a folder above, which a search passes through
@@ -192,6 +209,10 @@ class ForeignFiles:
         except OSError:
             return False
         return True
+
+
+def _is_hidden(path: str) -> bool:
+    return any(part.startswith(".") or part in _CACHES for part in Path(path).parts)
 
 
 def _names(outcome: object, name: str) -> bool:

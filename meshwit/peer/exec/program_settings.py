@@ -30,12 +30,12 @@ class ProgramSettings:
         self._values: dict[str, dict[str, bytes]] = {}
         self._executors: deque[str] = deque(maxlen=EXECUTORS_MAX)
         self._has_initializer = False
+        self._resets: dict[object, Any] = {}
         self._watch = ImportWatch(self._values, self._give_values)
 
     def take(self, calling: Mapping[str, Any]) -> None:
         """Take the settings in the fields of a `CallingProgram`. Raises the errors of imports and of pickling."""
-        for module, setter, arguments, named in pickle.loads(calling["calls"]) if calling["calls"] else ():
-            getattr(importlib.import_module(module), setter)(*arguments, **named)
+        self._set_up_process(calling["calls"], calling.get("resets", b""))
         self._has_initializer = bool(calling["initializer"])
         self._values.clear()
         self._values.update(pickle.loads(calling["values"]) if calling.get("values") else {})
@@ -54,6 +54,12 @@ class ProgramSettings:
         for name, settings in changed.items():
             for setting, data in settings.items():
                 self._give(importlib.import_module(name), setting, data)
+
+    def _set_up_process(self, calls: bytes, resets: bytes) -> None:
+        former, self._resets = self._resets, pickle.loads(resets) if resets else {}
+        undone = [call for setting, call in former.items() if setting not in self._resets]
+        for module, setter, arguments, named in [*undone, *(pickle.loads(calls) if calls else ())]:
+            getattr(importlib.import_module(module), setter)(*arguments, **named)
 
     def _take_back(self, module: str, name: str) -> None:
         """Give a name the value of its file again."""

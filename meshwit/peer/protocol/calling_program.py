@@ -37,6 +37,7 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
         values: as `settings`, but they may be unchanged, and count once their module is imported.
         executor: id of the one that makes the calls.
         stored: hash and size of blobs that hold fields which are too long for a message, by their names.
+        resets: pickled calls that undo `calls`, by setting, for steps of the program that lack it; may be empty.
     """
 
     tenant: str
@@ -52,6 +53,7 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
     values: bytes = b""
     executor: str = ""
     stored: dict[str, tuple[str, int]] = {}
+    resets: bytes = b""
 
     def elsewhere(self, *, same_person: bool) -> CallingProgram:
         """As other devices learn of it. Its variables, which may hold passwords, stay with its person."""
