@@ -3,7 +3,7 @@
 Worker processes import the modules anew, and would have the values of their files. A name that its file sets to a
 literal has changed if its value is another one now. Of other names that cannot be known, and they may describe a
 device or hold a random generator: they travel from modules beside the program if its text may change them. Workers
-compare them with their own.
+compare them with their own. All names are searched only when one of those that may change has done so.
 """
 
 from __future__ import annotations
@@ -14,15 +14,17 @@ import io
 import logging
 import os
 import pickle
+import re
 import sys
 import threading
 from collections.abc import Container, Iterator, Mapping
 from functools import cache, partial
-from pathlib import Path
+from pathlib import Path, PurePath
 from types import FunctionType, ModuleType
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from meshwit.client.module_names import ALL, ValueOrigin, changed_names, origins
+from meshwit.client.watched_names import WatchedNames
 from meshwit.plugins.by_value import dumps_by_value
 
 COMPARED_BYTES_MAX: Final = 256 * 1024
@@ -37,6 +39,8 @@ _DATA: Final = frozenset({
     "configparser", "numpy", "pandas", "scipy", "sklearn", "__main__",
 })  # fmt: skip
 """Packages whose objects are data, as are those of the program. Others, such as connections, belong to a process."""
+_Pickles: TypeAlias = dict[str, dict[str, bytes]]
+"""By module and name."""
 _log = logging.getLogger("meshwit")
 
 
@@ -55,6 +59,14 @@ class _ModuleText(NamedTuple):
     is_beside: bool
 
 
+class _Look(NamedTuple):
+    """All on which the last search rests. `mutable` has arguments of `_sent_as`, with its answer."""
+
+    modules: Mapping[str, ModuleType]
+    names: WatchedNames
+    mutable: list[tuple[tuple[str, str, object, object], bytes]]
+
+
 class ModuleSettings:
     """Finds the changed settings. Safe for threads."""
 
@@ -67,6 +79,7 @@ class ModuleSettings:
         self._cells = 0
         self._found: tuple[object, object] = {}, {}
         self._packed = PackedSettings()
+        self._look: _Look | None = None
 
     def look_anew(self) -> None:
         """Pickle large values again at the next call: they may have been changed in place."""
@@ -74,40 +87,65 @@ class ModuleSettings:
             self._kept.clear()
 
     def current(self, modules: Mapping[str, ModuleType]) -> PackedSettings:
-        """The settings in the program's own modules, which are given by name."""
+        """The settings in the program's own modules, which are given by name: by the same mapping while they last."""
         with self._lock:
-            texts = {name: self._text_of(name, module) for name, module in modules.items()}
-            if texts:
-                self._read_program()
-            settings: dict[str, dict[str, bytes]] = {}
-            values: dict[str, dict[str, bytes]] = {name: {} for name, text in texts.items() if text.is_beside}
-            sent: dict[int, bytes] = {}
-            imported, functions = [], []
-            for module, text in texts.items():
-                for name, value, origin in _named(modules[module], text):
-                    if origin is ValueOrigin.IMPORTED:
-                        imported.append((module, name, value))
-                    elif type(value) is FunctionType and value.__qualname__ == name and value.__module__ == module:
-                        functions.append((module, name, value))
-                    elif self._travels(module, name, value, origin, modules) and (
-                        data := self._pickled(module, name, value, origin)
-                    ):
+            if modules and self._read_program():
+                self._look = None
+            if self._look is None or not self._holds(self._look, modules):
+                self._look = None  # also if the search raises
+                found, self._look = self._search(modules)
+                if found != self._found:
+                    self._found = found
+                    packed = (pickle.dumps(each) if each else b"" for each in found)
+                    self._packed = PackedSettings(self._packed.version + 1, *packed)
+            return self._packed
+
+    def _holds(self, look: _Look, modules: Mapping[str, ModuleType]) -> bool:
+        """True if a search would find the same again."""
+        return (
+            look.modules is modules
+            and look.names.are_unchanged()
+            and all(self._sent_as(*named, modules) == data for named, data in look.mutable)
+        )
+
+    def _search(self, modules: Mapping[str, ModuleType]) -> tuple[tuple[_Pickles, _Pickles], _Look]:
+        """Go through all names: `settings` and `values`, and what to look at before the next call."""
+        texts = {name: self._text_of(name, module) for name, module in modules.items()}
+        look = _Look(modules, WatchedNames(), [])
+        settings: _Pickles = {}
+        values: _Pickles = {name: {} for name, text in texts.items() if text.is_beside}
+        sent: dict[int, bytes] = {}
+        imported, functions = [], []
+        for module, text in texts.items():
+            for space, name, value, origin in _named(modules[module], text, look.names):
+                is_watched = not isinstance(origin, ValueOrigin) or self._is_assigned(module, name)
+                if is_watched:
+                    look.names.add(space, name.rpartition(".")[2], value)
+                if origin is ValueOrigin.IMPORTED:
+                    imported.append((module, name, value))
+                elif type(value) is FunctionType and value.__qualname__ == name and value.__module__ == module:
+                    functions.append((module, name, value))
+                elif is_watched or type(value).__module__ in modules:
+                    data = self._sent_as(module, name, value, origin, modules)
+                    if not _is_fixed(value):
+                        look.mutable.append(((module, name, value, origin), data))
+                    if data:
                         found = values if isinstance(origin, ValueOrigin) else settings
                         found.setdefault(module, {})[name] = sent[id(value)] = data
-            for module, name, value in imported:  # `from tools import LIMITS` holds the former object
-                if name in self._assigned and type(value) in _FIXED:
-                    values[module][name] = pickle.dumps(value, 5)
-                elif id(value) in sent and type(value) not in _FIXED and _is_data(value, modules):
-                    values[module][name] = sent[id(value)]
-            for module, name, function in functions if sent else ():  # and so does `def check(x, limits=LIMITS)`
-                for field, defaults in _defaults_among(function, sent):
-                    if data := self._pickled(module, f"{name}.{field}", defaults, ValueOrigin.COMPUTED):
-                        values.setdefault(module, {})[f"{name}.{field}"] = data
-            if (settings, values) != self._found:
-                self._found = settings, values
-                packed = (pickle.dumps(each) if each else b"" for each in self._found)
-                self._packed = PackedSettings(self._packed.version + 1, *packed)
-            return self._packed
+        for module, name, value in imported:  # `from tools import LIMITS` holds the former object
+            if name in self._assigned and type(value) in _FIXED:
+                values[module][name] = pickle.dumps(value, 5)
+            elif id(value) in sent and type(value) not in _FIXED and _is_data(value, modules):
+                values[module][name] = sent[id(value)]
+        for module, name, function in functions if sent else ():  # and so does `def check(x, limits=LIMITS)`
+            for field, defaults in _defaults_among(function, sent):
+                if data := self._pickled(module, f"{name}.{field}", defaults, ValueOrigin.COMPUTED):
+                    values.setdefault(module, {})[f"{name}.{field}"] = data
+        return (settings, values), look
+
+    def _sent_as(self, module: str, name: str, value: object, origin: Any, own: Container[str]) -> bytes:
+        """The pickle that tasks get for a name; empty if they make the value themselves."""
+        return self._pickled(module, name, value, origin) if self._travels(module, name, value, origin, own) else b""
 
     def _travels(self, module: str, name: str, value: object, origin: Any, own: Container[str]) -> bool:
         if callable(value) and (hasattr(value, "__name__") or isinstance(value, partial)):
@@ -120,9 +158,12 @@ class ModuleSettings:
 
     def _may_be_changed(self, module: str, name: str, value: object, own: Container[str]) -> bool:
         """True if the program's text names the value, or a field of it, where it changes something."""
-        *_, owner, last = f"{module}.{name}".split(".")
         fields = getattr(value, "__dict__", ()) if type(value).__module__ in own else ()
-        return not self._assigned.isdisjoint((last, owner + ALL, *fields))
+        return not self._assigned.isdisjoint(fields) or self._is_assigned(module, name)
+
+    def _is_assigned(self, module: str, name: str) -> bool:
+        *_, owner, last = f"{module}.{name}".split(".")
+        return last in self._assigned or owner + ALL in self._assigned
 
     def _pickled(self, module: str, name: str, value: object, origin: Any) -> bytes:
         """The value as a pickle; empty if it stays here."""
@@ -157,36 +198,45 @@ class ModuleSettings:
             self._assigned |= changed_names(text, name.rpartition(".")[2]) if is_beside else set()
         return known
 
-    def _read_program(self) -> None:
-        """Note the names that the main file assigns to, or new cells of a notebook."""
+    def _read_program(self) -> bool:
+        """Note the names that the main file assigns to, or new cells of a notebook. True if there was more text."""
         main = vars(sys.modules["__main__"])
         cells = main.get("_ih") or [_main_text()]
-        if len(cells) != self._cells:
-            self._cells = len(cells)
-            self._assigned.update(*map(changed_names, cells))
-            self._kept.clear()
+        if len(cells) == self._cells:
+            return False
+        self._cells = len(cells)
+        self._assigned.update(*map(changed_names, cells))
+        self._kept.clear()
+        return True
 
 
 SETTINGS: Final = ModuleSettings()
 """Of this program."""
 
 
-def _named(module: ModuleType, text: _ModuleText) -> Iterator[tuple[str, Any, Any]]:
-    """Name, value and origin of all that may be a setting in a module and its classes."""
+def _named(
+    module: ModuleType, text: _ModuleText, watched: WatchedNames
+) -> Iterator[tuple[Mapping[str, Any], str, Any, Any]]:
+    """Namespace, name, value and origin of all that may be a setting in a module and its classes."""
     spaces: dict[str, Mapping[str, Any]] = {"": vars(module)}
     for name in text.classes:
         found = vars(module).get(name)
         if isinstance(found, type) and not isinstance(found, enum.EnumType):
             spaces[f"{name}."] = vars(found)
-    if not text.is_beside:
-        for name, literal in text.origins.items():
-            owner, dot, last = name.rpartition(".")
-            yield name, spaces.get(owner + dot, {}).get(last, literal), literal
-        return
+            watched.add(vars(module), name, found)
     for prefix, space in spaces.items():
+        watched.add_space(space)
         for name, value in list(space.items()):
-            if not (type(value) is ModuleType or name.startswith("__")):
-                yield prefix + name, value, text.origins.get(prefix + name, ValueOrigin.COMPUTED)
+            is_open = text.is_beside and not (type(value) is ModuleType or name.startswith("__"))
+            if is_open or (not text.is_beside and prefix + name in text.origins):
+                yield space, prefix + name, value, text.origins.get(prefix + name, ValueOrigin.COMPUTED)
+
+
+def _is_fixed(value: object) -> bool:
+    """True if a value cannot change, or crosses by its name."""
+    if isinstance(value, tuple | frozenset):
+        return all(map(_is_fixed, value))
+    return type(value) in _FIXED or isinstance(value, type | PurePath | re.Pattern)
 
 
 def _defaults_among(function: FunctionType, ids: Container[int]) -> Iterator[tuple[str, object]]:

@@ -20,6 +20,7 @@ from typing import Any, Final
 
 from meshwit.client.module_settings import SETTINGS
 from meshwit.client.process_settings import PROCESS_SETTINGS
+from meshwit.client.watched_names import WatchedNames
 from meshwit.peer.protocol.calling_program import CallingProgram
 from meshwit.plugins.by_value import dumps_by_value
 
@@ -38,7 +39,8 @@ class _LoadedCode:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._loaded: dict[str, object] = {}
+        self._modules: dict[str, ModuleType] = {}
+        self._names = WatchedNames()
         self._files: dict[str, int] = {}
         self._count = 0
         self._version = 0
@@ -47,26 +49,28 @@ class _LoadedCode:
         """A number that changes whenever one of the modules has been loaded again."""
         with self._lock:
             known = sys.modules
-            is_new = any(
-                getattr(known.get(name), "__spec__", None) is not spec for name, spec in self._loaded.items()
-            )  # fmt: skip
+            is_new = not self._names.are_unchanged()
             if _AUTORELOAD in known:  # it changes modules in place as soon as their files change
-                files = {name: _changed_at(known.get(name)) for name in self._loaded}
+                files = {name: _changed_at(module) for name, module in self._modules.items()}
                 is_new |= any(self._files.get(name, at) != at for name, at in files.items())
                 self._files = files
             if is_new:
                 self._version += 1
-                self._count = 0
-            if len(known) != self._count:
-                own = [(name, module) for name, module in list(known.items()) if _is_own(name, module)]
-                self._loaded = {name: module.__spec__ for name, module in own}
+            if is_new or len(known) != self._count:
                 self._count = len(known)
+                self._note({name: module for name, module in list(known.items()) if _is_own(name, module)})
             return self._version
 
-    def modules(self) -> dict[str, ModuleType]:
-        """The program's own modules that are loaded."""
+    def modules(self) -> Mapping[str, ModuleType]:
+        """The program's own modules that are loaded: the same mapping until they change."""
         self.version()
-        return {name: sys.modules[name] for name in self._loaded if name in sys.modules}
+        return self._modules
+
+    def _note(self, modules: dict[str, ModuleType]) -> None:
+        self._modules, self._names = modules, WatchedNames()
+        for name, module in modules.items():
+            self._names.add(sys.modules, name, module)
+            self._names.add(vars(module), "__spec__", vars(module).get("__spec__"))
 
 
 def _changed_at(module: ModuleType | None) -> int:

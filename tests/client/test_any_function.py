@@ -493,3 +493,47 @@ def test_earlier_maps_keep_their_settings_and_default_arguments_follow_the_progr
     (program / "limits.py").write_text("MOST = {'a': 1}\ndef most(x=MOST, *, y=MOST):\n    return x['a'], y['a']\n")
     done = run_program(program, TWO_MAPS)
     assert done.returncode == 0, done.stderr
+
+
+MANY_MODULES = """
+import importlib, sys, meshwit
+
+def steps_of_a_call(executor):
+    steps = []
+    executor.submit(int).result()
+    sys.setprofile(lambda *_: steps.append(1))
+    future = executor.submit(int)
+    sys.setprofile(None)
+    future.result()
+    return len(steps)
+
+import part0
+with meshwit.Executor() as executor:
+    few = steps_of_a_call(executor)
+    for number in range(200):
+        importlib.import_module(f"part{number}")
+    assert steps_of_a_call(executor) < few + 200
+    import part199
+    assert executor.submit(part199.now).result() == (1, None, 2)
+    part199.RATE = 1.0
+    assert repr(executor.submit(part199.now).result()) == "(1.0, None, 2)"
+    part199.LATER = "new"
+    assert executor.submit(part199.now).result() == (1, "new", 2)
+    part199.Shop.size = 3
+    assert executor.submit(part199.now).result() == (1, "new", 3)
+"""
+PART = """
+RATE = 1
+NAMES = ("a", "b")
+class Shop:
+    size = 2
+def now():
+    return RATE, globals().get("LATER"), Shop.size
+"""
+
+
+def test_a_call_takes_no_more_steps_in_a_large_project_and_finds_its_changes(program: Path) -> None:
+    for number in range(200):
+        (program / f"part{number}.py").write_text(PART)
+    done = run_program(program, MANY_MODULES)
+    assert done.returncode == 0, done.stderr
