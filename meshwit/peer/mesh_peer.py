@@ -156,7 +156,7 @@ class MeshPeer:
         watch = InstallWatch(parts.jobs.engine.registry.packages)
         while sys.platform != "win32":  # there a process cannot take the place of another one
             await asyncio.sleep(INSTALLS_EVERY_S)
-            if (changes := watch.look()) and not (parts.jobs.engine.services.busy_jobs or self.irreplaceable_for()):
+            if not parts.jobs.engine.services.busy_jobs and (changes := watch.look()) and not self.irreplaceable_for():
                 self._event_feed.tell("installed", f"{changes}: starts again to use it")
                 self.starts_again = True
                 self.end()

@@ -14,6 +14,7 @@ import msgspec
 
 from meshwit.lang.control import Failure
 from meshwit.lang.wishes import Path
+from meshwit.long_lists import PART_ITEMS
 
 
 class Answer(msgspec.Struct, frozen=True):
@@ -29,8 +30,9 @@ class Journal:
     def __init__(self) -> None:
         self._answers: dict[Path, Answer] = {}
         self._items: dict[Path, dict[int, Any]] = {}
-        self._latest: dict[Path, tuple[array[int], list[Any]]] = {}
-        """Numbers and values that are in `_items` once somebody asks: that takes three times the memory."""
+        self._latest: dict[Path, list[tuple[array[int], list[Any]]]] = {}
+        """Numbers and values that are in `_items` once somebody asks: that takes three times the memory. In parts,
+        since a long list is copied when it grows."""
         self._concluded: dict[Path, Failure | None] = {}
         self._sleeps: dict[Path, float] = {}
         self._intents: dict[Path, dict[int, str]] = {}
@@ -52,8 +54,9 @@ class Journal:
     def items(self, path: Path) -> dict[int, Any]:
         """Results of a Grid step so far, by item; see `record_items`."""
         results = self._items.get(path, {})
-        for number, value in zip(*self._latest.pop(path, ((), ())), strict=True):
-            results.setdefault(number, value)
+        for part in self._latest.pop(path, ()):
+            for number, value in zip(*part, strict=True):
+                results.setdefault(number, value)
         return results
 
     def record_items(self, path: Path, numbers: Sequence[int], values: Sequence[Any]) -> None:
@@ -68,9 +71,11 @@ class Journal:
         except OverflowError:  # no step has such items: another peer made them up
             return
         self._items.setdefault(path, {})
-        latest = self._latest.setdefault(path, (array("q"), []))
-        latest[0].extend(added)
-        latest[1].extend(values)
+        parts = self._latest.setdefault(path, [])
+        if not parts or len(parts[-1][1]) >= PART_ITEMS:
+            parts.append((array("q"), []))
+        parts[-1][0].extend(added)
+        parts[-1][1].extend(values)
 
     def give_up(self, path: Path, numbers: Iterable[int], reason: str) -> None:
         """Record why items of a Grid step have no results."""

@@ -46,7 +46,7 @@ class StepRun:
         since: number of answers that the leader had recorded when the script wished for the step.
         single: the step is a call: its answer is the one value, not a list.
         scheduler: decides who runs what.
-        values: results by item, None if there is none yet.
+        values: results by item, None if there is none yet; it ends with the last item that is settled.
         done: count of items with an outcome, `failed` of them without a value.
         fault: the item that ended the step, and why.
         workers: peers that may run it, with the slots that they grant; `away`, those of them that were lost.
@@ -91,7 +91,7 @@ class StepRun:
             complete=complete, config=config, once=settings.once, known=results or (), near=near,
         )  # fmt: skip
         self.remaining = TimeLeft()
-        self.values: list[Any] = [None] * len(items)
+        self.values: list[Any] = []
         self._total = 0
         self._settled = bytearray(len(items))
         self.failed = 0
@@ -109,8 +109,7 @@ class StepRun:
         noted = LENGTHS_ITEMS_MAX if works is None and complete and not single else 0
         self._took: list[tuple[PeerId, float] | None] = [None] * len(items) if len(items) <= noted else []
         for item, value in (results or {}).items():
-            self.values[item] = value
-            self._settled[item] = 1
+            self._settle(item, value)
         self.done = len(results or {})
 
     # --- items -------------------------------------------------------------------------------------------------
@@ -118,7 +117,6 @@ class StepRun:
     def append(self, items: Sequence[Any], now: float) -> list[Effect]:
         """Add items to a step that is not complete; return the scheduler's effects."""
         self.items += items
-        self.values += [None] * len(items)
         self._settled.extend(bytes(len(items)))
         return self.scheduler.append(len(items), None, now)
 
@@ -187,8 +185,7 @@ class StepRun:
             fresh = [numbers[place] for place in places]
             for place in places:
                 if numbers[place] not in faults:
-                    self.values[numbers[place]] = values[place]
-                    self._settled[numbers[place]] = 1
+                    self._settle(numbers[place], values[place])
             seconds = [seconds[place] for place in places]
         if not faults:
             self._done_on(peer, len(fresh))
@@ -197,6 +194,15 @@ class StepRun:
             barred = self._attribution.finished(peer, fresh, self.done_by)
             return StepOutcomes(fresh, [], [], self.scheduler.finished(peer, numbers, every_second, now), barred)
         return self._record_faults(peer, fresh, seconds, faults, now)
+
+    def _settle(self, number: int, value: Any) -> None:
+        self._make_room(number + 1)
+        self.values[number] = value
+        self._settled[number] = 1
+
+    def _make_room(self, count: int) -> None:
+        """Places for values are made as they are needed: millions at once would hold the loop."""
+        self.values += [None] * (count - len(self.values))
 
     def _done_on(self, peer: PeerId, count: int) -> None:
         self.done_by[peer] = self.done_by.get(peer, 0) + count
@@ -208,6 +214,7 @@ class StepRun:
         first, stop = numbers.start, numbers.stop
         if not 0 <= first <= stop <= len(self.items) or self._settled.find(1, first, stop) >= 0:
             return False
+        self._make_room(first)
         self.values[first:stop] = values
         self._settled[first:stop] = b"\1" * len(numbers)
         return True
@@ -251,7 +258,7 @@ class StepRun:
 
     def _give_up(self, numbers: Iterable[int], faults: dict[int, TaskFault]) -> None:
         for number in numbers:
-            self._settled[number] = 1
+            self._settle(number, None)
             self.done += 1
             self.failed += 1
             if not self.settings.skip_failed and self.fault is None:
@@ -262,8 +269,7 @@ class StepRun:
         fresh = []
         for number, value in zip(numbers, values, strict=False):
             if 0 <= number < len(self.items) and not self._settled[number]:
-                self.values[number] = value
-                self._settled[number] = 1
+                self._settle(number, value)
                 fresh.append(number)
         self.done += len(fresh)
         return fresh, self.scheduler.set_aside(fresh, now) if fresh else []

@@ -21,6 +21,8 @@ from meshwit.peer.wire.traffic import Traffic
 
 WRITE_BYTES: Final = 64 * 1024
 """Bytes joined into one write, and bytes that the transport may buffer."""
+TURN_BYTES: Final = 1024 * 1024
+"""Bytes written in one turn of the event loop, which waits meanwhile."""
 _RECORD_BYTES: Final = 17 * 1024
 """TLS may hold the beginning of one record besides the input that it counts."""
 _BURST_S: Final = 1.0
@@ -174,9 +176,7 @@ class Connection(asyncio.BufferedProtocol):
             self._queue.append(rest)
         self._queued += HEADER_BYTES + size
         self.traffic.sent(HEADER_BYTES + size)
-        if not self._flushing:
-            self._flushing = True
-            self._loop.call_soon(self._flush)
+        self._flush_soon()
         return True
 
     async def drain(self) -> None:
@@ -216,13 +216,22 @@ class Connection(asyncio.BufferedProtocol):
         """Waits until the connection is closed for good."""
         await asyncio.shield(self._gone)
 
+    def _flush_soon(self) -> None:
+        if not self._flushing:
+            self._flushing = True
+            self._loop.call_soon(self._flush)
+
     def _flush(self) -> None:
         self._flushing = False
         transport = self._transport
         if transport is None:
             return
         queue = self._queue
+        left_for_later = self._queued - TURN_BYTES
         while queue and not self._paused:
+            if self._queued <= left_for_later:
+                self._flush_soon()
+                break
             batch: list[Payload] = []
             size = 0
             while queue and size < WRITE_BYTES:

@@ -91,7 +91,7 @@ def test_unknown_items_and_items_named_twice_change_nothing():
 def test_items_known_before_are_done():
     one = step(5, known={0: 0, 3: 6})
     assert one.done == 2
-    assert one.values == [0, None, None, 6, None]
+    assert one.values == [0, None, None, 6]
     assert returned(one, range(5)) == ([1, 2, 4], [], [])
 
 
