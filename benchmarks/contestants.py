@@ -51,3 +51,17 @@ def dask_client(workers: int) -> Iterator[Any]:
     ) as client:
         client.gather(client.map(echo, range(100), pure=False))
         yield client
+
+
+@contextlib.contextmanager
+def ray_cluster(workers: int) -> Iterator[Any]:
+    """The module `ray`, with a cluster of this device; None if it is not installed."""
+    if importlib.util.find_spec("ray") is None:
+        yield None
+        return
+    ray: Any = importlib.import_module("ray")
+    ray.init(num_cpus=workers, include_dashboard=False, logging_level="ERROR")
+    try:
+        yield ray
+    finally:
+        ray.shutdown()

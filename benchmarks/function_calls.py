@@ -1,15 +1,12 @@
 """One warm call of a Python function and its answer: `python -m benchmarks.function_calls`. Needs Linux and root.
 
 The calls go to a worker process of the program, through the running peer of the device, and over TLS to another device,
-which is a network namespace. ProcessPoolExecutor and Ray run on the first device.
+which is a network namespace. The other tools run on the first device.
 """
 
 from __future__ import annotations
 
 import argparse
-import contextlib
-import importlib
-import importlib.util
 import json
 import subprocess
 import sys
@@ -18,7 +15,6 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any
 
 import meshwit
 from benchmarks import contestants, work
@@ -27,6 +23,7 @@ from tests.mesh.devices import Device, open_mesh
 from tests.netlab import Netlab
 
 CALLS = 500
+SLOW_CALLS = 50
 WORKERS = 2
 HERE, PEER, TLS, POOL, RAY = "without a peer", "through the peer", "over TLS", "ProcessPoolExecutor", "Ray"
 
@@ -53,26 +50,12 @@ def function_calls(options: argparse.Namespace) -> list[Verdict]:
     ]
 
 
-@contextlib.contextmanager
-def _ray() -> Iterator[Callable[[], object] | None]:
-    if importlib.util.find_spec("ray") is None:
-        yield None
-        return
-    ray: Any = importlib.import_module("ray")
-    ray.init(num_cpus=WORKERS, include_dashboard=False, logging_level="ERROR")
-    echo = ray.remote(work.echo)
-    try:
-        yield lambda: ray.get(echo.remote(7))
-    finally:
-        ray.shutdown()
-
-
 def _inside(rounds: int) -> None:
     """Measure on the first device, and print the rows."""
 
-    def timed(call: Callable[[], object]) -> Callable[[], list[float]]:
+    def timed(call: Callable[[], object], count: int = CALLS) -> Callable[[], list[float]]:
         def times() -> Iterator[float]:
-            for _ in range(CALLS):
+            for _ in range(count):
                 began = time.perf_counter()
                 assert call() == 7
                 yield time.perf_counter() - began
@@ -88,9 +71,13 @@ def _inside(rounds: int) -> None:
             POOL: enter(contestants.executor(WORKERS)),
         }
         calls = {name: timed(lambda pool=pool: pool.submit(work.echo, 7).result()) for name, pool in mine.items()}
-        ray = enter(_ray())
-        if ray is not None:
-            calls[RAY] = timed(ray)
+        if (ray := enter(contestants.ray_cluster(WORKERS))) is not None:
+            echo = ray.remote(work.echo)
+            calls[RAY] = timed(lambda: ray.get(echo.remote(7)))
+        if (dask := enter(contestants.dask_client(WORKERS))) is not None:
+            calls["Dask"] = timed(lambda: dask.submit(work.echo, 7, pure=False).result(), SLOW_CALLS)
+        if (parallel := enter(contestants.joblib_parallel(WORKERS))) is not None:
+            calls["joblib"] = timed(lambda: parallel([(work.echo, (7,), {})])[0], SLOW_CALLS)
         print(json.dumps(measure_latencies(calls, rounds=rounds)))
 
 

@@ -12,8 +12,8 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
-from functools import partial
+from contextlib import ExitStack, contextmanager
+from functools import cache, partial
 from itertools import count
 from typing import Any
 
@@ -29,20 +29,43 @@ from meshwit.bench.cores import usable_cores
 Map = Callable[[Callable[[Any], Any], Sequence[Any]], list[Any]]
 
 
+CLOSE = ("meshwit", "joblib")
+"""The others get less work where all of it would take minutes."""
+
+
 @contextmanager
-def _maps() -> Iterator[dict[str, Map]]:
-    joblib = importlib.import_module("joblib")
-    with meshwit.Executor(here=True) as executor:
-        yield {
+def _maps(*, all_tools: bool = True) -> Iterator[dict[str, Map]]:
+    joblib, cores = importlib.import_module("joblib"), usable_cores()
+    with ExitStack() as stack:
+        executor = stack.enter_context(meshwit.Executor(here=True))
+        maps: dict[str, Map] = {
             "meshwit": lambda function, items: list(executor.map(function, items)),
-            "joblib": lambda function, items: joblib.Parallel(usable_cores())(map(joblib.delayed(function), items)),
+            "joblib": lambda function, items: joblib.Parallel(cores)(map(joblib.delayed(function), items)),
         }
+        if all_tools:
+            pool = stack.enter_context(contestants.executor(cores))
+            maps["ProcessPoolExecutor"] = lambda function, items: list(pool.map(function, items))
+            if (dask := stack.enter_context(contestants.dask_client(cores))) is not None:
+                scatter = partial(dask.scatter, hash=False)
+                maps["Dask"] = lambda function, items: dask.gather(dask.map(function, _put(items, scatter), pure=False))
+            if (ray := stack.enter_context(contestants.ray_cluster(cores))) is not None:
+                remote = cache(lambda function: ray.remote(lambda item: function(item)))
+                maps["Ray"] = lambda function, items: ray.get([*map(remote(function).remote, _put(items, ray.put))])
+        yield maps
+
+
+def _put(items: Sequence[Any], put: Callable[[Any], Any]) -> list[Any]:
+    """The items with each array stored once, as the manuals of Dask and Ray advise."""
+    arrays = {id(each): each for each in items if isinstance(each, np.ndarray)}
+    stored = {key: put(array) for key, array in arrays.items()}
+    return [stored.get(id(each), each) for each in items]
 
 
 def tiny_calls(options: argparse.Namespace) -> list[Verdict]:
     with _maps() as maps:
-        runs = {name: partial(each, work.echo, range(20_000)) for name, each in maps.items()}
-        rows = measure(runs, rounds=options.rounds, work=20_000, unit="calls/s")
+        counts = {name: 20_000 if name in CLOSE else 1000 for name in maps}
+        runs = {name: partial(each, work.echo, range(counts[name])) for name, each in maps.items()}
+        rows = measure(runs, rounds=options.rounds, work=20_000, unit="calls/s", works={**counts})
     report("20,000 calls that do nothing", rows)
     return at_least("calls that do nothing, rate against joblib", 2, rows, "meshwit", ["joblib"])
 
@@ -66,14 +89,18 @@ def many_arrays(options: argparse.Namespace) -> list[Verdict]:
 def one_array(options: argparse.Namespace) -> list[Verdict]:
     values = count(int(time.time()) % 1_000_000 * 100)
 
-    def run(each: Map) -> None:
+    def run(each: Map, calls: int = 60) -> None:
         array = np.full(12_500_000, float(next(values)))
-        assert each(np.sum, [array] * 60) == [array.sum()] * 60
+        assert each(np.sum, [array] * calls) == [array.sum()] * calls
 
     with _maps() as maps:
-        runs = {name: partial(run, each) for name, each in maps.items()}
-        rows = measure(runs, rounds=options.rounds, work=60, unit="calls/s")
-        megabytes = {name: _most_memory(each) / 1e6 for name, each in runs.items()}
+        counts = dict.fromkeys(maps, 60) | {"ProcessPoolExecutor": 6}
+        runs = {name: partial(run, each, counts[name]) for name, each in maps.items()}
+        rows = measure(runs, rounds=options.rounds, work=60, unit="calls/s", works={**counts})
+    with _maps(all_tools=False) as maps:
+        for each in maps.values():
+            run(each)
+        megabytes = {name: _most_memory(partial(run, each)) / 1e6 for name, each in maps.items()}
     report("an array of 100 MB to 60 calls", rows)
     return [
         *at_least("one array to 60 calls, rate against joblib", 1, rows, "meshwit", ["joblib"]),
@@ -106,7 +133,7 @@ def _decomposed(seed: int, threads: int | None = None) -> float:
 
 def decompositions(options: argparse.Namespace) -> list[Verdict]:
     cores = usable_cores()
-    with _maps() as maps, contestants.executor(cores) as pool:
+    with _maps(all_tools=False) as maps, contestants.executor(cores) as pool:
         by_hand: dict[str, Callable[[], object]] = {
             "processes of one thread": lambda: list(pool.map(partial(_decomposed, threads=1), range(12))),
             "one process with all threads": lambda: [_decomposed(seed, cores) for seed in range(12)],
