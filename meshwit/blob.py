@@ -112,6 +112,7 @@ SUFFIXES = {
     "text/markdown": ".md",
     "text/plain": ".txt",
     "video/mp4": ".mp4",
+    "video/mxf": ".mxf",
     "video/webm": ".webm",
     "video/x-matroska": ".mkv",
     "video/x-msvideo": ".avi",

@@ -11,6 +11,7 @@ import fnmatch
 import hashlib
 import os
 import re
+from collections import defaultdict
 from collections.abc import Iterator
 from datetime import datetime
 from functools import lru_cache
@@ -64,6 +65,9 @@ class Files(Controller):
         paths = sorted(found)
         for hint in _hints(pattern, root, paths, walk.in_other_case):  # each may be right, and may be a slip
             print(hint)
+        for reason, passed in walk.passed.items():
+            first, *others = sorted({path.relative_to(root).as_posix() for path in passed})
+            print(f'"{pattern}" leaves out {first}{f" and {len(others):,} more" if others else ""}: {reason}')
         return paths
 
     @activity(local=True, volatile=True)
@@ -255,12 +259,14 @@ class _Walk:
 
     Attributes:
         in_other_case: names of files that match but for upper and lower case.
+        passed: folders and links that may hold matches and were not entered, by the reason.
     """
 
     def __init__(self, context: Context) -> None:
         self._context = context
         self._looked_at = 0
         self.in_other_case: list[str] = []
+        self.passed: defaultdict[str, list[Path]] = defaultdict(list)
 
     def matches(self, folder: Path, parts: list[str]) -> Iterator[Path]:
         """The files below `folder` that match the parts of a pattern; `**` does not follow links to folders."""
@@ -270,6 +276,8 @@ class _Walk:
             for entry in self._entries(folder, "*"):
                 if _is_folder(entry, follow=False):
                     yield from self.matches(Path(entry.path), parts)
+                elif entry.is_symlink() and _is_folder(entry):
+                    self.passed["`**` follows no links to folders"].append(Path(entry.path))
             return
         for entry in self._entries(folder, part, is_last=not rest):
             if rest:
@@ -282,7 +290,8 @@ class _Walk:
         try:
             with os.scandir(folder) as listing:
                 entries = list(listing)
-        except OSError:  # a folder that is not readable, or was removed meanwhile
+        except OSError as reason:
+            self.passed[f"it cannot be read ({reason.strerror})"].append(folder)
             return []
         self._looked_at += len(entries)
         if self._looked_at > LOOKED_AT_MAX:
@@ -301,5 +310,6 @@ class _Walk:
         try:
             self._context.inside_roots(entry.path)
         except OSError:
+            self.passed["it links to a place outside of the allowed folders"].append(Path(entry.path))
             return False
         return True

@@ -129,3 +129,21 @@ def test_a_film_that_was_copied_in_part_is_named(desk, clip, capsys, name):
     assert capsys.readouterr().err == ""
     desk("Video.Convert", clip(noise, name, "mpeg4", share=0.5))
     assert "of its 4.0 s" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("first", [0, -10], ids=["copied", "encoded again"])
+def test_a_clip_with_new_sound_tells_when_it_was_taken(desk, clip, first):
+    desk("Video.Save", desk("Video.AddSound", clip(first=first), clip(sounds=[0.5])), "CLIP.MP4")
+    assert desk("Files.Taken", "CLIP.MP4").isoformat() == "2025-06-14T10:00:00"
+
+
+def test_mxf_is_read(desk, clip):
+    film = clip(name="a.mxf", codec="mpeg2video")
+    assert desk("Video.Probe", desk("Video.Convert", film)).frames == 25
+    assert pixels(desk, film, 20)[5, 5, 0] > 200
+
+
+def test_messages_name_the_file_of_a_clip(desk, clip):
+    (desk.root / "card.mp4").write_bytes(clip().read())
+    with pytest.raises(ValueError, match=r"card\.mp4 has the frames 0 to 24"):
+        desk("Video.ExtractFrame", desk("Video.Open", "card.mp4"), 99)

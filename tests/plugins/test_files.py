@@ -367,3 +367,16 @@ def test_names_are_found_as_macs_write_them_and_with_brackets(desk):
     assert desk("Files.ReadText", composed) == apart
     desk("Files.Move", composed, "moved.jpg")
     assert (desk.root / "moved.jpg").read_text() == apart
+
+
+@links
+def test_links_that_a_pattern_leaves_out_are_named(
+    desk: Desk, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (desk.root / "day2").symlink_to(desk.root / "photos")
+    (desk.root / "out.txt").symlink_to(tmp_path / "secret.txt")
+    assert desk("Files.Glob", "**/*.txt") == ["a.txt", "b.txt"]
+    assert capsys.readouterr().out.splitlines() == [
+        '"**/*.txt" leaves out out.txt: it links to a place outside of the allowed folders',
+        '"**/*.txt" leaves out day2: `**` follows no links to folders',
+    ]

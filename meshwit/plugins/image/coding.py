@@ -23,20 +23,20 @@ from meshwit.blob import Blob, BlobSource, size_text
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image import deep
 from meshwit.plugins.image.deep import DeepImage
-from meshwit.plugins.image.metadata import dots_per_inch, lasting_info, orientation_of, tiff_tags
+from meshwit.plugins.image.metadata import dots_per_inch, is_camera_raw, lasting_info, orientation_of, tiff_tags
+from meshwit.plugins.image.profiles import in_srgb, profile_of
 
 if TYPE_CHECKING:
     import numpy as np
     import PIL
     import pillow_heif
     from numpy.typing import NDArray
-    from PIL import Image, ImageCms, PngImagePlugin
+    from PIL import Image, PngImagePlugin
 else:
     np = lazy_module("numpy")
     PIL = lazy_module("PIL")
     pillow_heif = lazy_module("pillow_heif")
     Image = lazy_module("PIL.Image")
-    ImageCms = lazy_module("PIL.ImageCms")
     PngImagePlugin = lazy_module("PIL.PngImagePlugin")
 
 Picture: TypeAlias = "Image.Image"
@@ -139,11 +139,11 @@ def load_image(source: Blob | Path, scale_to: int | None = None) -> Picture:
             if scale_to is not None:
                 image.draft(None, (scale_to, scale_to))
             image.load()
-        profile = image.info.get("icc_profile")
+        profile = profile_of(image)
         if image.mode == "CMYK":  # the profile tells what the inks look like
-            pixels = _eight_bits(_in_srgb(image, profile), label_of(source))
+            pixels = _eight_bits(in_srgb(image, profile), label_of(source))
         else:
-            pixels = _in_srgb(_eight_bits(image, label_of(source)), profile)
+            pixels = in_srgb(_eight_bits(image, label_of(source)), profile)
         turn = _ORIENTATIONS.get(orientation_of(image))
         pixels = pixels.copy() if turn is None else pixels.transpose(Image.Transpose[turn])
         pixels.info = dict(lasting_info(image))
@@ -157,7 +157,7 @@ def load_deep_image(source: Blob, scale_to: int | None = None) -> Picture | Deep
         if colors or grey:
             turn = _ORIENTATIONS.get(orientation_of(image))
             info = lasting_info(image)
-            if profile := image.info.get("icc_profile"):
+            if profile := profile_of(image):
                 info["icc_profile"] = profile
             if colors:
                 pixels = deep.deep_colors(image, source.read())
@@ -227,20 +227,6 @@ def _eight_bits(image: Picture, shown: str) -> Picture:
     return image.convert("RGB")
 
 
-def _in_srgb(image: Picture, profile: bytes | None) -> Picture:
-    if profile is None or image.mode == "L":
-        return image
-    try:
-        source = ImageCms.ImageCmsProfile(io.BytesIO(profile))
-        mode = "RGB" if image.mode == "CMYK" else image.mode
-        if source.profile.xcolor_space.strip() != ("CMYK" if image.mode == "CMYK" else "RGB"):
-            return image
-        found = ImageCms.profileToProfile(image, source, ImageCms.createProfile("sRGB"), outputMode=mode)
-    except (ImageCms.PyCMSError, OSError):
-        return image  # the image is usable even with a damaged profile
-    return found if found is not None else image
-
-
 def _content(file: BinaryIO) -> str:
     """The first bytes in words, for error messages."""
     try:
@@ -298,6 +284,12 @@ def identify(source: Blob | BinaryIO, name: str = "") -> str:
     """The media type of an image, which is decoded completely as a check. Raises ValueError like `opened_image`."""
     with opened_image(source, name) as image, _reading(name or label_of(source)):
         kind = image.format or ""
+        if is_camera_raw(image):
+            print(
+                f"{name or label_of(source)} is a RAW file: only its preview of {image.width} x {image.height} pixels "
+                "is used; export it as JPEG or TIFF",
+                file=sys.stderr,
+            )
         image.load()
     # An MPO is a JPEG followed by further images.
     return (

@@ -42,9 +42,10 @@ from meshwit.plugins.image.making import joined, overlaid, picture_of
 from meshwit.plugins.image.metadata import taken_at, upright_size
 from meshwit.plugins.image.sheet import contact_sheet, write_text
 from meshwit.plugins.image.types import IMAGE, Image, ImageCollection
-from meshwit.plugins.owned_files import existing_file, save
+from meshwit.plugins.owned_files import existing_file, media_type_of, save
 from meshwit.plugins.variables.controller import ColorValue
 from meshwit.plugins.variables.simple import Color
+from meshwit.plugins.video.metadata import filmed_at
 
 if TYPE_CHECKING:
     import numpy as np
@@ -70,8 +71,11 @@ _BLACK, _WHITE, _DARK = Color(0, 0, 0), Color(255, 255, 255), Color(32, 32, 36)
 
 
 def _taken(source: BlobHandle | Path) -> datetime:
-    with opened_image(source) as image:
-        found = taken_at(image)
+    if isinstance(source, Path) and media_type_of(source.name).startswith("video/"):
+        found = filmed_at(source)
+    else:
+        with opened_image(source) as image:
+            found = taken_at(image)
     if found is None:
         raise ValueError(f"{label_of(source)} does not tell when it was taken: Files.Changed tells its file's time")
     return found
@@ -89,7 +93,8 @@ class Images(Controller):
     """Images: reading, sizes, filters, formats, contact sheets. All results are PNG unless converted.
 
     A changed photo keeps its date, place, camera, author, copyright, keywords (XMP) and dots per inch.
-    Sizes, parts, PNG and TIFF keep 16 bits per channel; everything else has 8.
+    Sizes, parts, PNG and TIFF keep 16 bits per channel; everything else has 8, and is converted to sRGB by the
+    colour profile of the photo. Of a RAW file only the preview is read.
     """
 
     prefix = "Image"
@@ -122,12 +127,15 @@ class Images(Controller):
 
     @activity
     def Taken(self, image: Image) -> DateTime:
-        """When a photo was taken, by the clock of its camera; fails if the photo does not tell."""
+        """When a photo was taken, by the clock of its camera, else when it was last edited; fails without a date."""
         return _taken(image)
 
     @activity(name="Files.Taken", local=True, volatile=True)
     def taken_in_file(self, context: Context, path: String) -> DateTime:
-        """When the photo in a file was taken, as `Image.Taken`, without reading all of it."""
+        """When the photo or film in a file was taken, as `Image.Taken`, without reading all of it.
+
+        Films of Android phones, and of cameras that know their time zone, tell the time in UTC.
+        """
         return _taken(existing_file(context, path))
 
     @activity(work=_bytes_of)

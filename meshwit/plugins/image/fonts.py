@@ -46,16 +46,15 @@ def font_for(text: str, size: int, given: bytes = b"") -> Font:
         if lacking := _lacking(text, own):
             raise ValueError(f"the font has no {lacking}")
         return own
-    usual: Font = ImageFont.load_default(size)
-    lacking = _lacking(text, usual)
-    if not lacking:
-        return usual
+    best: Font = ImageFont.load_default(size)
+    lacking = _lacking(text, best)
     for name in USUAL:
-        found = _installed(name, size)
-        if found is not None and not _lacking(text, found):
-            return found
-    print(f'no usual font of this device has {lacking}: give one to Image.Text, font: Files.Read("name.ttf")')
-    return usual
+        found = _installed(name, size) if lacking else None
+        if found is not None and len(missing := _lacking(text, found)) < len(lacking):
+            best, lacking = found, missing
+    if lacking:
+        print(f'no usual font of this device has {lacking}: give one to Image.Text, font: Files.Read("name.ttf")')
+    return best
 
 
 @lru_cache(32)

@@ -90,6 +90,11 @@ def overlaid(image: Picture, picture: Picture, x: int, y: int, width: int | None
             f"a picture of {picture.width} x {picture.height} pixels at ({x}, {y}) lies beside the image of "
             f"{image.width} x {image.height}"
         )
+    if left < 0 or top < 0 or left + picture.width > image.width or top + picture.height > image.height:
+        print(
+            f"a picture of {picture.width} x {picture.height} pixels at ({x}, {y}) is cut at the edge of the image of "
+            f"{image.width} x {image.height}"
+        )
     layer = Image.new("RGBA", image.size, (0, 0, 0, 0))
     seen = picture.convert("RGBA")
     seen.putalpha(seen.getchannel("A").point(lambda value: value * opacity))

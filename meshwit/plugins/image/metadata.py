@@ -29,13 +29,17 @@ _DESCRIBING = frozenset([0x010E, 0x010F, 0x0110, 0x011A, 0x011B, 0x0128, 0x0131,
                          0x8298, *range(0x9C9B, 0x9CA0)])  # fmt: skip
 """Description, camera, resolution, software, date, artist, host, rating, copyright, and the texts of Windows."""
 _MAKER_NOTE, _COLOR_SPACE, _WIDTH, _HEIGHT, _INTEROPERABILITY = 0x927C, 0xA001, 0xA002, 0xA003, 0xA005
-_SRGB = 1
+_SRGB, _INDEX, _ADOBE_RGB = 1, 1, "R03"
 _ACROSS, _DOWN, _UNIT, _INCH = 0x011A, 0x011B, 0x0128, 2
+_UNITS_PER_INCH = {_INCH: 1.0, 3: 2.54}
 _USUAL_DOTS = (0, 1, 72, 96)
 """What programs write that know no resolution."""
 _TAKEN, _DIGITIZED, _CHANGED = 0x9003, 0x9004, 0x0132
-_DATE = re.compile(r"(\d{4})[-:](\d\d?)[-:](\d\d?)(?:[ T]+(\d\d?)[-:](\d\d?)(?:[-:](\d\d?))?)?")
+_FRACTIONS = {_TAKEN: 0x9291, _DIGITIZED: 0x9292}
+"""Tags with the fractions of a second, by which the photos of a burst differ."""
+_DATE = re.compile(r"(\d{4})[-:](\d\d?)[-:](\d\d?)(?:[ T]+(\d\d?)[-:](\d\d?)(?:[-:](\d\d?)(\.\d+)?)?)?")
 _XMP, _BYTES = 700, 1
+_KIND, _REDUCED, _PARTS, _DNG_VERSION = 254, 1, 330, 50706
 
 
 def lasting_info(image: Image.Image) -> dict[Any, bytes]:
@@ -95,7 +99,7 @@ def dots_per_inch(exif: bytes) -> tuple[float, float] | None:
     try:
         found = Image.Exif()
         found.load(exif)
-        scale = 1.0 if found.get(_UNIT, _INCH) == _INCH else 2.54
+        scale = _UNITS_PER_INCH[found.get(_UNIT, _INCH)]
         across, down = float(found[_ACROSS]) * scale, float(found[_DOWN]) * scale
     except Exception:
         return None  # without it, or damaged
@@ -107,15 +111,44 @@ def taken_at(image: Image.Image) -> datetime | None:
     try:
         found = image.getexif()
         details = found.get_ifd(_EXIF)
-        texts = [details.get(_TAKEN), details.get(_DIGITIZED), *dates_in_xmp(image), found.get(_CHANGED)]
+        exact = [f"{_text(details.get(tag))}.{_text(details.get(fraction))}" for tag, fraction in _FRACTIONS.items()]
+        texts = [*exact, *dates_in_xmp(image), found.get(_CHANGED)]
     except Exception:
         return None  # the image is usable even with damaged metadata
     for text in texts:
-        if written := _DATE.match(str(text).strip("\0 ")):
-            year, month, day, hour, minute, second = map(int, written.groups("0"))
+        if written := _DATE.match(_text(text)):
+            *whole, fraction = written.groups("0")
+            year, month, day, hour, minute, second = map(int, whole)
             with suppress(ValueError):
-                return datetime(year, month, day, hour, minute, second)
+                return datetime(year, month, day, hour, minute, second, int(fraction[1:7].ljust(6, "0")))
     return None
+
+
+def _text(value: object) -> str:
+    return str(value).strip("\0 ")
+
+
+def is_adobe_rgb(image: Image.Image) -> bool:
+    """True if the camera says that a photo has these colours."""
+    try:
+        found = image.getexif()
+        is_other = found.get_ifd(_EXIF).get(_COLOR_SPACE) != _SRGB
+        return is_other and _text(found.get_ifd(_INTEROPERABILITY).get(_INDEX)) == _ADOBE_RGB
+    except Exception:
+        return False  # it says nothing, or is damaged
+
+
+def is_camera_raw(image: Image.Image) -> bool:
+    """True for a TIFF that begins with a preview of sensor data, as DNG, NEF, ARW and CR2 do."""
+    tags = getattr(image, "tag_v2", None)
+    if tags is None:
+        return False
+    return _DNG_VERSION in tags or (tags.get(_KIND) == _REDUCED and _PARTS in tags) or _starts_as_cr2(image)
+
+
+def _starts_as_cr2(image: Any) -> bool:
+    image.fp.seek(8)  # Pillow seeks before it reads
+    return bool(image.fp.read(3) == b"CR\x02")
 
 
 def upright_size(image: Image.Image) -> tuple[int, int]:

@@ -76,7 +76,7 @@ def _caption(sheet: Picture, text: str, middle: tuple[int, int], width: int, siz
     shown, length = text, len(text)
     while length > 1 and font.getlength(shown) > width:
         length -= 1
-        shown = text[:length].rstrip() + "…"
+        shown = f"{text[: length // 2].rstrip()}…{text[length // 2 - length :].lstrip()}"  # numbers stand at the end
     ImageDraw.Draw(sheet).text(middle, shown, (ink.r, ink.g, ink.b), font, anchor="mm")
 
 

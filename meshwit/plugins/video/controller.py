@@ -25,6 +25,7 @@ _SUFFIXES = {
     "video/mpeg": (".mpg", ".mpeg"),
     "video/ogg": (".ogv",),
     "video/x-flv": (".flv",),
+    "video/mxf": (".mxf",),
 }
 
 Info = Annotated[VideoInfo, Script("VideoInfo")]
@@ -134,7 +135,7 @@ class Videos(Controller):
     def Open(self, context: Context, path: String) -> Video:
         """The video in a file on the leading device, unchanged; the file must be in an allowed folder."""
         file = existing_file(context, path)
-        return context.blobs.put_file(file, decoding.identify(file))
+        return context.blobs.put_file(file, decoding.identify(file), path)
 
     @activity(work=_bytes_of, aliases=("Video",))
     def FromBlob(self, blob: Blob) -> Video:

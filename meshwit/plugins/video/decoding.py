@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 else:
     av = lazy_module("av")
 
-READABLE = "mov,matroska,avi,mpegts,mpeg,ogg,flv"
+READABLE = "mov,matroska,avi,mpegts,mpeg,ogg,flv,mxf"
 """FFmpeg's names of the formats that are read."""
 _MEDIA_TYPES = {
     "mov": "video/mp4",
@@ -35,6 +35,7 @@ _MEDIA_TYPES = {
     "mpeg": "video/mpeg",
     "ogg": "video/ogg",
     "flv": "video/x-flv",
+    "mxf": "video/mxf",
 }
 _INDEXED = ("mov", "matroska")
 """Formats with an index, where a search arrives exactly."""

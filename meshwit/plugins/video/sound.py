@@ -15,6 +15,7 @@ from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import label_of
 from meshwit.plugins.video.decoding import READABLE
 from meshwit.plugins.video.encoding import MUXING
+from meshwit.plugins.video.metadata import lasting_metadata
 
 if TYPE_CHECKING:
     import av
@@ -112,12 +113,14 @@ class Resampler:
 
 def add_sound(film: Path, sound: Blob, path: Path) -> None:
     """Writes an MP4 with other sound, as long as its images; these are copied as they are. Raises ValueError."""
+    options = {"format_whitelist": READABLE}
     try:
         with (
-            av.open(str(film), "r", container_options={"format_whitelist": READABLE}) as images,
+            av.open(str(film), "r", container_options=options, metadata_errors="ignore") as images,
             av.open(str(path), "w", format="mp4", container_options=MUXING) as target,
             contextlib.closing(_sound_of(sound)) as parts,
         ):
+            target.metadata.update(lasting_metadata(images))
             stream: Any = images.streams.video[0]
             out, track = target.add_stream_from_template(stream), SoundTrack(target)
             begin = stream.start_time or 0

@@ -14,6 +14,7 @@ from meshwit.plugins.image.coding import Picture
 from meshwit.plugins.video.decoding import first_frame, frame_times, opened_film
 from meshwit.plugins.video.display import Display
 from meshwit.plugins.video.encoding import MUXING, film_frame, film_size, film_stream
+from meshwit.plugins.video.metadata import lasting_metadata
 from meshwit.plugins.video.sound import Resampler, SoundTrack, heard_track
 
 if TYPE_CHECKING:
@@ -24,11 +25,6 @@ else:
 TICKS = 60_000
 """Per second: images at 24, 25, 30, 48, 50, 60 and 29.97 per second begin with one. MPEG-4 counts to 65,535."""
 _PACE_OFF_S = 0.01
-_METADATA = {
-    **{name: name for name in ("creation_time", "location", "title", "artist", "copyright", "comment")},
-    "com.apple.quicktime.location.iso6709": "location",
-}
-"""Names in the new film, by those in the first of the old ones."""
 
 
 def encode_again(
@@ -94,9 +90,8 @@ def _format_of(source: Blob) -> tuple[tuple[int, int], Fraction, dict[str, str]]
     """The size of the upright images, how many there are in a second, and the metadata that stays true."""
     with opened_film(source) as (container, stream):
         rate = stream.average_rate or stream.base_rate or Fraction(25)
-        told = {name.lower(): text for name, text in container.metadata.items()}
         size = Display(stream).size(first_frame(source, container, stream))
-    return size, Fraction(rate), {kept: told[name] for name, kept in _METADATA.items() if name in told}
+        return size, Fraction(rate), lasting_metadata(container)
 
 
 def _has_one_pace(sources: Sequence[Blob]) -> bool:

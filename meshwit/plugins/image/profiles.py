@@ -1,0 +1,67 @@
+"""Colour profiles of photos: which one holds, and the conversion to sRGB."""
+
+from __future__ import annotations
+
+import io
+import struct
+from functools import cache
+from typing import TYPE_CHECKING, Final
+
+from meshwit.lazy import lazy_module
+from meshwit.plugins.image.metadata import is_adobe_rgb
+
+if TYPE_CHECKING:
+    from PIL import Image, ImageCms
+else:
+    ImageCms = lazy_module("PIL.ImageCms")
+
+_D50: Final = 0.9642, 1.0, 0.8249
+_ADOBE_RGB: Final = {
+    b"r": (0.60974, 0.31111, 0.01947),
+    b"g": (0.20528, 0.62567, 0.06087),
+    b"b": (0.14919, 0.06322, 0.74457),
+}
+"""Its primaries as XYZ, adapted to the white of profiles."""
+_ADOBE_GAMMA: Final = 563
+"""In 256ths."""
+_HEAD_BYTES: Final = 128
+
+
+def profile_of(image: Image.Image) -> bytes | None:
+    """The ICC profile of an opened image. Cameras that are set to Adobe RGB embed none, and say so in EXIF."""
+    embedded: bytes | None = image.info.get("icc_profile")
+    return embedded or (_adobe_rgb() if is_adobe_rgb(image) else None)
+
+
+def in_srgb(image: Image.Image, profile: bytes | None) -> Image.Image:
+    """The pixels, which have the colours of this profile, in sRGB."""
+    if profile is None or image.mode == "L":
+        return image
+    try:
+        source = ImageCms.ImageCmsProfile(io.BytesIO(profile))
+        mode = "RGB" if image.mode == "CMYK" else image.mode
+        if source.profile.xcolor_space.strip() != ("CMYK" if image.mode == "CMYK" else "RGB"):
+            return image
+        found = ImageCms.profileToProfile(image, source, ImageCms.createProfile("sRGB"), outputMode=mode)
+    except (ImageCms.PyCMSError, OSError):
+        return image  # the image is usable even with a damaged profile
+    return found if found is not None else image
+
+
+@cache
+def _adobe_rgb() -> bytes:
+    """A matrix profile of version 2; Pillow can make none but sRGB."""
+    tags = {b"wtpt": b"XYZ " + bytes(4) + _fixed(_D50)}
+    for color, primary in _ADOBE_RGB.items():
+        tags[color + b"XYZ"] = b"XYZ " + bytes(4) + _fixed(primary)
+        tags[color + b"TRC"] = struct.pack(">4s4xIH2x", b"curv", 1, _ADOBE_GAMMA)
+    table, end = struct.pack(">I", len(tags)), _HEAD_BYTES + 4 + 12 * len(tags)
+    for name, data in tags.items():
+        table += struct.pack(">4sII", name, end, len(data))
+        end += len(data)
+    head = struct.pack(">I4xI4s4s4s12x4s28x", end, 0x02100000, b"mntr", b"RGB ", b"XYZ ", b"acsp") + _fixed(_D50)
+    return head.ljust(_HEAD_BYTES, b"\0") + table + b"".join(tags.values())
+
+
+def _fixed(numbers: tuple[float, float, float]) -> bytes:
+    return struct.pack(">3i", *(round(each * 65536) for each in numbers))

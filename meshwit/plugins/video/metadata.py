@@ -1,0 +1,38 @@
+"""The metadata of a film that stays true when it is written anew: date, place, title, author and copyright."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from datetime import datetime
+from pathlib import Path
+from typing import Any, Final
+
+from meshwit.plugins.video.decoding import opened_film
+
+_NAMES: Final = {
+    **{name: name for name in ("creation_time", "location", "title", "artist", "copyright", "comment")},
+    "com.apple.quicktime.location.iso6709": "location",
+}
+"""Names in a new film, by those in the old one."""
+_DATES: Final = ("com.apple.quicktime.creationdate", "creation_time")
+"""The first is the time at the place; the second is UTC, unless the camera knows no time zone."""
+
+
+def lasting_metadata(container: Any) -> dict[str, str]:
+    """The metadata of an opened film, for a new one."""
+    told = _told(container)
+    return {kept: told[name] for name, kept in _NAMES.items() if name in told}
+
+
+def filmed_at(file: Path) -> datetime | None:
+    """When a film was taken, as its camera wrote it; None if it does not tell. Raises ValueError for other files."""
+    with opened_film(file) as (container, _):
+        told = _told(container)
+    for name in _DATES:
+        with suppress(KeyError, ValueError):
+            return datetime.fromisoformat(told[name]).replace(tzinfo=None)
+    return None
+
+
+def _told(container: Any) -> dict[str, str]:
+    return {name.lower(): text for name, text in container.metadata.items()}

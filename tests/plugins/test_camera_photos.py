@@ -1,0 +1,80 @@
+"""Photos as cameras leave them: in Adobe RGB, in bursts, as RAW files, with long names."""
+
+import io
+
+import numpy as np
+import pytest
+
+pytest.importorskip("PIL")
+
+from calling import Desk
+from PIL import Image as Pillow
+from PIL import TiffImagePlugin
+
+from meshwit.plugins.image import fonts, load_image
+from meshwit.plugins.image.controller import Images
+
+EXIF, INTEROPERABILITY, COLOR_SPACE = 0x8769, 0xA005, 0xA001
+
+
+@pytest.fixture
+def desk(tmp_path):
+    return Desk(tmp_path, Images())
+
+
+def photo(desk, details=None, kind="JPEG", tags=None, **options):
+    exif, file = Pillow.Exif(), io.BytesIO()
+    exif.update(tags or {})
+    if details:
+        exif[EXIF] = details
+    Pillow.new("RGB", (16, 8), (173, 62, 53)).save(file, kind, **(options or {"exif": exif}))
+    return desk("Image.FromBlob", desk.blobs.put(file.getvalue()))
+
+
+@pytest.mark.parametrize(("space", "index", "red"), [(0xFFFF, "R03", 200), (1, "R98", 173), (0xFFFF, "R98", 173)])
+def test_adobe_rgb_without_a_profile_is_converted_once(desk, space, index, red):
+    small = desk("Image.Thumbnail", photo(desk, {COLOR_SPACE: space, INTEROPERABILITY: {1: index}}), 8)
+    assert load_image(desk("Image.Resize", small, 4)).getpixel((1, 1))[0] == pytest.approx(red, abs=2)
+
+
+def test_photos_of_a_burst_differ_in_their_time(desk):
+    details = [{0x9003: "2026:06:20 14:00:01", 0x9291: fraction} for fraction in ("07", "2", "123456789", "  ")]
+    times = [desk("Image.Taken", photo(desk, each)) for each in details]
+    assert [(each.second, each.microsecond) for each in times] == [(1, 70_000), (1, 200_000), (1, 123_456), (1, 0)]
+
+
+def test_the_preview_of_a_raw_file_is_told(desk, capsys):
+    tags = TiffImagePlugin.ImageFileDirectory_v2()
+    photo(desk, kind="TIFF", tiffinfo=tags)
+    assert not capsys.readouterr().err
+    tags[50706] = b"\1\4\0\0"
+    photo(desk, kind="TIFF", tiffinfo=tags)
+    assert "is a RAW file: only its preview of 16 x 8 pixels is used" in capsys.readouterr().err
+
+
+def test_a_resolution_without_a_unit_gives_no_dots_per_inch(desk):
+    changed = desk("Image.Convert", photo(desk, tags={0x011A: 1, 0x011B: 1, 0x0128: 1}), "TIFF")
+    with Pillow.open(io.BytesIO(changed.read())) as image:
+        assert (image.tag_v2[0x011A], image.tag_v2[0x0128]) == (1, 1)
+
+
+def test_long_captions_keep_their_numbers(desk):
+    names = [f"2026-06-20 wedding in the old garden by the lake {number}.jpg" for number in ("0001", "0002")]
+    one, other = (np.asarray(load_image(desk("Image.ContactSheet", [photo(desk)], 1, 192, [each]))) for each in names)
+    assert (one != other).any()
+
+
+def test_a_logo_that_is_cut_is_told(desk, capsys):
+    ground = desk("Image.Color", 20, 20, "#000000")
+    desk("Image.Overlay", ground, photo(desk), 4, 12)
+    assert not capsys.readouterr().out
+    desk("Image.Overlay", ground, photo(desk), 5, 12)
+    assert "16 x 8 pixels at (5, 12) is cut at the edge" in capsys.readouterr().out
+
+
+def test_a_letter_that_no_font_has_spoils_no_others(capsys):
+    fonts.font_for("Łë", 20)
+    if capsys.readouterr().out:
+        pytest.skip("this device has no usual font")
+    fonts.font_for("Łë\U00013000", 20)
+    assert "no usual font of this device has \U00013000:" in capsys.readouterr().out
