@@ -1,140 +1,32 @@
-"""Incidents of a job: items that failed and were skipped or tried again, and peers that were left out.
-
-Nobody should have to watch a job to know what its results lack, so they are summed up after it.
-"""
+"""Notes the incidents of a job that a command follows."""
 
 from __future__ import annotations
-
-from collections.abc import Iterator
-from itertools import islice
-from typing import Any, Final
 
 from meshwit import events
 from meshwit.cli.terminal import one_line
 from meshwit.cli.watching import Watcher
-from meshwit.lang.control import Failure
-
-SHOWN_MAX: Final = 5
-"""Skipped items that are shown one by one; `--json` names all up to `KEPT_MAX`."""
-KEPT_MAX: Final = 10_000
-_OTHER_VERSION: Final = ", the job wants "
-"""In the reasons of `peer.protocol.software`."""
+from meshwit.incidents import JobIncidents
 
 
-class Incidents:
+class Incidents(JobIncidents):
     """Notes the incidents of one job, and passes its events on to a watcher.
 
     Args:
         names_left_out: the watcher is also told at once which peers are left out of a step, and why.
-
-    Attributes:
-        skipped: failures of items that have no result.
-        skipped_count: number of them, those beyond `KEPT_MAX` included.
-        retried: number of failures after which an item was tried again, by peer, with the latest error.
-        rewritten: how often a call of the script wrote the same file, by path; `rewritten_count` is the number of all.
-        warnings: what the values of the run showed, by place in the script.
-        left_out: peers that did no work for an activity, or stopped to, with the reason.
     """
 
     def __init__(self, watching: Watcher, *, names_left_out: bool = False) -> None:
+        super().__init__()
         self._names_left_out = names_left_out
-        self.skipped: list[Failure] = []
-        self.skipped_count = 0
-        self._epoch = 0
-        self.retried: dict[str, tuple[int, str]] = {}
-        self.left_out: dict[tuple[str, str], str] = {}
-        self.rewritten: dict[str, int] = {}
-        self.rewritten_count = 0
-        self.warnings: dict[tuple[int, int], events.WarningFound] = {}
         self.say = watching.say
         self.lost = watching.lost
         self._watching = watching
 
     def __call__(self, event: events.JobEvent) -> None:
         """Note the event, then show it."""
-        self._epoch = self._epoch or event.epoch
-        match event:
-            case events.ItemFailed(failure=failure, retried=True):
-                count, _ = self.retried.get(failure.peer, (0, ""))
-                self.retried[failure.peer] = count + 1, failure.message
-            case events.ItemFailed(repeated=True) if event.epoch > self._epoch > 0:
-                pass  # known from the leader before
-            case events.ItemFailed(failure=failure):
-                self.skipped_count += 1
-                if len(self.skipped) < KEPT_MAX:
-                    self.skipped.append(failure)
-            case events.WarningFound(span=span):
-                self.warnings.setdefault(span, event)
-            case events.FilesRewritten(files=files, count=count):
-                self.rewritten, self.rewritten_count = files, count
-            case events.PeersLeftOut(activity=activity, peers=peers):
-                found = {(name, activity): reason for name, reason in peers.items()}
-                for (name, _), reason in sorted(found.items() - self.left_out.items()) if self._names_left_out else ():
-                    self.say(f"{one_line(activity, 60)} without {one_line(name, 60)}: {one_line(reason, 300)}")
-                self.left_out |= found
+        if self._names_left_out and isinstance(event, events.PeersLeftOut):
+            for name, reason in sorted(event.peers.items()):
+                if self.left_out.get((name, event.activity)) != reason:
+                    self.say(f"{one_line(event.activity, 60)} without {one_line(name, 60)}: {one_line(reason, 300)}")
+        self.note(event)
         self._watching(event)
-
-    def missing(self, error: Failure | None) -> Iterator[str]:
-        """For people, what the results lack, but for the `error` that ended the job."""
-        skipped = [each for each in self.skipped if error is None or each.item != error.item]
-        count = self.skipped_count - len(self.skipped) + len(skipped)
-        if count:
-            yield f"{_count(count, 'item')} failed and {'was' if count == 1 else 'were'} skipped:"
-            for failure in skipped[:SHOWN_MAX]:
-                yield f"  {_item(failure)}: {one_line(failure.message, 200)}"
-            if count > SHOWN_MAX:
-                yield f"  and {count - SHOWN_MAX:,} more: --json names them"
-
-    def lines(self) -> Iterator[str]:
-        """The other incidents for people."""
-        for peer, (count, message) in self.retried.items():
-            where = f" on {one_line(peer, 60)}" if peer else ""
-            yield f"tried again after {_count(count, 'failure')}{where}: {one_line(message, 200)}"
-        for event in self.warnings.values():
-            yield f"line {event.line}: {one_line(event.message, 300)}: {one_line(event.help, 300)}"
-        if self.rewritten:
-            were, have = ("was", "has") if self.rewritten_count == 1 else ("were", "have")
-            many = f"{_count(self.rewritten_count, 'file')} {were} written more than once"
-            yield f"{many}, and {have} what came last; to keep all, join it and write it once:"
-            for path, count in islice(self.rewritten.items(), SHOWN_MAX):
-                yield f"  {one_line(path, 200)}: {count:,} times"
-            if self.rewritten_count > SHOWN_MAX:
-                yield f"  and {self.rewritten_count - SHOWN_MAX:,} more"
-        for (name, activity), reason in self.left_out.items():
-            if "fails items" in reason or _OTHER_VERSION in reason:
-                yield f"{one_line(name, 60)} was left out of {one_line(activity, 60)}: it {one_line(reason, 300)}"
-        if any(_OTHER_VERSION in reason for reason in self.left_out.values()):
-            yield "to use all of your devices, put one version on them: meshwit install PACKAGE"
-
-    def json(self) -> dict[str, Any]:
-        """The incidents for programs."""
-        return {
-            "skipped": [
-                {
-                    "activity": each.activity,
-                    "item": each.item,
-                    "item_text": each.item_text,
-                    "peer": each.peer,
-                    "message": each.message,
-                }
-                for each in self.skipped
-            ],
-            "retried": [
-                {"peer": peer, "failures": count, "message": message} for peer, (count, message) in self.retried.items()
-            ],
-            "rewritten": self.rewritten,
-            "left_out": [
-                {"peer": name, "activity": activity, "reason": reason}
-                for (name, activity), reason in self.left_out.items()
-            ],
-        }
-
-
-def _item(failure: Failure) -> str:
-    text = f" ({one_line(failure.item_text, 60)})" if failure.item_text else ""
-    where = f" on {one_line(failure.peer, 60)}" if failure.peer else ""
-    return f"item {failure.item}{text}{where}"
-
-
-def _count(count: int, noun: str) -> str:
-    return f"{count:,} {noun}" if count == 1 else f"{count:,} {noun}s"

@@ -6,6 +6,8 @@ import os
 from typing import TextIO
 
 from meshwit.bench.durations import duration_text as duration_text
+from meshwit.shown_texts import harmless as harmless
+from meshwit.shown_texts import one_line as one_line
 
 _CODES = {"red": "\x1b[1;31m", "yellow": "\x1b[1;33m", "green": "\x1b[1;32m", "bold": "\x1b[1m", "dim": "\x1b[2m"}
 _RESET = "\x1b[0m"
@@ -26,21 +28,6 @@ def wants_color(stream: TextIO) -> bool:
 def painted(text: str, color: str, stream: TextIO) -> str:
     """The text in a colour, if the stream supports it. Colour only repeats what the words say."""
     return f"{_CODES[color]}{text}{_RESET}" if wants_color(stream) else text
-
-
-def harmless(text: str) -> str:
-    """Text from a script or an activity without control characters, which could steer the terminal. Line breaks and
-    tabs stay."""
-    if text.isprintable():
-        return text
-    return "".join(one if one.isprintable() or one in "\n\t" else "\ufffd" for one in text)
-
-
-def one_line(text: str, chars_max: int) -> str:
-    """The text on one line, cut with `…` where it is longer than `chars_max`."""
-    joined = " ".join(harmless(text[: 4 * chars_max]).split())
-    cut = len(text) > 4 * chars_max or len(joined) > chars_max
-    return f"{joined[: chars_max - 1]}…" if cut else joined
 
 
 def count_text(count: int, noun: str, nouns: str = "") -> str:

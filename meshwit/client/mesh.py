@@ -22,6 +22,7 @@ import anyio.to_thread
 
 from meshwit import events
 from meshwit.client import session, submitted_jobs
+from meshwit.client.job_notes import JobNotes
 from meshwit.events import JobEvent
 from meshwit.lang.program import Program
 from meshwit.outcome import Outcome
@@ -52,6 +53,7 @@ class MeshJob:
         self._events: deque[JobEvent] = deque(maxlen=EVENTS_MAX)
         self._count = 0
         self._outcome: Outcome | PeerError | None = None
+        self._notes = JobNotes()
         self._job = follow(self._tell)
         self.id: str = self._job.id
         threading.Thread(target=self._follow, name="meshwit job", daemon=True).start()
@@ -145,6 +147,7 @@ class MeshJob:
     # --- inside --------------------------------------------------------------------------------------------------
 
     def _tell(self, event: JobEvent) -> None:
+        self._notes(event)
         with self._changed:
             self._events.append(event)
             self._count += 1

@@ -7,10 +7,11 @@ it refers to is the same as before and cannot change: numbers, texts, modules, a
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Callable, Iterator
-from functools import lru_cache
-from types import CodeType, FunctionType, ModuleType
+from collections.abc import Callable
+from types import FunctionType, ModuleType
 from typing import Any, Final, Generic, TypeVar
+
+from meshwit.plugins.used_names import names_in
 
 P = TypeVar("P")
 REMEMBERED_MAX: Final = 64
@@ -57,7 +58,7 @@ def parts_of(function: object) -> list[object] | None:
         seen.add(id(each))
         if type(each) is not FunctionType or each.__closure__ or each.__dict__ or each.__kwdefaults__:
             return None
-        values = [each.__globals__.get(name, _ABSENT) for name in _names_in(each.__code__)]
+        values = [each.__globals__.get(name, _ABSENT) for name in names_in(each.__code__)]
         values += each.__defaults__ or ()
         parts += [each, each.__code__, *values]
         for value in values:
@@ -67,16 +68,3 @@ def parts_of(function: object) -> list[object] | None:
                 continue  # crosses by its name
             pending.append(value)
     return parts
-
-
-@lru_cache(1024)
-def _names_in(code: CodeType) -> tuple[str, ...]:
-    """Names that the code may look up in the global variables."""
-    return tuple(dict.fromkeys(_each_name(code)))
-
-
-def _each_name(code: CodeType) -> Iterator[str]:
-    yield from code.co_names
-    for constant in code.co_consts:
-        if isinstance(constant, CodeType):
-            yield from _each_name(constant)

@@ -7,6 +7,7 @@ that worker processes repeat.
 
 from __future__ import annotations
 
+import builtins
 import copy
 import decimal
 import locale
@@ -20,7 +21,7 @@ from types import ModuleType
 from typing import Any, Final, NamedTuple
 
 from meshwit.client.task_output import logs_elsewhere, named_loggers
-from meshwit.peer.exec import task_messages
+from meshwit.peer.exec import program_settings, task_messages
 from meshwit.plugins.by_value import dumps_by_value
 
 
@@ -67,6 +68,9 @@ _DECIMAL: Final = decimal.Context(
 )  # fmt: skip
 """What Python starts with; a program may change `DefaultContext`."""
 _MESSAGES: Final = task_messages.__name__
+_SET: Final = "builtins.setattr"
+_OF_PROCESS: Final = ("backend", "interactive", "figure.hooks")
+"""Parameters of matplotlib that choose a screen, which tasks do not have."""
 _DEPTH: Final = 1000
 _CATEGORIES: Final = (locale.LC_COLLATE, locale.LC_MONETARY, locale.LC_NUMERIC, locale.LC_TIME)
 
@@ -78,8 +82,9 @@ def _of_sys(_: ModuleType) -> Iterator[Setting]:
 
 
 def _of_command(_: ModuleType) -> Iterator[Setting]:
-    """The arguments with which the program was started; they are no setting that a function makes."""
-    yield Setting("argv", list(sys.argv), [], "builtins.setattr", (sys, "argv"))
+    """The arguments with which the program was started, and the `display` of a notebook, which prints in tasks."""
+    yield Setting("argv", list(sys.argv), [], _SET, (sys, "argv"))
+    yield Setting("display", print if hasattr(builtins, "display") else None, None, _SET, (builtins, "display"))
 
 
 def _rules(context: decimal.Context) -> tuple[Any, ...]:
@@ -153,6 +158,15 @@ def _of_sklearn(sklearn: ModuleType) -> Iterator[Setting]:
         yield Setting(name, value, defaults.get(name, value), "sklearn.set_config", None)
 
 
+def _of_matplotlib(matplotlib: ModuleType) -> Iterator[Setting]:
+    """Values are pickled, since colours may be arrays, which do not compare."""
+    setter = f"{program_settings.__name__}.set_plot_parameter"
+    for name, value in dict.items(matplotlib.rcParams):  # its own methods would start a backend
+        default = dict.get(matplotlib.rcParamsDefault, name)
+        if not name.startswith(_OF_PROCESS) and repr(value) != repr(default):
+            yield Setting(name, dumps_by_value(value), dumps_by_value(default), setter, (name,))
+
+
 _READERS: Final[dict[str, tuple[Callable[[ModuleType], Iterator[Setting]], Callable[[], Any]]]] = {
     "sys": (_of_sys, lambda: (sys.getrecursionlimit(), sys.get_int_max_str_digits())),
     "builtins": (_of_command, lambda: sys.argv),
@@ -162,6 +176,7 @@ _READERS: Final[dict[str, tuple[Callable[[ModuleType], Iterator[Setting]], Calla
     "locale": (_of_locale, lambda: locale.setlocale(locale.LC_ALL)),
     "numpy": (_of_numpy, lambda: (sys.modules["numpy"].geterr(), sys.modules["numpy"].get_printoptions())),
     "pandas": (_of_pandas, _pandas_options),
+    "matplotlib": (_of_matplotlib, lambda: repr([*dict.values(sys.modules["matplotlib"].rcParams)])),
     "sklearn": (_of_sklearn, lambda: sys.modules["sklearn"].get_config()),
 }
 """For each module: its settings, and something that differs whenever one of them has changed, in microseconds."""

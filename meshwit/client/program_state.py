@@ -16,7 +16,7 @@ import uuid
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from types import ModuleType
-from typing import Any, Final
+from typing import Final
 
 from meshwit.client.module_settings import SETTINGS
 from meshwit.client.process_settings import PROCESS_SETTINGS
@@ -83,16 +83,20 @@ _code = _LoadedCode()
 
 
 class _Environment:
-    """The environment variables of the program."""
+    """The environment variables of the program, its current folder, and the folders in which it finds modules."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._known: dict[Any, Any] = {}
+        self._known: object = None
         self._version = 0
+        self._folder = ""
 
     def version(self) -> int:
-        """A number that changes whenever a variable has."""
-        now = dict(getattr(os.environ, "_data", os.environ))  # those of `os.environ` are decoded one by one
+        """A number that changes whenever one of them has."""
+        variables = dict(getattr(os.environ, "_data", os.environ))  # those of `os.environ` are decoded one by one
+        with contextlib.suppress(OSError):  # it was removed
+            self._folder = os.getcwd()
+        now = variables, self._folder, sys.path[:]
         with self._lock:
             if now != self._known:
                 self._known = now
@@ -104,7 +108,7 @@ _environment = _Environment()
 
 
 def environment_version() -> int:
-    """A number that changes whenever an environment variable has. Takes microseconds."""
+    """A number that changes whenever an environment variable, the folder or `sys.path` has. Takes microseconds."""
     return _environment.version()
 
 
@@ -143,12 +147,19 @@ def current_program(
     tenant = "-".join(filter(None, (_RUN, str(code_version()), owner if prepared else "")))
     folder = os.getcwd()
     path = [os.path.join(folder, each) for each in sys.path]
+    path += sorted({_folder_of(module) for name, module in _code.modules().items() if "." not in name} - set(path))
     _, settings, values = SETTINGS.current(_code.modules())
     _, calls, resets = PROCESS_SETTINGS.current()
     return CallingProgram(
         tenant, folder, path, dict(os.environ), prepared, list(modules), dict(packages or {}), settings,
         calls, _name(), values, owner, resets=resets,
     )  # fmt: skip
+
+
+def _folder_of(module: ModuleType) -> str:
+    """The folder in which a module was found; the program may have left it since."""
+    file = Path(str(module.__file__)).absolute()
+    return str(file.parents[1] if file.stem == "__init__" else file.parent)
 
 
 def _name() -> str:

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 import anyio.to_thread
 
 from meshwit.bench.sizes import size_in_bytes
+from meshwit.client.job_notes import JobNotes
 from meshwit.client.local_streams import LocalStream
 from meshwit.client.program_state import program_for
 from meshwit.client.streams import Stream
@@ -183,6 +184,8 @@ class Session:
         args: Sequence[object] = (),
         params: Mapping[str, object] | None = None,
         on_event: Callable[[JobEvent], None] | None = None,
+        *,
+        roots: tuple[Path, ...] | None = None,
     ) -> JobHandle:
         """Start a job.
 
@@ -192,6 +195,7 @@ class Session:
             args: parameter values by position.
             params: parameter values by name.
             on_event: called from another thread with every event; must not block.
+            roots: folders for this job, in place of those of the session.
 
         Raises:
             ParameterError: a parameter is missing, unknown or wrong, or there is no such job.
@@ -207,7 +211,7 @@ class Session:
             try:
                 if self._stop is None or self._stop.is_set():
                     raise RuntimeError("the session is closed")
-                running = peer.start(program, checked.name, arguments, on_event)
+                running = peer.start(program, checked.name, arguments, on_event, roots=roots)
                 made = JobHandle(self, running)
                 handle.set_result(made)
             except BaseException as reason:
@@ -226,7 +230,7 @@ class Session:
 
     def run(self, script: str | Path | Program, *args: object, job: str | None = None, **params: object) -> Outcome:
         """Run a script to its end. Raises ScriptError and ParameterError."""
-        return self.start(load_program(script, self._registry), job, args, params).result()
+        return self.start(load_program(script, self._registry), job, args, params, JobNotes()).result()
 
     def stream(
         self,
@@ -359,11 +363,13 @@ if hasattr(os, "register_at_fork"):
 def run(script: str | Path | Program, *args: object, job: str | None = None, **params: object) -> Outcome:
     """Run a script to its end, on the mesh if a peer runs on this device. An interrupt cancels the job.
 
+    Notes of activities, skipped items and doubtful values are logged as warnings of the logger `meshwit`.
+
     Args:
         script: text of the script, path of its file, or a compiled program.
         args: parameter values by position.
         job: name of the job; by default the first one.
-        params: parameter values by name.
+        params: parameter values by name; `here=True` uses this process alone, unless the job has such a parameter.
 
     Raises:
         ScriptError: the script has errors; nothing was run.
@@ -412,7 +418,11 @@ async def run_async(script: str | Path | Program, *args: object, job: str | None
 
 
 def _started(program: Program, job: str | None, args: Sequence[object], params: Mapping[str, object]) -> Handle:
-    return submitted_jobs.start(program, job, args, params) or _shared_session().start(program, job, args, params)
+    named = dict(params)
+    is_parameter = any(each.name == "here" for each in named_job(program, job).parameters)
+    here = not is_parameter and named.pop("here", False)
+    submitted = None if here else submitted_jobs.start(program, job, args, named, JobNotes())
+    return submitted or _shared_session().start(program, job, args, named, JobNotes(), roots=(Path.cwd(),))
 
 
 def _finished(handle: Handle) -> Outcome:

@@ -4,7 +4,8 @@ cloudpickle does that. Code objects keep their file name and line numbers here, 
 same minor version of Python can read them.
 
 Each function by value has the global variables that it had when it was pickled, and no others see them change. The
-exception are those that an executor's initializer has set: functions find them as they would in one program.
+exception are those that an executor's initializer has set: functions find them as they would in one program. A class
+that comes back to the process that defined it stays as it is there.
 """
 
 from __future__ import annotations
@@ -17,10 +18,11 @@ import weakref
 from collections import ChainMap
 from collections.abc import Callable
 from functools import cache, lru_cache
-from types import CodeType
+from types import CodeType, FunctionType
 from typing import Any, Final
 
 from meshwit.lazy import lazy_module
+from meshwit.plugins.used_names import names_in, names_in_queries, submodules
 
 cloudpickle = lazy_module("cloudpickle")
 _WITHOUT_REFERENCES: Final = 2
@@ -107,7 +109,36 @@ def _pickler(reducers: tuple[tuple[type, Callable[[Any], Any]], ...]) -> Any:
             cloudpickle.Pickler.dispatch_table,
         )
 
+        def reducer_override(self, value: object) -> Any:
+            reduced = super().reducer_override(value)
+            if not isinstance(reduced, tuple) or len(reduced) < 6:  # it crosses by its name
+                return reduced
+            make, arguments, state, *_, set_state = reduced
+            if isinstance(value, type):
+                _is_defined_here.setdefault(value, True)
+                return make, arguments, (set_state, state), None, None, set_up_class
+            if isinstance(value, FunctionType):
+                _add_unseen(value, state[1])
+            return reduced
+
     return Pickler
+
+
+_is_defined_here: weakref.WeakKeyDictionary[type, bool] = weakref.WeakKeyDictionary()
+
+
+def set_up_class(kind: type, pickled: tuple[Callable[[type, Any], object], Any]) -> None:
+    """Give a class that is being read its methods, unless it is one of this process: they would be old copies."""
+    set_state, state = pickled
+    if not _is_defined_here.setdefault(kind, False):
+        set_state(kind, state)
+
+
+def _add_unseen(function: FunctionType, slots: dict[str, Any]) -> None:
+    """Add to cloudpickle's state of a function what it overlooks."""
+    code, present = function.__code__, function.__globals__
+    slots["__globals__"].update({name: present[name] for name in names_in_queries(code) if name in present})
+    slots["_cloudpickle_submodules"] += submodules(slots["__globals__"].values(), names_in(code))
 
 
 def _reduced_cache(cached: Any) -> str | tuple[Any, ...]:

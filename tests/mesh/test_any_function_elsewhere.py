@@ -132,6 +132,13 @@ def use(x):
     with av.open(f"{HOME}/{x}.mkv", "w") as film:
         film.add_stream("mpeg4", 24)
 """
+PARTITIONED = """
+import pandas as pd
+HOME = os.path.expanduser("~/meshwit-test-%d" % os.getpid())
+os.makedirs(HOME, exist_ok=True)
+def use(x):
+    pd.DataFrame({"month": [x], "sum": [1]}).to_parquet(HOME, partition_cols=["month"])
+"""
 HIDDEN = """
 def use(x):
     os.path.exists(os.path.expanduser("~/.meshwit-test-settings"))
@@ -172,7 +179,7 @@ def use(x):
 
 @pytest.mark.parametrize(
     "text",
-    [COPY, ASK, SEARCH, MASKED, LIST, DELETE, MAPPED, FILMED, LETTERED, HIDDEN, BESIDE, CAUGHT, IN_THREAD],
+    [COPY, ASK, SEARCH, MASKED, LIST, DELETE, MAPPED, FILMED, PARTITIONED, LETTERED, HIDDEN, BESIDE, CAUGHT, IN_THREAD],
 )
 def test_functions_that_use_files_run_where_the_program_does(three, program, text):
     """On another device the same names lead to other files, or to none."""
@@ -444,3 +451,14 @@ with meshwit.Executor(requires='peer == "d1"') as executor:
     lines, _ = printed(three[0], program, "-c", START + text)
     assert lines and len(lines) < 6
     assert all(re.match(r"\[\d at d1\] .*left-\d+ stays on this device", line) for line in lines)
+
+
+def test_a_module_that_is_written_later_reaches_other_devices(three, program):
+    text = """
+with meshwit.Executor(requires='peer == "d1"') as executor:
+    executor.submit(int).result()
+    Path("late.py").write_text("def one(): return 1")
+    import late
+    print(executor.submit(late.one).result())
+"""
+    assert printed(three[0], program, "-c", START + text) == (["1"], "")

@@ -28,13 +28,18 @@ OPENERS: Final[Mapping[str, tuple[str, ...]]] = {
     "PIL.ImageFont": ("truetype",),
     "polars": ("read_csv", "read_ipc", "read_ndjson", "read_parquet", "scan_csv", "scan_ipc", "scan_parquet"),
     "pyarrow": ("OSFile", "memory_map"),
-    "pyarrow.parquet": ("ParquetFile", "ParquetWriter", "read_table", "write_table"),
+    "pyarrow.csv": ("open_csv", "read_csv", "write_csv"),
+    "pyarrow.dataset": ("dataset", "parquet_dataset", "write_dataset"),
+    "pyarrow.feather": ("read_feather", "read_table", "write_feather"),
+    "pyarrow.json": ("open_json", "read_json"),
+    "pyarrow.orc": ("ORCFile", "ORCWriter"),
+    "pyarrow.parquet": ("ParquetDataset", "ParquetFile", "ParquetWriter", "read_table", "write_table"),
     "pymupdf": ("open",),
     "rasterio": ("open",),
     "SimpleITK": ("ReadImage", "WriteImage"),
     "soundfile": ("SoundFile", "read", "write"),
 }
-"""Functions and classes by module. Their path is the first argument that is one."""
+"""Functions and classes by module. Their path is the first argument that is one, or a list that begins with one."""
 
 
 def install() -> None:
@@ -63,7 +68,8 @@ def _telling(function: Callable[..., Any]) -> Callable[..., Any]:
 
     @wraps(function, updated=())
     def call(*arguments: Any, **named: Any) -> Any:
-        path = next((each for each in (*arguments, *named.values()) if isinstance(each, str | os.PathLike)), None)
+        given = (each[0] if isinstance(each, list) and each else each for each in (*arguments, *named.values()))
+        path = next((each for each in given if isinstance(each, str | os.PathLike)), None)
         if path is not None and "://" not in os.fspath(path):
             sys.audit("open", os.fspath(path), None, 0)
         return function(*arguments, **named)

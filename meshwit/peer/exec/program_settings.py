@@ -91,6 +91,11 @@ class ProgramSettings:
             self._given[module.__name__, name] = data
 
 
+def set_plot_parameter(name: str, value: bytes) -> None:
+    """Set one of matplotlib's `rcParams` to a pickled value."""
+    importlib.import_module("matplotlib").rcParams[name] = pickle.loads(value)
+
+
 def _pickled(value: object) -> bytes:
     with contextlib.suppress(Exception):  # pickle raises all kinds
         return pickle.dumps(value, 5)

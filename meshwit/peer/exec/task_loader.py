@@ -55,7 +55,8 @@ class Workshop(Codec):
         self._changes: dict[str, str] = {}
         self._controllers: dict[str, Controller] = {}
         self.registry = Registry(())
-        self._tenant = ""
+        self._tenant = self._folder = ""
+        self._path: list[str] = []
         self._calling: Mapping[str, Any] = {}
         self._settings = ProgramSettings()
         self._variables = dict(os.environ)
@@ -71,23 +72,29 @@ class Workshop(Codec):
         stored = calling.get("stored", {})
         calling = {**calling, **{name: self._blobs.view(hash) for name, (hash, _) in stored.items()}}
         self._use_environment(calling)
-        if self._tenant:
-            self._settings.take(calling)
-            return
+        self._use_folders(calling)
+        self._settings.take(calling)
+        if calling["initializer"] and not self._tenant:
+            FUNCTIONS.initialize(calling["initializer"])
+        self._tenant = calling["tenant"]
+
+    def _use_folders(self, calling: Mapping[str, Any]) -> None:
+        """Follow the program to its folder and its modules. An initializer's choice holds until the program moves."""
         if calling["folder"]:
-            with contextlib.suppress(OSError):  # a folder that was removed since: files there fail with their names
-                os.chdir(calling["folder"])
+            if calling["folder"] != self._folder:
+                with contextlib.suppress(OSError):  # a folder that was removed since: files there fail with their names
+                    os.chdir(calling["folder"])
+                self._folder = calling["folder"]
             path = calling["path"]
         else:
             path = [str(unpacked(self._blobs, each, self._scratch)) for each in calling["modules"]]
-            folder = Path(tempfile.mkdtemp(dir=self.context.scratch))
-            os.chdir(folder)
-            self.foreign_files = ForeignFiles(folder, [self._blobs.folder, self._scratch], self._scratch / MODULES)
-        sys.path[:] = [*path, *(each for each in sys.path if each not in path)]
-        self._settings.take(calling)
-        if calling["initializer"]:
-            FUNCTIONS.initialize(calling["initializer"])
-        self._tenant = calling["tenant"]
+            if self.foreign_files is None:
+                folder = Path(tempfile.mkdtemp(dir=self.context.scratch))
+                os.chdir(folder)
+                self.foreign_files = ForeignFiles(folder, [self._blobs.folder, self._scratch], self._scratch / MODULES)
+        if path != self._path:
+            sys.path[:] = [*path, *(each for each in sys.path if each not in path)]
+            self._path = path
 
     def in_place_of(self, calling: Mapping[str, Any], function: Callable[[Any], Any]) -> Callable[[Any], Any]:
         """The function, which finds the program as it was for its step, also between calls of later steps."""

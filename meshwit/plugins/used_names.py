@@ -1,0 +1,46 @@
+"""Finds global variables and modules that a function uses without cloudpickle seeing it."""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Collection, Iterable, Iterator
+from functools import lru_cache
+from types import CodeType, ModuleType
+from typing import Final
+
+_IN_QUERY: Final = re.compile(r"(?<![\w.])@([^\W\d]\w*)")
+"""As in `table.query("price < @LIMIT")`: pandas looks the name up among the variables of its caller."""
+
+
+@lru_cache(1024)
+def names_in(code: CodeType) -> tuple[str, ...]:
+    """Names that the code may look up in the global variables, or as attributes."""
+    return tuple(dict.fromkeys([*(name for each in _nested(code) for name in each.co_names), *names_in_queries(code)]))
+
+
+@lru_cache(1024)
+def names_in_queries(code: CodeType) -> tuple[str, ...]:
+    """Names of variables that stand in the texts of its queries."""
+    codes = list(_nested(code))
+    if not any(name in each.co_names for each in codes for name in ("query", "eval")):
+        return ()
+    texts = (text for each in codes for text in each.co_consts if isinstance(text, str))
+    return tuple(name for text in texts for name in _IN_QUERY.findall(text))
+
+
+def submodules(values: Iterable[object], names: Collection[str]) -> Iterator[ModuleType]:
+    """Loaded modules that these names lead to from the packages among the values: `xml.dom.minidom` from `xml`."""
+    for value in values:
+        if isinstance(value, ModuleType) and "__path__" in vars(value):
+            paths = [f"{value.__name__}.{name}" for name in names]
+            found = [each for path in paths if getattr(each := sys.modules.get(path), "__name__", "") == path and each]
+            yield from found
+            yield from submodules(found, names)
+
+
+def _nested(code: CodeType) -> Iterator[CodeType]:
+    yield code
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from _nested(constant)

@@ -1,0 +1,18 @@
+"""Texts of scripts, activities and other peers as they are shown to people."""
+
+from __future__ import annotations
+
+
+def harmless(text: str) -> str:
+    """Text from a script or an activity without control characters, which could steer the terminal. Line breaks and
+    tabs stay."""
+    if text.isprintable():
+        return text
+    return "".join(one if one.isprintable() or one in "\n\t" else "\ufffd" for one in text)
+
+
+def one_line(text: str, chars_max: int) -> str:
+    """The text on one line, cut with `…` where it is longer than `chars_max`."""
+    joined = " ".join(harmless(text[: 4 * chars_max]).split())
+    cut = len(text) > 4 * chars_max or len(joined) > chars_max
+    return f"{joined[: chars_max - 1]}…" if cut else joined
