@@ -13,6 +13,7 @@ def harmless(text: str) -> str:
 
 def one_line(text: str, chars_max: int) -> str:
     """The text on one line, cut with `…` where it is longer than `chars_max`."""
-    joined = " ".join(harmless(text[: 4 * chars_max]).split())
+    lines = harmless(text[: 4 * chars_max]).replace("\t", "\n").split("\n")
+    joined = " ".join(filter(None, map(str.strip, lines)))  # other blanks stay: they may be those of a file's name
     cut = len(text) > 4 * chars_max or len(joined) > chars_max
     return f"{joined[: chars_max - 1]}…" if cut else joined

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import stat
 import uuid
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -15,11 +17,13 @@ _PIECE_BYTES: Final = 1 << 20
 
 
 @contextmanager
-def whole_file(target: Path, *, durable: bool = False) -> Iterator[BinaryIO]:
+def whole_file(
+    target: Path, *, durable: bool = False, rename: Callable[[Path, Path], object] = Path.replace
+) -> Iterator[BinaryIO]:
     """A new file that takes the place of `target`, with its permissions, once the block has ended without an error.
 
     Until then it has no name on Linux, where the disk can do that: the system removes it if the program is killed.
-    Elsewhere it is a hidden file beside the target. `durable` waits until the disk has it.
+    Elsewhere it is a hidden file beside the target. `durable` waits until the disk has it; `rename` gives it its name.
 
     Raises:
         OSError: the disk refuses it; what was there stays.
@@ -36,9 +40,27 @@ def whole_file(target: Path, *, durable: bool = False) -> Iterator[BinaryIO]:
                 _name(nameless, part)
         if target.exists():
             part.chmod(stat.S_IMODE(target.stat().st_mode))
-        part.replace(target)
+        rename(part, target)
     finally:
         part.unlink(missing_ok=True)
+
+
+def rename_to_new(file: Path, target: Path) -> None:
+    """Give a file a name that no other has. Raises FileExistsError, and OSError as for a target on another disk."""
+    try:
+        os.link(file, target)
+    except OSError as reason:
+        if reason.errno in (errno.EEXIST, errno.EXDEV):
+            raise
+        target.touch(exist_ok=False)  # a disk without links, as a memory card: for a moment the name is an empty file
+        finish: Callable[[], object] = partial(file.replace, target)
+    else:
+        finish = file.unlink
+    try:
+        finish()
+    except OSError:
+        target.unlink()
+        raise
 
 
 def _nameless(folder: Path) -> int | None:

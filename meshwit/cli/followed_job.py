@@ -115,7 +115,7 @@ def _unread(name: str, outcome: Outcome) -> CheckedJob:
 def _left(view: JobView, options: ResultOptions) -> ExitCode:
     if options.as_json:
         print(json.dumps({"state": "followed no more", "id": view.id}))
-    lines = [f"{view.name} continues", *ways_back(view.id)]
+    lines = [f"{view.name} continues", *ways_back(view.id, options.out)]
     print("\n  ".join(lines), file=sys.stderr)
     return ExitCode.CANCELLED
 

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import shlex
+import subprocess
 import sys
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Annotated
 
 import msgspec
@@ -62,10 +65,12 @@ def _fit(job: JobView) -> JobView:
     )
 
 
-def ways_back(job: str) -> list[str]:
-    """The commands for a job that continues while nobody follows it."""
+def ways_back(job: str, out: Path = Path()) -> list[str]:
+    """The commands for a job that continues while nobody follows it; `out` is the folder for its files."""
+    quoted = subprocess.list2cmdline if sys.platform == "win32" else shlex.join
+    folder = "" if out == Path() else f" --out {quoted([str(out)])}"
     return [
-        f"follow it:        meshwit attach {job}",
-        f"wait for results: meshwit result {job} --wait",
+        f"follow it:        meshwit attach {job}{folder}",
+        f"wait for results: meshwit result {job} --wait{folder}",
         f"cancel it:        meshwit cancel {job}",
     ]

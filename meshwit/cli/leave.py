@@ -40,7 +40,7 @@ def leave(yes: Yes = False, as_json: AsJson = False, on: On = "", home: Home = N
         if as_json:
             print(json.dumps({"left": found.mesh.name, "text": answer}))
         else:
-            print(answer, file=sys.stderr)
+            print(f"{answer}\n{_data_left(home_folder(home))}", file=sys.stderr)
 
 
 def _leave_at_rest(home: Path, *, yes: bool, as_json: bool) -> None:
@@ -64,7 +64,12 @@ def _leave_at_rest(home: Path, *, yes: bool, as_json: bool) -> None:
     if as_json:
         print(json.dumps({"left": meshes, "text": f"left {meshes}"}))
     else:
-        print(f"left {meshes}", file=sys.stderr)
+        print(f"left {meshes}\n{_data_left(home)}", file=sys.stderr)
+
+
+def _data_left(home: Path) -> str:
+    cache = importlib.import_module("meshwit.peer.blobs.store").user_folder().parent
+    return f"files and records of jobs stay here; before you give this device away, delete {cache} and {home}"
 
 
 def _become_new(store: Any, *, yes: bool, as_json: bool) -> None:

@@ -205,8 +205,8 @@ def _print_plan(lines: list[str], options: RunOptions) -> None:
 def _print_left(job: str, options: RunOptions) -> None:
     """Print the id of a detached job: on stdout the id alone."""
     print(json.dumps({"state": "running", "id": job}) if options.as_json else job)
-    if not options.quiet:
-        print("\n".join(ways_back(job)), file=sys.stderr)
+    if not options.quiet or options.out != Path():
+        print("\n".join(ways_back(job, options.out)), file=sys.stderr)
 
 
 def _refuse(error: ScriptError, source: ScriptSource, options: RunOptions) -> None:

@@ -83,8 +83,9 @@ def up(
         Option(metavar="HOST[:PORT]", help="Address of a member, if none is found automatically."),
     ] = None,
     when: Annotated[
-        Literal["always", "idle", "plugged-in"], Option(help="When this device works for others.")
-    ] = "always",
+        Literal["always", "idle", "plugged-in"] | None,
+        Option(help="When this device works for others; always, until you choose. Remembered."),
+    ] = None,
     invite: Annotated[
         str,
         Option(metavar="TOKEN", envvar="MESHWIT_INVITE", help="Join with this token of `meshwit invite --token`."),

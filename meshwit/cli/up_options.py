@@ -91,7 +91,7 @@ def as_arguments(options: UpOptions) -> list[str]:
         arguments.append("--allow-pickle")
     for host, port in options.peers:
         arguments += ["--peer", host_text(host, port)]
-    if options.when != "always":
+    if options.when is not None:
         arguments += ["--when", options.when]
     if options.port:
         arguments += ["--port", str(options.port)]

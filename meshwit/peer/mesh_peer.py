@@ -242,7 +242,7 @@ class MeshPeer:
             up_s=time.monotonic() - self._started_at,
             port=parts.port,
             home=str(parts.home.folder),
-            when=self._options.when,
+            when=parts.when,
             notices=parts.notices.standing(),
             offers=parts.persons.offers(),
         )

@@ -117,6 +117,7 @@ class Parts:
         self.book = book_file.book
         self._own = own
         self._options = options
+        self.when = options.when or "always"
         self._event_feed = event_feed
         self._on_expelled = on_expelled
         self._on_merge = on_merge
@@ -153,7 +154,7 @@ class Parts:
         self.news = MembershipNews(keeper, links, self._approve_on_request, self.complaints.add)
         self.admissions = Admissions(keeper, self._names_of, self.listening_at, self._on_waiting, self.persons.admitted)
         self.benchmark_service = BenchmarkService(
-            self.contact.publish, options.when, lambda: own.profile.capabilities
+            self.contact.publish, self.when, lambda: own.profile.capabilities
         )  # fmt: skip
         self._dialer = MemberDialer(links, self.contact.reachable)
         self._leader_lookup = LeaderLookup(
@@ -195,7 +196,7 @@ class Parts:
             self._on_expelled(self.keeper.membership.mesh_name)
         await self.contact.finder.start(self.port, [*self._options.peers, *contacts])
         self.device_watch = DeviceWatch(
-            self.contact, self._own, jobs.engine, self.benchmark_service, self._options.when,
+            self.contact, self._own, jobs.engine, self.benchmark_service, self.when,
             DeviceEvents(self.notices, self.home.folder), self.keeper.folder,
         )  # fmt: skip
         advertiser = Advertiser(self.me, self.directory, self.listening_at, self._offers)

@@ -31,7 +31,7 @@ from meshwit.peer.mesh.membership_keeper import MembershipKeeper
 from meshwit.peer.mesh.mesh_search import MeshPlace, MeshSearch
 from meshwit.peer.mesh.own_member import OwnMember
 from meshwit.peer.mesh.profile import MemberProfile
-from meshwit.peer.mesh.saved_state import device_id, load_state, ports_of_other_profiles, save_state
+from meshwit.peer.mesh.saved_state import device_id, load_state, ports_of_other_profiles, rest_of_device, save_state
 from meshwit.peer.peer_parts import Parts
 from meshwit.peer.trust.certificates import NAME_LENGTH_MAX, clean_name, expelled_in
 from meshwit.peer.trust.join_effects import Joined
@@ -75,7 +75,7 @@ async def running_parts(
     options = saved.completed(options)
     chosen = msgspec.structs.replace(
         saved, name=options.name, slots=options.slots, properties=options.properties or {},
-        functions=options.functions or (),
+        functions=options.functions or (), when=options.when or saved.when, rests_until=rest_of_device(profile.folder),
     )  # fmt: skip
     save_state(profile.folder, chosen)  # it may take days until somebody lets this device in
     membership = profile.load_membership()

@@ -9,11 +9,12 @@ import errno
 import os
 import shutil
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path, PurePath
 
 from meshwit.plugins.context import Context
-from meshwit.plugins.owned_files import existing_file, inside, make_folder, shown_path, write_file
+from meshwit.plugins.owned_files import existing_file, inside, make_folder, shown_path
+from meshwit.whole_files import rename_to_new, whole_file
 
 
 def copy(context: Context, path: str, target: str) -> str:
@@ -23,7 +24,7 @@ def copy(context: Context, path: str, target: str) -> str:
     if context.led_on and there.is_file() and _stamp(there) == _stamp(source):
         return shown_path(context, there)
     with _new_file(context, source, target) as file:
-        _fill(context, source, file)
+        _fill(source, file)
     return shown_path(context, file)
 
 
@@ -41,13 +42,19 @@ def move(context: Context, path: str, target: str) -> str:
     if context.led_on and there.is_file() and not inside(context, path).exists():
         return shown_path(context, there)
     source = _own_entry(context, path)
+    if there.exists() and there.samefile(source) and there != source:
+        if context.led_on and source.stat().st_nlink > 1:  # it had got its new name, and not lost the old one
+            source.unlink()
+            return shown_path(context, there)
+        if there.name != source.name and there.name.casefold() == source.name.casefold():  # `a.JPG` to `a.jpg`
+            return shown_path(context, source.replace(there))
     with _new_file(context, source, target) as file:
         try:
-            source.replace(file)
+            rename_to_new(source, file)
         except OSError as reason:
             if reason.errno != errno.EXDEV:
                 raise
-            _fill(context, source, file)
+            _fill(source, file)
             source.unlink()
     return shown_path(context, file)
 
@@ -82,26 +89,29 @@ def _stamp(file: Path) -> tuple[int, int]:
 
 @contextmanager
 def _new_file(context: Context, source: Path, target: str) -> Iterator[Path]:
-    """The place for a file, in the block an empty file of its name: so no other program can take it meanwhile."""
+    """The place for a file, which is free. Another program may still take it: the block must not replace a file."""
     place = _place(context, source.name, target)
-    if place.exists() and place.samefile(source) and place.name != source.name:  # `a.JPG` to `a.jpg`
-        yield place
-        return
     make_folder(target, place)
+    if context.led_on and place.is_file() and not place.stat().st_size:  # left by a call that was interrupted
+        place.unlink()
     try:
-        if not (context.led_on and place.is_file() and not place.stat().st_size):  # left by a call that was interrupted
-            place.open("xb").close()
+        if os.path.lexists(place):
+            raise FileExistsError
+        yield place
     except FileExistsError:
         raise FileExistsError(f'there is a file "{shown_path(context, place)}" already: it stays as it is') from None
-    try:
-        yield place
-    except BaseException:
-        with suppress(OSError):
-            place.unlink()
-        raise
 
 
-def _fill(context: Context, source: Path, file: Path) -> None:
+def _fill(source: Path, file: Path) -> None:
+    """Make a copy, which gets its name when it is whole."""
+
+    def name(part: Path, file: Path) -> None:
+        shutil.copystat(source, part)
+        rename_to_new(part, file)
+
     with source.open("rb") as content:
-        write_file(context, str(file), lambda out: shutil.copyfileobj(content, out, 1 << 20))
-    shutil.copystat(source, file)
+        try:
+            with whole_file(file, durable=True, rename=name) as out:
+                shutil.copyfileobj(content, out, 1 << 20)
+        except OSError as reason:
+            raise OSError(reason.errno, f'"{file}" cannot be written: {reason.strerror}') from None

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import datetime
+import errno
 import os
+import shutil
 import sys
 from pathlib import Path
 
@@ -60,6 +62,41 @@ def test_a_job_that_was_interrupted_makes_its_last_call_again(desk: Desk, left: 
         desk("Files.Delete", "photos/b.jpg")
     with pytest.raises(FileExistsError):
         desk("Files.Move", "Files.Copy", "Files.Move")
+
+
+def test_a_copy_has_its_name_only_when_it_is_whole(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A process that is killed meanwhile would leave a file that the next backup takes for done."""
+    seen, copy = [], shutil.copyfileobj
+
+    def watched(*arguments):
+        copy(*arguments)
+        seen.append((desk.root / "backup.jpg").exists())
+
+    monkeypatch.setattr(shutil, "copyfileobj", watched)
+    desk("Files.Copy", "a.jpg", "backup.jpg")
+    assert seen == [False] and (desk.root / "backup.jpg").read_text() == "a.jpg"
+
+
+@pytest.mark.parametrize("has_links", [True, False])
+def test_a_file_that_appears_during_a_copy_stays(desk: Desk, monkeypatch: pytest.MonkeyPatch, has_links: bool) -> None:
+    def refused(*_, **__):
+        raise PermissionError(errno.EPERM, "this disk has no links")
+
+    if not has_links:
+        monkeypatch.setattr(os, "link", refused)
+    desk("Files.Move", desk("Files.Copy", "a.jpg", "c.jpg"), "d.jpg")
+    monkeypatch.setattr(shutil, "copyfileobj", lambda *_: (desk.root / "e.jpg").write_text("of another program"))
+    with pytest.raises(FileExistsError, match="already"):
+        desk("Files.Copy", "a.jpg", "e.jpg")
+    assert names(desk) == ["a.jpg", "d.jpg", "e.jpg", "photos/b.jpg"]
+    assert [(desk.root / name).read_text() for name in ("d.jpg", "e.jpg")] == ["a.jpg", "of another program"]
+
+
+def test_an_interrupted_move_loses_its_old_name(desk: Desk) -> None:
+    desk.context.led_on = True
+    os.link(desk.root / "a.jpg", desk.root / "c.jpg")
+    desk("Files.Move", "a.jpg", "c.jpg")
+    assert names(desk) == ["c.jpg", "photos/b.jpg"]
 
 
 @pytest.mark.parametrize("activity", ["Files.Copy", "Files.Move"])

@@ -159,7 +159,7 @@ def notifier(title: str, text: str) -> list[str] | None:
 
 
 async def _run(command: str | list[str], facts: dict[str, str], folder: str = "") -> None:
-    """Run a command, in a shell if it is one text. What it prints is dropped; its exit code goes to the log."""
+    """Run a command, in a shell if it is one text. What it prints is dropped; raises OSError if it fails."""
     options: dict[str, Any] = dict.fromkeys(("stdin", "stdout", "stderr"), asyncio.subprocess.DEVNULL)
     options |= {"env": os.environ | facts, "cwd": folder if folder and Path(folder).is_dir() else Path.home()}
     if isinstance(command, str):
@@ -167,7 +167,7 @@ async def _run(command: str | list[str], facts: dict[str, str], folder: str = ""
     else:
         process = await asyncio.create_subprocess_exec(*command, **options)
     if code := await process.wait():
-        _log.warning("the command at the end of a job has failed with exit code %s", code)
+        raise OSError(f"the command has failed with exit code {code}")
 
 
 async def _post(address: str, job: JobView, text: str) -> None:

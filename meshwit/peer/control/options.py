@@ -24,7 +24,7 @@ class UpOptions(msgspec.Struct, frozen=True, kw_only=True):
         functions: packages whose functions members may call by name; None for the previous ones.
         allow_pickle: members may send pickles, which can run any code.
         peers: hosts to contact besides those found, with their ports; port 0 if none was given.
-        when: the times at which it works for others.
+        when: the times at which it works for others; None for the previous ones, or always.
         invite: an invitation token; empty without.
         open: admit every device that asks.
         new: create a new mesh even if others are near.
@@ -39,7 +39,7 @@ class UpOptions(msgspec.Struct, frozen=True, kw_only=True):
     functions: tuple[str, ...] | None = None
     allow_pickle: bool = False
     peers: tuple[tuple[str, int], ...] = ()
-    when: When = "always"
+    when: When | None = None
     invite: str = ""
     open: bool = False
     new: bool = False

@@ -48,7 +48,7 @@ def member_profile(options: UpOptions, name: str, device: str, chain: bytes) -> 
         capabilities={key: value for key, value in found.items() if isinstance(value, bool | int | float | str)},
         controllers=versions_of(usable),
         slots=options.slots if options.slots is not None else usable_cores(),
-        when=options.when,
+        when=options.when or "always",
         open=options.open,
     )
     length = len(encode(profile))

@@ -12,7 +12,7 @@ from typing import Final
 
 import msgspec
 
-from meshwit.peer.control.options import UpOptions
+from meshwit.peer.control.options import UpOptions, When
 from meshwit.peer.control.runtime_file import FILE_NAME as CONTROL_FILE
 from meshwit.peer.control.runtime_file import profile_folders
 from meshwit.peer.mesh.profile import ForgottenProfile, decode
@@ -37,6 +37,7 @@ class SavedState(msgspec.Struct, frozen=True):
         functions: packages whose functions members may call.
         freed_name: name of a member that is gone for good: this peer has it now, without the number that was added.
         rests_until: end of `meshwit rest`, in seconds since 1970.
+        when: the times at which it works for others.
     """
 
     name: str = ""
@@ -46,6 +47,7 @@ class SavedState(msgspec.Struct, frozen=True):
     functions: tuple[str, ...] = ()
     freed_name: str = ""
     rests_until: float = 0.0
+    when: When = "always"
 
     def completed(self, options: UpOptions) -> UpOptions:
         """The options of a start, with what was chosen before where the owner chooses nothing now."""
@@ -55,6 +57,7 @@ class SavedState(msgspec.Struct, frozen=True):
             slots=self.slots if options.slots is None else options.slots,
             properties=self.properties if options.properties is None else options.properties,
             functions=self.functions if options.functions is None else options.functions,
+            when=options.when or self.when,
         )
 
 
@@ -83,6 +86,13 @@ def ports_of_other_profiles(folder: Path) -> list[int]:
         if each != folder and (each / CONTROL_FILE).exists():
             found.append(load_state(each).port)
     return [port for port in found if port]
+
+
+def rest_of_device(folder: Path) -> float:
+    """End of the rest of a profile; a peer that has never run takes that of the others of its home."""
+    state = load_state(folder)
+    others = [] if state.port else profile_folders(folder.parent.parent)
+    return max([state.rests_until, *(load_state(each).rests_until for each in others)])
 
 
 def save_state(folder: Path, state: SavedState) -> None:

@@ -33,11 +33,11 @@ from meshwit.peer.protocol.tasks import (
 from meshwit.peer.worker import effects as do
 from meshwit.peer.worker.task_host import TaskHost
 from meshwit.peer.worker.task_program import StepRefusedError, TaskPrograms
-from meshwit.plugins.python import NO_PICKLE
 from meshwit.plugins.registry import Registry
 
 Fetch = Callable[[Sequence[BlobRef], Sequence[PeerId]], Awaitable[str]]
 """Fetches blobs from the peers that have them; returns why that failed, or an empty string."""
+DISOWNED = "runs any code for its own person only, and belongs to yours no more: `meshwit mine` joins them again"
 BEGUN_AFTER_S = 0.002
 """Delay before a leader hears that a batch has begun. Results of short ones come first, and say so by themselves."""
 PRINTED_CHARS_MAX = 8000
@@ -162,7 +162,7 @@ class WorkerService:
 
     def disown(self, leader: PeerId) -> None:
         """Run no more code of a leader that is of this device's person no more."""
-        self._perform(self.host.disown(leader, NO_PICKLE, self._loop.time()))
+        self._perform(self.host.disown(leader, DISOWNED, self._loop.time()))
         self.feed()
 
     def took_over(self, job: str, term: Term) -> None:

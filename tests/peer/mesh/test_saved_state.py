@@ -15,6 +15,7 @@ from meshwit.peer.mesh.saved_state import (
     device_id,
     load_state,
     ports_of_other_profiles,
+    rest_of_device,
     save_state,
 )
 
@@ -88,3 +89,20 @@ def test_what_the_owner_chose_before_counts_until_something_else_is_chosen(tmp_p
 def test_the_state_of_a_peer_from_before_options_were_saved_is_read(tmp_path):
     (tmp_path / FILE).write_bytes(b'{"name":"den","port":7723}')
     assert load_state(tmp_path) == SavedState("den", 7723)
+
+
+def test_the_times_of_work_last_until_others_are_chosen():
+    saved = SavedState(when="idle")
+    assert [saved.completed(UpOptions(when=when)).when for when in (None, "always")] == ["idle", "always"]
+
+
+def test_a_further_peer_of_a_resting_device_rests_too(tmp_path):
+    first, new, former = (tmp_path / "peers" / name for name in "123")
+    for folder, state in (
+        (first, SavedState(port=1, rests_until=9)),
+        (new, SavedState()),
+        (former, SavedState(port=2)),
+    ):
+        folder.mkdir(parents=True)
+        save_state(folder, state)
+    assert [rest_of_device(folder) for folder in (first, new, former)] == [9, 9, 0]

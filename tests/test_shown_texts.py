@@ -1,0 +1,15 @@
+"""Texts as people are shown them."""
+
+from pathlib import Path
+
+from meshwit.cli.job_names import ways_back
+from meshwit.shown_texts import one_line
+
+
+def test_a_line_keeps_the_blanks_of_names():
+    assert one_line("  my  file.txt:\n\n\tnot found \n", 60) == "my  file.txt: not found"
+
+
+def test_commands_for_a_job_that_goes_on_name_its_folder():
+    assert ways_back("12", Path("small"))[1].endswith("meshwit result 12 --wait --out small")
+    assert ways_back("12")[1].endswith("meshwit result 12 --wait")
