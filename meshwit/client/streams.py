@@ -378,8 +378,6 @@ class Stream(abc.ABC):
 
     def _ended(self, reason: Exception | None) -> None:
         """End the stream; `reason` says why items have no outcome."""
-        if isinstance(reason, StreamEndedError) and self.hint and LACKS in str(reason):
-            reason = StreamEndedError(f"{reason}: {self.hint}")
         with self._lock:
             self._over = reason or StreamEndedError("the stream has ended")
         if self._cancelled:
@@ -394,5 +392,8 @@ class Stream(abc.ABC):
             waiting = (entry for entry in self._waiting if not entry.future.done())
             entries += [each for each in waiting if each.future.running() or each.future.set_running_or_notify_cancel()]
             self._waiting.clear()
+        reason = self._over
+        if isinstance(reason, StreamEndedError) and self.hint and LACKS in str(reason):
+            reason = StreamEndedError(f"{reason}: {self.hint}")  # only now: it may end before its hint is set
         for entry in entries:
-            entry.future.set_exception(self._over)
+            entry.future.set_exception(reason)
