@@ -36,7 +36,6 @@ class JobIncidents:
         self.skipped: list[Failure] = []
         self.skipped_count = 0
         self._epoch = 0
-        self._was_led_on = False
         self.retried: dict[str, tuple[int, str]] = {}
         self.left_out: dict[tuple[str, str], str] = {}
         self.rewritten: dict[str, int] = {}
@@ -56,8 +55,6 @@ class JobIncidents:
                 self.skipped_count += 1
                 if len(self.skipped) < KEPT_MAX:
                     self.skipped.append(failure)
-            case events.LeaderChanged():
-                self._was_led_on = True
             case events.WarningFound(span=span):
                 self.warnings.setdefault(span, event)
             case events.FilesRewritten(files=files, count=count):
@@ -91,8 +88,6 @@ class JobIncidents:
                 yield f"  {one_line(path, 200)}: {count:,} times"
             if self.rewritten_count > SHOWN_MAX:
                 yield f"  and {self.rewritten_count - SHOWN_MAX:,} more"
-            if self._was_led_on:
-                yield "the job was interrupted, and may have repeated its last writes: check files that it added to"
         for (name, activity), reason in self.left_out.items():
             if "fails items" in reason or _OTHER_VERSION in reason:
                 yield f"{one_line(name, 60)} was left out of {one_line(activity, 60)}: it {one_line(reason, 300)}"

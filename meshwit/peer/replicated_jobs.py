@@ -401,6 +401,10 @@ class ReplicatedJobs:
         """Record what became known, with the worker's report that brought it."""
         self.replication.record(running.id, effect, report)
 
+    def secured(self, running: RunningJob) -> asyncio.Future[None]:
+        """A future that ends when all that is recorded outlives this peer, or cannot."""
+        return self.replication.secured(running.id)
+
     def nothing_new(self, running: RunningJob, report: WorkerReport) -> None:
         """Handle a report that brought nothing to record."""
         self.replication.nothing_new(running.id, report.done.step, report.peer, report.done.number)

@@ -148,9 +148,3 @@ def test_what_the_values_show_is_told_at_the_end_with_its_line(cli, script):
     assert f"line 8: {found}: {help}\n" in ended.stderr, "a worker process tells it as what it prints"
     (warning,) = json.loads(cli("run", script(CUTS), "--here", "--json").stdout)["warnings"]
     assert (warning["code"], warning["line"], warning["message"], warning["help"]) == ("WIT905", 5, found, help)
-
-
-def test_a_file_that_grew_across_an_interruption_is_to_be_checked():
-    rewritten = events.FilesRewritten(at=1.0, files={"list.txt": 300}, count=1)
-    assert "interrupted" not in " ".join(incidents(rewritten).lines())
-    assert "interrupted" in " ".join(incidents(events.LeaderChanged(at=0.0, leader="den"), rewritten).lines())

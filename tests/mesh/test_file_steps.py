@@ -66,3 +66,31 @@ def test_no_step_on_files_is_repeated(tmp_path, monkeypatch):
         finally:
             for each in made:
                 each.stop()
+
+
+@pytest.mark.parametrize("count", [1, 2], ids=["alone", "with a standby"])
+def test_a_killed_peer_repeats_its_last_write_at_most(tmp_path, monkeypatch, count):
+    """It writes the same once more: what it had read for that is on record."""
+    work = tmp_path / "work"
+    work.mkdir()
+    monkeypatch.chdir(work)
+    (work / "append.wit").write_text(APPENDS)
+    written = work / "lines.txt"
+
+    with Netlab(count) as lab:
+        made = [Device(lab.host(index), tmp_path / f"d{index}", f"d{index}") for index in range(count)]
+        desk = made[0]
+        try:
+            open_mesh(made)
+            id = desk.tell("run", "append.wit", "--detach").strip()
+            for size in (100, 300):
+                wait_for(lambda size=size: written.exists() and written.stat().st_size > size, "lines come", *made)
+                desk.kill()
+                desk.log.rename(desk.folder / f"before {size}.txt")
+                desk.up("--open")
+                desk.wait_until_up()
+            wait_for(lambda: "completed" in desk.tell("status", id), "the job is completed", *made, patience_s=120)
+            assert written.read_text().splitlines() == [str(number) for number in range(STEPS)]
+        finally:
+            for each in made:
+                each.stop()

@@ -348,7 +348,7 @@ class LeaderService:
 
     def _prepare(self, job: RunningJob, effect: PrepareStep) -> None:
         self._steps[effect.step] = job
-        if self._long_work.holds(effect.step, effect) or self._long_work.encodes(job, effect):
+        if self._long_work.holds(effect.step, effect) or self._long_work.delays(job, effect):
             return
         worker = self.workers.get(effect.peer)
         self._messenger.open(job, effect, same_person=worker is not None and worker.own)

@@ -1,6 +1,7 @@
 """Does a leader's long work on threads, while other jobs and peers go on. Shell.
 
-It runs scripts that hold long values, encodes such values for workers, and calls inline activities with them.
+It runs scripts that hold long values, encodes such values for workers, and calls inline activities with them. A step
+that changes files waits here for the records before it: after a crash it is made again with the same arguments.
 
 Values of scripts never change, so the script may go on meanwhile.
 """
@@ -9,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 from typing import Any, TypeAlias, TypeVar
 
 from meshwit.ids import PeerId
@@ -44,6 +46,7 @@ class LongWork:
         self._heard = heard
         self._go_on = go_on
         self._waiting: dict[int, list[Waiting]] = {}
+        self._secured: set[int] = set()
         self._tasks: set[asyncio.Task[None]] = set()
 
     def close(self) -> None:
@@ -55,32 +58,38 @@ class LongWork:
     def forget(self, step: int) -> None:
         """Drop the messages of a step that has ended."""
         self._waiting.pop(step, None)
+        self._secured.discard(step)
 
     def holds(self, step: int, effect: Waiting) -> bool:
-        """True if a message about a step waits until its values are encoded; it is sent by itself then."""
+        """True if a message about a step waits until the step is ready; it is sent by itself then."""
         waiting = self._waiting.get(step)
         if waiting is None:
             return False
         waiting.append(effect)
         return True
 
-    def encodes(self, job: RunningJob, effect: PrepareStep) -> bool:
-        """True if a step is long and not encoded yet: the message waits for that, and all later ones about it."""
-        if self._messenger.knows(effect.step) or not is_long(effect.captured):
-            return False
-        self._waiting[effect.step] = [effect]
-        self._spawn(self._encode(job, effect))
-        return True
+    def delays(self, job: RunningJob, effect: PrepareStep) -> bool:
+        """True if a step is not ready to be sent: the message waits for that, and all later ones about it."""
+        if effect.settings.changes_files and job.recorder is not None and effect.step not in self._secured:
+            self._secured.add(effect.step)
+            self._delay(job, effect, job.recorder.secured(job), lambda _: None)
+        elif not self._messenger.knows(effect.step) and is_long(effect.captured):
+            encoding = asyncio.ensure_future(asyncio.to_thread(self._messenger.encode, effect))
+            self._delay(job, effect, encoding, partial(self._messenger.take, effect.step))
+        return effect.step in self._waiting
 
-    async def _encode(self, job: RunningJob, effect: PrepareStep) -> None:
-        encoding = asyncio.ensure_future(asyncio.to_thread(self._messenger.encode, effect))
-        while not (await asyncio.wait({encoding}, timeout=HEARD_S))[0]:
-            for peer in {each.peer for each in self._waiting.get(effect.step, ())}:
-                self._heard(peer)
-        waiting = self._waiting.pop(effect.step, None)
-        if waiting is not None:
-            self._messenger.take(effect.step, encoding.result())
-            self._go_on(job, [*waiting])
+    def _delay(self, job: RunningJob, effect: PrepareStep, until: asyncio.Future[T], take: Callable[[T], None]) -> None:
+        async def wait() -> None:
+            while not (await asyncio.wait({until}, timeout=HEARD_S))[0]:
+                for peer in {each.peer for each in self._waiting.get(effect.step, ())}:
+                    self._heard(peer)
+            waiting = self._waiting.pop(effect.step, None)
+            if waiting is not None:
+                take(until.result())
+                self._go_on(job, [*waiting])
+
+        self._waiting[effect.step] = [effect]
+        self._spawn(wait())
 
     def calls(self, effect: RunInline, call: Callable[[RunInline], T], done: Callable[[T], object]) -> bool:
         """True if an inline activity has long arguments: it is called on a thread, and `done` gets its answer."""

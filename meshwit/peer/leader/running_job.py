@@ -30,6 +30,10 @@ class JobRecorder(Protocol):
     def record(self, running: RunningJob, effect: RecordEffect, report: WorkerReport | None) -> None:
         """Record what became known, with the worker's report that brought it."""
 
+    def secured(self, running: RunningJob) -> asyncio.Future[None]:
+        """A future that ends when all that is recorded outlives this peer, or cannot."""
+        ...
+
     def nothing_new(self, running: RunningJob, report: WorkerReport) -> None:
         """Handle a report that brought nothing to record."""
 

@@ -25,6 +25,7 @@ class StepSettings(msgspec.Struct, frozen=True):
         once: no task is tried again, whatever became of it.
         peers_max: use no more peers than that; 0 for all.
         cores, memory_bytes: that each task needs, see `OpenStep`.
+        changes_files: of the leader's device; so all that the script has read before must be on record first.
     """
 
     strategy: str = "Adaptive"
@@ -40,6 +41,7 @@ class StepSettings(msgspec.Struct, frozen=True):
     peers_max: int = 0
     cores: int = 0
     memory_bytes: int = 0
+    changes_files: bool = False
 
 
 def required(activities: Sequence[Activity], expression: str = "") -> Requirement:
@@ -64,6 +66,7 @@ def grid_settings(calls: Sequence[ir.Invoke], options: Any, defaults: StepSettin
         peers_max=options.max_clients,
         cores=options.cores or _cores(activities) or 1,
         memory_bytes=options.memory or _memory(activities),
+        changes_files=any(one.local and one.effect for one in activities),
     )
 
 
@@ -78,6 +81,7 @@ def call_settings(activity: Activity, defaults: StepSettings) -> StepSettings:
         requires=required([activity]),
         cores=activity.cores,
         memory_bytes=activity.memory_bytes,
+        changes_files=activity.local and activity.effect,
     )
 
 

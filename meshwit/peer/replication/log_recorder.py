@@ -1,13 +1,15 @@
 """Records the jobs that this peer leads: collects records, writes them to disk, and reports durable ones. Shell.
 
-A leader waits for the disk only before a task that must not run twice. All else that needs durable records is done once
-they are.
+A leader waits for the disk only before a task that must not run twice, or that changes files. All else that needs
+durable records is done once they are.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
+from collections import deque
 from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import Final, Protocol
@@ -57,6 +59,8 @@ class LeaderLog:
         timer: closes the new records.
         retry: writes the records again that the disk did not take.
         stored: count of records on disk.
+        durable: count of those that the standbys have too.
+        waiting: futures that end when so many records are durable, or the disk does not take them.
     """
 
     def __init__(
@@ -70,6 +74,13 @@ class LeaderLog:
         self.timer: asyncio.TimerHandle | None = None
         self.stored = 0
         self.retry: asyncio.TimerHandle | None = None
+        self.durable = 0
+        self.waiting: deque[tuple[int, asyncio.Future[None]]] = deque()
+
+    def release(self, upto: float = math.inf) -> None:
+        """End the futures that wait for no more than so many records."""
+        while self.waiting and self.waiting[0][0] <= upto:
+            self.waiting.popleft()[1].set_result(None)
 
 
 class LogRecorder:
@@ -99,6 +110,19 @@ class LogRecorder:
         for timer in (log.timer, log.retry) if log is not None else ():
             if timer is not None:
                 timer.cancel()
+        if log is not None:
+            log.release()
+
+    def secured(self, job: str) -> asyncio.Future[None]:
+        """A future that ends when all records so far are durable, or cannot be made so."""
+        future = self._loop.create_future()
+        log = self.logs.get(job)
+        self.flush(job)
+        if log is None or log.durable >= log.writer.count or log.retry is not None:
+            future.set_result(None)
+        else:
+            log.waiting.append((log.writer.count, future))
+        return future
 
     def add(self, job: str, bodies: Sequence[Body]) -> None:
         """Add complete records, and write them at once."""
@@ -148,6 +172,8 @@ class LogRecorder:
         log = self.logs.get(job)
         if log is None:
             return
+        log.durable = upto
+        log.release(upto)
         reports, intents = log.writer.durable(upto)
         confirmed: dict[tuple[int, PeerId], int] = {}
         for step, peer, number in reports:
@@ -168,6 +194,7 @@ class LogRecorder:
             store = self._disk.store
         except StoreError:
             self._loop.call_soon(self._listener.unwritable, job)
+            log.durable = log.writer.count  # there is no disk to wait for
             return
         writing = self._disk.start(store.append, job, log.writer.log, first, records)
         writing.add_done_callback(partial(self._written, job, log, first + len(records)))
@@ -188,6 +215,7 @@ class LogRecorder:
         if self._closed or writing.cancelled() or self.logs.get(job) is not log:
             return
         if problem is not None:
+            log.release()
             self._listener.unwritable(job)
             if log.retry is None:
                 self._disk.problem(problem)

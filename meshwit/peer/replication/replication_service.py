@@ -175,6 +175,10 @@ class ReplicationService:
         """Record what became known of a job, with the worker's report that brought it."""
         self._recorder.record(job, effect, report)
 
+    def secured(self, job: str) -> asyncio.Future[None]:
+        """A future that ends when all records of a job so far are durable, or cannot be made so."""
+        return self._recorder.secured(job)
+
     def follow_timeline(self, job: str, news: Callable[[], bytes]) -> None:
         """Record what the timeline of a job's leader notes with the results."""
         if job in self._recorder.logs:
