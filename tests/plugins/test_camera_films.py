@@ -147,3 +147,13 @@ def test_messages_name_the_file_of_a_clip(desk, clip):
     (desk.root / "card.mp4").write_bytes(clip().read())
     with pytest.raises(ValueError, match=r"card\.mp4 has the frames 0 to 24"):
         desk("Video.ExtractFrame", desk("Video.Open", "card.mp4"), 99)
+
+
+def test_a_converted_clip_of_a_phone_keeps_its_local_time(desk):
+    with av.open(str(desk.root / "a.mov"), "w", options={"movflags": "use_metadata_tags"}) as container:
+        container.metadata["creation_time"] = "2024-05-06T22:30:00Z"
+        container.metadata["com.apple.quicktime.creationdate"] = "2024-05-07T07:30:00+0900"
+        stream = container.add_stream("libx264", rate=25, width=64, height=48)
+        container.mux([*stream.encode(av.VideoFrame.from_ndarray(TOP, "rgb24")), *stream.encode(None)])
+    desk("Video.Save", desk("Video.Convert", desk("Video.Open", "a.mov")), "b.mp4")
+    assert [desk("Files.Taken", name).isoformat() for name in ("a.mov", "b.mp4")] == ["2024-05-07T07:30:00"] * 2

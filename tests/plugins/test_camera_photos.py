@@ -1,6 +1,7 @@
 """Photos as cameras leave them: in Adobe RGB, in bursts, as RAW files, with long names."""
 
 import io
+import struct
 
 import numpy as np
 import pytest
@@ -11,8 +12,9 @@ from calling import Desk
 from PIL import Image as Pillow
 from PIL import TiffImagePlugin
 
-from meshwit.plugins.image import fonts, load_image
+from meshwit.plugins.image import fonts, load_image, store_image
 from meshwit.plugins.image.controller import Images
+from meshwit.plugins.image.filters import FILTERS
 
 EXIF, INTEROPERABILITY, COLOR_SPACE = 0x8769, 0xA005, 0xA001
 
@@ -78,3 +80,41 @@ def test_a_letter_that_no_font_has_spoils_no_others(capsys):
         pytest.skip("this device has no usual font")
     fonts.font_for("Łë\U00013000", 20)
     assert "no usual font of this device has \U00013000:" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("change", [("Contrast", 1.3), *(("Filter", name) for name in FILTERS)], ids=str)
+def test_invisible_pixels_change_nothing_visible(desk, change):
+    def visible(hidden):
+        picture = Pillow.new("RGBA", (40, 40), (*hidden, 0))
+        picture.paste(Pillow.linear_gradient("L").resize((20, 20)).point(lambda value: 80 + value // 4), (10, 10))
+        changed = desk(f"Image.{change[0]}", store_image(picture, desk.blobs), change[1])
+        return load_image(changed).crop((10, 10, 30, 30)).tobytes()
+
+    assert visible((255, 255, 255)) == visible((0, 200, 0))
+
+
+def test_a_grey_scan_is_converted_by_its_profile(desk):
+    """A linear grey of 20 % is 124 in sRGB."""
+    head = struct.pack(
+        ">I4xI4s4s4s12x4s28x3i", 156, 0x02100000, b"mntr", b"GRAY", b"XYZ ", b"acsp", 63190, 65536, 54061
+    )
+    linear = head.ljust(128, b"\0") + struct.pack(">I4sII4s8x", 1, b"kTRC", 144, 12, b"curv")
+    file = io.BytesIO()
+    Pillow.new("L", (4, 4), 51).save(file, "TIFF", icc_profile=linear)
+    assert load_image(desk.blobs.put(file.getvalue())).getpixel((0, 0)) == pytest.approx(124, abs=1)
+
+
+def test_a_photo_on_a_plain_ground_keeps_its_author_and_a_logo_gives_none(desk):
+    def author(ground):
+        with (
+            desk("Image.Overlay", ground, photo(desk, tags={0x013B: "Studio"})).open() as file,
+            Pillow.open(file) as one,
+        ):
+            return one.getexif().get(0x013B)
+
+    assert author(desk("Image.Color", 20, 20, "#FFFFFF")) == "Studio"
+    assert author(store_image(Pillow.linear_gradient("L"), desk.blobs)) is None
+
+
+def test_corners_of_a_turned_photo_may_be_transparent(desk):
+    assert load_image(desk("Image.Rotate", photo(desk), 30.0, background="#00000000")).getpixel((0, 0))[3] == 0

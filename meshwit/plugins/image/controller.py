@@ -37,7 +37,7 @@ from meshwit.plugins.image.coding import (
 )
 from meshwit.plugins.image.deep import FORMATS as DEEP_FORMATS
 from meshwit.plugins.image.deep import DeepImage
-from meshwit.plugins.image.filters import apply_filter
+from meshwit.plugins.image.filters import apply_filter, with_contrast
 from meshwit.plugins.image.making import joined, overlaid, picture_of
 from meshwit.plugins.image.metadata import taken_at, upright_size
 from meshwit.plugins.image.sheet import contact_sheet, write_text
@@ -93,7 +93,7 @@ class Images(Controller):
     """Images: reading, sizes, filters, formats, contact sheets. All results are PNG unless converted.
 
     A changed photo keeps its date, place, camera, author, copyright, keywords (XMP) and dots per inch.
-    Sizes, parts, PNG and TIFF keep 16 bits per channel; everything else has 8, and is converted to sRGB by the
+    Sizes and parts keep 16 bits per channel, as PNG and TIFF; everything else has 8, and is converted to sRGB by the
     colour profile of the photo. Of a RAW file only the preview is read.
     """
 
@@ -178,7 +178,9 @@ class Images(Controller):
             raise ValueError(f"degrees must be a finite number, got {degrees}")
         pixels = load_image(image)
         parts = (background.r, background.g, background.b, background.a)
-        if pixels.mode == "L":
+        if background.a < 255:
+            pixels = pixels.convert("RGBA")
+        elif pixels.mode == "L":
             pixels = pixels.convert("RGB")
         ground = parts[: len(pixels.getbands())]
         return pixels.rotate(degrees, Pillow.Resampling.BICUBIC, expand=expand, fillcolor=ground)
@@ -193,17 +195,17 @@ class Images(Controller):
     @activity(work=_bytes_of)
     def Brightness(self, image: Image, factor: Double) -> Image:
         """The image made brighter: 0 gives black, 1 changes nothing, 2 doubles the brightness."""
-        return _enhanced(image, lambda: ImageEnhance.Brightness, factor)
+        return _enhanced(image, lambda pixels: ImageEnhance.Brightness(pixels).enhance(factor), factor)
 
     @activity(work=_bytes_of)
     def Contrast(self, image: Image, factor: Double) -> Image:
         """The image with more contrast: 0 gives plain grey, 1 changes nothing."""
-        return _enhanced(image, lambda: ImageEnhance.Contrast, factor)
+        return _enhanced(image, lambda pixels: with_contrast(pixels, factor), factor)
 
     @activity(work=_bytes_of)
     def Saturation(self, image: Image, factor: Double) -> Image:
         """The image with stronger colours: 0 gives black and white, 1 changes nothing."""
-        return _enhanced(image, lambda: ImageEnhance.Color, factor)
+        return _enhanced(image, lambda pixels: ImageEnhance.Color(pixels).enhance(factor), factor)
 
     @activity(work=_bytes_of)
     def Convert(self, context: Context, image: Image, format: String, quality: Int | None = None) -> Image:
@@ -256,9 +258,13 @@ class Images(Controller):
         """The image with another picture on it, such as a logo, in `width` pixels if given.
 
         x and y are the distance from the left and upper edge; negative ones, as in `x: -20, y: -20`, from the right and
-        lower one. `opacity` goes from 0, not to be seen, to 1.
+        lower one. `opacity` goes from 0, not to be seen, to 1. On a ground of one colour the picture keeps its
+        metadata.
         """
-        return _changed(image, lambda pixels: overlaid(pixels, load_image(picture), x, y, width, opacity))
+        ground, front = load_image(image), load_image(picture)
+        whole = overlaid(ground, front, x, y, width, opacity)
+        whole.info = ground.info if ground.info or not ground.getcolors(1) else front.info
+        return whole
 
     @activity
     def Difference(self, a: Image, b: Image) -> Double:
@@ -338,10 +344,10 @@ def _fitted(image: BlobHandle, width: int, height: int) -> Picture | DeepImage:
     return pixels
 
 
-def _enhanced(image: BlobHandle, kind: Callable[[], Any], factor: float) -> Picture:
+def _enhanced(image: BlobHandle, change: Callable[[Picture], Picture], factor: float) -> Picture:
     if not (math.isfinite(factor) and 0 <= factor <= 1000):
         raise ValueError(f"factor must be from 0 to 1000, got {factor}")
-    return _changed(image, lambda pixels: kind()(pixels).enhance(factor))
+    return _changed(image, change)
 
 
 def _changed(image: BlobHandle, change: Callable[[Picture], Picture]) -> Picture:

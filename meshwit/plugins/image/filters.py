@@ -1,4 +1,4 @@
-"""The filters of `Image.Filter`, by name."""
+"""The filters of `Image.Filter`, by name, and contrast. Invisible pixels count for none of them."""
 
 from __future__ import annotations
 
@@ -9,16 +9,18 @@ from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import Picture
 
 if TYPE_CHECKING:
-    from PIL import Image, ImageFilter, ImageOps
+    from PIL import Image, ImageEnhance, ImageFilter, ImageOps, ImageStat
 else:
     Image = lazy_module("PIL.Image")
     ImageFilter = lazy_module("PIL.ImageFilter")
     ImageOps = lazy_module("PIL.ImageOps")
+    ImageEnhance = lazy_module("PIL.ImageEnhance")
+    ImageStat = lazy_module("PIL.ImageStat")
 
 _SEPIA = (0.393, 0.769, 0.189, 0.0, 0.349, 0.686, 0.168, 0.0, 0.272, 0.534, 0.131, 0.0)
 
 FILTERS: dict[str, Callable[[Picture], Picture]] = {
-    "Blur": lambda image: image.filter(ImageFilter.GaussianBlur(max(1.0, min(image.size) / 200))),
+    "Blur": lambda image: image.filter(ImageFilter.GaussianBlur(_blur_radius(image))),
     "Sharpen": lambda image: image.filter(ImageFilter.SHARPEN),
     "Contour": lambda image: image.filter(ImageFilter.CONTOUR),
     "Edges": lambda image: image.filter(ImageFilter.FIND_EDGES),
@@ -31,6 +33,11 @@ FILTERS: dict[str, Callable[[Picture], Picture]] = {
     "Autocontrast": lambda image: ImageOps.autocontrast(image, cutoff=1),
     "Equalize": lambda image: ImageOps.equalize(image),
 }
+_OF_VISIBLE: dict[str, Callable[[Picture, Picture], Picture]] = {
+    "autocontrast": lambda image, alpha: ImageOps.autocontrast(image, cutoff=1, mask=alpha),
+    "equalize": lambda image, alpha: ImageOps.equalize(image, alpha),
+}
+"""Filters that count pixels, for a cut-out."""
 _BY_LOWER_NAME = {name.lower(): change for name, change in FILTERS.items()}
 
 
@@ -41,6 +48,29 @@ def apply_filter(image: Picture, name: str) -> Picture:
         raise ValueError(f'unknown filter "{name}": there are {", ".join(FILTERS)}')
     if image.mode != "RGBA":
         return change(image)
-    changed = change(image.convert("RGB")).convert("RGB")
-    changed.putalpha(image.getchannel("A"))
+    alpha = image.getchannel("A")
+    of_visible = _OF_VISIBLE.get(name.lower())
+    colors = _continued(image)
+    changed = (change(colors) if of_visible is None else of_visible(colors, alpha)).convert("RGB")
+    changed.putalpha(alpha)
     return changed
+
+
+def with_contrast(image: Picture, factor: float) -> Picture:
+    """The image with more contrast around the mean of its visible pixels."""
+    enhancer = ImageEnhance.Contrast(image)
+    if image.mode == "RGBA" and (alpha := image.getchannel("A")).getbbox():
+        mean = round(ImageStat.Stat(image.convert("L"), alpha).mean[0])
+        enhancer.degenerate = Image.new("RGBA", image.size, (mean, mean, mean))
+        enhancer.degenerate.putalpha(alpha)
+    return enhancer.enhance(factor)
+
+
+def _continued(image: Picture) -> Picture:
+    """The colours of a cut-out. Invisible pixels get those of their neighbours: their own would seep into its edge."""
+    around = image.convert("RGBa").filter(ImageFilter.BoxBlur(3 * _blur_radius(image))).convert("RGBA")
+    return Image.composite(image, around, image.getchannel("A").point(lambda value: 255 * bool(value))).convert("RGB")
+
+
+def _blur_radius(image: Picture) -> float:
+    return max(1.0, min(image.size) / 200)

@@ -35,17 +35,17 @@ def profile_of(image: Image.Image) -> bytes | None:
 
 def in_srgb(image: Image.Image, profile: bytes | None) -> Image.Image:
     """The pixels, which have the colours of this profile, in sRGB."""
-    if profile is None or image.mode == "L":
+    if profile is None:
         return image
     try:
         source = ImageCms.ImageCmsProfile(io.BytesIO(profile))
-        mode = "RGB" if image.mode == "CMYK" else image.mode
-        if source.profile.xcolor_space.strip() != ("CMYK" if image.mode == "CMYK" else "RGB"):
+        mode = "RGBA" if image.mode == "RGBA" else "RGB"
+        if source.profile.xcolor_space.strip() != {"CMYK": "CMYK", "L": "GRAY"}.get(image.mode, "RGB"):
             return image
         found = ImageCms.profileToProfile(image, source, ImageCms.createProfile("sRGB"), outputMode=mode)
     except (ImageCms.PyCMSError, OSError):
         return image  # the image is usable even with a damaged profile
-    return found if found is not None else image
+    return image if found is None else found.convert("L") if image.mode == "L" else found
 
 
 @cache

@@ -53,8 +53,8 @@ class Tables(Controller):
         Separator or aligned columns, decimal point and order of dates are found out; where that is not possible, the
         error says which option settles it: `decimal: ","`, `dates: "d/m/y"`. Empty rows, titles above the names of the
         columns and units in brackets below them are left out. `texts: ["Version"]` names columns that stay as they are
-        written. Without names (`header: false`) columns are called `Column1` and so on. Years of two digits are those
-        from 1970 to 2069.
+        written; a number that a spreadsheet only shows as `0042` is 42. Without names (`header: false`) columns are
+        called `Column1` and so on. Years of two digits are those from 1970 to 2069.
         """
         file = existing_file(context, path)
         kind = file.suffix.lower()

@@ -10,12 +10,13 @@ from typing import Any, Final
 from meshwit.plugins.video.decoding import opened_film
 
 _NAMES: Final = {
-    **{name: name for name in ("creation_time", "location", "title", "artist", "copyright", "comment")},
+    **{name: name for name in ("creation_time", "location", "title", "artist", "copyright", "comment", "date")},
+    "com.apple.quicktime.creationdate": "date",
     "com.apple.quicktime.location.iso6709": "location",
 }
 """Names in a new film, by those in the old one."""
-_DATES: Final = ("com.apple.quicktime.creationdate", "creation_time")
-"""The first is the time at the place; the second is UTC, unless the camera knows no time zone."""
+_DATES: Final = ("com.apple.quicktime.creationdate", "date", "creation_time")
+"""The first two are the time at the place, if they have one; the last is UTC, unless the camera knows no time zone."""
 
 
 def lasting_metadata(container: Any) -> dict[str, str]:
@@ -29,8 +30,9 @@ def filmed_at(file: Path) -> datetime | None:
     with opened_film(file) as (container, _):
         told = _told(container)
     for name in _DATES:
-        with suppress(KeyError, ValueError):
-            return datetime.fromisoformat(told[name]).replace(tzinfo=None)
+        if ":" in told.get(name, ""):
+            with suppress(ValueError):
+                return datetime.fromisoformat(told[name]).replace(tzinfo=None)
     return None
 
 
