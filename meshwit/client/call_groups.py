@@ -14,7 +14,8 @@ from typing import Any, Final
 
 from meshwit.client.function_calls import PackedFunction, pack_call
 from meshwit.client.streams import Entry, Stream
-from meshwit.peer.exec.grouped_calls import FIXED, FlatCalls, GroupOutcome, call_all
+from meshwit.peer.exec.grouped_calls import FlatCalls, GroupOutcome, call_all
+from meshwit.plugins.fresh_callables import FIXED
 from meshwit.plugins.python import loaded
 
 GROUP_BYTES_MAX: Final = 1 << 20

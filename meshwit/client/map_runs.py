@@ -9,12 +9,14 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from itertools import chain, islice
+from types import GeneratorType
 from typing import Any, Final, TypeAlias
 
 from meshwit.client import session
 from meshwit.client.call_groups import CallGroup
 from meshwit.client.progress_line import ProgressLine
 from meshwit.peer.exec.grouped_calls import FlatCalls
+from meshwit.plugins.fresh_callables import FIXED
 
 AHEAD_MAX: Final = 4096
 """Results that `map` computes before they are taken."""
@@ -53,6 +55,9 @@ class MapRun:
         self.more = True
         self._arity = max(1, len(inputs))
         self._arguments = iter(inputs[0]) if len(inputs) == 1 else chain.from_iterable(zip(*inputs, strict=False))
+        self._may_reuse = any(isinstance(each, GeneratorType) for each in inputs)
+        """A generator may give one object again and again, and change it in between: then each call leaves at once."""
+        self._before: list[Any] | None = None
         self._is_sized = is_sized
         self._submit = submit
         self._submit_group = submit_group
@@ -144,7 +149,13 @@ class MapRun:
                 count -= len(some)
 
     def _next(self, count: int) -> FlatCalls:
-        return FlatCalls(list(islice(self._arguments, count * self._arity)), self._arity)
+        arguments = list(islice(self._arguments, (1 if self._may_reuse else count) * self._arity))
+        if self._may_reuse:
+            parts = [part for each in arguments for part in (each if type(each) is tuple else (each,))]
+            now = [each for each in parts if type(each) not in FIXED and not callable(each)]
+            self._may_reuse = self._before is None or not set(map(id, now)).isdisjoint(map(id, self._before))
+            self._before = now if self._may_reuse else None
+        return FlatCalls(arguments, self._arity)
 
     def _end_groups(self) -> None:
         self._group, self._groups_from = 0, 2 * self._submitted

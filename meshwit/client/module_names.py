@@ -11,6 +11,9 @@ from typing import Any, Final
 
 ALL: Final = ".*"
 """Behind the name of a module or class whose attributes are set by computed names."""
+_SHOWING: Final = frozenset({"print", "display", "pprint", "debug", "info", "warning", "error", "write", "append"})
+INSIDE: Final = "[]"
+"""Behind a name whose value may be changed in place, unless it is a number or a text."""
 
 
 class ValueOrigin(enum.Enum):
@@ -54,7 +57,30 @@ def changed_names(text: str | bytes, module: str = "") -> frozenset[str]:
         for path in (_changed_by(node, module) for node in ast.walk(line)):
             if path and path[0] not in instances and (runs_later or path[0] not in own):
                 names.update(path)
+        for node in () if module else ast.walk(line):
+            names.update(name + INSIDE for handed in _handed_over(node) for name in _names_within(handed))
     return frozenset(names)
+
+
+def _handed_over(node: ast.AST) -> list[ast.expr]:
+    """Expressions whose values a statement may change under another name."""
+    match node:
+        case ast.For(target, items, body):
+            changed = {name for line in body for each in ast.walk(line) for name in _changed_by(each, "")[:1]}
+            return [] if changed.isdisjoint(_names_within(target)) else [items]
+        case ast.Expr(ast.Call(function, [first, *_])) if _SHOWING.isdisjoint(_path(function)[-1:]):
+            return [first]  # `random.shuffle(tools.ORDER)`
+        case ast.keyword("out", value):
+            return [value]
+        case ast.Attribute(ast.Call(function), ctx=ast.Store()) | ast.Subscript(ast.Call(function), ctx=ast.Store()):
+            return [function]  # `tools.find("a").size = 3`
+    return []
+
+
+def _names_within(node: ast.expr) -> Iterator[str]:
+    for each in ast.walk(node):
+        if isinstance(each, ast.Name | ast.Attribute):
+            yield each.id if isinstance(each, ast.Name) else each.attr
 
 
 def _changed_by(node: ast.AST, module: str) -> list[str]:

@@ -23,17 +23,18 @@ from pathlib import Path, PurePath
 from types import FunctionType, ModuleType
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from meshwit.client.module_names import ALL, ValueOrigin, changed_names, origins
+from meshwit.client.module_names import ALL, INSIDE, ValueOrigin, changed_names, origins
 from meshwit.client.watched_names import WatchedNames
 from meshwit.plugins.by_value import dumps_by_value
+from meshwit.plugins.fresh_callables import FIXED
+from meshwit.plugins.used_names import names_in
 
 COMPARED_BYTES_MAX: Final = 256 * 1024
 """Values other than literals are pickled for each call, to see whether they have changed. Larger ones are pickled once
 for each executor, and for each cell of a notebook."""
 SENT_BYTES_MAX: Final = 256 * 1024 * 1024
 """For one value: the program and each worker process hold it as a pickle too."""
-_FIXED: Final = frozenset({int, float, complex, str, bytes, bool, type(None)})
-_PLAIN: Final = _FIXED | {tuple, list, dict, set, frozenset}
+_PLAIN: Final = FIXED | {tuple, list, dict, set, frozenset}
 _DATA: Final = frozenset({
     "datetime", "decimal", "fractions", "pathlib", "uuid", "zoneinfo", "collections", "types", "argparse", "re",
     "configparser", "numpy", "pandas", "scipy", "sklearn", "__main__",
@@ -111,6 +112,8 @@ class ModuleSettings:
     def _search(self, modules: Mapping[str, ModuleType]) -> tuple[tuple[_Pickles, _Pickles], _Look]:
         """Go through all names: `settings` and `values`, and what to look at before the next call."""
         texts = {name: self._text_of(name, module) for name, module in modules.items()}
+        for name in [name for name, text in texts.items() if text.is_beside]:
+            self._follow_functions(modules[name])
         look = _Look(modules, WatchedNames(), [])
         settings: _Pickles = {}
         values: _Pickles = {name: {} for name, text in texts.items() if text.is_beside}
@@ -118,7 +121,7 @@ class ModuleSettings:
         imported, functions = [], []
         for module, text in texts.items():
             for space, name, value, origin in _named(modules[module], text, look.names):
-                is_watched = not isinstance(origin, ValueOrigin) or self._is_assigned(module, name)
+                is_watched = not isinstance(origin, ValueOrigin) or self._is_assigned(module, name, value)
                 if is_watched:
                     look.names.add(space, name.rpartition(".")[2], value)
                 if origin is ValueOrigin.IMPORTED:
@@ -133,9 +136,9 @@ class ModuleSettings:
                         found = values if isinstance(origin, ValueOrigin) else settings
                         found.setdefault(module, {})[name] = sent[id(value)] = data
         for module, name, value in imported:  # `from tools import LIMITS` holds the former object
-            if name in self._assigned and type(value) in _FIXED:
+            if name in self._assigned and type(value) in FIXED:
                 values[module][name] = pickle.dumps(value, 5)
-            elif id(value) in sent and type(value) not in _FIXED and _is_data(value, modules):
+            elif id(value) in sent and type(value) not in FIXED and _is_data(value, modules):
                 values[module][name] = sent[id(value)]
         for module, name, function in functions if sent else ():  # and so does `def check(x, limits=LIMITS)`
             for field, defaults in _defaults_among(function, sent):
@@ -159,11 +162,18 @@ class ModuleSettings:
     def _may_be_changed(self, module: str, name: str, value: object, own: Container[str]) -> bool:
         """True if the program's text names the value, or a field of it, where it changes something."""
         fields = getattr(value, "__dict__", ()) if type(value).__module__ in own else ()
-        return not self._assigned.isdisjoint(fields) or self._is_assigned(module, name)
+        return not self._assigned.isdisjoint(fields) or self._is_assigned(module, name, value)
 
-    def _is_assigned(self, module: str, name: str) -> bool:
+    def _is_assigned(self, module: str, name: str, value: object) -> bool:
         *_, owner, last = f"{module}.{name}".split(".")
-        return last in self._assigned or owner + ALL in self._assigned
+        is_reached = last + INSIDE in self._assigned and not _is_fixed(value)
+        return is_reached or last in self._assigned or owner + ALL in self._assigned
+
+    def _follow_functions(self, module: ModuleType) -> None:
+        """If the program changes what a function returns, that may be any value that the function names."""
+        for name, value in list(vars(module).items()):
+            if type(value) is FunctionType and name + INSIDE in self._assigned:
+                self._assigned.update(each + INSIDE for each in names_in(value.__code__))
 
     def _pickled(self, module: str, name: str, value: object, origin: Any) -> bytes:
         """The value as a pickle; empty if it stays here."""
@@ -180,7 +190,7 @@ class ModuleSettings:
         if b"numpy.random" in data or b"\x06random\x94\x8c\x06Random" in data:
             _tell_once(f"{module}.{name} holds a random generator, from which each process draws the same numbers")
         is_large = len(data) > COMPARED_BYTES_MAX and not (is_literal and type(value) in _PLAIN)
-        if not data or is_large or type(value) in _FIXED:
+        if not data or is_large or type(value) in FIXED:
             self._kept[module, name] = value, data
         return data
 
@@ -236,21 +246,21 @@ def _is_fixed(value: object) -> bool:
     """True if a value cannot change, or crosses by its name."""
     if isinstance(value, tuple | frozenset):
         return all(map(_is_fixed, value))
-    return type(value) in _FIXED or isinstance(value, type | PurePath | re.Pattern)
+    return type(value) in FIXED or isinstance(value, type | PurePath | re.Pattern)
 
 
 def _defaults_among(function: FunctionType, ids: Container[int]) -> Iterator[tuple[str, object]]:
     """The fields with default arguments of a function that hold one of these objects, and no sentinel."""
     by_name = (function.__kwdefaults__ or {}).values()
     for field, values in (("__defaults__", function.__defaults__ or ()), ("__kwdefaults__", by_name)):
-        if any(id(each) in ids and type(each) not in _FIXED for each in values) and object not in map(type, values):
+        if any(id(each) in ids and type(each) not in FIXED for each in values) and object not in map(type, values):
             yield field, getattr(function, field)
 
 
 def _is_data(value: Any, own: Container[str], depth: int = 3) -> bool:
     """False for what belongs to a process, or counts by its identity: a registry of functions, a sentinel."""
     kind = type(value)
-    if kind in _FIXED or kind is range:
+    if kind in FIXED or kind is range:
         return True
     if isinstance(value, tuple | list | dict | set | frozenset):
         parts = value.values() if isinstance(value, dict) else value
@@ -295,6 +305,8 @@ def _read(file: str | None) -> bytes:
 
 @cache
 def _main_text() -> bytes:
+    if sys.argv[:1] == ["-c"] and len(sys.orig_argv) > len(sys.argv):
+        return os.fsencode(sys.orig_argv[-len(sys.argv)])
     return _read(getattr(sys.modules["__main__"], "__file__", None))
 
 

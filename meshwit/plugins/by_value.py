@@ -17,9 +17,9 @@ import sys
 import weakref
 from collections import ChainMap
 from collections.abc import Callable
-from functools import cache, lru_cache
+from functools import cache, lru_cache, singledispatch
 from types import CodeType, FunctionType
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from meshwit.lazy import lazy_module
 from meshwit.plugins.used_names import names_in, names_in_queries, submodules
@@ -27,6 +27,7 @@ from meshwit.plugins.used_names import names_in, names_in_queries, submodules
 cloudpickle = lazy_module("cloudpickle")
 _WITHOUT_REFERENCES: Final = 2
 """Version of marshal's format in which equal code gives equal bytes."""
+_DISPATCHING: Final = cast(FunctionType, singledispatch(repr)).__code__
 _OF_MODULE: Final = ("__package__", "__name__", "__path__", "__file__")
 
 
@@ -117,6 +118,9 @@ def _pickler(reducers: tuple[tuple[type, Callable[[Any], Any]], ...]) -> Any:
             if isinstance(value, type):
                 _is_defined_here.setdefault(value, True)
                 return make, arguments, (set_state, state), None, None, set_up_class
+            if isinstance(value, FunctionType) and value.__code__ is _DISPATCHING:
+                parts = vars(value)
+                return singledispatch, (parts["__wrapped__"],), dict(parts["registry"]), None, None, register_all
             if isinstance(value, FunctionType):
                 _add_unseen(value, state[1])
             return reduced
@@ -125,13 +129,24 @@ def _pickler(reducers: tuple[tuple[type, Callable[[Any], Any]], ...]) -> Any:
 
 
 _is_defined_here: weakref.WeakKeyDictionary[type, bool] = weakref.WeakKeyDictionary()
+_given_names: weakref.WeakKeyDictionary[type, set[str]] = weakref.WeakKeyDictionary()
 
 
 def set_up_class(kind: type, pickled: tuple[Callable[[type, Any], object], Any]) -> None:
     """Give a class that is being read its methods, unless it is one of this process: they would be old copies."""
     set_state, state = pickled
     if not _is_defined_here.setdefault(kind, False):
+        for name in _given_names.get(kind, set()) - state[0].keys():  # the program has deleted it
+            if name in vars(kind):
+                delattr(kind, name)
+        _given_names[kind] = set(state[0])
         set_state(kind, state)
+
+
+def register_all(function: Any, registry: dict[type, Callable[..., Any]]) -> None:
+    """Give a function with `functools.singledispatch` its implementations."""
+    for kind, implementation in registry.items():
+        function.register(kind, implementation)
 
 
 def _add_unseen(function: FunctionType, slots: dict[str, Any]) -> None:

@@ -28,6 +28,7 @@ from meshwit.plugins.annotations import Array, Object, String
 from meshwit.plugins.by_value import FUNCTIONS, dumps_by_value
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
+from meshwit.plugins.fresh_callables import fresh
 
 TRACEBACK_LINES: Final = 12
 ALONE_BYTES_MAX: Final = 64 * 1024 * 1024
@@ -115,7 +116,7 @@ def _own(buffer: Buffer | Blob) -> Buffer:
 
 
 def function_of(code: object) -> Callable[..., Any]:
-    """The function that its code defines: the same one for each call, so that it keeps what it holds."""
+    """The function that its code defines: the same one for each call, so that it keeps its global variables."""
     if not isinstance(code, bytes | Blob):
         raise ValueError("code is bytes or a blob")
     found: Callable[..., Any] = _small_function(code) if isinstance(code, bytes) else _large_function(code)
@@ -124,12 +125,12 @@ def function_of(code: object) -> Callable[..., Any]:
 
 @lru_cache(SMALL_FUNCTIONS_MAX)
 def _small_function(code: bytes) -> Any:
-    return FUNCTIONS.load(code)
+    return fresh(FUNCTIONS.load(code))
 
 
 @lru_cache(LARGE_FUNCTIONS_MAX)
 def _large_function(code: Blob) -> Any:
-    return FUNCTIONS.load(code.read())
+    return fresh(FUNCTIONS.load(code.read()))
 
 
 def pickled_result(value: object) -> tuple[bytes, list[memoryview]]:

@@ -76,15 +76,94 @@ import builtins
 builtins.display = repr
 assert list(meshwit.map(lambda x: display(x), [7])) == [None]
 """
+BOUND = """
+import functools, numpy as np, helpers
+
+class Simulation:
+    def __init__(self, size):
+        self.steps, self.field = 0, np.zeros(size)
+    def run(self, _):
+        self.steps += 1
+        self.field += 1
+        return self.steps, self.field[-1]
+    __call__ = run
+
+with meshwit.Executor() as executor:
+    assert {executor.submit(Simulation(3).run, 0).result() for _ in range(12)} == {(1, 1)}
+    assert set(executor.map(Simulation(500_000), range(12))) == {(1, 1)}
+    assert set(executor.map(functools.partial(Simulation.run, Simulation(3)), range(3000))) == {(1, 1)}
+    assert set(executor.map(functools.partial(helpers.count, []), range(3000))) == {1}
+"""
+REUSED = """
+def settings():
+    one = {}
+    for one["n"] in range(300):
+        yield one
+
+assert list(meshwit.map(lambda each: each["n"], settings())) == list(range(300))
+assert list(meshwit.map(lambda pair: pair[1]["n"], ((0, each) for each in settings()))) == list(range(300))
+"""
+IN_PLACE = """
+import random, numpy as np, helpers
+for each in helpers.RUNS:
+    each.size = 9
+helpers.find("a").size = 8
+random.Random(1).shuffle(helpers.ORDER)
+np.add(helpers.WEIGHTS, 1, out=helpers.WEIGHTS)
+print(helpers.PROCESS)
+assert list(meshwit.map(helpers.now, [0])) == [helpers.now(0)] == [(9, 8, helpers.ORDER, 1)]
+assert list(meshwit.map(lambda _: helpers.PROCESS, [0])) != [helpers.PROCESS]
+"""
+DISPATCH = """
+import functools
+
+@functools.singledispatch
+def size(value):
+    return 1
+
+@size.register
+def _(values: list):
+    return sum(map(size, values))
+
+assert list(meshwit.map(size, ["a", [1, [2, 3]]])) == [1, 3]
+"""
+DELETED = """
+class Model:
+    extra = 1
+
+with meshwit.Executor(1) as executor:
+    assert executor.submit(getattr, Model, "extra", 0).result() == 1
+    del Model.extra
+    assert executor.submit(getattr, Model, "extra", 0).result() == 0
+"""
+HELPERS = """
+import os, types, numpy as np
+RUNS = [types.SimpleNamespace(size=1)]
+NAMED = dict(a=types.SimpleNamespace(size=1))
+ORDER = list(range(9))
+WEIGHTS = np.zeros(2)
+PROCESS = [os.getpid()]
+
+def find(name):
+    return NAMED[name]
+def now(_):
+    return RUNS[0].size, NAMED["a"].size, ORDER, WEIGHTS[0]
+def count(seen, item):
+    seen.append(item)
+    return len(seen)
+def text(name):
+    with open(name) as file:
+        return file.read()
+"""
+PROGRAMS = {
+    "moves": MOVES, "own class": OWN_CLASS, "style": STYLE, "query": QUERY, "submodule": SUBMODULE, "display": DISPLAY,
+    "bound": BOUND, "reused": REUSED, "in place": IN_PLACE, "dispatch": DISPATCH, "deleted": DELETED,
+}  # fmt: skip
 
 
-@pytest.mark.parametrize(
-    "text",
-    [MOVES, OWN_CLASS, STYLE, QUERY, SUBMODULE, DISPLAY],
-    ids=["moves", "own class", "style", "query", "submodule", "display"],
-)
+@pytest.mark.parametrize("text", PROGRAMS.values(), ids=PROGRAMS)
 def test_tasks_find_the_program_as_it_is(tmp_path, text):
-    (tmp_path / "helpers.py").write_text("def text(name):\n    with open(name) as file:\n        return file.read()\n")
+    (tmp_path / "helpers.py").write_text(HELPERS)
     done = subprocess.run(
         [sys.executable, "-c", "import meshwit\n" + text], cwd=tmp_path, capture_output=True, text=True, timeout=120,
         env=os.environ | {"PYTHONPATH": str(ROOT), "MESHWIT_HOME": str(tmp_path / "home")},

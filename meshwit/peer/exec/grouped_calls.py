@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple
 
 from meshwit.peer.exec.foreign_files import ForeignFiles
 from meshwit.peer.exec.output_capture import take_output
+from meshwit.plugins.fresh_callables import FIXED, fresh
 from meshwit.plugins.python import function_of, loaded, pickled_reason, pickled_result
 
 GROUP_S_MAX: Final = 0.1
@@ -20,8 +21,6 @@ PRINTED_MAX: Final = 4096
 """Characters of output after which they go back too: that of one task is limited."""
 WRITE_S_MIN: Final = 6e-7
 """A shorter call cannot have printed, and asking the system would take longer than the call."""
-FIXED: Final = frozenset({int, float, complex, str, bytes, bool, type(None)})
-"""Types of values that no call can change. Others are pickled one by one, so that no two calls share them."""
 
 
 @dataclass(slots=True)
@@ -56,10 +55,11 @@ def call_all(function: Callable[..., Any], code: bytes | None, calls: Iterable[A
 
     Args:
         function: unless `code` has it by value.
-        calls: for each a tuple of its arguments, or a list of its pickle and buffers.
+        calls: for each a tuple of its arguments, or a list of its pickle and buffers, so that no two calls share
+            a value that they can change.
         first: place of the first in its `map`, for what they print.
     """
-    function = function if code is None else function_of(code)
+    function = fresh(function) if code is None else function_of(code)
     values: list[Any] = []
     printed: list[str] = []
     failure = None
