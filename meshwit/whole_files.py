@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import os
 import stat
+import sys
 import uuid
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -47,6 +48,9 @@ def whole_file(
 
 def rename_to_new(file: Path, target: Path) -> None:
     """Give a file a name that no other has. Raises FileExistsError, and OSError as for a target on another disk."""
+    if sys.platform == "win32":  # replaces nothing there
+        file.rename(target)
+        return
     try:
         os.link(file, target)
     except OSError as reason:

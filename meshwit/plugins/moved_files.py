@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path, PurePath
 
 from meshwit.plugins.context import Context
-from meshwit.plugins.owned_files import existing_file, inside, make_folder, shown_path
+from meshwit.plugins.owned_files import composed, existing_file, inside, make_folder, shown_path
 from meshwit.whole_files import rename_to_new, whole_file
 
 
@@ -42,12 +42,14 @@ def move(context: Context, path: str, target: str) -> str:
     if context.led_on and there.is_file() and not inside(context, path).exists():
         return shown_path(context, there)
     source = _own_entry(context, path)
-    if there.exists() and there.samefile(source) and there != source:
-        if context.led_on and source.stat().st_nlink > 1:  # it had got its new name, and not lost the old one
+    if there.exists() and there.samefile(source):
+        is_alike = composed(there.name).casefold() == composed(source.name).casefold()
+        if is_alike and there.parent.samefile(source.parent):
+            if there.name != source.name:  # `a.JPG` to `a.jpg`
+                return shown_path(context, source.replace(there))
+        elif context.led_on:  # it had got its new name, and not lost the old one
             source.unlink()
             return shown_path(context, there)
-        if there.name != source.name and there.name.casefold() == source.name.casefold():  # `a.JPG` to `a.jpg`
-            return shown_path(context, source.replace(there))
     with _new_file(context, source, target) as file:
         try:
             rename_to_new(source, file)
@@ -92,8 +94,8 @@ def _new_file(context: Context, source: Path, target: str) -> Iterator[Path]:
     """The place for a file, which is free. Another program may still take it: the block must not replace a file."""
     place = _place(context, source.name, target)
     make_folder(target, place)
-    if context.led_on and place.is_file() and not place.stat().st_size:  # left by a call that was interrupted
-        place.unlink()
+    if context.led_on and place.is_file() and not place.stat().st_size and not place.samefile(source):
+        place.unlink()  # left by a call that was interrupted
     try:
         if os.path.lexists(place):
             raise FileExistsError
