@@ -205,7 +205,7 @@ def _print_plan(lines: list[str], options: RunOptions) -> None:
 def _print_left(job: str, options: RunOptions) -> None:
     """Print the id of a detached job: on stdout the id alone."""
     print(json.dumps({"state": "running", "id": job}) if options.as_json else job)
-    if not options.quiet or options.out != Path():
+    if not options.quiet:
         print("\n".join(ways_back(job, options.out)), file=sys.stderr)
 
 

@@ -18,7 +18,7 @@ import meshwit
 folder, names = pathlib.Path(sys.argv[1]), sys.argv[2:]
 
 def meet(_):
-    (folder / os.environ["HOSTNAME"]).touch()
+    (folder / os.environ["HOSTNAME"]).mkdir(exist_ok=True)
     while not all((folder / name).exists() for name in names):
         time.sleep(0.02)
     return os.environ["HOSTNAME"]
