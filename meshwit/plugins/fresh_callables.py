@@ -24,7 +24,15 @@ FIXED: Final = frozenset({int, float, complex, str, bytes, bool, type(None)})
 
 def fresh(function: Function) -> Function:
     """The function, which finds its bound data as they are now in each call."""
-    return _FreshCalls(function) if _has_data(function) else function
+    if not _has_data(function):
+        return function
+    try:
+        copy = _copier(function)
+        if copy() is function:  # it goes by its name, as those of numpy
+            return function
+    except Exception:  # it holds what only cloudpickle can write, such as a `property`
+        return function
+    return lambda *arguments, **named: copy()(*arguments, **named)
 
 
 def _has_data(value: Any) -> bool:
@@ -35,36 +43,26 @@ def _has_data(value: Any) -> bool:
     return not (type(value) in FIXED or isinstance(value, _SHARED))
 
 
-class _FreshCalls:
-    """Holds a callable as a pickle, and reads it for each call."""
+def _copier(function: Function) -> Callable[[], Function]:
+    """A function that returns a copy of the callable, which it holds as a pickle. Raises the errors of pickling."""
+    shared: list[object] = []
+    buffers: list[pickle.PickleBuffer] = []
 
-    def __init__(self, function: Function) -> None:
-        shared: list[object] = []
-        buffers: list[pickle.PickleBuffer] = []
+    class Writer(pickle.Pickler):
+        def persistent_id(self, value: object) -> int | None:
+            if not isinstance(value, _SHARED) and type(value).__name__ != "memmap":  # calls write to its file
+                return None
+            shared.append(value)
+            return len(shared) - 1
 
-        class Writer(pickle.Pickler):
-            def persistent_id(self, value: object) -> int | None:
-                if not isinstance(value, _SHARED) and type(value).__name__ != "memmap":  # calls write to its file
-                    return None
-                shared.append(value)
-                return len(shared) - 1
+    class Reader(pickle.Unpickler):
+        def persistent_load(self, place: int) -> object:
+            return shared[place]
 
-        class Reader(pickle.Unpickler):
-            def persistent_load(self, place: int) -> object:
-                return shared[place]
-
-        file = io.BytesIO()
-        self._read: Callable[[], Function]
-        try:
-            Writer(file, 5, buffer_callback=buffers.append).dump(function)
-        except Exception:  # it holds what only cloudpickle can write, such as a `property`
-            self._read = lambda: function
-        else:
-            head, copies = file.getvalue(), [_copies_of(each.raw()) for each in buffers]
-            self._read = lambda: Reader(io.BytesIO(head), buffers=[copy() for copy in copies]).load()
-
-    def __call__(self, /, *arguments: Any, **named: Any) -> Any:
-        return self._read()(*arguments, **named)
+    file = io.BytesIO()
+    Writer(file, 5, buffer_callback=buffers.append).dump(function)
+    head, copies = file.getvalue(), [_copies_of(each.raw()) for each in buffers]
+    return lambda: Reader(io.BytesIO(head), buffers=[copy() for copy in copies]).load()
 
 
 def _copies_of(data: memoryview) -> Callable[[], Any]:
