@@ -74,7 +74,8 @@ def test_a_killed_peer_repeats_its_last_write_at_most(tmp_path, monkeypatch, cou
     work = tmp_path / "work"
     work.mkdir()
     monkeypatch.chdir(work)
-    (work / "append.wit").write_text(APPENDS)
+    steps = 400
+    (work / "append.wit").write_text(APPENDS.replace(str(STEPS), str(steps)))
     written = work / "lines.txt"
 
     with Netlab(count) as lab:
@@ -90,7 +91,7 @@ def test_a_killed_peer_repeats_its_last_write_at_most(tmp_path, monkeypatch, cou
                 desk.up("--open")
                 desk.wait_until_up()
             wait_for(lambda: "completed" in desk.tell("status", id), "the job is completed", *made, patience_s=120)
-            assert written.read_text().splitlines() == [str(number) for number in range(STEPS)]
+            assert written.read_text().splitlines() == [str(number) for number in range(steps)]
         finally:
             for each in made:
                 each.stop()
