@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from meshwit import events
 from meshwit.lang.control import Failure
-from meshwit.shown_texts import one_line
+from meshwit.shown_texts import count_text, one_line
 
 SHOWN_MAX: Final = 5
 """Skipped items that are shown one by one; `--json` names all up to `KEPT_MAX`."""
@@ -67,7 +67,7 @@ class JobIncidents:
         skipped = [each for each in self.skipped if error is None or each.item != error.item]
         count = self.skipped_count - len(self.skipped) + len(skipped)
         if count:
-            yield f"{_count(count, 'item')} failed and {'was' if count == 1 else 'were'} skipped:"
+            yield f"{count_text(count, 'item')} failed and {'was' if count == 1 else 'were'} skipped:"
             for failure in skipped[:SHOWN_MAX]:
                 yield f"  {_item(failure)}: {one_line(failure.message, 200)}"
             if count > SHOWN_MAX:
@@ -77,12 +77,12 @@ class JobIncidents:
         """The other incidents for people."""
         for peer, (count, message) in self.retried.items():
             where = f" on {one_line(peer, 60)}" if peer else ""
-            yield f"tried again after {_count(count, 'failure')}{where}: {one_line(message, 200)}"
+            yield f"tried again after {count_text(count, 'failure')}{where}: {one_line(message, 200)}"
         for event in self.warnings.values():
             yield f"line {event.line}: {one_line(event.message, 300)}: {one_line(event.help, 300)}"
         if self.rewritten:
             were, have = ("was", "has") if self.rewritten_count == 1 else ("were", "have")
-            many = f"{_count(self.rewritten_count, 'file')} {were} written more than once"
+            many = f"{count_text(self.rewritten_count, 'file')} {were} written more than once"
             yield f"{many}, and {have} what came last; to keep all, join it and write it once:"
             for path, count in islice(self.rewritten.items(), SHOWN_MAX):
                 yield f"  {one_line(path, 200)}: {count:,} times"
@@ -122,7 +122,3 @@ def _item(failure: Failure) -> str:
     text = f" ({one_line(failure.item_text, 60)})" if failure.item_text else ""
     where = f" on {one_line(failure.peer, 60)}" if failure.peer else ""
     return f"item {failure.item}{text}{where}"
-
-
-def _count(count: int, noun: str) -> str:
-    return f"{count:,} {noun}" if count == 1 else f"{count:,} {noun}s"

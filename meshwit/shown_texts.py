@@ -17,3 +17,8 @@ def one_line(text: str, chars_max: int) -> str:
     joined = " ".join(filter(None, map(str.strip, lines)))  # other blanks stay: they may be those of a file's name
     cut = len(text) > 4 * chars_max or len(joined) > chars_max
     return f"{joined[: chars_max - 1]}…" if cut else joined
+
+
+def count_text(count: int, noun: str, nouns: str = "") -> str:
+    """`1 error`, `2 errors`."""
+    return f"{count:,} {noun if count == 1 else nouns or f'{noun}s'}"

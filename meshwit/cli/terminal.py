@@ -6,6 +6,7 @@ import os
 from typing import TextIO
 
 from meshwit.bench.durations import duration_text as duration_text
+from meshwit.shown_texts import count_text as count_text
 from meshwit.shown_texts import harmless as harmless
 from meshwit.shown_texts import one_line as one_line
 
@@ -28,8 +29,3 @@ def wants_color(stream: TextIO) -> bool:
 def painted(text: str, color: str, stream: TextIO) -> str:
     """The text in a colour, if the stream supports it. Colour only repeats what the words say."""
     return f"{_CODES[color]}{text}{_RESET}" if wants_color(stream) else text
-
-
-def count_text(count: int, noun: str, nouns: str = "") -> str:
-    """`1 error`, `2 errors`."""
-    return f"{count:,} {noun if count == 1 else nouns or f'{noun}s'}"

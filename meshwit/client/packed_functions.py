@@ -11,11 +11,12 @@ from collections.abc import Callable
 from types import FunctionType, ModuleType
 from typing import Any, Final, Generic, TypeVar
 
+from meshwit.plugins.fresh_callables import FIXED
 from meshwit.plugins.used_names import names_in
 
 P = TypeVar("P")
 REMEMBERED_MAX: Final = 64
-_CONSTANT: Final = frozenset({int, float, complex, str, bytes, bool, type(None), ModuleType})
+_CONSTANT: Final = FIXED | {ModuleType}
 _MAIN: Final = ("__main__", "__mp_main__")
 _ABSENT: Final = object()
 
