@@ -412,7 +412,7 @@ class Leadership:
         self._effects.add(do.StepDown(notice.job, notice.term))
         standbys, cancelled = job.standbys, job.cancelled or job.outcome is JobState.CANCELLED
         written = {} if job.replicas.unwritable else dict(job.versions)
-        later = frozenset(log for log in job.versions if log[0] > job.term.epoch)
+        later = frozenset(log for log in job.versions if log[0] >= job.term.epoch and log != job.term.log)
         self._follow(notice, job, now, took_over=False)
         job.versions = job.versions | written  # what is on its way to the disk is there when it is read
         job.coming = dict(job.versions)

@@ -113,7 +113,7 @@ class ReplicationService:
         self._timer = WakeUpTimer(self.core, self._perform, wall)
         self._expire_timer: asyncio.TimerHandle | None = None
         self._bases: dict[str, Versions] = {}
-        """Records with which a job that has ended is led on, where these are not all."""
+        """Records with which a resumed job is led on, where these were chosen; logs that came since are left out."""
 
     @property
     def notice(self) -> str:
@@ -230,20 +230,23 @@ class ReplicationService:
             return False
         tracked = self.core.jobs.get(job)
         decided: list[DecisionRecord] = []
+        basis: Versions | None = None
         if tracked is not None and tracked.is_over:
             if to_end or tracked.state is FailoverState.CLOSING:
                 raise LookupError("it has ended")
             reopening = await self.stored_jobs.reopening(job, tracked.outcome, items)
-            self._bases[job] = reopening.basis
+            basis = tracked.versions | reopening.basis
             decided += reopening.decisions
         elif spec.submitter == self.me and not to_end:
-            self._bases[job] = await self.stored_jobs.without_later(job, self.me)
+            basis = await self.stored_jobs.basis_for(job, self.me)
         if to_end:  # unread: its records may be of types that this device does not have
             self._perform(self.core.resume(job, 0.0, spec.standbys, self._loop.time(), to_end=True))
             await asyncio.sleep(0)  # `_end_cancelled`
             return self.is_over(job)
         replay = await self.stored_jobs.replay(job)
         decided += decisions(replay) if decisions is not None else []
+        if basis is not None:
+            self._bases[job] = basis
         self._perform(self.core.resume(job, replay.elapsed, spec.standbys, self._loop.time()))
         self._recorder.add(job, [PauseRecord(False), *decided])  # a person who resumes a paused job wants it to run
         return True
@@ -360,8 +363,9 @@ class ReplicationService:
         self._timer.arm()
 
     def _take_over(self, effect: do.TakeOver) -> None:
-        versions = self.core.jobs[effect.job].versions | self._bases.pop(effect.job, {})
-        versions |= dict.fromkeys(effect.without, 0)
+        held = self.core.jobs[effect.job].versions
+        chosen = self._bases.pop(effect.job, held) | dict.fromkeys(effect.without, 0)
+        versions = {log: min(count, chosen.get(log, 0)) for log, count in held.items()}
         self._takeovers.take_over(effect, versions, self.me)
         if effect.cancelled:
             self._loop.call_soon(self._end_cancelled, effect.job, effect.term)

@@ -139,9 +139,9 @@ class StoredJobs:
         """All that the logs say. Raises StoreError and CodecError."""
         return await self._disk.run(replay_of, self._disk.store, job, self._codec)
 
-    async def without_later(self, job: str, leader: PeerId) -> Versions:
-        """See `History.without_later`. Raises StoreError."""
-        return await self._disk.run(lambda: self._disk.store.history(job).without_later(leader))
+    async def basis_for(self, job: str, leader: PeerId) -> Versions:
+        """See `History.basis_for`. Raises StoreError."""
+        return await self._disk.run(lambda: self._disk.store.history(job).basis_for(leader))
 
     async def reopening(self, job: str, outcome: JobState | None, items: Collection[int] | None) -> Reopening:
         """Find where a job that has ended is opened again. Raises StoreError, and LookupError if nothing of it is to be

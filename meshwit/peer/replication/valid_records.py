@@ -174,17 +174,18 @@ class History:
         counts = [*([first] if first is not None else []), *named]
         return [(log, self.count(log), count) for log, count in counts if self.count(log) < count]
 
-    def without_later(self, leader: PeerId) -> Versions:
-        """Logs, with the count 0, that `leader` leaves out when it leads on: those after its own log, if it had gone
-        on alone there and got as far as they did. Its answers may be of files, and these have changed."""
-        named = self._named_counts()
-        own = next((at for at in reversed(range(len(named))) if named[at][0][1] == leader), None)
+    def basis_for(self, leader: PeerId) -> Versions:
+        """Records that `leader` leads on from. All logs of higher terms than its own latest one are left out if it had
+        gone on alone and got as far as the view did: its answers may be of files, and these have changed."""
+        own = max((log for log in self._logs if log[1] == leader), key=self.term, default=None)
         if own is None:
-            return {}
-        log, cut = named[own]
-        alone = self._logs[log].answered(self.count(log)) - self._logs[log].answered(cut)
-        later = {other: self._logs[other].answered(count) for other, count in named[own + 1 :]}
-        return dict.fromkeys(later, 0) if alone and alone >= sum(later.values()) else {}
+            return self.versions
+        mine, viewed = self._answer_counts(own), self._answer_counts(self.head)
+        alone = sum(max(0, count - viewed.get(log, 0)) for log, count in mine.items())
+        later = sum(max(0, count - mine.get(log, 0)) for log, count in viewed.items())
+        if not alone or alone < later:
+            return self.versions
+        return {log: count for log, count in self.versions.items() if not self.term(own) < self.term(log)}
 
     # --- consistent records outside the view -------------------------------------------------------------------------
 
@@ -245,15 +246,23 @@ class History:
     def _named_counts(self) -> list[tuple[LogId, int]]:
         """Lineage with the counts that the children name."""
         if self._lineage is None:
-            self._lineage = [] if self.head is None else [self.head]
-            while self._lineage:
-                parent = self._parent(self._lineage[-1])
-                if parent is None or parent[0] not in self._logs:
-                    break
-                self._lineage.append(parent[0])
-            self._lineage.reverse()
-        named = [(log, self._logs[child].basis[log]) for log, child in pairwise(self._lineage)]
-        return named + [(log, self.count(log)) for log in self._lineage[-1:]]
+            self._lineage = self._lineage_of(self.head)
+        return self._with_counts(self._lineage)
+
+    def _lineage_of(self, log: LogId | None) -> list[LogId]:
+        """A log after its ancestors that are held."""
+        lineage = [] if log is None else [log]
+        while lineage and (parent := self._parent(lineage[-1])) is not None and parent[0] in self._logs:
+            lineage.append(parent[0])
+        return lineage[::-1]
+
+    def _with_counts(self, lineage: list[LogId]) -> list[tuple[LogId, int]]:
+        named = [(log, self._logs[child].basis[log]) for log, child in pairwise(lineage)]
+        return named + [(log, self.count(log)) for log in lineage[-1:]]
+
+    def _answer_counts(self, last: LogId | None) -> Versions:
+        """Answers that the leader of a log goes by, for each log of its lineage."""
+        return {log: self._logs[log].answered(count) for log, count in self._with_counts(self._lineage_of(last))}
 
     def _fits(self, log: LogId, number: int, cuts: Versions) -> bool:
         held = self._logs.get(log)

@@ -52,10 +52,24 @@ def test_a_successor_goes_on_from_the_part_that_it_had():
 def test_a_leader_that_went_on_alone_leaves_out_those_who_got_no_further():
     """Its answers may be of files that it has changed; those after it may have stopped for want of these files."""
     further = history(logs(a1=(began(), "A0 A1 A2 A3"), b2=(began("a1:2"), "A0")))
-    assert further.without_later(peer("a")) == {log("b2"): 0}
-    assert further.without_later(peer("b")) == {}
-    assert history(logs(a1=(began(), "A0 A1"), b2=(began("a1:2"), "A0 A1"))).without_later(peer("a")) == {}
-    assert history(logs(a1=(began(), "A0 A1"), b2=(began("a1:3"), ""))).without_later(peer("a")) == {}
+    assert further.basis_for(peer("a")) == {log("a1"): 5}
+    assert further.basis_for(peer("b")) == further.basis_for(peer("c")) == further.versions
+    overtaken = history(logs(a1=(began(), "A0 A1"), b2=(began("a1:2"), "A0 A1")))
+    assert overtaken.basis_for(peer("a")) == overtaken.versions
+    never_alone = history(logs(a1=(began(), "A0 A1"), b2=(began("a1:3"), "")))
+    assert never_alone.basis_for(peer("a")) == never_alone.versions
+
+
+def test_a_leader_that_went_on_alone_leaves_out_both_standbys_that_took_over():
+    both = history(logs(a1=(began(), "A0 A1 A2"), b2=(began("a1:2", rank=1), ""), c2=(began("a1:2", rank=2), "")))
+    assert both.basis_for(peer("a")) == {log("a1"): 4}
+
+
+def test_a_leader_keeps_its_own_log_that_no_successor_has_seen():
+    unseen = history(
+        logs(a1=(began(), "A0"), b2=(began("a1:2"), ""), a3=(began("a1:2"), "A0 A1"), c4=(began("a1:2", "b2:1"), ""))
+    )
+    assert unseen.basis_for(peer("a")) == {log("a1"): 2, log("b2"): 1, log("a3"): 3}
 
 
 def test_of_two_successors_of_one_epoch_the_higher_rank_counts():
