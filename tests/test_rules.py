@@ -71,6 +71,7 @@ SHELLS = {
     "meshwit/peer/leader/leader_service.py",
     "meshwit/peer/leader/running_job.py",
     "meshwit/peer/leader/lanes_reporter.py",
+    "meshwit/peer/leader/held_messages.py",
     "meshwit/peer/leader/long_work.py",
     "meshwit/peer/leader/worker_messenger.py",
     "meshwit/peer/leader/worker_reports.py",

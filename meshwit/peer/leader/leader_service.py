@@ -40,6 +40,7 @@ from meshwit.peer.leader.effects import (
 )
 from meshwit.peer.leader.ended_jobs import EndedJobs
 from meshwit.peer.leader.explanations import explain, outcome_of
+from meshwit.peer.leader.held_messages import HeldMessages
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.journal import Answer, Journal
 from meshwit.peer.leader.lanes_reporter import LanesReporter
@@ -118,7 +119,8 @@ class LeaderService:
         self._steps: dict[int, RunningJob] = {}
         self._origins = BlobOrigins()
         self._messenger = WorkerMessenger(me, codec, store, send, self._origins.of_all, self.heard, stored, owners)
-        self._long_work = LongWork(self._messenger, self.heard, self.perform)
+        self._held = HeldMessages(self._messenger, self.heard, self.perform)
+        self._long_work = LongWork()
         self._reports = WorkerReports(
             me, codec, fetch, self._origins, self.workers, self._steps, self.heard, self.perform
         )  # fmt: skip
@@ -128,6 +130,7 @@ class LeaderService:
         """Cancel all jobs."""
         for job in list(self.jobs):
             self.cancel(job)
+        self._held.close()
         self._long_work.close()
         self._messenger.close()
         self._lanes_reporter.close()
@@ -284,7 +287,7 @@ class LeaderService:
                 case Assign():
                     self._assign(effect)
                 case SendToWorker(peer=peer, message=message):
-                    if not self._long_work.holds(message.step, effect):
+                    if not self._held.holds(message.step, effect):
                         self._messenger.send(peer, message)
                 case StepOver(step=step, activity=activity, seen=seen, items=items, lengths=lengths):
                     self._steps.pop(step, None)
@@ -343,18 +346,18 @@ class LeaderService:
         job.ended.set()
 
     def _forget(self, step: int) -> None:
-        self._long_work.forget(step)
+        self._held.forget(step)
         self._messenger.forget(step)
 
     def _prepare(self, job: RunningJob, effect: PrepareStep) -> None:
         self._steps[effect.step] = job
-        if self._long_work.holds(effect.step, effect) or self._long_work.delays(job, effect):
+        if self._held.holds(effect.step, effect) or self._held.delays(job, effect):
             return
         worker = self.workers.get(effect.peer)
         self._messenger.open(job, effect, same_person=worker is not None and worker.own)
 
     def _assign(self, effect: Assign) -> None:
-        if self._long_work.holds(effect.step, effect):
+        if self._held.holds(effect.step, effect):
             return
         unsendable = self._messenger.assign(effect)
         if unsendable is not None:
