@@ -46,6 +46,8 @@ A job that is shared out before the others are linked begins alone, and a short 
 network are linked within a quarter of a second. Slower ones join while the job runs. A peer that has nobody to wait for
 does not wait.
 """
+OTHER_PEER_WITHIN_S: Final = 8.0
+"""Longest wait for another peer that holds the profile and does not answer: it is starting or stopping."""
 LOOK_WITHIN_S: Final = 1.0
 STOP_WITHIN_S: Final = 8.0
 """Limit for a clean stop, as for Ctrl-C at `meshwit up`. Usually it takes some tenths of a second; a client or an
@@ -225,16 +227,22 @@ class InProcessPeerBlock:
         folder = member_folder()
         if folder is None:
             return None
-        self._peer = InProcessPeer(folder)
-        try:
-            mesh = self._peer.start()
-        except (UpError, PeerError) as error:
-            hint = f" ({error.hint})" if error.hint else ""
-            say(harmless(f"cannot take part in the mesh: {error.message}{hint}"))
-            self.end()
-            return None
-        say(harmless(f"no peer runs here: this command joins {mesh.name} while it runs"))
-        return self._peer.client
+        until = time.monotonic() + OTHER_PEER_WITHIN_S
+        while True:
+            self._peer = InProcessPeer(folder)
+            try:
+                mesh = self._peer.start()
+                say(harmless(f"no peer runs here: this command joins {mesh.name} while it runs"))
+                return self._peer.client
+            except (UpError, PeerError) as error:
+                self.end()
+                if not _is_held(error) or time.monotonic() > until:
+                    hint = f" ({error.hint})" if error.hint else ""
+                    say(harmless(f"cannot take part in the mesh: {error.message}{hint}"))
+                    return None
+            time.sleep(WAIT_SLICE_S)
+            if (client := control_client.first_peer()) is not None:
+                return client
 
     def wait_for_others(self) -> None:
         """Wait while the peer leads anything for other programs of this device that would end with it."""
@@ -274,7 +282,7 @@ def ensure_peer(say: Callable[[str], None] = lambda _text: None) -> ControlClien
     """The peer of this process, started if needed; None if this device is in no mesh, or the start fails.
 
     For use when no peer of the device answers. A peer that was killed does not hinder the start: its lock is free, and
-    the new peer writes its own `control.json`.
+    the new peer writes its own `control.json`. One that is just starting is waited for, and used instead.
 
     Args:
         say: receives messages for the person, one line each.
@@ -282,6 +290,11 @@ def ensure_peer(say: Callable[[str], None] = lambda _text: None) -> ControlClien
     there = (block.client for block in reversed(_blocks))
     client = next((each for each in there if each is not None), None)
     return client or (_blocks[-1].ensure(say) if _blocks else None)
+
+
+def _is_held(error: Exception) -> bool:
+    errors: Any = importlib.import_module("meshwit.peer.trust.errors")
+    return isinstance(error.__cause__, errors.ProfileHeldError)
 
 
 def member_folder() -> Path | None:

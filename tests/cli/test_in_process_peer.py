@@ -229,6 +229,21 @@ def test_quietly_a_plan_names_the_others(pair, work):
     assert err == ""
 
 
+def test_a_peer_that_is_stopping_is_waited_for(pair, work):
+    """It holds the profile, and answers no more."""
+    _, birch = pair
+    work.gate.touch()
+    lock = FileLock.take(birch.profile / "lock")
+    try:
+        running = birch.begin(*work.arguments)
+        time.sleep(4)
+    finally:
+        lock.release()
+    code, _, err = ended(running)
+
+    assert code == 0 and TAKES_PART in err, err
+
+
 def test_here_is_here(pair, work):
     _, birch = pair
     work.gate.touch()

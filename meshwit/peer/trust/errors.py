@@ -15,3 +15,7 @@ class TrustError(Exception):
         super().__init__(f"{message}: {hint}" if hint else message)
         self.message = message
         self.hint = hint
+
+
+class ProfileHeldError(TrustError):
+    """A peer holds the profile; it may be starting or stopping."""

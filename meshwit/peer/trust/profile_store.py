@@ -30,7 +30,7 @@ from meshwit.peer.trust.certificates import (
     issue,
     unique_name,
 )
-from meshwit.peer.trust.errors import TrustError
+from meshwit.peer.trust.errors import ProfileHeldError, TrustError
 from meshwit.peer.trust.file_lock import LOCK_FILE, FileLock
 from meshwit.peer.trust.keys import KEY_FILE, DeviceKey, Entropy
 from meshwit.peer.trust.membership import Membership
@@ -164,7 +164,7 @@ class Home:
             raise TrustError(f"{name[:80]!r} is no name for a profile", "use letters, digits, dots and dashes")
         profile = self._take(name, entropy)
         if profile is None:
-            raise TrustError(f"the profile {name} is in use by a running peer", "stop it first: meshwit down")
+            raise ProfileHeldError(f"the profile {name} is in use by a running peer", "stop it first: meshwit down")
         return profile
 
     def adopt(self, profile: Profile, now: float, name: str = "", taken: Collection[str] = ()) -> Membership | None:
