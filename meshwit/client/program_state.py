@@ -58,7 +58,9 @@ class _LoadedCode:
                 self._version += 1
             if is_new or len(known) != self._count:
                 self._count = len(known)
-                self._note({name: module for name, module in list(known.items()) if _is_own(name, module)})
+                own = {name: module for name, module in list(known.items()) if _is_own(name, module)}
+                if is_new or own != self._modules:
+                    self._note(own)
             return self._version
 
     def modules(self) -> Mapping[str, ModuleType]:
