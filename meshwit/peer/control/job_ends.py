@@ -12,6 +12,7 @@ import logging
 import os
 import shutil
 import sys
+import tempfile
 import time
 import urllib.error
 import urllib.request
@@ -36,6 +37,7 @@ FORGET_S: Final = 366 * 86_400.0
 TRIES_S: Final = (0.0, 2.0, 10.0)
 """Pauses before the tries to reach a server."""
 SERVER_TIMEOUT_S: Final = 10.0
+ERROR_BYTES_MAX: Final = 400
 NOTIFY: Final = "notify"
 OVER: Final = ("completed", "failed", "cancelled")
 TOLD: Final = (*OVER, "held")
@@ -159,15 +161,18 @@ def notifier(title: str, text: str) -> list[str] | None:
 
 
 async def _run(command: str | list[str], facts: dict[str, str], folder: str = "") -> None:
-    """Run a command, in a shell if it is one text. What it prints is dropped; raises OSError if it fails."""
-    options: dict[str, Any] = dict.fromkeys(("stdin", "stdout", "stderr"), asyncio.subprocess.DEVNULL)
+    """Run a command, in a shell if it is one text. Raises OSError with its last error line if it fails."""
+    options: dict[str, Any] = dict.fromkeys(("stdin", "stdout"), asyncio.subprocess.DEVNULL)
     options |= {"env": os.environ | facts, "cwd": folder if folder and Path(folder).is_dir() else Path.home()}
-    if isinstance(command, str):
-        process = await asyncio.create_subprocess_shell(command, **options)
-    else:
-        process = await asyncio.create_subprocess_exec(*command, **options)
-    if code := await process.wait():
-        raise OSError(f"the command has failed with exit code {code}")
+    with tempfile.TemporaryFile() as errors:  # no pipe: a program that the command leaves running would keep it open
+        if isinstance(command, str):
+            process = await asyncio.create_subprocess_shell(command, stderr=errors, **options)
+        else:
+            process = await asyncio.create_subprocess_exec(*command, stderr=errors, **options)
+        if code := await process.wait():
+            errors.seek(max(0, errors.seek(0, os.SEEK_END) - ERROR_BYTES_MAX))
+            last = errors.read(ERROR_BYTES_MAX).decode(errors="replace").strip().splitlines()[-1:]
+            raise OSError(": ".join([f"the command has failed with exit code {code}", *last]))
 
 
 async def _post(address: str, job: JobView, text: str) -> None:

@@ -38,6 +38,11 @@ def no_eligible_worker(
     return f"no peer can run {named}: {reasons or 'there is no peer'}"
 
 
+def none_left(activity: str, last: str, reason: str) -> str:
+    """Say that the last worker of a step, of that name, has refused it."""
+    return f"no peer can run `{activity}`; {_shown(last or 'this device', _NAME_CHARS_MAX)} refuses it: {reason}"
+
+
 def no_capable_peer(
     activities: Sequence[Activity], requirement: Requirement, peers: Mapping[str, Mapping[str, object]]
 ) -> str:

@@ -17,7 +17,7 @@ from meshwit.lang.control import Failure
 from meshwit.lang.wishes import CallWish, Path, StepWish
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.dispatcher import Dispatcher
-from meshwit.peer.leader.ineligibility_messages import no_eligible_worker
+from meshwit.peer.leader.ineligibility_messages import no_eligible_worker, none_left
 from meshwit.peer.leader.item_estimates import ItemEstimates
 from meshwit.peer.leader.journal import Answer
 from meshwit.peer.leader.journal_effects import JournalEffects
@@ -188,7 +188,7 @@ class JobSteps:
         if step.workers or step.away or step.ended:
             return None
         self.close(step, cancel=True)
-        return self._failed(step, f"no peer runs `{step.activity}` any more: {reason}")
+        return self._failed(step, none_left(step.activity, self._dispatcher.names.get(peer, ""), reason))
 
     def _failed(self, step: StepRun, message: str) -> StepAnswer:
         return StepAnswer(step.path, Answer(failure=Failure(message, step.span, step.activity, peer=self._peer)))

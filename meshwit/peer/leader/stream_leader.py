@@ -26,7 +26,7 @@ from meshwit.lang.task_packing import activities_in
 from meshwit.outcome import JobState, TaskFault
 from meshwit.peer.leader.common_leader import Leader
 from meshwit.peer.leader.effects import DeliverOutcomes, Effect, JobEnded
-from meshwit.peer.leader.ineligibility_messages import no_eligible_worker
+from meshwit.peer.leader.ineligibility_messages import no_eligible_worker, none_left
 from meshwit.peer.leader.item_estimates import ItemEstimates
 from meshwit.peer.leader.journal import Answer
 from meshwit.peer.leader.step_progress import StepProgress
@@ -172,7 +172,7 @@ class StreamLeader(Leader):
         if self._dispatcher.refused(step, peer, reason, now):
             self._tell_left_out(now)
             if not (self._step.workers or self._step.away):
-                self._fail(f"no peer runs `{self._step.activity}` any more: {reason}", now)
+                self._fail(none_left(self._step.activity, self._name_of(peer), reason), now)
         return self._after(now)
 
     def tick(self, now: float) -> list[Effect]:

@@ -100,3 +100,9 @@ def test_a_device_without_notifications_says_so(tmp_path: Path, monkeypatch: pyt
 def test_a_command_runs_in_the_folder_of_its_job(tmp_path: Path) -> None:
     asyncio.run(tell("echo x > told", JobView(id=JOB, state="completed"), str(tmp_path)))
     assert (tmp_path / "told").read_text().strip() == "x"
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="the command is written for a POSIX shell")
+def test_the_log_says_why_a_command_has_failed(caplog: pytest.LogCaptureFixture) -> None:
+    asyncio.run(tell("echo first >&2; echo no mail server >&2; exit 3", JobView(id=JOB, state="completed")))
+    assert "exit code 3: no mail server" in caplog.text

@@ -232,7 +232,7 @@ def test_when_the_last_peer_refuses_the_job_fails_with_its_reason():
     job.refuses("den", "no room")
     job.refuses("here", "the disk is full")
     assert job.state == "failed"
-    assert job.leader.failure.message == "no peer runs `Lab.Double` any more: the disk is full"
+    assert job.leader.failure.message == "no peer can run `Lab.Double`; here refuses it: the disk is full"
     assert kinds(job).count("PeersLeftOut") == 2
 
 
