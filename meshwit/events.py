@@ -131,6 +131,12 @@ class FilesRewritten(Event, frozen=True, tag="rewritten"):
     count: int
 
 
+class EarlierRunFound(Event, frozen=True, tag="earlier-run"):
+    """An interrupted job with the same script and parameters has not ended: it may write the same files."""
+
+    job: str
+
+
 class Lane(msgspec.Struct, frozen=True):
     """The activity of one worker process: `state` is `idle`, `running` or `starting`; `item` is being computed.
 
@@ -245,6 +251,7 @@ JobEvent: TypeAlias = (
     | PeersLeftOut
     | WarningFound
     | FilesRewritten
+    | EarlierRunFound
     | Printed
     | ItemFailed
     | WorkerDied

@@ -28,6 +28,7 @@ class JobIncidents:
         skipped_count: number of them, those beyond `KEPT_MAX` included.
         retried: number of failures after which an item was tried again, by peer, with the latest error.
         rewritten: how often a call of the script wrote the same file, by path; `rewritten_count` is the number of all.
+        earlier_runs: ids of interrupted jobs with the same script and parameters that had not ended.
         warnings: what the values of the run showed, by place in the script.
         left_out: peers that did no work for an activity, or stopped to, with the reason.
     """
@@ -40,6 +41,7 @@ class JobIncidents:
         self.left_out: dict[tuple[str, str], str] = {}
         self.rewritten: dict[str, int] = {}
         self.rewritten_count = 0
+        self.earlier_runs: list[str] = []
         self.warnings: dict[tuple[int, int], events.WarningFound] = {}
 
     def note(self, event: events.JobEvent) -> None:
@@ -59,6 +61,8 @@ class JobIncidents:
                 self.warnings.setdefault(span, event)
             case events.FilesRewritten(files=files, count=count):
                 self.rewritten, self.rewritten_count = files, count
+            case events.EarlierRunFound(job=job):
+                self.earlier_runs.append(job)
             case events.PeersLeftOut(activity=activity, peers=peers):
                 self.left_out |= {(name, activity): reason for name, reason in peers.items()}
 
@@ -88,6 +92,7 @@ class JobIncidents:
                 yield f"  {one_line(path, 200)}: {count:,} times"
             if self.rewritten_count > SHOWN_MAX:
                 yield f"  and {self.rewritten_count - SHOWN_MAX:,} more"
+        yield from map(earlier_run_text, self.earlier_runs)
         for (name, activity), reason in self.left_out.items():
             if "fails items" in reason or _OTHER_VERSION in reason:
                 yield f"{one_line(name, 60)} was left out of {one_line(activity, 60)}: it {one_line(reason, 300)}"
@@ -111,11 +116,18 @@ class JobIncidents:
                 {"peer": peer, "failures": count, "message": message} for peer, (count, message) in self.retried.items()
             ],
             "rewritten": self.rewritten,
+            "earlier_runs": self.earlier_runs,
             "left_out": [
                 {"peer": name, "activity": activity, "reason": reason}
                 for (name, activity), reason in self.left_out.items()
             ],
         }
+
+
+def earlier_run_text(job: str) -> str:
+    """For people, that an interrupted run of the same script has not ended."""
+    job = one_line(job, 60)
+    return f"an interrupted run of this script may go on and write the same files; to end it: meshwit cancel {job}"
 
 
 def _item(failure: Failure) -> str:

@@ -13,6 +13,7 @@ from meshwit.cli.job_names import JobName, find_job
 from meshwit.cli.job_peer import peer_for_jobs
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 from meshwit.cli.terminal import one_line
+from meshwit.incidents import earlier_run_text
 from meshwit.lang.control import Failure
 from meshwit.peer.protocol.event_encoding import json_printable
 
@@ -72,6 +73,8 @@ def lines(event: events.JobEvent) -> Iterator[str]:
         case events.FilesRewritten(files=files, count=count):
             names = ", ".join(one_line(path, 100) for path in islice(files, 5))
             yield f"written more than once, the last time counts: {names}{', …' if count > 5 else ''}"
+        case events.EarlierRunFound(job=job):
+            yield earlier_run_text(job)
         case events.LeaderChanged(leader=leader):
             yield f"{one_line(leader, 60)} leads the job from now on"
         case events.JobFailed(failure=failure):

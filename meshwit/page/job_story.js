@@ -73,6 +73,9 @@ export class JobStory {
       case 'rewritten':
         this.say(event, '', `written more than once, the last time counts: ${Object.keys(event.files).join(', ')}`);
         break;
+      case 'earlier-run':
+        this.say(event, '', `an interrupted run of this script may go on and write the same files: ${event.job}`);
+        break;
       case 'worker-died':
         this.say(event, event.peer, `a worker process died: ${event.cause}`);
         break;

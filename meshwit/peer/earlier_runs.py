@@ -1,4 +1,4 @@
-"""Tells what a job took the last time, for people who are about to start it again. Pure."""
+"""Finds earlier runs of a job for people who start it again: what the last took, and which have not ended. Pure."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from meshwit.bench.durations import duration_text
 from meshwit.blob import size_text
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import JobView
+from meshwit.peer.replication.records import JobSpec
 
 
 def last_run(views: Iterable[JobView], filename: str, job: str) -> JobView | None:
@@ -17,6 +18,15 @@ def last_run(views: Iterable[JobView], filename: str, job: str) -> JobView | Non
     named = (view for view in views if view.name == job and PurePath(view.file).name == file)
     runs = [view for view in named if view.state == JobState.COMPLETED]
     return max(runs, key=lambda view: view.started, default=None)
+
+
+def same_runs(specs: Iterable[JobSpec], new: JobSpec) -> list[str]:
+    """Ids of other jobs that the same peer submitted with the same script and parameters."""
+
+    def asked(spec: JobSpec) -> tuple[object, ...]:
+        return spec.submitter, spec.name, spec.text, spec.arguments
+
+    return [spec.id for spec in specs if spec.id != new.id and asked(spec) == asked(new)]
 
 
 def expected_line(last: JobView | None, stored_bytes: int, free_bytes: int) -> str:

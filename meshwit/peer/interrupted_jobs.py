@@ -91,11 +91,12 @@ class InterruptedJobs:
     async def _offer(self) -> None:
         await asyncio.sleep(OFFER_AFTER_S)
         for job in self._jobs.interrupted()[:OFFERED_MAX]:
-            when = "it goes on when half of the devices are back" if job.state == INTERRUPTED else "it waits for you"
-            self._tell(
-                "interrupted",
-                f"the job {job.id} ({job.name} of {job.file}) was interrupted; {when}, or by: meshwit resume {job.id}",
-            )
+            how = "it waits for you"
+            with contextlib.suppress(PeerError):
+                if self._may_go_on(job) and not await self._waits_for_person(job.id):
+                    how = "it goes on when half of the devices are back, or at once"
+            text = f"the job {job.id} ({job.name} of {job.file}) was interrupted; {how}: meshwit resume {job.id}"
+            self._tell("interrupted", text)
 
     async def look(self) -> bool:
         """Lead on the jobs that are due. Returns True if there are jobs to look after."""
@@ -127,14 +128,17 @@ class InterruptedJobs:
                     await self._lead_on(view)
 
     async def _lead_on(self, view: JobView) -> None:
-        times = self._times()
-        if times.get(view.id, 0) >= TIMES_MAX or await self._jobs.needs_person(view.id):
+        if await self._waits_for_person(view.id):
             return
+        times = self._times()
         with contextlib.suppress(TrustError):  # a full disk
             counted = dict([*times.items(), (view.id, times.get(view.id, 0) + 1)][-1000:])
             write_private(self._file, msgspec.json.encode(counted))
         await self._jobs.resume(view.id, None)
         self._tell("resumed", f"the job {view.id} ({view.name} of {view.file}) was interrupted and goes on here")
+
+    async def _waits_for_person(self, job: str) -> bool:
+        return self._times().get(job, 0) >= TIMES_MAX or await self._jobs.needs_person(job)
 
     def _times(self) -> dict[str, int]:
         try:

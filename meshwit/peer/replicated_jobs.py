@@ -24,6 +24,7 @@ from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.job_analysis import names_used
 from meshwit.outcome import Outcome
 from meshwit.peer.control.api import PeerError
+from meshwit.peer.earlier_runs import same_runs
 from meshwit.peer.job_device import JobDevice
 from meshwit.peer.leader.effects import RecordEffect, RecordIntent, WorkerReport
 from meshwit.peer.leader.explanations import account_of
@@ -173,6 +174,9 @@ class ReplicatedJobs:
         if on_event is not None:
             running.watch(on_event)
         _log.info("leads the job %s, %s", spec.id, spec.name)
+        for job in same_runs(self.replication.stored_jobs.specs.values(), spec):
+            if not self.replication.is_over(job) and (job not in self._jobs or self._jobs[job].epoch > 1):
+                running.tell(events.EarlierRunFound(job, at=0.0))
         self._leader_service.run(running)
         return running
 

@@ -95,3 +95,22 @@ def test_a_killed_peer_repeats_its_last_write_at_most(tmp_path, monkeypatch, cou
         finally:
             for each in made:
                 each.stop()
+
+
+def test_a_new_run_names_an_interrupted_one_that_may_write_the_same_files(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "wait.wit").write_text('Job:Main(Int:n) { While(!Files.Exists("go")) { Pause(100); } }')
+    with Netlab(1) as lab:
+        desk = Device(lab.host(0), tmp_path / "desk", "desk")
+        try:
+            open_mesh([desk])
+            id = desk.tell("run", "wait.wit", "--detach", "--n", "1").strip()
+            desk.tell("pause", id)
+            restart(desk)
+            (tmp_path / "go").touch()
+            assert f"meshwit cancel {id}" in desk.run("run", "wait.wit", "--n", "1").stderr
+            assert "interrupted run" not in desk.run("run", "wait.wit", "--n", "2").stderr
+            desk.tell("cancel", id)
+            assert "interrupted run" not in desk.run("run", "wait.wit", "--n", "1").stderr
+        finally:
+            desk.stop()

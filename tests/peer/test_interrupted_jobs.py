@@ -79,3 +79,19 @@ def test_a_job_that_brings_its_device_down_does_not_do_so_for_ever(tmp_path, at_
     for _ in range(TIMES_MAX + 2):
         asyncio.run(start())
     assert jobs.resumed == ["a"] * TIMES_MAX
+
+
+def test_a_paused_job_is_not_promised_to_go_on(tmp_path, monkeypatch):
+    monkeypatch.setattr(interrupted_jobs, "OFFER_AFTER_S", 0.0)
+    jobs, told = Jobs(view("a"), view("b"), paused=("b",)), []
+
+    async def main() -> None:
+        watch = InterruptedJobs(jobs, "den", lambda: False, lambda _, text: told.append(text), tmp_path)
+        running = asyncio.create_task(watch.run())
+        while len(told) < 2:
+            await asyncio.sleep(0.01)
+        running.cancel()
+
+    asyncio.run(asyncio.wait_for(main(), 30))
+    assert "it goes on when half of the devices are back" in told[0]
+    assert told[1].endswith("it waits for you: meshwit resume b")
