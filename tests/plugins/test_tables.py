@@ -39,6 +39,8 @@ def desk(tmp_path: Path) -> Desk:
         CLEAN.replace(",", " , ").replace("\n", "\n\n"),
         "Members 2026,,,\n\n" + CLEAN + ",,,\n",
         "Members, all of them\n\n" + CLEAN,
+        "Club:,North\nMonth:,November\n\n" + CLEAN,
+        "Club:,North,,\nYear:,2026,,\n" + CLEAN,
         CLEAN.replace("Share\n", "Share\n,[years],,[%]\n"),
         "Name  Age  Born        Share\nAnn    36  1990-01-31  0.5\nBob     -  1985-12-24  1200.25\n",
         "Name;Age;Born;Share\nAnn;36;31.01.1990;0,5\nBob;;24.12.1985;1.200,25\n",
@@ -379,8 +381,23 @@ def test_cells_that_are_read_otherwise_than_they_look_are_told(desk, capsys):
         "t.xlsx: #DIV/0! in C2 counts as empty",
         "t.xlsx, line 2, column 1: a merged cell counts for its first row only",
         't.xlsx has no column "cod" to keep as texts: it has city, code, share',
-        'line 3, column "code": the text "1.10" is read as 1.1: `texts: ["code"]` keeps it',
+        't.xlsx, line 3, column "code": the text "1.10" is read as 1.1: `texts: ["code"]` keeps it',
     ]
+
+
+def test_a_comma_in_a_name_separates_nothing(desk):
+    rows = desk("Table.Parse", "Item;Amount, EUR\ntea;12,50\njam;13,75\n")
+    assert rows == [{"Item": "tea", "Amount, EUR": 12.5}, {"Item": "jam", "Amount, EUR": 13.75}]
+
+
+def test_a_title_as_wide_as_its_table_is_told(desk, capsys):
+    desk("Table.Parse", "Sales,November\nItem,Amount\ntea,3\njam,4\n")
+    assert "line 2 counts as values, but looks like the names of the columns" in capsys.readouterr().out
+
+
+def test_a_short_row_of_names_keeps_its_rows(desk):
+    rows = desk("Table.Parse", "Item,Amount,\ntea,3,\njam,none left,ask\nrum,4,5\n")
+    assert [row["Item"] for row in rows] == ["tea", "jam", "rum"]
 
 
 def test_a_title_that_may_be_the_name_of_a_column_is_told(desk, capsys):

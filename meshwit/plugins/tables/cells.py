@@ -52,10 +52,12 @@ class Column:
         name: above it.
         cells: texts, None for empty ones, and other values where a spreadsheet has them.
         lines: the line of each.
+        what: name of its file, for messages.
         texts: all different texts; none if a cell has another value.
     """
 
-    def __init__(self, name: str, cells: Sequence[Any], lines: Sequence[int]) -> None:
+    def __init__(self, name: str, cells: Sequence[Any], lines: Sequence[int], what: str) -> None:
+        self.what = what
         self.name = name
         self.cells = cells
         self.lines = lines
@@ -82,7 +84,7 @@ class Column:
 
     def place(self, text: str) -> str:
         """Where a text stands, for messages."""
-        return f'line {self.lines[self.cells.index(text)]}, column "{self.name}"'
+        return f'{self.what}, line {self.lines[self.cells.index(text)]}, column "{self.name}"'
 
 
 class Spelling(NamedTuple):

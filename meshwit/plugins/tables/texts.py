@@ -17,6 +17,7 @@ from meshwit.plugins.tables.cells import NOTHING, Column, Spelling, read_columns
 
 SEPARATORS: Final = ",;\t|"
 _EXAMINED_ROWS: Final = 200
+_TITLE_ROWS_MAX: Final = 12
 _HINT = re.compile(r"sep=(.)\s*", re.IGNORECASE)
 """The first line by which spreadsheets tell each other the separator."""
 _GAP, _BLANKS = re.compile(r" {2,}"), re.compile(r" +")
@@ -120,6 +121,8 @@ def _separator(text: str, decimal: str, *, header: bool) -> str:
     sample = "\n".join(islice(io.StringIO(text), _EXAMINED_ROWS))
     others = [each for each in SEPARATORS if each != "," and evenness(each)[1] > 1]
     is_decimal = bool(others) or decimal == "," or (header and "," not in sample.strip().split("\n")[0])
+    if header and any(evenness(each)[0] == 1 for each in others):
+        sample = sample.strip().partition("\n")[2]  # a name may have a comma: `Amount, EUR`
     if is_decimal and "," in sample and not _COMMA_OF_TEXTS.search(sample):
         return max(others or ";", key=evenness)
     return max(SEPARATORS, key=evenness)
@@ -132,10 +135,8 @@ def named_rows(rows: Sequence[Row], what: str, spelling: Spelling, *, header: bo
         return []
     width = Counter(len(cells) for _, cells in filled).most_common(1)[0][0]
     first = next(at for at, row in enumerate(filled) if len(row.cells) > 1 or width == 1)
-    if header and first == 1 and _has_values(filled[1].cells):
-        first = 0  # the names, of which all but one are missing
-    while header and _is_title(filled, first):
-        first += 1
+    if header:
+        first = _row_of_names(filled, first, what)
     body = filled[first + 1 :] if header else filled[first:]
     if header and len(body) > 1 and _are_units(body[0].cells):
         units = ", ".join(each for each in body[0].cells if each)
@@ -160,12 +161,45 @@ def named_rows(rows: Sequence[Row], what: str, spelling: Spelling, *, header: bo
         )
     lines = [line for line, _ in body]
     padded = [cells + [None] * (len(names) - len(cells)) for _, cells in body]
-    read = [Column(name, cells, lines) for name, cells in zip(names, zip(*padded, strict=True), strict=False)]
-    try:
-        values = read_columns(read, spelling)
-    except ValueError as reason:
-        raise ValueError(f"{what}, {reason}") from None
-    return [dict(zip(names, row, strict=True)) for row in zip(*values, strict=True)]
+    read = [Column(name, cells, lines, what) for name, cells in zip(names, zip(*padded, strict=True), strict=False)]
+    return [dict(zip(names, row, strict=True)) for row in zip(*read_columns(read, spelling), strict=True)]
+
+
+def _row_of_names(rows: Sequence[Row], first: int, what: str) -> int:
+    """Which row has the names of the columns; those before `first` have one cell. Prints what is doubtful."""
+    if first == 1 and _has_values(rows[1].cells):
+        first = 0  # the names, of which all but one are missing
+    while _is_title(rows, first):
+        first += 1
+    width = len(rows[first].cells)
+    wider = next((at for at in range(first, min(len(rows), _TITLE_ROWS_MAX)) if len(rows[at].cells) > width), None)
+    if wider is not None and _are_names(rows, wider) and _may_be_title(rows[first:wider]):
+        print(f"{what}: the lines above line {rows[wider].line} are taken for a title, and left out")
+        return wider
+    if _are_names(rows, first + 1):
+        print(
+            f"{what}, line {rows[first + 1].line} counts as values, but looks like the names of the columns: "
+            f"if line {rows[first].line} is a title, put an empty line below it"
+        )
+    return first
+
+
+def _may_be_title(rows: Sequence[Row]) -> bool:
+    """False if they may be a table: below the first one stand values without a label, as `Year:` is one."""
+    return all(str(cells[0]).endswith(":") or not _has_values(cells) for _, cells in rows[1:])
+
+
+def _are_names(rows: Sequence[Row], at: int) -> bool:
+    """True for a row of nothing but texts, of which one stands above numbers or dates only."""
+    if at + 1 >= len(rows) or _has_values(rows[at].cells) or _are_units(rows[at].cells):
+        return False
+    return _heads_values(rows[at : at + _EXAMINED_ROWS])
+
+
+def _heads_values(rows: Sequence[Row]) -> bool:
+    """True if the first row has a text above numbers or dates only."""
+    columns = zip_longest(*(row.cells for row in rows))
+    return any(_are_values(below) and not _are_values([name, *below]) for name, *below in columns if name is not None)
 
 
 def _is_title(rows: Sequence[Row], at: int) -> bool:
@@ -173,8 +207,7 @@ def _is_title(rows: Sequence[Row], at: int) -> bool:
     lines = [row.line for row in rows[at : at + 3]]
     if len(lines) < 3 or lines[1] == lines[0] + 1 or lines[2] > lines[1] + 1 or _are_units(rows[at + 1].cells):
         return False
-    columns = zip_longest(*(row.cells for row in rows[at + 1 :]))
-    return any(_are_values(below) and not _are_values([name, *below]) for name, *below in columns if name is not None)
+    return _heads_values(rows[at + 1 :])
 
 
 def _are_values(cells: Sequence[Any]) -> bool:
