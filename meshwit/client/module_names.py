@@ -1,4 +1,4 @@
-"""Reads from the text of a module which names it sets, and which it may change."""
+"""Reads from the text of a module which names it sets, from which others, and which it may change."""
 
 from __future__ import annotations
 
@@ -39,6 +39,33 @@ def _set_by(lines: list[ast.stmt], prefix: str) -> Iterator[tuple[str, Any]]:
             yield from ((prefix + (each.asname or each.name), ValueOrigin.IMPORTED) for each in line.names)
 
 
+def sources(text: bytes) -> dict[str, set[str]]:
+    """The names from which a module computes each of its own on import, as in `GROSS = 100 + settings.VAT`; for a
+    function those in its default arguments. Names in classes as `Class.name`."""
+    found: dict[str, set[str]] = {}
+    for name, read in _computed_by(_parsed(text).body, ""):
+        found.setdefault(name, set()).update(read)
+    return {name: read for name, read in found.items() if read}
+
+
+def _computed_by(lines: list[ast.stmt], prefix: str) -> Iterator[tuple[str, set[str]]]:
+    for line in lines:
+        match line:
+            case ast.ClassDef(name, body=body):
+                yield from _computed_by(body, f"{prefix}{name}.")
+            case ast.FunctionDef(name, arguments) | ast.AsyncFunctionDef(name, arguments):
+                defaults = filter(None, (*arguments.defaults, *arguments.kw_defaults))
+                yield prefix + name, {read for each in defaults for read in _names_within(each)}
+            case ast.If(ast.Compare(ast.Name("__name__"))):
+                pass
+            case _:
+                nodes = list(ast.walk(line))
+                made = {each.id for each in nodes if isinstance(each, ast.Name) and isinstance(each.ctx, ast.Store)}
+                made.update(name for each in nodes for name in _changed_by(each, "")[:1])
+                read = set(_names_within(line))
+                yield from ((prefix + name, read - {name}) for name in made)
+
+
 @lru_cache(4096)
 def changed_names(text: str | bytes, module: str = "") -> frozenset[str]:
     """Names whose values a text may change: `tools.RATE = 3`, `TABLE["a"] = 1`, `CONFIG.load()`, `global RATE`.
@@ -77,7 +104,7 @@ def _handed_over(node: ast.AST) -> list[ast.expr]:
     return []
 
 
-def _names_within(node: ast.expr) -> Iterator[str]:
+def _names_within(node: ast.AST) -> Iterator[str]:
     for each in ast.walk(node):
         if isinstance(each, ast.Name | ast.Attribute):
             yield each.id if isinstance(each, ast.Name) else each.attr

@@ -3,7 +3,8 @@
 Worker processes import the modules anew, and would have the values of their files. A name that its file sets to a
 literal has changed if its value is another one now. Of other names that cannot be known, and they may describe a
 device or hold a random generator: they travel from modules beside the program if its text may change them. Workers
-compare them with their own. All names are searched only when one of those that may change has done so.
+compare them with their own. Data that such a module computes from a changed name travels too: a worker may import it
+before or after that name is set. All names are searched only when one of those that may change has done so.
 """
 
 from __future__ import annotations
@@ -23,8 +24,9 @@ from pathlib import Path, PurePath
 from types import FunctionType, ModuleType
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from meshwit.client.module_names import ALL, INSIDE, ValueOrigin, changed_names, origins
+from meshwit.client.module_names import ALL, INSIDE, ValueOrigin, changed_names, origins, sources
 from meshwit.client.watched_names import WatchedNames
+from meshwit.peer.exec.program_settings import value_in
 from meshwit.plugins.by_value import dumps_by_value
 from meshwit.plugins.fresh_callables import FIXED
 from meshwit.plugins.used_names import names_in
@@ -58,6 +60,7 @@ class _ModuleText(NamedTuple):
     origins: dict[str, Any]
     classes: list[str]
     is_beside: bool
+    sources: dict[str, set[str]]
 
 
 class _Look(NamedTuple):
@@ -77,6 +80,8 @@ class ModuleSettings:
         self._kept: dict[tuple[str, str], tuple[object, bytes]] = {}
         """Values that are not pickled for each call."""
         self._assigned: set[str] = set()
+        self._changed: set[str] = set()
+        """Names that have ever travelled, without their modules and classes."""
         self._cells = 0
         self._found: tuple[object, object] = {}, {}
         self._packed = PackedSettings()
@@ -135,16 +140,38 @@ class ModuleSettings:
                     if data:
                         found = values if isinstance(origin, ValueOrigin) else settings
                         found.setdefault(module, {})[name] = sent[id(value)] = data
+        for module, name, value in self._derived(modules, texts, [settings, values]):
+            if data := self._pickled(module, name, value, ValueOrigin.COMPUTED):
+                values[module][name] = sent[id(value)] = data
         for module, name, value in imported:  # `from tools import LIMITS` holds the former object
-            if name in self._assigned and type(value) in FIXED:
+            if (name in self._assigned or name in self._changed) and type(value) in FIXED:
                 values[module][name] = pickle.dumps(value, 5)
             elif id(value) in sent and type(value) not in FIXED and _is_data(value, modules):
                 values[module][name] = sent[id(value)]
-        for module, name, function in functions if sent else ():  # and so does `def check(x, limits=LIMITS)`
-            for field, defaults in _defaults_among(function, sent):
+        for module, name, function in functions if self._changed else ():  # and so does `def f(x, limits=LIMITS)`
+            is_derived = not self._changed.isdisjoint(texts[module].sources.get(name, ()))
+            for field, defaults in _defaults_among(function, sent, modules if is_derived else None):
                 if data := self._pickled(module, f"{name}.{field}", defaults, ValueOrigin.COMPUTED):
                     values.setdefault(module, {})[f"{name}.{field}"] = data
         return (settings, values), look
+
+    def _derived(
+        self, modules: Mapping[str, ModuleType], texts: Mapping[str, _ModuleText], sent: list[_Pickles]
+    ) -> Iterator[tuple[str, str, object]]:
+        """Module, name and value of data that was computed on import from changed names, and is not among `sent`."""
+        known = {(module, name) for each in sent for module, names in each.items() for name in names}
+        self._changed.update(name.rpartition(".")[2] for _, name in known)
+        count = 0
+        while count < len(self._changed):
+            count = len(self._changed)
+            for module, text in texts.items():
+                for name, read in text.sources.items():
+                    if (module, name) not in known and not self._changed.isdisjoint(read):
+                        known.add((module, name))
+                        value = value_in(modules[module], name)
+                        if value is not ... and not name.startswith("__") and _is_data(value, modules):
+                            self._changed.add(name.rpartition(".")[2])
+                            yield module, name, value
 
     def _sent_as(self, module: str, name: str, value: object, origin: Any, own: Container[str]) -> bytes:
         """The pickle that tasks get for a name; empty if they make the value themselves."""
@@ -204,7 +231,8 @@ class ModuleSettings:
             classes = sorted({each.partition(".")[0] for each in found if "." in each})
             if not is_beside:
                 found = {each: origin for each, origin in found.items() if not isinstance(origin, ValueOrigin)}
-            known = self._texts[name] = _ModuleText(module.__spec__, found, classes, is_beside)
+            known = _ModuleText(module.__spec__, found, classes, is_beside, sources(text) if is_beside else {})
+            self._texts[name] = known
             self._assigned |= changed_names(text, name.rpartition(".")[2]) if is_beside else set()
         return known
 
@@ -249,11 +277,16 @@ def _is_fixed(value: object) -> bool:
     return type(value) in FIXED or isinstance(value, type | PurePath | re.Pattern)
 
 
-def _defaults_among(function: FunctionType, ids: Container[int]) -> Iterator[tuple[str, object]]:
-    """The fields with default arguments of a function that hold one of these objects, and no sentinel."""
+def _defaults_among(
+    function: FunctionType, ids: Container[int], own: Container[str] | None
+) -> Iterator[tuple[str, object]]:
+    """The fields with default arguments of a function that hold one of these objects and no sentinel; with the names of
+    the `own` modules also all that hold nothing but data."""
     by_name = (function.__kwdefaults__ or {}).values()
     for field, values in (("__defaults__", function.__defaults__ or ()), ("__kwdefaults__", by_name)):
-        if any(id(each) in ids and type(each) not in FIXED for each in values) and object not in map(type, values):
+        is_sent = any(id(each) in ids and type(each) not in FIXED for each in values)
+        is_data = own is not None and bool(values) and all(_is_data(each, own) for each in values)
+        if is_data or (is_sent and object not in map(type, values)):
             yield field, getattr(function, field)
 
 

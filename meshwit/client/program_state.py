@@ -2,7 +2,7 @@
 
 Its own modules are all that lie outside of Python and its installed packages. They are imported from the same files. A
 module that the program has loaded again since (`importlib.reload`) makes it another tenant, whose functions run in new
-processes: never in one that has the old code.
+processes: never in one that has the old code. So does an edit of a module that only its tasks import.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Final
 
+from meshwit.client.later_modules import LaterModules
 from meshwit.client.module_settings import SETTINGS
 from meshwit.client.process_settings import PROCESS_SETTINGS
 from meshwit.client.watched_names import WatchedNames
@@ -82,6 +83,7 @@ def _changed_at(module: ModuleType | None) -> int:
 
 
 _code = _LoadedCode()
+_later = LaterModules()
 
 
 class _Environment:
@@ -146,7 +148,8 @@ def current_program(
         owner: id of the executor; if it has an initializer, only its calls go to these processes.
     """
     prepared = b"" if initializer is None else dumps_by_value(initializer)
-    tenant = "-".join(filter(None, (_RUN, str(code_version()), owner if prepared else "")))
+    version = code_version() + _later.version(_code.modules())
+    tenant = "-".join(filter(None, (_RUN, str(version), owner if prepared else "")))
     folder = os.getcwd()
     path = [os.path.join(folder, each) for each in sys.path]
     path += sorted({_folder_of(module) for name, module in _code.modules().items() if "." not in name} - set(path))

@@ -136,6 +136,37 @@ with meshwit.Executor(1) as executor:
     del Model.extra
     assert executor.submit(getattr, Model, "extra", 0).result() == 0
 """
+ON_IMPORT = """
+from pathlib import Path
+Path("conf.py").write_text("RATE = 100\\nVAT = 19\\nSTEPS = []\\nNORTH = {'vat': 1}\\nALL = {'north': NORTH}")
+Path("prices.py").write_text('''
+import conf
+conf.RATE *= 2
+GROSS = 100 + conf.VAT
+TWICE = 2 * GROSS
+conf.STEPS.append("discount")
+def now(_, vat=conf.VAT):
+    return conf.RATE, conf.STEPS, conf.VAT, vat, TWICE, conf.ALL["north"]["vat"]
+''')
+import conf, prices
+conf.VAT = 7
+conf.NORTH["vat"] = 2
+assert list(meshwit.map(prices.now, range(4))) == [prices.now(0)] * 4 == [(200, ["discount"], 7, 19, 238, 2)] * 4
+conf.VAT = 19
+assert list(meshwit.map(prices.now, range(4))) == [prices.now(0)] * 4
+"""
+IMPORTED_BY_TASKS = """
+from pathlib import Path
+
+def read(_):
+    import late
+    return late.VALUE
+
+for value in (1, 222):
+    Path("late.py").write_text(f"VALUE = {value}")
+    with meshwit.Executor() as executor:
+        assert list(executor.map(read, range(4))) == [value] * 4
+"""
 HELPERS = """
 import os, types, numpy as np
 RUNS = [types.SimpleNamespace(size=1)]
@@ -158,6 +189,7 @@ def text(name):
 PROGRAMS = {
     "moves": MOVES, "own class": OWN_CLASS, "style": STYLE, "query": QUERY, "submodule": SUBMODULE, "display": DISPLAY,
     "bound": BOUND, "reused": REUSED, "in place": IN_PLACE, "dispatch": DISPATCH, "deleted": DELETED,
+    "on import": ON_IMPORT, "imported by tasks": IMPORTED_BY_TASKS,
 }  # fmt: skip
 
 

@@ -1,4 +1,4 @@
-"""Tells of modules as soon as they are imported, before their importer goes on."""
+"""Tells of modules while they are imported, before their importer goes on."""
 
 from __future__ import annotations
 
@@ -6,15 +6,16 @@ import importlib.abc
 import importlib.machinery
 import sys
 from collections.abc import Callable, Container, Sequence
+from contextlib import AbstractContextManager
 from types import ModuleType
 
 
 class ImportWatch(importlib.abc.MetaPathFinder):
-    """For the front of `sys.meta_path`. Finds nothing itself: calls `loaded` with each module that is among `names`."""
+    """For the front of `sys.meta_path`. Finds nothing itself: modules among `names` run in a block of `loading`."""
 
-    def __init__(self, names: Container[str], loaded: Callable[[ModuleType], None]) -> None:
+    def __init__(self, names: Container[str], loading: Callable[[ModuleType], AbstractContextManager[None]]) -> None:
         self._names = names
-        self._loaded = loaded
+        self._loading = loading
 
     def find_spec(
         self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
@@ -27,8 +28,8 @@ class ImportWatch(importlib.abc.MetaPathFinder):
             load = spec.loader.exec_module
 
             def exec_module(module: ModuleType) -> None:
-                load(module)
-                self._loaded(module)
+                with self._loading(module):
+                    load(module)
 
             spec.loader.exec_module = exec_module  # type: ignore[method-assign]
         return spec

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from functools import wraps
 from types import ModuleType
 from typing import Any, Final
@@ -47,7 +48,13 @@ def install() -> None:
     for name in OPENERS:
         if name in sys.modules:
             _watch(sys.modules[name])
-    sys.meta_path.insert(0, ImportWatch(OPENERS, _watch))
+    sys.meta_path.insert(0, ImportWatch(OPENERS, _watched_once_loaded))
+
+
+@contextmanager
+def _watched_once_loaded(module: ModuleType) -> Iterator[None]:
+    yield
+    _watch(module)
 
 
 def _watch(module: ModuleType) -> None:

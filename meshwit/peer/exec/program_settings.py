@@ -8,7 +8,7 @@ import importlib
 import pickle
 import sys
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from functools import cache, reduce
 from types import ModuleType
 from typing import Any, Final
@@ -18,6 +18,8 @@ from meshwit.plugins.by_value import FUNCTIONS
 
 EXECUTORS_MAX: Final = 256
 """Executors of one program that are remembered."""
+RECHECKED_BYTES_MAX: Final = 256 * 1024
+"""Larger values are not pickled to see whether an import has changed them."""
 _CACHED: Final = type(cache(int))
 
 
@@ -31,7 +33,10 @@ class ProgramSettings:
         self._executors: deque[str] = deque(maxlen=EXECUTORS_MAX)
         self._has_initializer = False
         self._resets: dict[object, Any] = {}
-        self._watch = ImportWatch(self._values, self._give_values)
+        self._imported: list[ModuleType] = []
+        """Modules that have begun to load since the outermost one did."""
+        self._before_import: dict[tuple[str, str], object] = {}
+        self._watch = ImportWatch(self._values, self._loading)
 
     def take(self, calling: Mapping[str, Any]) -> None:
         """Take the settings in the fields of a `CallingProgram`. Raises the errors of imports and of pickling."""
@@ -68,12 +73,41 @@ class ProgramSettings:
         if value is not ...:
             setattr(owner, name.rpartition(".")[2], value)
 
-    def _give_values(self, module: ModuleType) -> None:
+    @contextlib.contextmanager
+    def _loading(self, module: ModuleType) -> Iterator[None]:
+        """A block in which a module runs that the program has loaded too. The program's values include what that does
+        to other modules, as `settings.STEPS.append(…)`: so they are set again if it changes them."""
+        is_outermost = not self._imported
+        if is_outermost:
+            self._before_import = {key: self._state_of(key) for key in self._given}
+        self._imported.append(module)
+        try:
+            yield
+            self._give_values(module, is_last_try=False)
+            if is_outermost:
+                for key, state in list(self._before_import.items()):
+                    if key in self._given and self._state_of(key) != state:
+                        self._give(sys.modules[key[0]], key[1], self._given.pop(key))
+                for each in list(self._imported):
+                    self._give_values(each)
+        finally:
+            if is_outermost:
+                self._imported.clear()
+
+    def _state_of(self, key: tuple[str, str]) -> object:
+        """Something that differs when a value that was given has changed; of a large one its length must."""
+        value = value_in(sys.modules.get(key[0]), key[1])
+        data = _pickled(value) if len(self._given[key]) <= RECHECKED_BYTES_MAX else b""
+        return data or (id(value), len(value) if isinstance(value, list | dict | set) else 0)
+
+    def _give_values(self, module: ModuleType, *, is_last_try: bool = True) -> None:
+        """Set the values of a module. One may refer to a module that is not whole yet."""
         for name, data in self._values.get(module.__name__, {}).items():
             try:
                 self._give(module, name, data)
             except Exception as reason:  # pickle raises all kinds
-                print(f"{module.__name__}.{name} has the value of its file here, not that of the program: {reason}")
+                if is_last_try:
+                    print(f"{module.__name__}.{name} has the value of its file here, not that of the program: {reason}")
 
     def _give(self, module: ModuleType, name: str, data: bytes) -> None:
         """Set a value once: tasks and initializers may change it. An equal one stays, since others refer to it."""
@@ -89,6 +123,15 @@ class ProgramSettings:
                     _keep_own_parts(present, FUNCTIONS.load(given), value)
                 setattr(owner, last, value)
             self._given[module.__name__, name] = data
+            if self._imported:
+                self._before_import[module.__name__, name] = self._state_of((module.__name__, name))
+
+
+def value_in(owner: object, name: str) -> object:
+    """The value of a name such as `Class.name` in a module; `...` if there is none."""
+    for part in name.split("."):
+        owner = getattr(owner, part, ...)
+    return owner
 
 
 def set_plot_parameter(name: str, value: bytes) -> None:
