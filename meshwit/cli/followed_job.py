@@ -90,7 +90,7 @@ def _kept(view: JobView, program: Program) -> str:
     with suppress(OSError, ValueError):
         if Path(program.filename).read_text(encoding="utf-8") != program.text:
             kept = f"{program.filename} has changed, but the job goes on with its earlier text; {kept}"
-    return harmless(f"{kept}. To begin anew: meshwit run {program.filename}")
+    return harmless(f"{kept}. To begin anew, repeat its `meshwit run` command")
 
 
 def read_script(script: JobScript) -> AttachedScript:

@@ -1,18 +1,23 @@
-"""Files that a job writes: an error if two items of a parallel step write the same one, a note if a loop does."""
+"""Files that a job writes: an error if two items of a parallel step write the same one, a note if a loop does,
+and those that it has read before."""
 
 from __future__ import annotations
 
+import posixpath
 from collections import Counter
 from pathlib import PurePath
 from typing import Any, Final
 
 from meshwit.lang import program as ir
 from meshwit.lang.frames import Branch
+from meshwit.lang.task_packing import activities_in
 from meshwit.lang.tree import Span
-from meshwit.lang.wishes import CallWish, failed_at
+from meshwit.lang.wishes import CallWish, StepWish, failed_at
 
 NOTED_MAX: Final = 100_000
 """Files that are remembered for one job."""
+STEP_ITEMS_MAX: Final = 10_000
+"""Of one Grid step; more would hold up its leader."""
 
 
 def written_path(node: ir.Invoke) -> int | None:
@@ -55,3 +60,40 @@ class RewrittenFiles:
     def found(self) -> dict[str, int]:
         """The files that one call wrote more than once, and how often."""
         return {path: count for (_, path), count in self._written.items() if count > 1}
+
+
+class ChangedInputs:
+    """Finds the files that a script reads and then writes: to run that part again would change them a second time.
+
+    Attributes:
+        found: their paths.
+    """
+
+    def __init__(self) -> None:
+        self.found: dict[str, None] = {}
+        self._read: set[str] = set()
+
+    def wished(self, wish: CallWish | StepWish) -> None:
+        """Note a call or a Grid step, whose items count as paths where a variable names the file."""
+        calls = [wish.call] if isinstance(wish, CallWish) else reversed(activities_in(wish.task))
+        for call in calls:
+            at = written_path(call) if call.activity.effect else _read_path(call)
+            if at is None:
+                continue
+            if isinstance(wish, CallWish):
+                values = [wish.arguments[at]]
+            else:
+                values = wish.items[:STEP_ITEMS_MAX] if isinstance(call.arguments[at], ir.Load) else []
+            paths = (posixpath.normpath(each) for each in values if isinstance(each, str))
+            if call.activity.effect:
+                self.found |= dict.fromkeys(filter(self._read.__contains__, paths))
+            elif len(self._read) < NOTED_MAX:
+                self._read.update(paths)
+
+
+def _read_path(node: ir.Invoke) -> int | None:
+    """The position of the argument that names the file whose content a call may read."""
+    if not node.activity.local or node.type == "Bool":
+        return None
+    names = [parameter.name for parameter in node.activity.forms[node.form].parameters]
+    return names.index("path") if "path" in names else None

@@ -262,6 +262,13 @@ class JobRequests:
         replicated = self.engine.replicated
         if replicated is None:
             raise PeerError("this peer stores no jobs")
+        if not again and replicated.replication.is_over(job):
+            with contextlib.suppress(LookupError, StoreError):
+                if changed := (await replicated.replication.stored_jobs.account(job)).changed_inputs:
+                    raise PeerError(
+                        f"the job would change files once more that it has read and written, as {', '.join(changed)}",
+                        f"to do so anyway: meshwit resume {job} --again",
+                    )
         await replicated.resume(job, again, items)
         return job
 
@@ -274,7 +281,8 @@ class JobRequests:
             _, _, replay = await self.engine.replicated.replication.replay(job)
         except (StoreError, LookupError, CodecError) as reason:
             raise PeerError(str(reason)) from None
-        return replay.paused or (self.known_jobs.is_held(job) and bool(replay.journal.undecided()))
+        # A job is held for its files only while it is not paused; the record that says so may not be here.
+        return bool(replay.journal.undecided()) if self.known_jobs.is_held(job) else replay.paused
 
     async def abandon(self, job: str) -> bool:
         """Record a job that no peer leads as cancelled; False if a peer leads it. Raises PeerError."""

@@ -114,3 +114,23 @@ def test_a_new_run_names_an_interrupted_one_that_may_write_the_same_files(tmp_pa
             assert "interrupted run" not in desk.run("run", "wait.wit", "--n", "1").stderr
         finally:
             desk.stop()
+
+
+def test_a_job_that_was_paused_over_a_restart_comes_back_to_its_files(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "wait.wit").write_text('Job:Main() { While(!Files.Exists("go")) { Pause(100); } }')
+    with Netlab(2) as lab:
+        made = [Device(lab.host(index), tmp_path / f"d{index}", f"d{index}") for index in range(2)]
+        desk, other = made
+        try:
+            open_mesh(made)
+            id = desk.tell("run", "wait.wit", "--detach").strip()
+            desk.tell("pause", id)
+            restart(desk)
+            wait_for(lambda: "paused" in desk.tell("jobs"), "the other leads the paused job", *made)
+            (tmp_path / "go").touch()
+            desk.tell("resume", id)
+            wait_for(lambda: "completed" in other.tell("status", id), "the job is completed", *made)
+        finally:
+            for each in made:
+                each.stop()

@@ -60,3 +60,24 @@ def test_later_reports_name_what_is_missing_until_it_is_there(device, tmp_path):
         and "another word" not in again.stderr
     )
     assert "failed" not in again.stderr and "back" in again.stdout
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        'Files.WriteText("list.txt", Files.ReadText("./list.txt") + "x");',
+        'Grid.ForEach(p in ["list.txt"]) => Files.WriteText(p, Files.ReadText(p) + "x");',
+    ],
+    ids=["calls", "step"],
+)
+def test_files_are_changed_a_second_time_only_on_demand(device, tmp_path, change):
+    work = tmp_path / "work"
+    for name in ("here.txt", "list.txt"):
+        (work / name).write_text("")
+    (work / "skips.wit").write_text(f"{SKIPS.rstrip().removesuffix('}')}{change}}}")
+    device.tell("run", "skips.wit")
+    refused = device.run("resume", "Main")
+    assert refused.returncode and "read and written, as list.txt" in refused.stderr and "--again" in refused.stderr
+    assert (work / "list.txt").read_text() == "x"
+    device.tell("resume", "Main", "--again")
+    assert (work / "list.txt").read_text() == "xx"

@@ -76,7 +76,7 @@ class Dispatcher:
         self._activities: dict[int, Sequence[Activity]] = {}
         self._calls: Counter[PeerId] = Counter()
         """Open single calls by the peer that has them."""
-        self._paused = False
+        self.paused = False
 
     # --- steps -------------------------------------------------------------------------------------------------
 
@@ -155,7 +155,7 @@ class Dispatcher:
 
     def pause(self, paused: bool, now: float) -> None:
         """Stop starting tasks, or start them again."""
-        self._paused = paused
+        self.paused = paused
         for step in list(self.steps.values()):
             for peer, slots in list(step.workers.items()):
                 self._set_slots(step, peer, slots, now)
@@ -213,7 +213,7 @@ class Dispatcher:
 
     def _usable(self, step: StepRun, peer: PeerId, slots: int) -> int:
         """Slots of a worker that a step may use now."""
-        return 0 if self._paused or (step.number, peer) in self._barred else step.slots_of(slots)
+        return 0 if self.paused or (step.number, peer) in self._barred else step.slots_of(slots)
 
     def bar(self, step: StepRun, errors: Mapping[PeerId, str], now: float) -> bool:
         """Leave peers out of a step for a while: each failed items that others finished, with that error.

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from itertools import islice
+from typing import Final
 
 import msgspec
 
@@ -12,6 +14,8 @@ from meshwit.outcome import JobError, JobState, Outcome
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.stream_leader import StreamLeader
 from meshwit.peer.protocol.job_account import NOBODY, JobAccount, StepAccount
+
+CHANGED_NAMED_MAX: Final = 3
 
 
 def outcome_of(
@@ -48,10 +52,11 @@ def explain(leader: JobLeader | StreamLeader, item: int | None) -> list[str]:
 def account_of(leader: JobLeader) -> JobAccount:
     """Who did what in a job that has ended."""
     timeline = leader.timeline.record() if leader.timeline is not None else None
+    changed = leader.changed_inputs.found if leader.state is JobState.COMPLETED else {}
     accounts = [_step_account(place, step.doers, leader.names) for place, step in leader.explanations.items()]
     return msgspec.structs.replace(
         leader.counted, lines=explain(leader, None), steps=[each for each in accounts if each is not None],
-        timeline=timeline,
+        timeline=timeline, changed_inputs=list(islice(changed, CHANGED_NAMED_MAX)),
     )  # fmt: skip
 
 

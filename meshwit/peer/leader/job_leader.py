@@ -16,7 +16,7 @@ from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.argument_texts import argument_texts
 from meshwit.lang.diagnostics import Diagnostic
-from meshwit.lang.file_claims import RewrittenFiles
+from meshwit.lang.file_claims import ChangedInputs, RewrittenFiles
 from meshwit.lang.interpreter import Interpreter, InterpreterState
 from meshwit.lang.limits import DEFAULT_LIMITS, JobLimits
 from meshwit.lang.value_text import short_text
@@ -63,6 +63,7 @@ class JobLeader(Leader):
     Attributes:
         parameters: their texts, for a person who starts the job again.
         questions: about items, for a person to answer; set if the job ended as HELD.
+        changed_inputs: since the first skipped item, from which on the job may be computed again.
         script: runs it; after `AdvanceScript` the shell does.
     """
 
@@ -106,7 +107,7 @@ class JobLeader(Leader):
         self._id, self._files_at = id, files_at
         self._begun = self._only_replays = self._had_long_answer = False
         self._traced = 0
-        self._rewritten = RewrittenFiles()
+        self._rewritten, self.changed_inputs = RewrittenFiles(), ChangedInputs()
 
     @property
     def journal(self) -> Journal:
@@ -330,6 +331,8 @@ class JobLeader(Leader):
             case CallWish() | StepWish() | SleepWish():
                 if isinstance(request, CallWish):
                     self._rewritten.called(request)
+                if not isinstance(request, SleepWish) and (self._reporter.failed or self.journal.has_given_up):
+                    self.changed_inputs.wished(request)
                 self._reporter.reached(request.span, now)
                 answer = self._find_answer(request)
                 if answer is not None:
@@ -346,16 +349,15 @@ class JobLeader(Leader):
         return answer
 
     def _hold(self, now: float) -> bool:
-        """End the job as HELD if a person must decide about one of its wishes; False if not."""
+        """True if a wish cannot begin here: the job ends as HELD, but for want of files only once it is resumed."""
         wishes = self._made.new
         doubtful = doubtful_wishes(wishes, self.journal, self._dispatcher, self._defaults)
         self.questions = [question for _, question in doubtful]
         failure = may_have_run(doubtful, self._id) if doubtful else files_elsewhere(wishes, self._files_at, self._id)
-        if failure is None:
-            return False
-        self.failure = failure
-        self._end(JobState.HELD, events.JobHeld(at=self.elapsed(now), failure=failure))
-        return True
+        if failure is not None and (doubtful or not self._dispatcher.paused):
+            self.failure = failure
+            self._end(JobState.HELD, events.JobHeld(at=self.elapsed(now), failure=failure))
+        return failure is not None
 
     def _answer(self, path: Path, answer: Answer, *, concludes: bool = False) -> None:
         self._made.over(path)

@@ -79,11 +79,17 @@ class Journal:
 
     def give_up(self, path: Path, numbers: Iterable[int], reason: str) -> None:
         """Record why items of a Grid step have no results."""
-        self._given_up.setdefault(path, {}).update(dict.fromkeys(numbers, reason))
+        if reasons := dict.fromkeys(numbers, reason):
+            self._given_up.setdefault(path, {}).update(reasons)
 
     def given_up(self, path: Path) -> dict[int, str]:
         """Items of a Grid step that earlier leaders gave up, with the reason."""
         return self._given_up.get(path, {})
+
+    @property
+    def has_given_up(self) -> bool:
+        """True if earlier leaders gave up any item."""
+        return bool(self._given_up)
 
     def conclude(self, path: Path, failure: Failure | None = None) -> None:
         """Record the end of a Grid step, whose answer is the list of its results, or the failure."""
