@@ -29,7 +29,7 @@ from typing import Any, Final, TypeAlias
 import msgspec
 from msgspec.msgpack import Ext
 
-from meshwit.long_lists import FIELDS, PART_ITEMS, decoded_in_parts, encoded_in_parts, parts_of, types_in
+from meshwit.long_lists import FIELDS, PART_ITEMS, decoded_in_parts, encoded_in_parts, joined, parts_of, types_in
 
 Buffer: TypeAlias = bytes | bytearray | memoryview
 
@@ -116,10 +116,10 @@ class Codec:
         encoding = _Encoding(self)
         try:
             try:
-                header = _ENCODER.encode(encoding.tree(value, 0))
+                header = encoding.header(value)
             except OverflowError:
                 encoding = _Encoding(self, wide=True)
-                header = _ENCODER.encode(encoding.tree(value, 0))
+                header = encoding.header(value)
         except UnicodeEncodeError as error:
             raise CodecError(f"a str cannot cross: {error}") from None
         except RecursionError:
@@ -187,7 +187,7 @@ def _numpy() -> Any:
 class _Encoding:
     """Encodes one value: the tree for msgspec, the buffers set aside, and the blobs found."""
 
-    __slots__ = ("blobs", "buffers", "codec", "count", "wide")
+    __slots__ = ("blobs", "buffers", "codec", "count", "long", "wide")
 
     def __init__(self, codec: Codec, wide: bool = False) -> None:
         self.codec = codec
@@ -195,6 +195,13 @@ class _Encoding:
         self.wide = wide  # check every int: the first attempt found one beyond 64 bits
         self.buffers: list[memoryview] = []
         self.blobs: dict[str, int] = {}
+        self.long: list[tuple[msgspec.Raw, bytes]] = []
+
+    def header(self, value: object) -> bytes:
+        tree = self.tree(value, 0)
+        if not self.long:
+            return _ENCODER.encode(tree)
+        return joined(tree, _ENCODER.encode, {id(raw): data for raw, data in self.long})
 
     def tree(self, value: Any, depth: int) -> object:
         kind = type(value)
@@ -245,9 +252,9 @@ class _Encoding:
         are_plain = not self.wide and kinds <= _PLAIN
         if len(values) <= PART_ITEMS:
             return values if are_plain else self._trees(values, depth)
-        return msgspec.Raw(
-            encoded_in_parts(values, lambda part: _ENCODER.encode(part if are_plain else self._trees(part, depth)))
-        )
+        data = encoded_in_parts(values, lambda part: _ENCODER.encode(part if are_plain else self._trees(part, depth)))
+        self.long.append((msgspec.Raw(data), data))
+        return self.long[-1][0]
 
     def _trees(self, values: Sequence[Any], depth: int) -> list[object]:
         return [self.tree(value, depth + 1) for value in values]

@@ -7,7 +7,7 @@ whichever thread it is made.
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, TypeVar
 
 import msgspec
@@ -20,6 +20,8 @@ PART_BYTES: Final = 512 * 1024
 """MessagePack of one part, which takes as long to be decoded."""
 _ITEM_BYTES_MIN: Final = 16
 """Shorter items, such as numbers, are decoded faster than they are told apart."""
+_FEW: Final = 16
+"""Shorter lists and maps have their length in their first byte."""
 _LEVELS: Final = 4
 """Depth to which long lists are looked for; each level reads over all bytes once."""
 
@@ -50,6 +52,28 @@ def encoded_in_parts(values: Sequence[T], encode: Callable[[Sequence[T]], bytes]
     """A list as MessagePack; `encode` writes a short one."""
     parts = (encode(part)[len(_list_mark(len(part))) :] for part in parts_of(values))
     return b"".join([_list_mark(len(values)), *parts])
+
+
+def joined(tree: object, encode: Callable[[object], bytes], long: Mapping[int, bytes]) -> bytes:
+    """A value as MessagePack; `long` has the bytes of the `Raw` values in it by their ids. The encoder would keep the
+    lock while it copies these, `join` does not."""
+
+    def pieces(value: object, levels: int) -> Iterator[bytes]:
+        if id(value) in long:
+            yield long[id(value)]
+        elif levels and type(value) is list and len(value) < _FEW:
+            yield _list_mark(len(value))
+            for each in value:
+                yield from pieces(each, levels - 1)
+        elif levels and type(value) is dict and len(value) < _FEW:
+            yield bytes([0x80 + len(value)])
+            for name, each in value.items():
+                yield encode(name)
+                yield from pieces(each, levels - 1)
+        else:
+            yield encode(value)
+
+    return b"".join(pieces(tree, _LEVELS))
 
 
 def decoded_in_parts(data: Any, decode: Callable[[Any], Any], levels: int = _LEVELS) -> Any:
@@ -86,6 +110,6 @@ def _grouped(items: Iterable[Any]) -> Iterator[list[Any]]:
 
 
 def _list_mark(count: int) -> bytes:
-    if count < 16:
+    if count < _FEW:
         return bytes([0x90 + count])
     return b"\xdc" + count.to_bytes(2, "big") if count < 65_536 else b"\xdd" + count.to_bytes(4, "big")

@@ -60,3 +60,10 @@ def test_a_value_is_passed_on_without_being_read():
     assert codec.decode(*codec.encode(passed)) == sent
     with pytest.raises(CodecError, match="more than one"):
         codec.decode(*codec.encode([passed, passed]))
+
+
+@pytest.mark.parametrize("width", [1, 15, 16])
+def test_long_lists_within_other_values_are_plain_messagepack(width):
+    long = list(range(PART_ITEMS + 1))
+    value = {str(key): [long, "a", {"deep": [[[long]]]}] for key in range(width)}
+    assert Codec().encode(value)[0] == msgspec.msgpack.encode(value)

@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 
 import meshwit
-from meshwit.bench.load import probe_load
+from meshwit.bench.load import DeviceLoad, probe_load
 from meshwit.bench.work_permission import When, may_work
 from meshwit.peer.device_events import DeviceEvents
 from meshwit.peer.engine import JobEngine
@@ -69,7 +69,7 @@ class DeviceWatch:
         """Work for no other device for so long, from now on; 0 ends that. Returns a text for people."""
         self._rests_until = time.time() + seconds if seconds else 0.0
         save_state(self._folder, msgspec.structs.replace(load_state(self._folder), rests_until=self._rests_until))
-        self._look_at_load()
+        self._look_at_load(probe_load())
         return f"this device {self._own_rest() or 'works for others again'}"
 
     def limit(self, slots: int) -> str:
@@ -77,7 +77,7 @@ class DeviceWatch:
         given = self._engine.limit(slots)
         self._own.change(slots=given)
         self._contact.publish(profile.MEMBER, profile.encode(self._own.profile))
-        self._look_at_load()
+        self._look_at_load(probe_load())
         return f"this device works on {given} {'task' if given == 1 else 'tasks'} at a time"
 
     def _own_rest(self) -> str:
@@ -95,7 +95,7 @@ class DeviceWatch:
     async def _watch_load(self) -> None:
         packages = self._engine.registry.packages
         for look in itertools.count(1):
-            self._look_at_load()
+            self._look_at_load(await asyncio.to_thread(probe_load))  # each call of the system waits for busy threads
             await self._events.look_at_disk()
             await asyncio.sleep(LOOK_EVERY_S)
             if look % LOOKS_PER_LOOK_AT_PACKAGES == 0 and look_at_packages(self._own, packages):
@@ -106,7 +106,7 @@ class DeviceWatch:
         before = own_hosts()
         while True:
             await asyncio.sleep(ADDRESSES_EVERY_S)
-            interfaces = current_interfaces()
+            interfaces = await asyncio.to_thread(current_interfaces)
             self._events.look_at_clocks(self._contact.clocks())
             self._events.look_at_network(interfaces)
             self._events.look_at_connections(self._contact.unlinked(), self._own.profile.port)
@@ -116,8 +116,7 @@ class DeviceWatch:
                 before = hosts
                 self._contact.links.own_addresses_changed(hosts)
 
-    def _look_at_load(self) -> None:
-        load = probe_load()
+    def _look_at_load(self, load: DeviceLoad) -> None:
         own_rest = self._own_rest()
         self._benchmarks.update_load(None if own_rest else load)
         resting = own_rest or may_work(self._when, load)

@@ -153,10 +153,11 @@ class MeshPeer:
 
     async def _follow_installs(self, parts: Parts) -> None:
         """Stop to start again when other controllers are installed than were loaded, once there is no work."""
-        watch = InstallWatch(parts.jobs.engine.registry.packages)
+        watch, services = InstallWatch(parts.jobs.engine.registry.packages), parts.jobs.engine.services
         while sys.platform != "win32":  # there a process cannot take the place of another one
             await asyncio.sleep(INSTALLS_EVERY_S)
-            if not parts.jobs.engine.services.busy_jobs and (changes := watch.look()) and not self.irreplaceable_for():
+            changes = "" if services.busy_jobs else await asyncio.to_thread(watch.look)
+            if changes and not services.busy_jobs and not self.irreplaceable_for():
                 self._event_feed.tell("installed", f"{changes}: starts again to use it")
                 self.starts_again = True
                 self.end()

@@ -54,39 +54,40 @@ def split_inline(places: Sequence[Place], inline: memoryview) -> Iterator[memory
 class FrameReader:
     """Splits a stream of bytes into frames; does no I/O."""
 
-    __slots__ = ("_buffer", "_wanted")
+    __slots__ = ("_missing", "_pieces")
 
     def __init__(self) -> None:
-        self._buffer = bytearray()
-        self._wanted = PREFIX.size
+        self._pieces: list[bytes] = []
+        self._missing = 0
 
     def feed(self, data: bytes) -> list[tuple[bytes, memoryview]]:
         """Return the frames that ``data`` completes: message and inline part. Raises FrameError."""
-        if self._buffer:
-            self._buffer += data
-            if len(self._buffer) < self._wanted:
+        if self._pieces:
+            self._pieces.append(data)
+            self._missing -= len(data)
+            if self._missing > 0:
                 return []
-            data = bytes(self._buffer)
-            self._buffer = bytearray()
+            data = b"".join(self._pieces)
+            self._pieces = []
         frames: list[tuple[bytes, memoryview]] = []
         start, end = 0, len(data)
         while True:
             if end - start < PREFIX.size:
-                self._wanted = PREFIX.size
+                self._missing = PREFIX.size - (end - start)
                 break
             message_size, inline_size = PREFIX.unpack_from(data, start)
             if message_size + inline_size > FRAME_BYTES_MAX:
                 raise FrameError(f"a frame of {message_size + inline_size:,} bytes is over the limit")
             size = PREFIX.size + message_size + inline_size
             if end - start < size:
-                self._wanted = size
+                self._missing = size - (end - start)
                 break
             body = start + PREFIX.size
             inline = memoryview(data[body + message_size : start + size]) if inline_size else _EMPTY
             frames.append((data[body : body + message_size], inline))
             start += size
         if start < end:
-            self._buffer = bytearray(data[start:])
+            self._pieces = [data[start:]]
         return frames
 
 

@@ -8,13 +8,16 @@ from __future__ import annotations
 
 from array import array
 from collections.abc import Iterable, Sequence
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
 from meshwit.lang.control import Failure
 from meshwit.lang.wishes import Path
 from meshwit.long_lists import PART_ITEMS
+
+FREED_PARTS_MAX: Final = 100
+"""Parts of results that are freed at once, in about 7 ms."""
 
 
 class Answer(msgspec.Struct, frozen=True):
@@ -25,9 +28,14 @@ class Answer(msgspec.Struct, frozen=True):
 
 
 class Journal:
-    """The journal of one job."""
+    """The journal of one job.
+
+    Attributes:
+        dropped: parts of the results of long steps that are answered, for the shell to free one by one.
+    """
 
     def __init__(self) -> None:
+        self.dropped: list[object] = []
         self._answers: dict[Path, Answer] = {}
         self._items: dict[Path, dict[int, Any]] = {}
         self._latest: dict[Path, list[tuple[array[int], list[Any]]]] = {}
@@ -49,7 +57,8 @@ class Journal:
         """Record the answer to a wish; the first one stands. The single results of an answered step are dropped."""
         if self._answers.setdefault(path, answer).failure is None:
             self._items.pop(path, None)
-            self._latest.pop(path, None)
+            if len(parts := self._latest.pop(path, [])) > FREED_PARTS_MAX:
+                self.dropped += parts
 
     def items(self, path: Path) -> dict[int, Any]:
         """Results of a Grid step so far, by item; see `record_items`."""

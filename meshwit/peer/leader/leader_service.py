@@ -292,6 +292,8 @@ class LeaderService:
                 case StepOver(step=step, activity=activity, seen=seen, items=items, lengths=lengths):
                     self._steps.pop(step, None)
                     self._forget(step)
+                    if isinstance(job.leader, JobLeader) and job.leader.journal.dropped:
+                        self._long_work.free(job.leader.journal.dropped)
                     self.speeds.learn(activity, seen)
                     if lengths and (prints := fingerprints(self._codec, items)) is not None:
                         self.lengths.learn(activity, prints, lengths)

@@ -1,6 +1,6 @@
 """Does a leader's long work on threads, while other jobs and peers go on. Shell.
 
-It runs scripts that hold long values, and calls inline activities with them.
+It runs scripts that hold long values, and calls inline activities with them. It also frees long results.
 """
 
 from __future__ import annotations
@@ -41,6 +41,15 @@ class LongWork:
         """Run the script of a job on a thread; `done` gets what it wishes."""
         assert isinstance(job.leader, JobLeader)
         self._spawn(self._advance(job, job.leader.script, done))
+
+    def free(self, parts: list[object]) -> None:
+        """Empty a list, one part in each turn of the loop."""
+        self._spawn(self._free(parts))
+
+    async def _free(self, parts: list[object]) -> None:
+        while parts:
+            parts.pop()
+            await asyncio.sleep(0)
 
     async def _advance(
         self, job: RunningJob, script: ScriptRunner, done: Callable[[RunningJob, list[Request]], object]
