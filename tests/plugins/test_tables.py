@@ -40,6 +40,7 @@ def desk(tmp_path: Path) -> Desk:
         "Members 2026,,,\n\n" + CLEAN + ",,,\n",
         "Members, all of them\n\n" + CLEAN,
         "Club:,North\nMonth:,November\n\n" + CLEAN,
+        "Logger,TX-1,a,b\nSerial,0042,c,d\n\n" + CLEAN,
         "Club:,North,,\nYear:,2026,,\n" + CLEAN,
         CLEAN.replace("Share\n", "Share\n,[years],,[%]\n"),
         "Name  Age  Born        Share\nAnn    36  1990-01-31  0.5\nBob     -  1985-12-24  1200.25\n",
@@ -390,9 +391,18 @@ def test_a_comma_in_a_name_separates_nothing(desk):
     assert rows == [{"Item": "tea", "Amount, EUR": 12.5}, {"Item": "jam", "Amount, EUR": 13.75}]
 
 
+@pytest.mark.parametrize(
+    ("cells", "values"),
+    [("+9.000E-01 +1.200E+01", [0.9, 12.0]), ("+9 -3 0", [9, -3, 0]), ("+4930123 +43", ["+4930123", "+43"])],
+)
+def test_a_plus_is_a_sign_among_measured_values(desk, cells, values):
+    text = "t,U\n" + "".join(f"1,{cell}\n" for cell in cells.split())
+    assert [row["U"] for row in desk("Table.Parse", text)] == values
+
+
 def test_a_title_as_wide_as_its_table_is_told(desk, capsys):
     desk("Table.Parse", "Sales,November\nItem,Amount\ntea,3\njam,4\n")
-    assert "line 2 counts as values, but looks like the names of the columns" in capsys.readouterr().out
+    assert "line 2 has only texts above numbers, and counts as values" in capsys.readouterr().out
 
 
 def test_a_short_row_of_names_keeps_its_rows(desk):

@@ -33,6 +33,9 @@ _NUMBERS: Final = {".": _number_pattern(".", ","), ",": _number_pattern(",", "."
 _UNGROUPED: Final = {".": str.maketrans("", "", f",{_GROUPS}"), ",": str.maketrans(",", ".", f".{_GROUPS}")}
 _OPEN = re.compile(r"-?[1-9]\d{0,2}[.,]\d{3}")
 """`1.234`: a thousand and more, or one and a bit."""
+_MEASURED = re.compile(r"-\d|\+?\d+[.,eE][+-]?\d")
+"""Negative numbers and fractions: beside them a plus is a sign, not the beginning of a telephone number."""
+_PLUS = re.compile(r"^\+(?=\d)")
 _TIME = r"(?:[ T]+(\d{1,2}:\d{2}(?::\d{2}(?:\.\d+)?)?)(?: ?([APap])\.?[Mm]\.?)?)?"
 _YEAR_FIRST = re.compile(r"\d{4}[-/.]\d{1,2}[-/.]\d{1,2}(?:[ T].*)?")
 _YEAR_LAST = re.compile(rf"(\d{{1,2}})([-/.])(\d{{1,2}})\2(\d{{4}}|\d{{2}}){_TIME}")
@@ -67,7 +70,10 @@ class Column:
     @cached_property
     def written(self) -> dict[str, str]:
         """The texts as numbers are written, with a minus in front and nothing else; without those that say "none"."""
-        return {text: _without_dress(text) for text in self.texts if not NOTHING.fullmatch(text)}
+        found = {text: _without_dress(text) for text in self.texts if not NOTHING.fullmatch(text)}
+        if any(text[:1] == "+" for text in self.texts) and any(map(_MEASURED.match, self.texts)):
+            return {text: _PLUS.sub("", each) for text, each in found.items()}
+        return found
 
     @cached_property
     def currencies(self) -> dict[str, str]:

@@ -171,16 +171,21 @@ def _row_of_names(rows: Sequence[Row], first: int, what: str) -> int:
         first = 0  # the names, of which all but one are missing
     while _is_title(rows, first):
         first += 1
-    width = len(rows[first].cells)
-    wider = next((at for at in range(first, min(len(rows), _TITLE_ROWS_MAX)) if len(rows[at].cells) > width), None)
-    if wider is not None and _are_names(rows, wider) and _may_be_title(rows[first:wider]):
-        print(f"{what}: the lines above line {rows[wider].line} are taken for a title, and left out")
-        return wider
-    if _are_names(rows, first + 1):
-        print(
-            f"{what}, line {rows[first + 1].line} counts as values, but looks like the names of the columns: "
-            f"if line {rows[first].line} is a title, put an empty line below it"
-        )
+    later = next((at for at in range(first + 1, min(len(rows), _TITLE_ROWS_MAX)) if _are_names(rows, at)), None)
+    if later is None:
+        return first
+    above = rows[first:later]
+    is_wider = len(rows[later].cells) > max(len(cells) for _, cells in above) and _may_be_title(above)
+    is_apart = rows[later].line > above[-1].line + 1 and len(rows) - later >= len(above)
+    if is_wider or is_apart:
+        print(f"{what}: the lines above line {rows[later].line} are taken for a title, and left out")
+        return later
+    if later > first + 1 and len(rows) - later < 3:  # too few values to tell
+        return first
+    print(
+        f"{what}, line {rows[later].line} has only texts above numbers, and counts as values: "
+        "put an empty line below a title, and units in brackets"
+    )
     return first
 
 
