@@ -1,8 +1,10 @@
-"""Notices edits of own modules that only tasks import: a process that has the old code must not be used again."""
+"""Notices edits of the program's own modules. New worker processes read the files as they are, so one that has the old
+code must not be used again."""
 
 from __future__ import annotations
 
 import contextlib
+import logging
 import os
 import sys
 import threading
@@ -13,31 +15,43 @@ from typing import Final
 
 ENTRIES_MAX: Final = 2_000
 """Of one package or of the program's folder, which may hold data too; further ones are not looked at."""
+AUTORELOAD: Final = "IPython.extensions.autoreload"
+_log = logging.getLogger("meshwit")
 
 
-class LaterModules:
-    """The Python files beside the program and in its packages that it has not loaded. Safe for threads."""
+class ModuleEdits:
+    """The Python files of the program's own modules, and those beside them that tasks may import. Safe for threads."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._states: dict[str, tuple[int, int]] = {}
+        self._specs: Mapping[str, object] = {}
         self._version = 0
 
     def version(self, loaded: Mapping[str, ModuleType]) -> int:
         """A number that changes whenever such a file has; `loaded` are the program's own modules by name."""
-        main = getattr(sys.modules["__main__"], "__file__", None) or "notebook"
-        files = {os.path.abspath(main), *(module.__file__ for module in loaded.values())}
-        found = [*islice(_entries(os.path.dirname(os.path.abspath(main)), deep=False), ENTRIES_MAX)]
-        for name, module in loaded.items():
-            if name.rpartition(".")[0] not in loaded and "__path__" in vars(module):
-                found += islice(_entries(os.path.dirname(str(module.__file__)), deep=True), ENTRIES_MAX)
-        states = {
-            entry.path: _state(entry) for entry in found if entry.name.endswith(".py") and entry.path not in files
-        }
+        specs = {str(module.__file__): module.__spec__ for module in loaded.values()}
+        states = {file: _state(file) for file in {*specs, *_files_beside(loaded)}}
         with self._lock:
-            self._version += any(self._states.get(file, state) != state for file, state in states.items())
+            edited = [file for file, state in states.items() if self._states.get(file, state) != state]
+            unloaded = [file for file in edited if file in specs and self._specs.get(file) is specs[file]]
             self._states |= states
-            return self._version
+            self._specs = specs
+            self._version += bool(edited)
+            version = self._version
+        if unloaded and AUTORELOAD not in sys.modules:
+            _log.warning("%s has changed: tasks run its new code, the program its old until it reloads it", unloaded[0])
+        return version
+
+
+def _files_beside(loaded: Mapping[str, ModuleType]) -> Iterator[str]:
+    """The Python files in the program's folder and in its packages, but for its main file."""
+    main = os.path.abspath(getattr(sys.modules["__main__"], "__file__", None) or "notebook")
+    found = [*islice(_entries(os.path.dirname(main), deep=False), ENTRIES_MAX)]
+    for name, module in loaded.items():
+        if name.rpartition(".")[0] not in loaded and "__path__" in vars(module):
+            found += islice(_entries(os.path.dirname(str(module.__file__)), deep=True), ENTRIES_MAX)
+    return (entry.path for entry in found if entry.name.endswith(".py") and entry.path != main)
 
 
 def _entries(folder: str, *, deep: bool) -> Iterator[os.DirEntry[str]]:
@@ -52,8 +66,8 @@ def _entries(folder: str, *, deep: bool) -> Iterator[os.DirEntry[str]]:
                     folders.append(entry.path)
 
 
-def _state(entry: os.DirEntry[str]) -> tuple[int, int]:
+def _state(file: str) -> tuple[int, int]:
     with contextlib.suppress(OSError):
-        state = entry.stat()
+        state = os.stat(file)
         return state.st_size, state.st_mtime_ns
     return 0, 0

@@ -12,6 +12,8 @@ from typing import Any, Final
 ALL: Final = ".*"
 """Behind the name of a module or class whose attributes are set by computed names."""
 _SHOWING: Final = frozenset({"print", "display", "pprint", "debug", "info", "warning", "error", "write", "append"})
+CALLED: Final = "()"
+"""Behind the name of a function or class, for what a call of it gives."""
 INSIDE: Final = "[]"
 """Behind a name whose value may be changed in place, unless it is a number or a text."""
 
@@ -41,7 +43,7 @@ def _set_by(lines: list[ast.stmt], prefix: str) -> Iterator[tuple[str, Any]]:
 
 def sources(text: bytes) -> dict[str, set[str]]:
     """The names from which a module computes each of its own on import, as in `GROSS = 100 + settings.VAT`; for a
-    function those in its default arguments. Names in classes as `Class.name`."""
+    function those in its default arguments, and behind `CALLED` all that it uses. Names in classes as `Class.name`."""
     found: dict[str, set[str]] = {}
     for name, read in _computed_by(_parsed(text).body, ""):
         found.setdefault(name, set()).update(read)
@@ -53,9 +55,13 @@ def _computed_by(lines: list[ast.stmt], prefix: str) -> Iterator[tuple[str, set[
         match line:
             case ast.ClassDef(name, body=body):
                 yield from _computed_by(body, f"{prefix}{name}.")
+                fields = (each.value for each in body if isinstance(each, ast.AnnAssign) and each.value is not None)
+                yield f"{prefix}{name}.__init__", {read for each in fields for read in _names_within(each)}  # dataclass
+                yield prefix + name + CALLED, set(_names_within(line))
             case ast.FunctionDef(name, arguments) | ast.AsyncFunctionDef(name, arguments):
                 defaults = filter(None, (*arguments.defaults, *arguments.kw_defaults))
                 yield prefix + name, {read for each in defaults for read in _names_within(each)}
+                yield prefix + name + CALLED, set(_names_within(line))
             case ast.If(ast.Compare(ast.Name("__name__"))):
                 pass
             case _:

@@ -24,7 +24,7 @@ from pathlib import Path, PurePath
 from types import FunctionType, ModuleType
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from meshwit.client.module_names import ALL, INSIDE, ValueOrigin, changed_names, origins, sources
+from meshwit.client.module_names import ALL, CALLED, INSIDE, ValueOrigin, changed_names, origins, sources
 from meshwit.client.watched_names import WatchedNames
 from meshwit.peer.exec.program_settings import value_in
 from meshwit.plugins.by_value import dumps_by_value
@@ -81,7 +81,7 @@ class ModuleSettings:
         """Values that are not pickled for each call."""
         self._assigned: set[str] = set()
         self._changed: set[str] = set()
-        """Names that have ever travelled, without their modules and classes."""
+        """Names that have ever travelled, and functions that use them; without their modules and classes."""
         self._cells = 0
         self._found: tuple[object, object] = {}, {}
         self._packed = PackedSettings()
@@ -169,7 +169,9 @@ class ModuleSettings:
                     if (module, name) not in known and not self._changed.isdisjoint(read):
                         known.add((module, name))
                         value = value_in(modules[module], name)
-                        if value is not ... and not name.startswith("__") and _is_data(value, modules):
+                        if name.endswith(CALLED):
+                            self._changed.add(name.removesuffix(CALLED).rpartition(".")[2])
+                        elif value is not ... and not name.startswith("__") and _is_data(value, modules):
                             self._changed.add(name.rpartition(".")[2])
                             yield module, name, value
 
@@ -228,10 +230,11 @@ class ModuleSettings:
             folder = Path(getattr(sys.modules["__main__"], "__file__", None) or "notebook").absolute().parent
             is_beside = Path(os.path.realpath(str(module.__file__))).is_relative_to(os.path.realpath(folder))
             found = origins(text)
-            classes = sorted({each.partition(".")[0] for each in found if "." in each})
+            computed = sources(text) if is_beside else {}
+            classes = sorted({each.partition(".")[0] for each in (*found, *computed) if "." in each})
             if not is_beside:
                 found = {each: origin for each, origin in found.items() if not isinstance(origin, ValueOrigin)}
-            known = _ModuleText(module.__spec__, found, classes, is_beside, sources(text) if is_beside else {})
+            known = _ModuleText(module.__spec__, found, classes, is_beside, computed)
             self._texts[name] = known
             self._assigned |= changed_names(text, name.rpartition(".")[2]) if is_beside else set()
         return known
@@ -265,7 +268,8 @@ def _named(
     for prefix, space in spaces.items():
         watched.add_space(space)
         for name, value in list(space.items()):
-            is_open = text.is_beside and not (type(value) is ModuleType or name.startswith("__"))
+            is_special = name.startswith("__") and name != "__init__"
+            is_open = text.is_beside and not (type(value) is ModuleType or is_special)
             if is_open or (not text.is_beside and prefix + name in text.origins):
                 yield space, prefix + name, value, text.origins.get(prefix + name, ValueOrigin.COMPUTED)
 

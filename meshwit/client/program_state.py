@@ -2,7 +2,7 @@
 
 Its own modules are all that lie outside of Python and its installed packages. They are imported from the same files. A
 module that the program has loaded again since (`importlib.reload`) makes it another tenant, whose functions run in new
-processes: never in one that has the old code. So does an edit of a module that only its tasks import.
+processes: never in one that has the old code. So does an edit of their files.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Final
 
-from meshwit.client.later_modules import LaterModules
+from meshwit.client.module_edits import AUTORELOAD, ModuleEdits
 from meshwit.client.module_settings import SETTINGS
 from meshwit.client.process_settings import PROCESS_SETTINGS
 from meshwit.client.watched_names import WatchedNames
@@ -32,7 +32,6 @@ _INSTALLED: Final = tuple({
 })  # fmt: skip
 _PACKAGES: Final = ("site-packages", "dist-packages")
 _NEVER_OWN: Final = ("__main__", "__mp_main__", "meshwit")
-_AUTORELOAD: Final = "IPython.extensions.autoreload"
 
 
 class _LoadedCode:
@@ -51,7 +50,7 @@ class _LoadedCode:
         with self._lock:
             known = sys.modules
             is_new = not self._names.are_unchanged()
-            if _AUTORELOAD in known:  # it changes modules in place as soon as their files change
+            if AUTORELOAD in known:  # it changes modules in place as soon as their files change
                 files = {name: _changed_at(module) for name, module in self._modules.items()}
                 is_new |= any(self._files.get(name, at) != at for name, at in files.items())
                 self._files = files
@@ -83,7 +82,7 @@ def _changed_at(module: ModuleType | None) -> int:
 
 
 _code = _LoadedCode()
-_later = LaterModules()
+_edits = ModuleEdits()
 
 
 class _Environment:
@@ -148,7 +147,7 @@ def current_program(
         owner: id of the executor; if it has an initializer, only its calls go to these processes.
     """
     prepared = b"" if initializer is None else dumps_by_value(initializer)
-    version = code_version() + _later.version(_code.modules())
+    version = code_version() + _edits.version(_code.modules())
     tenant = "-".join(filter(None, (_RUN, str(version), owner if prepared else "")))
     folder = os.getcwd()
     path = [os.path.join(folder, each) for each in sys.path]

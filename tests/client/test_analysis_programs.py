@@ -140,18 +140,24 @@ ON_IMPORT = """
 from pathlib import Path
 Path("conf.py").write_text("RATE = 100\\nVAT = 19\\nSTEPS = []\\nNORTH = {'vat': 1}\\nALL = {'north': NORTH}")
 Path("prices.py").write_text('''
-import conf
+import conf, dataclasses
 conf.RATE *= 2
 GROSS = 100 + conf.VAT
-TWICE = 2 * GROSS
+def twice():
+    return 2 * (100 + conf.VAT)
+TWICE = twice()
+@dataclasses.dataclass
+class Price:
+    vat: int = conf.VAT
 conf.STEPS.append("discount")
 def now(_, vat=conf.VAT):
-    return conf.RATE, conf.STEPS, conf.VAT, vat, TWICE, conf.ALL["north"]["vat"]
+    return conf.RATE, conf.STEPS, conf.VAT, vat, GROSS, TWICE, Price().vat, conf.ALL["north"]["vat"]
 ''')
 import conf, prices
 conf.VAT = 7
 conf.NORTH["vat"] = 2
-assert list(meshwit.map(prices.now, range(4))) == [prices.now(0)] * 4 == [(200, ["discount"], 7, 19, 238, 2)] * 4
+assert prices.now(0) == (200, ["discount"], 7, 19, 119, 238, 19, 2)
+assert list(meshwit.map(prices.now, range(4))) == [prices.now(0)] * 4
 conf.VAT = 19
 assert list(meshwit.map(prices.now, range(4))) == [prices.now(0)] * 4
 """
@@ -166,6 +172,15 @@ for value in (1, 222):
     Path("late.py").write_text(f"VALUE = {value}")
     with meshwit.Executor() as executor:
         assert list(executor.map(read, range(4))) == [value] * 4
+"""
+EDITED = """
+import logging, pathlib, helpers
+told = []
+logging.getLogger("meshwit").addFilter(lambda record: told.append(record.getMessage()))
+assert list(meshwit.Executor().map(helpers.count, [[]], [0])) == [1]
+pathlib.Path("helpers.py").write_text("import time\\ndef count(*_): return time.sleep(0.05) or 22")
+assert set(meshwit.Executor().map(helpers.count, [[]] * 24, range(24))) == {22}
+assert len(told) == 1 and "helpers.py has changed" in told[0], told
 """
 HELPERS = """
 import os, types, numpy as np
@@ -189,7 +204,7 @@ def text(name):
 PROGRAMS = {
     "moves": MOVES, "own class": OWN_CLASS, "style": STYLE, "query": QUERY, "submodule": SUBMODULE, "display": DISPLAY,
     "bound": BOUND, "reused": REUSED, "in place": IN_PLACE, "dispatch": DISPATCH, "deleted": DELETED,
-    "on import": ON_IMPORT, "imported by tasks": IMPORTED_BY_TASKS,
+    "on import": ON_IMPORT, "imported by tasks": IMPORTED_BY_TASKS, "edited": EDITED,
 }  # fmt: skip
 
 
