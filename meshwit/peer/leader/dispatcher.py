@@ -103,15 +103,16 @@ class Dispatcher:
         if not any(each.home for each in eligible):
             return list(eligible)
 
-        def wait(worker: WorkerPeer) -> tuple[bool, float]:
+        def wait(worker: WorkerPeer) -> tuple[bool, bool, float]:
             calls, slots = self._calls[worker.id], max(1, worker.slots)
             is_free = worker.home and calls < slots
-            return not is_free, (calls + 1) / slots / max(1e-9, worker.speed_at(activity).per_s)
+            rests = not (worker.slots or worker.home)
+            return rests, not is_free, (calls + 1) / slots / max(1e-9, worker.speed_at(activity).per_s)
 
         return [min(eligible, key=wait)]
 
     def add_other(self, step: StepRun, peer: PeerId, now: float) -> None:
-        """Let another device try a call that failed on a peer: the leader's own, whose failure counts, else any."""
+        """Let one more peer try a call whose peer fails or rests: the leader's own, whose failure counts, or any."""
         failed_at = self.workers.get(peer)
         if failed_at is not None and failed_at.home:
             return
@@ -176,6 +177,8 @@ class Dispatcher:
             if worker.id in step.workers:
                 if before is not None and before.slots != worker.slots:
                     self.granted(step.number, worker.id, worker.slots, now)
+                    if step.single and not worker.slots:
+                        self.add_other(step, worker.id, now)
                 continue
             if worker in self.eligible(step, self._activities[step.number]):
                 self._join(step, worker, now)

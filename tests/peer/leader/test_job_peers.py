@@ -287,6 +287,22 @@ def test_single_calls_stay_at_home_where_they_can():
     assert job.openings == [("here", 1)]
 
 
+CALLS = "Parallel.Invoke() { Int:a = Lab.Double(1); Int:b = Lab.Double(2); Int:c = Lab.Double(3); }"
+
+
+def test_no_single_call_goes_to_a_peer_that_rests():
+    job = LedJob(CALLS, workers=[peer("den", 0), peer("here")])
+    assert job.works("here").state == "completed"
+
+
+def test_single_calls_leave_a_peer_that_begins_to_rest():
+    job = LedJob(CALLS, workers=[peer("den", 1), peer("here")])
+    assert "den" in dict(job.openings)
+    job.joins("den", 0)
+    job.answers()
+    assert job.works("here").state == "completed"
+
+
 def test_single_calls_go_elsewhere_where_home_lacks_what_they_need():
     workers = [peer("here", capabilities={"memory": 2 * GIB}), peer("den", capabilities={"memory": 16 * GIB})]
     job = LedJob("Int:n = Lab.Heavy(2);", workers=workers)
