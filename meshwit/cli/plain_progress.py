@@ -54,8 +54,8 @@ class PlainProgress:
             self.say(step_text(step))
 
     def say(self, text: str) -> None:
-        """Print a line."""
-        print(text, file=sys.stderr, flush=True)
+        """Print a line in one piece: another thread may print too."""
+        print(f"{text}\n", end="", file=sys.stderr, flush=True)
 
     def lost(self) -> bool:
         """False: a log needs no reader."""

@@ -18,6 +18,7 @@ NOTED_MAX: Final = 100_000
 """Files that are remembered for one job."""
 STEP_ITEMS_MAX: Final = 10_000
 """Of one Grid step; more would hold up its leader."""
+_REMOVING: Final = ("Files.Move", "Files.Delete")
 
 
 def written_path(node: ir.Invoke) -> int | None:
@@ -63,7 +64,8 @@ class RewrittenFiles:
 
 
 class ChangedInputs:
-    """Finds the files that a script reads and then writes: to run that part again would change them a second time.
+    """Finds the files that a script moves, deletes, or reads and then writes: to run that part again would change them
+    a second time.
 
     Attributes:
         found: their paths.
@@ -75,25 +77,20 @@ class ChangedInputs:
 
     def wished(self, wish: CallWish | StepWish) -> None:
         """Note a call or a Grid step, whose items count as paths where a variable names the file."""
-        calls = [wish.call] if isinstance(wish, CallWish) else reversed(activities_in(wish.task))
-        for call in calls:
-            at = written_path(call) if call.activity.effect else _read_path(call)
-            if at is None:
+        for call in [wish.call] if isinstance(wish, CallWish) else reversed(activities_in(wish.task)):
+            activity = call.activity
+            names = [each.name for each in activity.forms[call.form].parameters] if activity.local else []
+            if "path" not in names or len(self.found) >= NOTED_MAX:
                 continue
+            at = names.index("path")
             if isinstance(wish, CallWish):
                 values = [wish.arguments[at]]
             else:
                 values = wish.items[:STEP_ITEMS_MAX] if isinstance(call.arguments[at], ir.Load) else []
             paths = (posixpath.normpath(each) for each in values if isinstance(each, str))
-            if call.activity.effect:
+            if activity.name in _REMOVING:
+                self.found |= dict.fromkeys(paths)
+            elif written_path(call) is not None:
                 self.found |= dict.fromkeys(filter(self._read.__contains__, paths))
-            elif len(self._read) < NOTED_MAX:
+            elif not activity.effect and len(self._read) < NOTED_MAX:
                 self._read.update(paths)
-
-
-def _read_path(node: ir.Invoke) -> int | None:
-    """The position of the argument that names the file whose content a call may read."""
-    if not node.activity.local or node.type == "Bool":
-        return None
-    names = [parameter.name for parameter in node.activity.forms[node.form].parameters]
-    return names.index("path") if "path" in names else None

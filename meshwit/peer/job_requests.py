@@ -266,7 +266,7 @@ class JobRequests:
             with contextlib.suppress(LookupError, StoreError):
                 if changed := (await replicated.replication.stored_jobs.account(job)).changed_inputs:
                     raise PeerError(
-                        f"the job would change files once more that it has read and written, as {', '.join(changed)}",
+                        f"the job may change files a second time that it has changed already: {', '.join(changed)}",
                         f"to do so anyway: meshwit resume {job} --again",
                     )
         await replicated.resume(job, again, items)

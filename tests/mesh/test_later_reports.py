@@ -67,8 +67,10 @@ def test_later_reports_name_what_is_missing_until_it_is_there(device, tmp_path):
     [
         'Files.WriteText("list.txt", Files.ReadText("./list.txt") + "x");',
         'Grid.ForEach(p in ["list.txt"]) => Files.WriteText(p, Files.ReadText(p) + "x");',
+        'Files.Move("list.txt", "old.txt"); Files.WriteText("list.txt", Files.ReadText("old.txt") + "x"); '
+        'Files.Delete("old.txt");',
     ],
-    ids=["calls", "step"],
+    ids=["calls", "step", "moved"],
 )
 def test_files_are_changed_a_second_time_only_on_demand(device, tmp_path, change):
     work = tmp_path / "work"
@@ -77,7 +79,7 @@ def test_files_are_changed_a_second_time_only_on_demand(device, tmp_path, change
     (work / "skips.wit").write_text(f"{SKIPS.rstrip().removesuffix('}')}{change}}}")
     device.tell("run", "skips.wit")
     refused = device.run("resume", "Main")
-    assert refused.returncode and "read and written, as list.txt" in refused.stderr and "--again" in refused.stderr
+    assert refused.returncode and "changed already: list.txt" in refused.stderr and "--again" in refused.stderr
     assert (work / "list.txt").read_text() == "x"
     device.tell("resume", "Main", "--again")
     assert (work / "list.txt").read_text() == "xx"

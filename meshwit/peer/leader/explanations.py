@@ -52,11 +52,10 @@ def explain(leader: JobLeader | StreamLeader, item: int | None) -> list[str]:
 def account_of(leader: JobLeader) -> JobAccount:
     """Who did what in a job that has ended."""
     timeline = leader.timeline.record() if leader.timeline is not None else None
-    changed = leader.changed_inputs.found if leader.state is JobState.COMPLETED else {}
     accounts = [_step_account(place, step.doers, leader.names) for place, step in leader.explanations.items()]
     return msgspec.structs.replace(
         leader.counted, lines=explain(leader, None), steps=[each for each in accounts if each is not None],
-        timeline=timeline, changed_inputs=list(islice(changed, CHANGED_NAMED_MAX)),
+        timeline=timeline, changed_inputs=list(islice(leader.changed_inputs.found, CHANGED_NAMED_MAX)),
     )  # fmt: skip
 
 

@@ -63,7 +63,7 @@ class JobLeader(Leader):
     Attributes:
         parameters: their texts, for a person who starts the job again.
         questions: about items, for a person to answer; set if the job ended as HELD.
-        changed_inputs: since the first skipped item, from which on the job may be computed again.
+        changed_inputs: since the first failure, from which on the job may be computed again.
         script: runs it; after `AdvanceScript` the shell does.
     """
 
@@ -106,7 +106,7 @@ class JobLeader(Leader):
         self._made = MadeWishes(self._steps.slots_of, self._recovered)
         self._id, self._files_at = id, files_at
         self._begun = self._only_replays = self._had_long_answer = False
-        self._traced = 0
+        self._traced, self._has_failure = 0, self.journal.has_given_up
         self._rewritten, self.changed_inputs = RewrittenFiles(), ChangedInputs()
 
     @property
@@ -331,7 +331,7 @@ class JobLeader(Leader):
             case CallWish() | StepWish() | SleepWish():
                 if isinstance(request, CallWish):
                     self._rewritten.called(request)
-                if not isinstance(request, SleepWish) and (self._reporter.failed or self.journal.has_given_up):
+                if not isinstance(request, SleepWish) and (self._has_failure or self._reporter.failed):
                     self.changed_inputs.wished(request)
                 self._reporter.reached(request.span, now)
                 answer = self._find_answer(request)
@@ -361,6 +361,7 @@ class JobLeader(Leader):
 
     def _answer(self, path: Path, answer: Answer, *, concludes: bool = False) -> None:
         self._made.over(path)
+        self._has_failure |= answer.failure is not None
         self._answers.record(path, answer, concludes=concludes)
         self.script.answer(path, answer.value, answer.failure)
         self._had_long_answer |= isinstance(answer.value, list) and len(answer.value) >= LONG

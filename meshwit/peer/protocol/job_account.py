@@ -31,7 +31,7 @@ class JobAccount(msgspec.Struct, frozen=True, array_like=True):
         lines: what was to be explained of the whole job.
         events: the latest that say what befell it, each encoded by itself.
         failed: those of the `done` items that have no result.
-        changed_inputs: some files that a completed job read and then wrote, after it had skipped an item.
+        changed_inputs: some files that it moved, deleted, or read and then wrote, after something had failed.
     """
 
     done: int = 0
