@@ -350,7 +350,7 @@ class CallStreams:
         requires = " and ".join(f"({each})" for each in (needs.requires, form.needs) if each)
         asked = OpenStream(
             activity=form.activity, arguments=form.arguments, requires=requires, retries=needs.retries,
-            cores=needs.cores, memory_bytes=needs.memory_bytes, calling=calling,
+            cores=needs.cores, memory_bytes=needs.memory_bytes, calling=calling and self._shortened(calling),
         )  # fmt: skip
         return remote_streams.open_stream(self._peer, asked, self._codec)
 
@@ -358,13 +358,16 @@ class CallStreams:
         """This program, with its modules for devices that run pickled calls; others have no business with them."""
         archive = MODULES.current() if self._peer is not None and form.activity == PICKLED.activity else b""
         modules = [self._kept(archive)] if archive else []
-        program = current_program(
+        return current_program(
             self._initializer,
             self.id,
             [(blob.hash, blob.size) for blob in modules],
             loaded_packages() if self._peer is not None and form.activity == PICKLED.activity else None,
         )
-        for name in ("settings", "values", "initializer") if self._peer is not None else ():
+
+    def _shortened(self, program: CallingProgram) -> CallingProgram:
+        """The program for a message to the peer, with its long fields as blobs."""
+        for name in ("settings", "values", "initializer"):
             if len(data := getattr(program, name)) > FIELD_BYTES_MAX:
                 blob = self._blobs.put(data)
                 stored = program.stored | {name: (blob.hash, blob.size)}
