@@ -181,10 +181,11 @@ def test_a_peer_that_comes_in_mid_step_gets_a_part(stage, tmp_path):
         await until(lambda: len(list(folder.iterdir())) == 2, "those that are there are at it")
         stage.mesh.link(leader, late)
         await until(lambda: len(list(folder.iterdir())) == 3, "it is too")
+        [step] = job.job.leader.explanations.values()
+        assert late.me in step.given_to  # another peer may still finish its item first, as a duplicate
         gate.touch()
         outcome = await job.ends()
         assert outcome.variables["ys"] == list(range(20))
-        assert job.peers.get("e1", 0) > 0
 
     stage.run(main())
 
