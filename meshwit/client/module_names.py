@@ -7,7 +7,7 @@ import enum
 import warnings
 from collections.abc import Iterator
 from functools import lru_cache
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 ALL: Final = ".*"
 """Behind the name of a module or class whose attributes are set by computed names."""
@@ -16,6 +16,8 @@ CALLED: Final = "()"
 """Behind the name of a function or class, for what a call of it gives."""
 INSIDE: Final = "[]"
 """Behind a name whose value may be changed in place, unless it is a number or a text."""
+NamePath: TypeAlias = tuple[str, ...]
+"""`("conf", "VAT")` for `conf.VAT`."""
 
 
 class ValueOrigin(enum.Enum):
@@ -41,35 +43,43 @@ def _set_by(lines: list[ast.stmt], prefix: str) -> Iterator[tuple[str, Any]]:
             yield from ((prefix + (each.asname or each.name), ValueOrigin.IMPORTED) for each in line.names)
 
 
-def sources(text: bytes) -> dict[str, set[str]]:
+def sources(text: bytes) -> dict[str, set[NamePath]]:
     """The names from which a module computes each of its own on import, as in `GROSS = 100 + settings.VAT`; for a
     function those in its default arguments, and behind `CALLED` all that it uses. Names in classes as `Class.name`."""
-    found: dict[str, set[str]] = {}
+    found: dict[str, set[NamePath]] = {}
     for name, read in _computed_by(_parsed(text).body, ""):
         found.setdefault(name, set()).update(read)
     return {name: read for name, read in found.items() if read}
 
 
-def _computed_by(lines: list[ast.stmt], prefix: str) -> Iterator[tuple[str, set[str]]]:
+def _computed_by(lines: list[ast.stmt], prefix: str) -> Iterator[tuple[str, set[NamePath]]]:
     for line in lines:
         match line:
             case ast.ClassDef(name, body=body):
                 yield from _computed_by(body, f"{prefix}{name}.")
-                fields = (each.value for each in body if isinstance(each, ast.AnnAssign) and each.value is not None)
-                yield f"{prefix}{name}.__init__", {read for each in fields for read in _names_within(each)}  # dataclass
-                yield prefix + name + CALLED, set(_names_within(line))
+                fields = [each.value for each in body if isinstance(each, ast.AnnAssign)]
+                yield f"{prefix}{name}.__init__", _read_by(*fields)  # of a dataclass
+                yield prefix + name + CALLED, _read_by(line)
             case ast.FunctionDef(name, arguments) | ast.AsyncFunctionDef(name, arguments):
-                defaults = filter(None, (*arguments.defaults, *arguments.kw_defaults))
-                yield prefix + name, {read for each in defaults for read in _names_within(each)}
-                yield prefix + name + CALLED, set(_names_within(line))
+                yield prefix + name, _read_by(*arguments.defaults, *arguments.kw_defaults)
+                yield prefix + name + CALLED, set() if prefix else _read_by(line)
             case ast.If(ast.Compare(ast.Name("__name__"))):
                 pass
             case _:
                 nodes = list(ast.walk(line))
                 made = {each.id for each in nodes if isinstance(each, ast.Name) and isinstance(each.ctx, ast.Store)}
                 made.update(name for each in nodes for name in _changed_by(each, "")[:1])
-                read = set(_names_within(line))
-                yield from ((prefix + name, read - {name}) for name in made)
+                read = _read_by(line) if made else set()
+                yield from ((prefix + name, read) for name in made)
+
+
+def _read_by(*parts: ast.AST | None) -> set[NamePath]:
+    """The names that parts of a text read and do not set, with their attributes."""
+    nodes = [each for part in parts if part is not None for each in ast.walk(part)]
+    own = {each.arg for each in nodes if isinstance(each, ast.arg)}
+    own |= {each.id for each in nodes if isinstance(each, ast.Name) and isinstance(each.ctx, ast.Store)}
+    paths = (_path(each) for each in nodes if isinstance(each, ast.Name | ast.Attribute))
+    return {tuple(path) for path in paths if path and path[0] not in own}
 
 
 @lru_cache(4096)
@@ -110,7 +120,7 @@ def _handed_over(node: ast.AST) -> list[ast.expr]:
     return []
 
 
-def _names_within(node: ast.AST) -> Iterator[str]:
+def _names_within(node: ast.expr) -> Iterator[str]:
     for each in ast.walk(node):
         if isinstance(each, ast.Name | ast.Attribute):
             yield each.id if isinstance(each, ast.Name) else each.attr

@@ -24,7 +24,8 @@ from pathlib import Path, PurePath
 from types import FunctionType, ModuleType
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from meshwit.client.module_names import ALL, CALLED, INSIDE, ValueOrigin, changed_names, origins, sources
+from meshwit.client.derived_names import DerivedNames
+from meshwit.client.module_names import ALL, INSIDE, ValueOrigin, changed_names, origins
 from meshwit.client.watched_names import WatchedNames
 from meshwit.peer.exec.program_settings import value_in
 from meshwit.plugins.by_value import dumps_by_value
@@ -60,7 +61,6 @@ class _ModuleText(NamedTuple):
     origins: dict[str, Any]
     classes: list[str]
     is_beside: bool
-    sources: dict[str, set[str]]
 
 
 class _Look(NamedTuple):
@@ -80,8 +80,7 @@ class ModuleSettings:
         self._kept: dict[tuple[str, str], tuple[object, bytes]] = {}
         """Values that are not pickled for each call."""
         self._assigned: set[str] = set()
-        self._changed: set[str] = set()
-        """Names that have ever travelled, and functions that use them; without their modules and classes."""
+        self._derived = DerivedNames()
         self._cells = 0
         self._found: tuple[object, object] = {}, {}
         self._packed = PackedSettings()
@@ -140,40 +139,23 @@ class ModuleSettings:
                     if data:
                         found = values if isinstance(origin, ValueOrigin) else settings
                         found.setdefault(module, {})[name] = sent[id(value)] = data
-        for module, name, value in self._derived(modules, texts, [settings, values]):
-            if data := self._pickled(module, name, value, ValueOrigin.COMPUTED):
+        changed = [(module, name) for each in (settings, values) for module, names in each.items() for name in names]
+        derived = dict.fromkeys(self._derived.following(changed))
+        for module, name in derived:
+            value = value_in(modules.get(module), name)
+            is_data = module in values and value is not ... and not name.startswith("__") and _is_data(value, modules)
+            if is_data and (data := self._pickled(module, name, value, ValueOrigin.COMPUTED)):
                 values[module][name] = sent[id(value)] = data
         for module, name, value in imported:  # `from tools import LIMITS` holds the former object
-            if (name in self._assigned or name in self._changed) and type(value) in FIXED:
+            if (name in self._assigned or self._derived.has_changed_anywhere(name)) and type(value) in FIXED:
                 values[module][name] = pickle.dumps(value, 5)
             elif id(value) in sent and type(value) not in FIXED and _is_data(value, modules):
                 values[module][name] = sent[id(value)]
-        for module, name, function in functions if self._changed else ():  # and so does `def f(x, limits=LIMITS)`
-            is_derived = not self._changed.isdisjoint(texts[module].sources.get(name, ()))
-            for field, defaults in _defaults_among(function, sent, modules if is_derived else None):
+        for module, name, function in functions if sent or derived else ():  # and so does `def f(x, limits=LIMITS)`
+            for field, defaults in _defaults_among(function, sent, modules if (module, name) in derived else None):
                 if data := self._pickled(module, f"{name}.{field}", defaults, ValueOrigin.COMPUTED):
                     values.setdefault(module, {})[f"{name}.{field}"] = data
         return (settings, values), look
-
-    def _derived(
-        self, modules: Mapping[str, ModuleType], texts: Mapping[str, _ModuleText], sent: list[_Pickles]
-    ) -> Iterator[tuple[str, str, object]]:
-        """Module, name and value of data that was computed on import from changed names, and is not among `sent`."""
-        known = {(module, name) for each in sent for module, names in each.items() for name in names}
-        self._changed.update(name.rpartition(".")[2] for _, name in known)
-        count = 0
-        while count < len(self._changed):
-            count = len(self._changed)
-            for module, text in texts.items():
-                for name, read in text.sources.items():
-                    if (module, name) not in known and not self._changed.isdisjoint(read):
-                        known.add((module, name))
-                        value = value_in(modules[module], name)
-                        if name.endswith(CALLED):
-                            self._changed.add(name.removesuffix(CALLED).rpartition(".")[2])
-                        elif value is not ... and not name.startswith("__") and _is_data(value, modules):
-                            self._changed.add(name.rpartition(".")[2])
-                            yield module, name, value
 
     def _sent_as(self, module: str, name: str, value: object, origin: Any, own: Container[str]) -> bytes:
         """The pickle that tasks get for a name; empty if they make the value themselves."""
@@ -230,12 +212,11 @@ class ModuleSettings:
             folder = Path(getattr(sys.modules["__main__"], "__file__", None) or "notebook").absolute().parent
             is_beside = Path(os.path.realpath(str(module.__file__))).is_relative_to(os.path.realpath(folder))
             found = origins(text)
-            computed = sources(text) if is_beside else {}
+            computed = self._derived.read(name, module, text, found) if is_beside else ()
             classes = sorted({each.partition(".")[0] for each in (*found, *computed) if "." in each})
             if not is_beside:
                 found = {each: origin for each, origin in found.items() if not isinstance(origin, ValueOrigin)}
-            known = _ModuleText(module.__spec__, found, classes, is_beside, computed)
-            self._texts[name] = known
+            known = self._texts[name] = _ModuleText(module.__spec__, found, classes, is_beside)
             self._assigned |= changed_names(text, name.rpartition(".")[2]) if is_beside else set()
         return known
 
