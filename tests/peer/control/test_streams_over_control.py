@@ -84,12 +84,12 @@ def test_bytes_without_an_outcome_are_bounded(served, monkeypatch):
             assert numpy.array_equal(future.result(PATIENCE_S), -(array + n))
 
 
-def test_a_client_that_sends_more_than_it_may_is_cut_off(served, monkeypatch):
+def test_a_client_that_sends_more_than_it_may_is_cut_off(served, monkeypatch, tmp_path):
     monkeypatch.setattr(stream_socket, "UNACKNOWLEDGED_BYTES_MAX", 1000)
     connection = job_client.opened(served.client)
-    answer = job_client.answer(connection, OpenStream(activity="Mischief.Raise"))
+    answer = job_client.answer(connection, OpenStream(activity="Mischief.WaitFor"))
     assert isinstance(answer, Accepted) and answer.slots == 2
-    header, _ = CODEC.encode(["x" * 2000] * 2)
+    header, _ = CODEC.encode([str(tmp_path / ("x/" * 300))] * 2)  # they never end: an outcome would make room
     connection.send(encode(Items(0, header)))
     connection.send(encode(Items(2, header)))
     with pytest.raises(ClosedError, match=r"without an outcome"):
