@@ -31,7 +31,7 @@ class ModuleEdits:
     def version(self, loaded: Mapping[str, ModuleType]) -> int:
         """A number that changes whenever such a file has; `loaded` are the program's own modules by name."""
         specs = {str(module.__file__): module.__spec__ for module in loaded.values()}
-        states = {file: _state(file) for file in {*specs, *_files_beside(loaded)}}
+        states = {file: file_state(file) for file in {*specs, *_files_beside(loaded)}}
         with self._lock:
             edited = [file for file, state in states.items() if self._states.get(file, state) != state]
             unloaded = [file for file in edited if file in specs and self._specs.get(file) is specs[file]]
@@ -66,7 +66,8 @@ def _entries(folder: str, *, deep: bool) -> Iterator[os.DirEntry[str]]:
                     folders.append(entry.path)
 
 
-def _state(file: str) -> tuple[int, int]:
+def file_state(file: str) -> tuple[int, int]:
+    """Size and time of the last change; zeros if the file is gone."""
     with contextlib.suppress(OSError):
         state = os.stat(file)
         return state.st_size, state.st_mtime_ns

@@ -18,7 +18,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Final
 
-from meshwit.client.module_edits import AUTORELOAD, ModuleEdits
+from meshwit.client.module_edits import AUTORELOAD, ModuleEdits, file_state
 from meshwit.client.module_settings import SETTINGS
 from meshwit.client.process_settings import PROCESS_SETTINGS
 from meshwit.client.watched_names import WatchedNames
@@ -41,7 +41,7 @@ class _LoadedCode:
         self._lock = threading.Lock()
         self._modules: dict[str, ModuleType] = {}
         self._names = WatchedNames()
-        self._files: dict[str, int] = {}
+        self._files: dict[str, tuple[int, int]] = {}
         self._count = 0
         self._version = 0
 
@@ -51,7 +51,7 @@ class _LoadedCode:
             known = sys.modules
             is_new = not self._names.are_unchanged()
             if AUTORELOAD in known:  # it changes modules in place as soon as their files change
-                files = {name: _changed_at(module) for name, module in self._modules.items()}
+                files = {name: file_state(str(module.__file__)) for name, module in self._modules.items()}
                 is_new |= any(self._files.get(name, at) != at for name, at in files.items())
                 self._files = files
             if is_new:
@@ -73,12 +73,6 @@ class _LoadedCode:
         for name, module in modules.items():
             self._names.add(sys.modules, name, module)
             self._names.add(vars(module), "__spec__", vars(module).get("__spec__"))
-
-
-def _changed_at(module: ModuleType | None) -> int:
-    with contextlib.suppress(OSError):
-        return os.stat(str(getattr(module, "__file__", ""))).st_mtime_ns
-    return 0
 
 
 _code = _LoadedCode()

@@ -26,7 +26,8 @@ def same_runs(specs: Iterable[JobSpec], new: JobSpec) -> list[str]:
     def asked(spec: JobSpec) -> tuple[object, ...]:
         return spec.submitter, spec.name, spec.text, spec.arguments
 
-    return [spec.id for spec in specs if spec.id != new.id and asked(spec) == asked(new)]
+    wanted = asked(new)
+    return [spec.id for spec in specs if spec.id != new.id and asked(spec) == wanted]
 
 
 def expected_line(last: JobView | None, stored_bytes: int, free_bytes: int) -> str:
