@@ -1,24 +1,18 @@
-"""Files that a job writes: an error if two items of a parallel step write the same one, a note if a loop does,
-and those that it has read before."""
+"""Files that a job writes: an error if two items of a parallel step write the same one, and a note if a loop does."""
 
 from __future__ import annotations
 
-import posixpath
 from collections import Counter
 from pathlib import PurePath
 from typing import Any, Final
 
 from meshwit.lang import program as ir
 from meshwit.lang.frames import Branch
-from meshwit.lang.task_packing import activities_in
 from meshwit.lang.tree import Span
-from meshwit.lang.wishes import CallWish, StepWish, failed_at
+from meshwit.lang.wishes import CallWish, failed_at
 
 NOTED_MAX: Final = 100_000
 """Files that are remembered for one job."""
-STEP_ITEMS_MAX: Final = 10_000
-"""Of one Grid step; more would hold up its leader."""
-_REMOVING: Final = ("Files.Move", "Files.Delete")
 
 
 def written_path(node: ir.Invoke) -> int | None:
@@ -61,36 +55,3 @@ class RewrittenFiles:
     def found(self) -> dict[str, int]:
         """The files that one call wrote more than once, and how often."""
         return {path: count for (_, path), count in self._written.items() if count > 1}
-
-
-class ChangedInputs:
-    """Finds the files that a script moves, deletes, or reads and then writes: to run that part again would change them
-    a second time.
-
-    Attributes:
-        found: their paths.
-    """
-
-    def __init__(self) -> None:
-        self.found: dict[str, None] = {}
-        self._read: set[str] = set()
-
-    def wished(self, wish: CallWish | StepWish) -> None:
-        """Note a call or a Grid step, whose items count as paths where a variable names the file."""
-        for call in [wish.call] if isinstance(wish, CallWish) else reversed(activities_in(wish.task)):
-            activity = call.activity
-            names = [each.name for each in activity.forms[call.form].parameters] if activity.local else []
-            if "path" not in names or len(self.found) >= NOTED_MAX:
-                continue
-            at = names.index("path")
-            if isinstance(wish, CallWish):
-                values = [wish.arguments[at]]
-            else:
-                values = wish.items[:STEP_ITEMS_MAX] if isinstance(call.arguments[at], ir.Load) else []
-            paths = (posixpath.normpath(each) for each in values if isinstance(each, str))
-            if activity.name in _REMOVING:
-                self.found |= dict.fromkeys(paths)
-            elif written_path(call) is not None:
-                self.found |= dict.fromkeys(filter(self._read.__contains__, paths))
-            elif not activity.effect and len(self._read) < NOTED_MAX:
-                self._read.update(paths)

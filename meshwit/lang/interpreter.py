@@ -115,6 +115,13 @@ class Interpreter:
             strand.waits_for = None
             self._ready.append((strand, None, Failed(failure)))
 
+    def answer(self, path: Path, value: Any, failure: Failure | None) -> None:
+        """Answers a wish with the failure, or else with the value."""
+        if failure is not None:
+            self.fail(path, failure)
+        else:
+            self.resolve(path, value)
+
     def waiting(self) -> list[Path]:
         """The paths of the unanswered wishes."""
         return list(self._waiting)

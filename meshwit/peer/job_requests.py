@@ -262,13 +262,6 @@ class JobRequests:
         replicated = self.engine.replicated
         if replicated is None:
             raise PeerError("this peer stores no jobs")
-        if not again and replicated.replication.is_over(job):
-            with contextlib.suppress(LookupError, StoreError):
-                if changed := (await replicated.replication.stored_jobs.account(job)).changed_inputs:
-                    raise PeerError(
-                        f"the job may change files a second time that it has changed already: {', '.join(changed)}",
-                        f"to do so anyway: meshwit resume {job} --again",
-                    )
         await replicated.resume(job, again, items)
         return job
 

@@ -26,6 +26,7 @@ from meshwit.outcome import Outcome
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.earlier_runs import same_runs
 from meshwit.peer.job_device import JobDevice
+from meshwit.peer.job_resumer import JobResumer
 from meshwit.peer.leader.effects import RecordEffect, RecordIntent, WorkerReport
 from meshwit.peer.leader.explanations import account_of
 from meshwit.peer.leader.job_leader import JobLeader
@@ -34,10 +35,10 @@ from meshwit.peer.leader.running_job import OnEvent, RunningJob
 from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.software import installed, unlike, wanted_for
-from meshwit.peer.protocol.tasks import HeldBatches, KeptResults, span
+from meshwit.peer.protocol.tasks import HeldBatches, KeptResults
 from meshwit.peer.replication.job_store import StoreError
 from meshwit.peer.replication.record_builder import content_of
-from meshwit.peer.replication.records import DecisionRecord, EndRecord, JobSpec
+from meshwit.peer.replication.records import EndRecord, JobSpec
 from meshwit.peer.replication.replay import Replay
 from meshwit.peer.replication.replication_service import ReplicationService
 from meshwit.peer.replication.takeover_handler import CannotLeadError, TakenOverJob, TakeoverHandler
@@ -104,6 +105,7 @@ class ReplicatedJobs:
         self._jobs: dict[str, RunningJob] = {}
         self._prepared: dict[str, ir.Program | ScriptError] = {}
         self._tasks: set[asyncio.Task[Any]] = set()
+        self._resumer = JobResumer(self.replication, device.codec, self._prepared_program)
         self._outcomes = StoredOutcomes(
             self.replication, leader_service, device.codec, self._prepared_program, self._software
         )
@@ -192,18 +194,8 @@ class ReplicatedJobs:
         return running
 
     async def resume(self, job: str, again: bool | None, items: Collection[int] | None = None) -> None:
-        """Lead a job on that no peer leads. With `again`, intended items whose fate is unknown run again; with False
-        they fail. Of a completed job the skipped `items` run again, or all. Raises PeerError."""
-        decisions = None if again is None else lambda replay: _decisions(replay, again)
-        try:
-            await self.replication.resume(job, decisions, items=items)
-        except CannotLeadError as reason:
-            raise PeerError(
-                f"this device cannot lead the job {job} on: it {reason}",
-                f"resume it on one that can, or end it: meshwit cancel {job}",
-            ) from None
-        except (StoreError, LookupError, CodecError) as reason:
-            raise PeerError(str(reason)) from None
+        """See `JobResumer.resume`. Raises PeerError."""
+        await self._resumer.resume(job, again, items)
 
     async def abandon(self, job: str) -> bool:
         """Record a job that no peer leads as cancelled; False if a peer leads it. Raises PeerError."""
@@ -267,6 +259,7 @@ class ReplicatedJobs:
         _log.info("leads the job %s on, %s of %s", spec.id, spec.name, spec.submitter_name)
         roots = tuple(Path(root) for root in taken.roots)
         running = self._add_job(spec, leader, roots, taken.term)
+        leader.keep(self._resumer.take_kept(spec.id, taken.term))
         self._learn(running, leader, taken.replay)
         self._spawn(self._run(running, taken))
 
@@ -433,9 +426,3 @@ class ReplicatedJobs:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
-
-
-def _decisions(replay: Replay, again: bool) -> list[DecisionRecord]:
-    """Records of a person's decision about all intended items that the job stopped with."""
-    open_intents = replay.journal.undecided()
-    return [DecisionRecord(path, span(items), again) for path, items, _ in open_intents]

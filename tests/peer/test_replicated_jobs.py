@@ -371,7 +371,7 @@ def test_a_completed_job_that_is_resumed_computes_skipped_items_and_what_follows
     before = notes.read_text().splitlines()
     assert run("1.0.0", resumes) == ([] if again is None else [1]), "what stays skipped is told again"
     later = [line.split()[0] for line in notes.read_text().splitlines()[len(before) :]]
-    assert sorted(later) == ["1", "10", "11", "11", "12"] if again else ["1", "10", "11", "11", "11", "12"]
+    assert sorted(later) == (["1", "10", "11", "11", "12"] if again else ["1", "10", "11", "11", "11", "12"])
 
 
 SKIPS_JOBS = """

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from itertools import islice
-from typing import Final
 
 import msgspec
 
@@ -14,8 +12,6 @@ from meshwit.outcome import JobError, JobState, Outcome
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.stream_leader import StreamLeader
 from meshwit.peer.protocol.job_account import NOBODY, JobAccount, StepAccount
-
-CHANGED_NAMED_MAX: Final = 3
 
 
 def outcome_of(
@@ -55,7 +51,7 @@ def account_of(leader: JobLeader) -> JobAccount:
     accounts = [_step_account(place, step.doers, leader.names) for place, step in leader.explanations.items()]
     return msgspec.structs.replace(
         leader.counted, lines=explain(leader, None), steps=[each for each in accounts if each is not None],
-        timeline=timeline, changed_inputs=list(islice(leader.changed_inputs.found, CHANGED_NAMED_MAX)),
+        timeline=timeline,
     )  # fmt: skip
 
 

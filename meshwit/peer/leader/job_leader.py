@@ -16,7 +16,7 @@ from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.argument_texts import argument_texts
 from meshwit.lang.diagnostics import Diagnostic
-from meshwit.lang.file_claims import ChangedInputs, RewrittenFiles
+from meshwit.lang.file_claims import RewrittenFiles
 from meshwit.lang.interpreter import Interpreter, InterpreterState
 from meshwit.lang.limits import DEFAULT_LIMITS, JobLimits
 from meshwit.lang.value_text import short_text
@@ -31,7 +31,7 @@ from meshwit.peer.leader.made_wishes import LONG, MadeWishes, is_inline
 from meshwit.peer.leader.partial_results import partial_results
 from meshwit.peer.leader.progress_reporter import ProgressReporter
 from meshwit.peer.leader.questions import Question, doubtful_wishes, files_elsewhere, may_have_run
-from meshwit.peer.leader.recovered_work import RecoveredBatch
+from meshwit.peer.leader.recovered_work import KeptWork, RecoveredBatch
 from meshwit.peer.leader.script_runner import ScriptRunner
 from meshwit.peer.leader.script_waits import ScriptWaits
 from meshwit.peer.leader.step_run import StepOutcomes, StepRun
@@ -63,7 +63,6 @@ class JobLeader(Leader):
     Attributes:
         parameters: their texts, for a person who starts the job again.
         questions: about items, for a person to answer; set if the job ended as HELD.
-        changed_inputs: since the first failure, from which on the job may be computed again.
         script: runs it; after `AdvanceScript` the shell does.
     """
 
@@ -106,8 +105,8 @@ class JobLeader(Leader):
         self._made = MadeWishes(self._steps.slots_of, self._recovered)
         self._id, self._files_at = id, files_at
         self._begun = self._only_replays = self._had_long_answer = False
-        self._traced, self._has_failure = 0, self.journal.has_given_up
-        self._rewritten, self.changed_inputs = RewrittenFiles(), ChangedInputs()
+        self._traced = 0
+        self._rewritten = RewrittenFiles()
 
     @property
     def journal(self) -> Journal:
@@ -192,6 +191,10 @@ class JobLeader(Leader):
             self._answer_step(failed)
             return self._go_on(now)
         return self._after(now)
+
+    def keep(self, work: KeptWork) -> None:
+        """Take the work that stays of a job that is resumed; before `start`."""
+        self._answers.keep(work)
 
     def learned(self, path: Path, numbers: Sequence[int], values: Sequence[Any], now: float) -> list[Effect]:
         """Take results that a worker kept or another leader recorded; a call has one, as item 0."""
@@ -331,22 +334,14 @@ class JobLeader(Leader):
             case CallWish() | StepWish() | SleepWish():
                 if isinstance(request, CallWish):
                     self._rewritten.called(request)
-                if not isinstance(request, SleepWish) and (self._has_failure or self._reporter.failed):
-                    self.changed_inputs.wished(request)
                 self._reporter.reached(request.span, now)
-                answer = self._find_answer(request)
-                if answer is not None:
-                    self._answer(request.path, answer)
-                else:
+                answer = self.journal.answer_to(request)
+                if answer is None:
                     self._made.add(request, since)
-
-    def _find_answer(self, wish: Wish) -> Answer | None:
-        if isinstance(wish, StepWish) and not wish.items:
-            return Answer([])
-        answer = self._answers.find(wish)
-        if answer is not None and isinstance(wish, StepWish):
-            self._reporter.passed()
-        return answer
+                    return
+                if isinstance(request, StepWish) and request.items:
+                    self._reporter.passed()
+                self._answer(request.path, answer)
 
     def _hold(self, now: float) -> bool:
         """True if a wish cannot begin here: the job ends as HELD, but for want of files only once it is resumed."""
@@ -361,7 +356,6 @@ class JobLeader(Leader):
 
     def _answer(self, path: Path, answer: Answer, *, concludes: bool = False) -> None:
         self._made.over(path)
-        self._has_failure |= answer.failure is not None
         self._answers.record(path, answer, concludes=concludes)
         self.script.answer(path, answer.value, answer.failure)
         self._had_long_answer |= isinstance(answer.value, list) and len(answer.value) >= LONG
@@ -408,7 +402,8 @@ class JobLeader(Leader):
     # --- wishes ------------------------------------------------------------------------------------------------
 
     def _begin(self, wish: Wish, now: float) -> None:
-        recovered = None if isinstance(wish, StepWish) else self._recovered.take_answer(wish.path)
+        is_whole = not isinstance(wish, StepWish) or self._recovered.answers(wish.path)
+        recovered = self._recovered.take_answer(wish.path) if is_whole else None
         match wish:
             case _ if recovered is not None:
                 self._answer(wish.path, recovered)

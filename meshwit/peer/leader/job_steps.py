@@ -106,7 +106,7 @@ class JobSteps:
             return call_step(wish, next(self._numbers), self._defaults)
         recorded, recovered = self._answers.take_results(wish)
         step = grid_step(wish, next(self._numbers), self._defaults, self._estimates, recorded | recovered)
-        self._answers.record_results(step, list(recovered), PeerId(""))
+        self._answers.record_recovered(step, list(recovered))
         return step
 
     def _skip(self, step: StepRun, now: float) -> None:

@@ -13,7 +13,7 @@ from typing import Any, Final
 import msgspec
 
 from meshwit.lang.control import Failure
-from meshwit.lang.wishes import Path
+from meshwit.lang.wishes import Path, StepWish, Wish
 from meshwit.long_lists import PART_ITEMS
 
 FREED_PARTS_MAX: Final = 100
@@ -52,6 +52,13 @@ class Journal:
     def answer(self, path: Path) -> Answer | None:
         """Answer to a wish; for a Grid step that was only concluded, see `conclusion`."""
         return self._answers.get(path)
+
+    def answer_to(self, wish: Wish) -> Answer | None:
+        """Answer to a wish of any kind; a Grid step without items needs no record."""
+        answer = self._answers.get(wish.path)
+        if answer is None and isinstance(wish, StepWish):
+            return self.conclusion(wish.path, len(wish.items)) if wish.items else Answer([])
+        return answer
 
     def record(self, path: Path, answer: Answer) -> None:
         """Record the answer to a wish; the first one stands. The single results of an answered step are dropped."""
@@ -94,11 +101,6 @@ class Journal:
     def given_up(self, path: Path) -> dict[int, str]:
         """Items of a Grid step that earlier leaders gave up, with the reason."""
         return self._given_up.get(path, {})
-
-    @property
-    def has_given_up(self) -> bool:
-        """True if earlier leaders gave up any item."""
-        return bool(self._given_up)
 
     def conclude(self, path: Path, failure: Failure | None = None) -> None:
         """Record the end of a Grid step, whose answer is the list of its results, or the failure."""

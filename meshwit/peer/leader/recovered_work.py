@@ -6,8 +6,10 @@ what is dropped is computed again.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, Protocol
+
+import msgspec
 
 from meshwit.ids import PeerId
 from meshwit.lang.wishes import Path
@@ -42,6 +44,23 @@ class RecoveredBatch(Protocol):
     def begun(self) -> bool: ...
 
 
+class KeptWork(msgspec.Struct, frozen=True):
+    """Work that stays when a job is resumed, by the path of its wish.
+
+    Attributes:
+        answers: of calls and waits, and failures of Grid steps.
+        results: of Grid steps, by item.
+        given_up: why some of those results are None.
+    """
+
+    answers: dict[Path, Answer] = {}
+    results: dict[Path, dict[int, Any]] = {}
+    given_up: dict[Path, dict[int, str]] = {}
+
+    def __contains__(self, path: Path) -> bool:
+        return path in self.answers or path in self.results
+
+
 class RecoveredWork:
     """Recovered work of one job, by the path of the wish."""
 
@@ -52,6 +71,15 @@ class RecoveredWork:
         self._results_count = self._held_count = self._held_items = 0
 
     # --- results and answers -----------------------------------------------------------------------------------
+
+    def keep(self, work: KeptWork, is_known: Callable[[Path], bool]) -> None:
+        """Add the work of a job that is resumed, whatever its amount: it comes from this peer's own records."""
+        self._answers |= {path: answer for path, answer in work.answers.items() if not is_known(path)}
+        for path, results in work.results.items():
+            if not is_known(path):
+                self.take_results(path)
+                self._results[path] = results
+                self._results_count += len(results)
 
     def learned(self, path: Path, numbers: Iterable[int], values: Iterable[Any]) -> None:
         """Add results of items; the first one of an item stands."""

@@ -57,10 +57,8 @@ class ScriptRunner:
         self._has_long = self._has_long or is_long([value])
         if self._is_away:
             self._answers.append((path, value, failure))
-        elif failure is not None:
-            self._interpreter.fail(path, failure)
         else:
-            self._interpreter.resolve(path, value)
+            self._interpreter.answer(path, value, failure)
 
     def advance(self, answers: int) -> tuple[int, list[Request]] | None:
         """Go on: returns the requests of the script, and how many of the recorded `answers` it knew when it made them.

@@ -12,11 +12,11 @@ from typing import Any, Final
 
 from meshwit.ids import PeerId
 from meshwit.lang import program as ir
-from meshwit.lang.wishes import Path, StepWish, Wish
+from meshwit.lang.wishes import Path, StepWish
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.journal import Answer, Journal
 from meshwit.peer.leader.journal_effects import JournalEffects
-from meshwit.peer.leader.recovered_work import RecoveredWork
+from meshwit.peer.leader.recovered_work import KeptWork, RecoveredWork
 from meshwit.peer.leader.step_run import StepRun
 
 REASON_CHARS_MAX: Final = 1_000
@@ -36,18 +36,18 @@ class WishAnswers:
         self._recovered = recovered
         self._withdrawn: set[Path] = set()
 
-    def find(self, wish: Wish) -> Answer | None:
-        """The answer to a wish, if the journal has it."""
-        answer = self.journal.answer(wish.path)
-        if answer is None and isinstance(wish, StepWish):
-            return self.journal.conclusion(wish.path, len(wish.items))
-        return answer
-
     def record(self, path: Path, answer: Answer, *, concludes: bool = False) -> None:
         """Record the answer to a wish; with `concludes` it is that of a Grid step whose results are recorded."""
         self.journal.record(path, answer)
         self._recovered.forget(path)
         self._effects.answered(path, answer, concludes=concludes)
+
+    def keep(self, work: KeptWork) -> None:
+        """Take the work that stays of a job that is resumed, as far as the journal lacks it."""
+        for path, reasons in work.given_up.items():
+            for item, reason in reasons.items():
+                self.journal.give_up(path, [item], reason)
+        self._recovered.keep(work, self.journal.settled)
 
     def withdraw(self, path: Path) -> None:
         """Drop a wish that the script withdrew."""
@@ -84,11 +84,22 @@ class WishAnswers:
             self.journal.record_items(step.path, items, values)
             self._effects.results(step.path, step.number, peer, items, values)
 
+    def record_recovered(self, step: StepRun, items: Sequence[int]) -> None:
+        """Record the results that a Grid step begins with and the journal lacks; skipped items keep their reason."""
+        reasons = self.journal.given_up(step.path)
+        skipped = {item: reasons[item] for item in items if item in reasons and step.values[item] is None}
+        self.record_results(step, [item for item in items if item not in skipped], PeerId(""))
+        self._record_reasons(step, skipped, PeerId(""))
+
     def record_given_up(self, step: StepRun, faults: Mapping[int, TaskFault], peer: PeerId) -> None:
         """Record failed items that a Grid step goes on without, so that the next leader does not run them either."""
         if step.settings.skip_failed and not step.single:
-            by_reason: dict[str, list[int]] = {}
-            for item, fault in faults.items():
-                by_reason.setdefault(fault.message[:REASON_CHARS_MAX] or fault.kind, []).append(item)
-            for reason, items in by_reason.items():
-                self._effects.results(step.path, step.number, peer, items, [None] * len(items), reason)
+            reasons = {item: fault.message[:REASON_CHARS_MAX] or fault.kind for item, fault in faults.items()}
+            self._record_reasons(step, reasons, peer)
+
+    def _record_reasons(self, step: StepRun, reasons: Mapping[int, str], peer: PeerId) -> None:
+        by_reason: dict[str, list[int]] = {}
+        for item, reason in reasons.items():
+            by_reason.setdefault(reason, []).append(item)
+        for reason, items in by_reason.items():
+            self._effects.results(step.path, step.number, peer, items, [None] * len(items), reason)

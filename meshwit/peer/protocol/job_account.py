@@ -31,7 +31,6 @@ class JobAccount(msgspec.Struct, frozen=True, array_like=True):
         lines: what was to be explained of the whole job.
         events: the latest that say what befell it, each encoded by itself.
         failed: those of the `done` items that have no result.
-        changed_inputs: some files that it moved, deleted, or read and then wrote, after something had failed.
     """
 
     done: int = 0
@@ -42,13 +41,12 @@ class JobAccount(msgspec.Struct, frozen=True, array_like=True):
     timeline: TimelineRecord | None = None
     events: list[bytes] = []
     failed: int = 0
-    changed_inputs: list[str] = []
 
     @property
     def listed(self) -> JobAccount:
         """The part for lists of jobs. Names, and what is empty, are held once for all jobs."""
         done_by = {sys.intern(name): count for name, count in self.done_by.items()}
-        return JobAccount(self.done, self.total, done_by, _EMPTY, _EMPTY, None, _EMPTY, self.failed, _EMPTY)
+        return JobAccount(self.done, self.total, done_by, _EMPTY, _EMPTY, None, _EMPTY, self.failed)
 
     def explain(self, item: int | None) -> list[str]:
         """Explain who ran the job, or one item of its Grid steps: sentences for people."""

@@ -111,9 +111,8 @@ def _replay_once(store: JobStorage, job: str, codec: Codec) -> Replay:
             match record.body:
                 case ResultsRecord(path=path):
                     results += [(path, *part) for part in _late_parts(journal, path, record, codec)]
-                case AnswerRecord(
-                    path=path, failure=None
-                ):  # a failure is tried again, as where a person reopened the job
+                # A failure is tried again, as where a person reopened the job.
+                case AnswerRecord(path=path, failure=None) if not journal.runs_again(path, 0):
                     answers.append((path, _decode_answer(record.body, record.buffers, codec)))
     return Replay(journal, results, answers, elapsed, history.limits(), paused, not history.lacking(), end, timeline)
 

@@ -9,13 +9,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable, Collection, Coroutine, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from typing import Any, Final, TypeVar
 
 from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.ids import PeerId
 from meshwit.outcome import JobState
 from meshwit.peer.leader.effects import RecordEffect, RecordIntent, WorkerReport
+from meshwit.peer.leader.resume_plan import ResumePlan
 from meshwit.peer.protocol.replication import (
     AppendRecords,
     LeaderNotice,
@@ -211,10 +212,10 @@ class ReplicationService:
         decisions: Callable[[Replay], Sequence[DecisionRecord]] | None = None,
         *,
         to_end: bool = False,
-        items: Collection[int] | None = None,
+        plan: Callable[[], Awaitable[ResumePlan]] | None = None,
     ) -> bool:
-        """Lead a job on that no peer leads, or only end it; False if a peer leads it. A failed one goes on from before
-        its failure, a completed one computes skipped items again: these, or all.
+        """Lead a job on that no peer leads, or only end it; False if a peer leads it. One that has ended goes on only
+        by a `plan`.
 
         Raises StoreError, CannotLeadError, and LookupError if nothing of it is here, or there is nothing to do.
         """
@@ -232,9 +233,9 @@ class ReplicationService:
         decided: list[DecisionRecord] = []
         basis: Versions | None = None
         if tracked is not None and tracked.is_over:
-            if to_end or tracked.state is FailoverState.CLOSING:
+            if plan is None or tracked.state is FailoverState.CLOSING:
                 raise LookupError("it has ended")
-            reopening = await self.stored_jobs.reopening(job, tracked.outcome, items)
+            reopening = await self.stored_jobs.reopening(job, await plan())
             basis = tracked.versions | reopening.basis
             decided += reopening.decisions
         elif spec.submitter == self.me and not to_end:
@@ -245,6 +246,8 @@ class ReplicationService:
             return self.is_over(job)
         replay = await self.stored_jobs.replay(job)
         decided += decisions(replay) if decisions is not None else []
+        if self.core.jobs.is_led(job):
+            return False
         if basis is not None:
             self._bases[job] = basis
         self._perform(self.core.resume(job, replay.elapsed, spec.standbys, self._loop.time()))

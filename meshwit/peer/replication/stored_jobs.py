@@ -7,12 +7,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from meshwit.codec import Buffer, Codec
 from meshwit.ids import PeerId
 from meshwit.outcome import JobState
+from meshwit.peer.leader.resume_plan import ResumePlan
 from meshwit.peer.protocol.job_account import JobAccount
 from meshwit.peer.protocol.replication import Term, Versions
 from meshwit.peer.replication.blob_pins import BlobPins, PinnableBlobs
@@ -143,10 +144,9 @@ class StoredJobs:
         """See `History.basis_for`. Raises StoreError."""
         return await self._disk.run(lambda: self._disk.store.history(job).basis_for(leader))
 
-    async def reopening(self, job: str, outcome: JobState | None, items: Collection[int] | None) -> Reopening:
-        """Find where a job that has ended is opened again. Raises StoreError, and LookupError if nothing of it is to be
-        computed again."""
-        return await self._disk.run(reopening_of, self._disk.store, job, outcome, items)
+    async def reopening(self, job: str, plan: ResumePlan) -> Reopening:
+        """Find where a job that has ended is opened again. Raises StoreError."""
+        return await self._disk.run(reopening_of, self._disk.store, job, plan)
 
     async def expire(self, now_s: float, running: Iterable[str]) -> list[str]:
         """Delete jobs whose time is over at `now_s`, seconds since 1970, but none that are `running`; returns them."""

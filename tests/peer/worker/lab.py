@@ -36,6 +36,11 @@ class Lab(Controller):
             raise ValueError("something is missing")
         return self.Note(x, path, 0.0)
 
+    @activity(once=True)
+    def NoteOnce(self, x: Int, path: String) -> Int:
+        """Does what `Note` does, and must not run twice."""
+        return self.Note(x, path, 0.0)
+
     @activity
     def NoteAndWait(self, x: Int, folder: String, gate: String) -> Int:
         """Creates a file named by its argument and process, and waits for another file."""

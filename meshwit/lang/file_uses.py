@@ -1,0 +1,57 @@
+"""Uses of files by the wishes of a job: reads, writes and removals, as far as their arguments name the files."""
+
+from __future__ import annotations
+
+import enum
+import posixpath
+from collections.abc import Iterable
+from typing import Final, TypeAlias
+
+from meshwit.lang import program as ir
+from meshwit.lang.file_claims import written_path
+from meshwit.lang.task_packing import activities_in
+from meshwit.lang.wishes import CallWish, StepWish
+
+
+class FileAccess(enum.Enum):
+    """How a call uses a file."""
+
+    READ = "read"
+    WRITE = "write"
+    REMOVE = "remove"
+
+
+FileUse: TypeAlias = tuple[FileAccess, str]
+_BY_NAME: Final = {"Files.Move": FileAccess.REMOVE, "Files.Delete": FileAccess.REMOVE, "Files.Exists": None}
+"""Activities whose signature does not tell."""
+
+
+def file_uses(wish: CallWish | StepWish) -> list[FileUse]:
+    """The uses by a call or a Grid step, in order; items count as paths where a variable names the file."""
+    uses: list[FileUse] = []
+    for call in [wish.call] if isinstance(wish, CallWish) else reversed(activities_in(wish.task)):
+        activity = call.activity
+        names = [each.name for each in activity.forms[call.form].parameters] if activity.local else []
+        usual = FileAccess.WRITE if written_path(call) is not None else None if activity.effect else FileAccess.READ
+        access = _BY_NAME.get(activity.name, usual)
+        if access is None or "path" not in names:
+            continue
+        at = names.index("path")
+        if isinstance(wish, CallWish):
+            values = [wish.arguments[at]]
+        else:
+            values = wish.items if isinstance(call.arguments[at], ir.Load) else []
+        uses += [(access, posixpath.normpath(each)) for each in values if isinstance(each, str)]
+    return uses
+
+
+def changed_inputs(uses: Iterable[FileUse]) -> list[str]:
+    """The files that are removed, or read and then written: the same uses again would change them a second time."""
+    read: set[str] = set()
+    changed: dict[str, None] = {}
+    for access, path in uses:
+        if access is FileAccess.READ:
+            read.add(path)
+        elif access is FileAccess.REMOVE or path in read:
+            changed[path] = None
+    return list(changed)

@@ -1,0 +1,108 @@
+"""Resumes stored jobs that no peer leads: interrupted, held, failed, or completed without some items. Shell."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from meshwit.codec import Codec, CodecError
+from meshwit.lang import program as ir
+from meshwit.lang.retracing import Retracer
+from meshwit.outcome import JobState
+from meshwit.peer.control.api import PeerError
+from meshwit.peer.leader.recovered_work import KeptWork
+from meshwit.peer.leader.resume_plan import ResumePlan, plan_resume
+from meshwit.peer.protocol.replication import Term
+from meshwit.peer.protocol.tasks import span
+from meshwit.peer.replication.job_store import StoreError
+from meshwit.peer.replication.records import DecisionRecord, JobSpec
+from meshwit.peer.replication.replay import Replay
+from meshwit.peer.replication.replication_service import ReplicationService
+from meshwit.peer.replication.takeover_handler import CannotLeadError
+
+REPEATED_NAMED_MAX: Final = 3
+
+
+class JobResumer:
+    """See the module.
+
+    Args:
+        compiled: compiles the script of a job.
+    """
+
+    def __init__(
+        self, replication: ReplicationService, codec: Codec, compiled: Callable[[JobSpec], Awaitable[ir.Program]]
+    ) -> None:
+        self._replication = replication
+        self._codec = codec
+        self._compiled = compiled
+        self._kept: dict[str, tuple[Term | None, KeptWork]] = {}
+
+    async def resume(self, job: str, again: bool | None, items: Collection[int] | None) -> None:
+        """Lead a job on. With `again`, work runs again that may have run and must not twice; with False it fails. Of a
+        completed job the skipped `items` run again, or all. Raises PeerError."""
+        kept = KeptWork()
+
+        async def plan() -> ResumePlan:
+            nonlocal kept
+            made = await self._plan(job, items)
+            if made.repeated and not again:
+                raise _would_repeat(job, made.repeated)
+            kept = made.kept
+            return made
+
+        try:
+            if await self._replication.resume(job, None if again is None else partial(_decisions, again), plan=plan):
+                self._kept[job] = self._replication.term(job), kept
+        except CannotLeadError as reason:
+            raise PeerError(
+                f"this device cannot lead the job {job} on: it {reason}",
+                f"resume it on one that can, or end it: meshwit cancel {job}",
+            ) from None
+        except (StoreError, LookupError, CodecError) as reason:
+            raise PeerError(str(reason)) from None
+
+    def take_kept(self, job: str, term: Term) -> KeptWork:
+        """The work that stays, for the leader of that term."""
+        planned_for, kept = self._kept.pop(job, (None, KeptWork()))
+        return kept if planned_for == term else KeptWork()
+
+    async def _plan(self, job: str, items: Collection[int] | None) -> ResumePlan:
+        spec, buffers, replay = await self._replication.replay(job)
+        if replay.end is None or replay.end.state not in (JobState.FAILED, JobState.COMPLETED):
+            raise LookupError("it has ended")
+        roots = await self._replication.stored_jobs.roots(job)
+        program = await self._compiled(spec)
+        return await asyncio.to_thread(
+            plan_resume,
+            lambda: Retracer(program, spec.name, self._codec.decode(spec.arguments.header, buffers)),
+            replay.journal,
+            lambda file: bool(roots) and _has_changed(Path(roots[0], file), spec.started_at),
+            has_failed=replay.end.state is JobState.FAILED,
+            items=items,
+        )
+
+
+def _has_changed(file: Path, since: float) -> bool:
+    """True for a file that was written after that time, or was put there with an older date."""
+    try:
+        return file.is_file() and max((found := file.stat()).st_mtime, found.st_ctime) > since
+    except (OSError, ValueError):
+        return False
+
+
+def _would_repeat(job: str, repeated: list[str]) -> PeerError:
+    more = len(repeated) - REPEATED_NAMED_MAX
+    named = ", ".join(repeated[:REPEATED_NAMED_MAX]) + (f" and {more} more" if more > 0 else "")
+    return PeerError(
+        f"the job may change again what it has changed already: {named}",
+        f"to do so anyway: meshwit resume {job} --again",
+    )
+
+
+def _decisions(again: bool, replay: Replay) -> list[DecisionRecord]:
+    """Records of a person's decision about all intended items that the job stopped with."""
+    return [DecisionRecord(path, span(items), again) for path, items, _ in replay.journal.undecided()]

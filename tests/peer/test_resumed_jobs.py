@@ -1,0 +1,197 @@
+"""A resumed job does again what failed and what rests on it, and nothing else."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from pathlib import Path
+
+import pytest
+
+from meshwit import events
+from meshwit.ids import peer_id
+from meshwit.outcome import JobState, Outcome
+from meshwit.peer.control.api import PeerError
+from meshwit.peer.engine import JobEngine, PeerSettings
+from tests.peer.worker.small_engines import Watched, registry, until
+
+SKIP = 'ProcessingOptions(OnError: "Skip")'
+
+
+class Desk:
+    """A peer with one job, which gets the paths `notes` and `missing` and may use the files beside them."""
+
+    def __init__(self, folder: Path) -> None:
+        self.work = folder / "work"
+        self.work.mkdir()
+        self.missing = self.work / "missing"
+        self.told: list[events.JobEvent] = []
+        self._runner = asyncio.Runner()
+        self._engine = JobEngine(
+            registry(), PeerSettings(workers=2, blobs=folder / "blobs", journal=folder / "profile"), peer_id(b"one")
+        )
+        self._runner.run(self._engine.__aenter__())
+        self._job = ""
+
+    def close(self) -> None:
+        self._runner.run(self._engine.__aexit__(None, None, None))
+        self._runner.close()
+
+    def run(self, main: str, one: str = "Return(x);") -> Outcome:
+        paths = "String:notes, String:missing"
+        script = f"Job:Main({paths}) {{ {main} }}\nJob:One(Int:x, {paths}) {{ Trace(x); {one} }}"
+
+        async def runs() -> Outcome:
+            job = Watched(self._engine, script, str(self.work / "notes"), str(self.missing), roots=(self.work,))
+            self._job = job.job.id
+            await job.ends()
+            return await self._stored()
+
+        return self._runner.run(runs())
+
+    def resume(self, again: bool | None = None, items: set[int] | None = None) -> Outcome:
+        async def resumes() -> Outcome:
+            before = len(list(self._engine.leader_service.ended))
+            await self._engine.replicated.resume(self._job, again, items)
+            await until(lambda: len(list(self._engine.leader_service.ended)) > before, "it has ended again")
+            self.told.clear()
+            self._engine.services.known_jobs.running(self._job).watch(self.told.append, 0)
+            return await self._stored()
+
+        return self._runner.run(resumes())
+
+    async def _stored(self) -> Outcome:
+        await until(lambda: not self._engine.replicated.replication._recorder.logs, "all of it is stored")
+        return (await self._engine.replicated.outcome(self._job))[1]
+
+    @property
+    def noted(self) -> Counter[int]:
+        return Counter(int(line.split()[0]) for line in (self.work / "notes").read_text().splitlines())
+
+
+@pytest.fixture
+def desk(tmp_path):
+    made = Desk(tmp_path)
+    yield made
+    made.close()
+
+
+CHAIN = (
+    "Int:y = Lab.Fussy(x, notes, missing); Lab.Note(100 + x, notes, 0.0); Return(Lab.Note(200 + x, notes, 0.0) + y);"
+)
+RIGHT = [(200 + x) ** 2 + x * x for x in range(10, 20)]
+
+
+@pytest.mark.parametrize("options", [f", {SKIP}", "", ", ProcessingOptions(Retries: 2)"])
+def test_other_items_keep_all_their_calls(desk, options):
+    desk.run(f"Return(Grid.ForEach(x in Int.Range(10, 20){options}) => One(x, notes, missing));", CHAIN)
+    finished = [x for x in range(10, 20) if 200 + x in desk.noted]
+    desk.missing.touch()
+    assert desk.resume().returned == [RIGHT]
+    if "Skip" in options:
+        assert len(finished) == 9 and set(desk.noted.values()) == {1}
+    assert {desk.noted[start + x] for x in [10, 11] for start in (0, 100, 200)} == {1}
+
+
+def test_more_items_fail_than_branches_run_at_a_time(desk):
+    one = "Lab.Fussy(11 + x / 300, notes, missing); Return(Lab.Note(1000 + x, notes, 0.0));"
+    desk.run(f"Return(Grid.ForEach(x in Int.Range(0, 320), {SKIP}) => One(x, notes, missing));", one)
+    desk.missing.touch()
+    assert desk.resume().returned == [[(1000 + x) ** 2 for x in range(320)]]
+    assert {desk.noted[1000 + x] for x in range(320)} == {1}
+
+
+def test_files_of_other_items_are_not_changed_again(desk):
+    for x in range(10, 20):
+        (desk.work / f"{x}.txt").write_text("a")
+    one = 'String:name = x + ".txt"; Lab.Fussy(x, notes, missing); Files.WriteText(name, Files.ReadText(name) + "b");'
+    desk.run(f"Grid.ForEach(x in Int.Range(10, 20), {SKIP}) => One(x, notes, missing);", f"{one} Return(x);")
+    desk.missing.touch()
+    assert desk.resume().state is JobState.COMPLETED
+    assert {(desk.work / f"{x}.txt").read_text() for x in range(10, 20)} == {"ab"}
+
+
+@pytest.mark.parametrize(
+    "main",
+    [
+        f"Return(Grid.ForEach(x in [0, 1, 2, 3], {SKIP}) => One(x, notes, missing));",
+        "Return(Grid.ForEach(x in [0, 1, 2, 3]) => One(x, notes, missing));",
+        "Return(Transform.ForEach(x in [0, 1, 2, 3]) => One(x, notes, missing));",
+    ],
+    ids=["skipped", "failed", "in turn"],
+)
+def test_a_failed_item_reads_its_repaired_file(desk, main):
+    for x, text in enumerate(["0", "one", "2", "three"]):
+        (desk.work / f"{x}.txt").write_text(text)
+    desk.run(main, 'Int:y = Int(Files.ReadText(x + ".txt")); Lab.Note(y, notes, 0.0); Return(y);')
+    for x in (1, 3):
+        (desk.work / f"{x}.txt").write_text(str(x))
+    assert desk.resume().returned == [[0, 1, 2, 3]]
+    assert desk.noted[0] == 1
+
+
+def test_a_failed_item_keeps_its_work_if_its_file_is_the_same(desk):
+    (desk.work / "in.txt").write_text("5")
+    ended = desk.run('Lab.Note(Int(Files.ReadText("in.txt")), notes, 0.0); Return(Lab.Fussy(11, notes, missing));')
+    assert ended.state is JobState.FAILED
+    desk.missing.touch()
+    assert desk.resume().returned == [121]
+    assert desk.noted == {5: 1, 11: 1}
+
+
+def test_an_item_that_would_fail_alike_is_not_run(desk):
+    desk.run(f"Grid.ForEach(x in [1, 0], {SKIP}) => One(x, notes, missing);", "Return(2 / x);")
+    with pytest.raises(PeerError, match="would fail as before"):
+        desk.resume()
+
+
+def test_failures_that_the_script_caught_stay(desk):
+    desk.run(
+        'String:mode = "plain"; Try { mode = Files.ReadText("mode.txt"); } Lab.Note(1, notes, 0.0); '
+        f"Return(mode, Grid.ForEach(x in [10, 11], {SKIP}) => Lab.Fussy(x, notes, missing));"
+    )
+    desk.missing.touch()
+    (desk.work / "mode.txt").write_text("fancy")
+    assert desk.resume().returned == ["plain", [100, 121]]
+    assert set(desk.noted.values()) == {1}
+
+
+def test_all_branches_that_failed_run_again(desk):
+    one = "Lab.Note(x, notes, 0.1 * (3 - x)); Return(Lab.Fussy(11, notes, missing + x));"
+    desk.run("Return(Grid.ForEach(x in [0, 3]) => One(x, notes, missing));", one)
+    for x in (0, 3):
+        (desk.work / f"missing{x}").touch()
+    assert desk.resume().returned == [[121, 121]]
+
+
+def test_items_that_stay_skipped_in_a_later_step_are_told_and_can_be_resumed(desk):
+    one = (
+        "Lab.Fussy(x, notes, missing); Lab.Note(0, notes, 0.2); "
+        f'Return(Grid.ForEach(y in [12, 13, 11], {SKIP}) => Lab.Fussy(y, notes, missing + "2"));'
+    )
+    desk.run(f"Return(Grid.ForEach(x in [11, 10], {SKIP}) => One(x, notes, missing));", one)
+    desk.missing.touch()
+    assert desk.resume(items={0}).returned == [[[144, 169, None]] * 2]
+    assert [each.failure.item for each in desk.told if isinstance(each, events.ItemFailed)] == [2, 2]
+    (desk.work / "missing2").touch()
+    assert desk.resume().returned == [[[144, 169, 121]] * 2]
+    assert desk.noted == {0: 2, 10: 1, 11: 3, 12: 2, 13: 2}
+
+
+def test_an_activity_that_must_not_run_twice_does_so_only_on_demand(desk):
+    one = "Lab.Fussy(x, notes, missing); Return(Lab.NoteOnce(100 + x, notes));"
+    desk.run(f"Grid.ForEach(x in [11, 12], {SKIP}) => One(x, notes, missing); Lab.NoteOnce(7, notes);", one)
+    desk.missing.touch()
+    with pytest.raises(PeerError, match=r"already: Lab\.NoteOnce"):
+        desk.resume()
+    desk.resume(again=True)
+    assert desk.noted == {11: 1, 12: 1, 111: 1, 112: 1, 7: 2}
+
+
+def test_a_script_that_only_looks_for_its_output_needs_no_leave(desk):
+    desk.run(
+        f"Grid.ForEach(x in [11], {SKIP}) => Lab.Fussy(x, notes, missing); "
+        'If(!Files.Exists("out.txt")) { Files.WriteText("out.txt", "x"); }'
+    )
+    desk.missing.touch()
+    assert desk.resume().state is JobState.COMPLETED
