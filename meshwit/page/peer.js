@@ -154,6 +154,7 @@ export function every(ms, deed) {
 
 const ticketed = new Map();
 let wanted = new Set();
+let waiting = new Set();
 
 /**
  * The address by which the browser can show a file of a result; empty until the peer has given a ticket for it, after
@@ -163,19 +164,21 @@ export function fileAddress({ hash, size, media_type: type }, name, redraw, more
   const query = new URLSearchParams({ size, type, name, ...more });
   const address = `/v1/files/${hash}?${query}`;
   if (!ticketed.has(address)) {
-    if (!wanted.size) setTimeout(() => fetchTickets(redraw), 0);
+    if (!wanted.size) setTimeout(fetchTickets, 0);
     wanted.add(address);
+    waiting.add(redraw);
   }
   return ticketed.get(address) ?? '';
 }
 
-async function fetchTickets(redraw) {
+async function fetchTickets() {
   const addresses = [...wanted].slice(0, 1000);
-  wanted = new Set();
+  const redraws = waiting;
+  [wanted, waiting] = [new Set(), new Set()];
   try {
     const answers = await ask('tickets', { addresses });
     addresses.forEach((address, place) => ticketed.set(address, `..${answers[place]}`));
-    redraw();
+    for (const redraw of redraws) redraw();
   } catch (reason) {
     if (!(reason instanceof TypeError)) throw reason; // without a connection the next drawing asks again
   }

@@ -127,9 +127,17 @@ def test_pictures_come_to_their_places_also_when_the_leader_dies(sites, browser,
     page.get_by_text("As a table").click()
     for name in (first.name, second.name):  # the timeline goes back to before the other one led
         expect(page.get_by_role("rowheader", name=name).first).to_be_visible(timeout=PATIENCE_MS)
+    held = []
+    page.route("**/v1/files/*", lambda route: held.append(route))
     page.get_by_role("button", name="pictures 7").click()
+    link = page.get_by_role("dialog").get_by_role("link")
+    place = link.bounding_box()
+    wait_for(lambda: link.is_visible() and held, "the picture is asked for", second)
+    page.unroute_all()
+    wait_for(lambda: page.locator(".viewer img").evaluate("each => each.naturalWidth"), "it is there", second)
+    assert link.bounding_box() == place, "a click would miss it"
     with page.expect_download() as saved:
-        page.get_by_role("dialog").get_by_role("link").click()
+        link.click()
     assert saved.value.suggested_filename.endswith("0007.png")
     page.get_by_role("button", name="Back").click()
     page.get_by_role("button", name="Compare with the next").click()
