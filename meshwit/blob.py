@@ -111,6 +111,7 @@ SUFFIXES = {
     "image/x-exr": ".exr",
     "text/markdown": ".md",
     "text/plain": ".txt",
+    "video/mp2t": ".mts",
     "video/mp4": ".mp4",
     "video/mxf": ".mxf",
     "video/webm": ".webm",

@@ -1,18 +1,13 @@
-"""Files that a job writes: an error if two items of a parallel step write the same one, and a note if a loop does."""
+"""Files that a job writes: an error if two items of a parallel step write the same one."""
 
 from __future__ import annotations
 
-from collections import Counter
 from pathlib import PurePath
-from typing import Any, Final
 
 from meshwit.lang import program as ir
 from meshwit.lang.frames import Branch
 from meshwit.lang.tree import Span
-from meshwit.lang.wishes import CallWish, failed_at
-
-NOTED_MAX: Final = 100_000
-"""Files that are remembered for one job."""
+from meshwit.lang.wishes import failed_at
 
 
 def written_path(node: ir.Invoke) -> int | None:
@@ -34,24 +29,3 @@ def claim_file(branch: Branch | None, path: object, span: Span, activity: str) -
                 span, f'item {other} writes the file "{path}" too: give each item a path of its own', activity
             )
         branch = branch.outer
-
-
-class RewrittenFiles:
-    """Counts how often each call of a script writes the same file: only what it writes last stays.
-
-    That may be meant, as with a file that tells how far a job is. It may also be the end of a photo.
-    """
-
-    def __init__(self) -> None:
-        self._written: Counter[tuple[Span, str]] = Counter()
-
-    def called(self, wish: CallWish) -> None:
-        """Note a call."""
-        at = written_path(wish.call)
-        path: Any = None if at is None else wish.arguments[at]
-        if isinstance(path, str) and len(self._written) < NOTED_MAX:
-            self._written[wish.span, str(PurePath(path))] += 1
-
-    def found(self) -> dict[str, int]:
-        """The files that one call wrote more than once, and how often."""
-        return {path: count for (_, path), count in self._written.items() if count > 1}

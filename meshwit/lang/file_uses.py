@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import enum
 import posixpath
+from collections import Counter
 from collections.abc import Iterable
 from typing import Final, TypeAlias
 
 from meshwit.lang import program as ir
 from meshwit.lang.file_claims import written_path
 from meshwit.lang.task_packing import activities_in
+from meshwit.lang.tree import Span
 from meshwit.lang.wishes import CallWish, StepWish
 
 
@@ -22,6 +24,9 @@ class FileAccess(enum.Enum):
 
 
 FileUse: TypeAlias = tuple[FileAccess, str]
+NOTED_MAX: Final = 100_000
+"""Written files that are remembered for one job."""
+_READ_WHOLE: Final = ("Files.Read", "Files.ReadText", "Table.Read")
 _BY_NAME: Final = {"Files.Move": FileAccess.REMOVE, "Files.Delete": FileAccess.REMOVE, "Files.Exists": None}
 """Activities whose signature does not tell."""
 
@@ -55,3 +60,29 @@ def changed_inputs(uses: Iterable[FileUse]) -> list[str]:
         elif access is FileAccess.REMOVE or path in read:
             changed[path] = None
     return list(changed)
+
+
+class RewrittenFiles:
+    """Counts how often each call of a script writes the same file: only what it writes last stays.
+
+    That may be meant, as with a file that tells how far a job is. It may also be the end of a photo. Nothing is lost of
+    a file that is read in between, such as a log.
+    """
+
+    def __init__(self) -> None:
+        self._written: Counter[tuple[Span, str]] = Counter()
+        self._unread: set[str] = set()
+
+    def called(self, wish: CallWish) -> None:
+        """Note a call."""
+        for access, path in file_uses(wish) if wish.call.activity.local else ():
+            if access is FileAccess.REMOVE or wish.call.activity.name in _READ_WHOLE:
+                self._unread.discard(path)
+            elif access is FileAccess.WRITE and len(self._written) < NOTED_MAX:
+                if path in self._unread or (wish.span, path) not in self._written:
+                    self._written[wish.span, path] += 1
+                self._unread.add(path)
+
+    def found(self) -> dict[str, int]:
+        """The files that one call wrote more than once, and how often."""
+        return {path: count for (_, path), count in self._written.items() if count > 1}

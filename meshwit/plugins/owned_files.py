@@ -14,7 +14,7 @@ from meshwit.plugins.context import Context
 from meshwit.whole_files import whole_file
 
 DEFAULT_MEDIA_TYPE = "application/octet-stream"
-_TYPES = {".wit": "text/plain", ".mts": "video/mp2t", ".m2ts": "video/mp2t", ".m4v": "video/mp4"}
+_TYPES = {".wit": "text/plain", ".m2ts": "video/mp2t", ".m4v": "video/mp4"}
 _TYPES |= {suffix: media_type for media_type, suffix in SUFFIXES.items()}
 _PACKED = {"gzip": "application/gzip", "bzip2": "application/x-bzip2", "xz": "application/x-xz"}
 

@@ -148,3 +148,11 @@ def test_what_the_values_show_is_told_at_the_end_with_its_line(cli, script):
     assert f"line 8: {found}: {help}\n" in ended.stderr, "a worker process tells it as what it prints"
     (warning,) = json.loads(cli("run", script(CUTS), "--here", "--json").stdout)["warnings"]
     assert (warning["code"], warning["line"], warning["message"], warning["help"]) == ("WIT905", 5, found, help)
+
+
+@pytest.mark.parametrize(("look", "is_named"), [("Files.ReadText", False), ("Files.Hash", True)])
+def test_a_file_that_is_read_before_each_write_has_lost_nothing(cli, script, tmp_path, look, is_named):
+    (tmp_path / "log.txt").write_text("")
+    text = f'Job:Main() {{ Loop(3) {{ Files.WriteText("log.txt", {look}("log.txt") + "x"); }} }}'
+    ended = cli("run", script(text), "--here", "--root", ".")
+    assert ended.returncode == 0 and ("more than once" in ended.stderr) is is_named

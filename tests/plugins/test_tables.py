@@ -106,6 +106,13 @@ def test_what_is_unclear_is_named_with_its_line(desk: Desk, text: str, message: 
         desk("Table.Parse", text)
 
 
+def test_thousands_that_only_other_columns_prove_are_told(desk: Desk, capsys: pytest.CaptureFixture[str]) -> None:
+    assert desk("Table.Parse", "bar;T\n1.013;20,5\n") == [{"bar": 1013, "T": 20.5}]
+    assert 'column "bar": "1.013" is read as 1013' in capsys.readouterr().out
+    desk("Table.Parse", "bar;T\n1.013;20,5\n", True, ",")
+    assert not capsys.readouterr().out
+
+
 def test_a_stray_text_among_numbers_is_told(desk: Desk, capsys: pytest.CaptureFixture[str]) -> None:
     desk("Table.Parse", "a\n1\n2\n3\nabout 4\n")
     assert 'line 5, column "a": "about 4" is no number' in capsys.readouterr().out

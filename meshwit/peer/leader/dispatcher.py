@@ -179,9 +179,19 @@ class Dispatcher:
                     self.granted(step.number, worker.id, worker.slots, now)
                     if step.single and not worker.slots:
                         self.add_other(step, worker.id, now)
-                continue
-            if worker in self.eligible(step, self._activities[step.number]):
+            elif worker in self.eligible(step, self._activities[step.number]):
                 self._join(step, worker, now)
+            self.replace_resting(step, now)
+
+    def replace_resting(self, step: StepRun, now: float) -> None:
+        """In a step for a limited number of peers, one that rests gives up its place when its tasks have ended."""
+        for peer in list(step.workers) if step.settings.peers_max and not step.single else ():
+            if self.workers[peer].slots or step.scheduler.has_batches(peer):
+                continue
+            if any(w.slots and w.id not in step.workers for w in self.eligible(step, self._activities[step.number])):
+                if peer in step.opened:
+                    self._effects.append(SendToWorker(peer, CloseStep(step.number, False)))
+                self._leave(step, peer, now)
 
     def left(self, peer: PeerId, now: float) -> None:
         """Remove a worker that is gone."""
@@ -335,6 +345,7 @@ class Dispatcher:
         step = self.steps.get(number)
         if step is not None:
             self.carry_out(step, step.scheduler.taken_back(peer, items, now), now)
+            self.replace_resting(step, now)
 
     def tick(self, now: float) -> None:
         """Run the schedulers that are due, and end the bars of peers that are over."""

@@ -16,7 +16,7 @@ from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.argument_texts import argument_texts
 from meshwit.lang.diagnostics import Diagnostic
-from meshwit.lang.file_claims import RewrittenFiles
+from meshwit.lang.file_uses import RewrittenFiles
 from meshwit.lang.interpreter import Interpreter, InterpreterState
 from meshwit.lang.limits import DEFAULT_LIMITS, JobLimits
 from meshwit.lang.value_text import short_text

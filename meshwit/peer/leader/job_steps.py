@@ -141,6 +141,7 @@ class JobSteps:
             self._reporter.soon(now)
         if not step.ended:
             self._dispatcher.carry_out(step, recorded.effects, now)
+            self._dispatcher.replace_resting(step, now)
             if self._dispatcher.bar(step, recorded.barred, now):
                 self._reporter.left_out(step, now)
 

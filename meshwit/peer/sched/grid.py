@@ -281,6 +281,10 @@ class GridScheduler:
         """True if a peer that can take items now is none of these."""
         return any(each.peer not in unfit for each in self._forecast.working())
 
+    def has_batches(self, peer: PeerId) -> bool:
+        """True if a peer runs items, or has some waiting."""
+        return peer in self._holders and bool(self._holders[peer].batches())
+
     def runs_elsewhere(self, item: int, peer: PeerId) -> bool:
         """True if an item also runs on another peer."""
         batch = self.ledger.run_of(item, peer) if self.ledger.duplicates else None

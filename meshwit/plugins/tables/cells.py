@@ -183,6 +183,9 @@ def _numbers(column: Column, given: Spelling, points: set[str]) -> dict[str, Any
     if len(fitting) > 1 and unclear is not None:
         if len(points) == 1:
             (point,) = points
+            if point not in unclear and not given.decimal:
+                whole = _number(column.written[unclear], point)
+                print(f'{column.place(unclear)}: "{unclear}" is read as {whole}: other columns have "{point}" as point')
         elif not (given.plain and "." in unclear):
             other = unclear.replace(".", "").replace(",", "")
             raise ValueError(

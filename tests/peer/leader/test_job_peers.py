@@ -264,6 +264,16 @@ def test_max_clients_bounds_the_peers_and_another_takes_the_place_of_one_that_le
     assert job.works().variables == {"ys": [2 * number for number in range(30)]}
 
 
+def test_a_peer_that_begins_to_rest_gives_up_its_place_when_its_items_have_ended():
+    job = LedJob(grid(30, strategy="Queued", MaxClients=1), workers={"den": 2, "here": 1})
+    running = job.takes()[0]
+    job.joins("den", 0)
+    assert not job.holds("here")
+    job.returns(running)
+    assert job.works().variables == {"ys": [2 * number for number in range(30)]}
+    assert [name for name, _ in job.openings] == ["den", "here"]
+
+
 def test_a_place_that_a_refusal_frees_goes_to_another():
     job = LedJob(grid(30, strategy="Queued", MaxClients=2), workers={"here": 4, "den": 3, "attic": 2})
     job.refuses("den", "no")
