@@ -22,7 +22,9 @@ from meshwit.peer.wire.traffic import Traffic
 WRITE_BYTES: Final = 64 * 1024
 """Bytes joined into one write, and bytes that the transport may buffer."""
 TURN_BYTES: Final = 1024 * 1024
-"""Bytes written in one turn of the event loop, which waits meanwhile."""
+TURN_S: Final = 0.005
+"""Bytes written in one turn of the event loop, which waits meanwhile, and the time for them: beside threads that
+compute, each write waits for the interpreter's lock."""
 _RECORD_BYTES: Final = 17 * 1024
 """TLS may hold the beginning of one record besides the input that it counts."""
 _BURST_S: Final = 1.0
@@ -227,11 +229,8 @@ class Connection(asyncio.BufferedProtocol):
         if transport is None:
             return
         queue = self._queue
-        left_for_later = self._queued - TURN_BYTES
+        left_for_later, until = self._queued - TURN_BYTES, self._loop.time() + TURN_S
         while queue and not self._paused:
-            if self._queued <= left_for_later:
-                self._flush_soon()
-                break
             batch: list[Payload] = []
             size = 0
             while queue and size < WRITE_BYTES:
@@ -240,6 +239,9 @@ class Connection(asyncio.BufferedProtocol):
             self._queued -= size
             long = [memoryview(batch.pop()).cast("B")] if size > 2 * WRITE_BYTES else []  # not worth a copy
             transport.writelines([b"".join(batch), *long] if batch else long)
+            if queue and (self._queued <= left_for_later or self._loop.time() > until):
+                self._flush_soon()
+                break
         if self._waiters and self._queued <= self._settings.output_bytes_max // 2:
             self._wake()
         if self._finishing and not queue and not transport.is_closing():
