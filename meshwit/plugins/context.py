@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import errno
 import os
+import shutil
 import tempfile
 import warnings
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from meshwit.blob import BlobSource
+from meshwit.blob import Blob, BlobSource
 from meshwit.lazy import lazy_module
 
 if TYPE_CHECKING:
@@ -25,7 +26,7 @@ class Context:
     Attributes:
         blobs: stores bytes and returns handles.
         roots: the folders of this device that its owner lets activities read and write.
-        scratch: a folder for temporary files, which no other task uses at the same time.
+        scratch: a folder for temporary files, of this call of an activity alone; it begins empty.
         cache: a folder that all tasks share, for files that later ones use again.
         functions: packages whose functions may be called by name; None for every importable package.
         pickles: true if pickles may be read, which can run any code.
@@ -80,12 +81,13 @@ class Context:
         self._cache.mkdir(parents=True, exist_ok=True)
         return self._cache
 
-    def run(self, command: Sequence[str | Path], given: str | bytes = b"") -> str:
+    def run(self, command: Sequence[str | Path | Blob], given: str | bytes = b"") -> str:
         """What a program of this device printed: `context.run(["ffmpeg", "-i", film, "out.png"])`.
 
         It runs in `scratch`, with `given` as its standard input. If it fails, its complaint is in the error.
+        A Blob stands for a file with its bytes, which the program must not change.
         """
-        return one_run.run_program(command, self.scratch, given)
+        return one_run.run_program([w.path if isinstance(w, Blob) else w for w in command], self.scratch, given)
 
     def inside_roots(self, path: str) -> Path:
         """The absolute path, if it is inside an allowed root after following links. Otherwise raises PermissionError.
@@ -107,11 +109,20 @@ class Context:
 
 _scratches: dict[tuple[int, Path], Path] = {}
 """The temporary folders of this process: one task runs in it at a time."""
+_left: list[Path] = []
+
+
+def leave_scratch() -> None:
+    """Gives the next call of an activity a new folder. The present one is removed when another is asked for."""
+    _left.extend(folder for (process, _), folder in _scratches.items() if process == os.getpid())
+    _scratches.clear()
 
 
 def _scratch_in(folder: Path) -> Path:
     key = os.getpid(), folder
     if key not in _scratches or not _scratches[key].exists():
+        while _left:
+            shutil.rmtree(_left.pop(), ignore_errors=True)
         _scratches[key] = Path(tempfile.mkdtemp(prefix="scratch-", dir=folder))
     return _scratches[key]
 

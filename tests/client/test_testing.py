@@ -11,6 +11,7 @@ import pytest
 import meshwit
 from meshwit.events import LanesChanged
 from meshwit.plugins import (
+    Blob,
     Context,
     Controller,
     Double,
@@ -90,6 +91,13 @@ class Programs(Controller):
         return int(file.read_text())
 
     @activity
+    def Leave(self, context: Context, content: Blob) -> Int:
+        """Has a program copy a file to the folder; returns the bytes that lie there then."""
+        copy = "import shutil, sys, uuid; shutil.copyfile(sys.argv[1], uuid.uuid4().hex)"
+        context.run([sys.executable, "-c", copy, content])
+        return sum(each.stat().st_size for each in context.scratch.iterdir())
+
+    @activity
     def Wait(self, context: Context) -> Int:
         """Tells how far it is until somebody has seen it."""
         context.progress(0.4)
@@ -124,6 +132,11 @@ def test_programs_run_and_their_complaints_are_told(scripts):
 def test_tasks_have_temporary_files_of_their_own(scripts):
     script = "Job:Main() { Return(Grid.ForEach(n in Int.Range(0, 60)) => Programs.Return(n)); }"
     assert scripts.run(script).returned == [list(range(60))]
+
+
+def test_no_call_finds_the_files_of_an_earlier_one(scripts):
+    script = 'Job:Main() { Return(Grid.ForEach(n in Int.Range(0, 6)) => Programs.Leave(Blob("four"))); }'
+    assert scripts.run(script).returned == [[4] * 6]
 
 
 def test_an_activity_tells_how_far_it_is(scripts):

@@ -29,7 +29,7 @@ from meshwit.peer.exec.progress_page import tell_progress
 from meshwit.peer.exec.task_threads import THREADS
 from meshwit.peer.exec.unpacked_modules import MODULES, unpacked
 from meshwit.plugins.by_value import FUNCTIONS
-from meshwit.plugins.context import Context
+from meshwit.plugins.context import Context, leave_scratch
 from meshwit.plugins.controller import Controller
 from meshwit.plugins.package_versions import difference, loaded_packages
 from meshwit.plugins.packages import ControllerPackage, change_among, compatible, package_of
@@ -89,7 +89,7 @@ class Workshop(Codec):
         else:
             path = [str(unpacked(self._blobs, each, self._scratch)) for each in calling["modules"]]
             if self.foreign_files is None:
-                folder = Path(tempfile.mkdtemp(dir=self.context.scratch))
+                folder = Path(tempfile.mkdtemp(dir=self.context.cache))
                 os.chdir(folder)
                 self.foreign_files = ForeignFiles(folder, [self._blobs.folder, self._scratch], self._scratch / MODULES)
         if path != self._path:
@@ -195,6 +195,7 @@ class Workshop(Codec):
             inner = function
 
             def function(*values: Any) -> Any:
+                leave_scratch()
                 return inner(*values[:at], context, *values[at:])
 
         if code.returns is None:
