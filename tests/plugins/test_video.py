@@ -249,7 +249,7 @@ def number_of(image):
     return sum(1 << bit for bit in range(6) if grey[24, 10 * bit + 5] > 128)
 
 
-def film_of_others(path, codec="libx264", fps=25, count=40, options=None, start=0, sound=0.0):
+def film_of_others(path, codec="libx264", fps=25, count=40, options=None, start=0, sound=0.0, every=1):
     """A film of numbered images; with `sound`, that many seconds of a tone of 440 Hz."""
     with av.open(str(path), "w") as container:
         stream = container.add_stream(codec, rate=fps)
@@ -261,7 +261,7 @@ def film_of_others(path, codec="libx264", fps=25, count=40, options=None, start=
         track = container.add_stream("aac", rate=48000, layout="mono") if sound else None
         for number in range(count):
             frame = av.VideoFrame.from_ndarray(numbered(start + number), "rgb24").reformat(format="yuv420p")
-            frame.pts, frame.time_base = number, Fraction(1, fps)
+            frame.pts, frame.time_base = number * every, Fraction(1, fps)
             container.mux(stream.encode(frame))
         container.mux(stream.encode(None))
         if track is not None:
@@ -331,6 +331,13 @@ def test_joined_films_keep_times_and_sound(desk, tmp_path):
     expected = [n / 25 for n in range(20)] + [0.8 + n / 50 for n in range(20)] + [1.2 + n / 25 for n in range(20)]
     np.testing.assert_allclose(times, expected, atol=1e-4)
     assert [tone_at(whole, at) for at in (0.1, 0.7, 0.9, 1.1, 1.3, 1.6, 1.85)] == [440, 440, 0, 0, 440, 440, 0]
+
+
+def test_empty_places_of_an_avi_keep_their_time(desk, tmp_path):
+    film_of_others(tmp_path / "a.avi", "mpeg4", fps=50, every=2)
+    converted = desk("Video.Convert", desk("Video.FromBlob", desk.blobs.put_file(tmp_path / "a.avi")))
+    info = desk("Video.Probe", converted)
+    assert (info.frames, info.duration_seconds) == (40, pytest.approx(1.6, abs=0.03))
 
 
 def test_a_converted_film_keeps_its_sound(desk, tmp_path):

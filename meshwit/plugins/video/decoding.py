@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import sys
 from collections.abc import Iterator
+from fractions import Fraction
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -81,12 +82,18 @@ def first_frame(source: Blob | Path, container: Any, stream: Any) -> Any:
     raise ValueError(f"{label_of(source)} has no frame that can be decoded")
 
 
+def frame_rate(container: Any, stream: Any) -> Fraction | None:
+    """Frames in a second. The header of an AVI counts empty places between frames too."""
+    told = stream.guessed_rate if container.format.name == "avi" else None
+    return told or stream.average_rate or stream.base_rate or None
+
+
 def probe(source: Blob) -> VideoInfo:
     """The properties of a video. Frames are counted, not taken from the header. Raises ValueError."""
     with opened_film(source) as (container, stream):
         width, height = Display(stream).size(first_frame(source, container, stream))
         codec = str(stream.codec_context.name)
-        rate, time_base = stream.average_rate or stream.base_rate, stream.time_base
+        rate, time_base = frame_rate(container, stream), stream.time_base
     times = frame_times(source)
     shown = times.shown
     fps = float(rate) if rate else 0.0

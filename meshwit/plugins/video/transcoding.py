@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import Picture
-from meshwit.plugins.video.decoding import first_frame, frame_times, opened_film
+from meshwit.plugins.video.decoding import first_frame, frame_rate, frame_times, opened_film
 from meshwit.plugins.video.display import Display
 from meshwit.plugins.video.encoding import MUXING, film_frame, film_size, film_stream
 from meshwit.plugins.video.metadata import lasting_metadata
@@ -89,7 +89,7 @@ def encode_again(
 def _format_of(source: Blob) -> tuple[tuple[int, int], Fraction, dict[str, str]]:
     """The size of the upright images, how many there are in a second, and the metadata that stays true."""
     with opened_film(source) as (container, stream):
-        rate = stream.average_rate or stream.base_rate or Fraction(25)
+        rate = frame_rate(container, stream) or Fraction(25)
         size = Display(stream).size(first_frame(source, container, stream))
         return size, Fraction(rate), lasting_metadata(container)
 
@@ -109,9 +109,10 @@ def _parts(source: Blob, track: int | None) -> Iterator[tuple[Fraction, Fraction
     An image comes with the seconds that it lasts, sound with None.
     """
     with opened_film(source) as (container, stream):
-        rate = Fraction(stream.average_rate or stream.base_rate or 25)
+        rate = Fraction(frame_rate(container, stream) or 25)
         begin = (stream.start_time or 0) * stream.time_base
         stamped = container.format.name != "avi"  # it has times of decoding only
+        places: deque[int] = deque()  # those times, which frames take in turn
         resampler, display, shown = Resampler(), Display(stream), 0
         times: deque[tuple[Fraction, Fraction]] = deque()
 
@@ -119,13 +120,16 @@ def _parts(source: Blob, track: int | None) -> Iterator[tuple[Fraction, Fraction
             return ((*times.popleft(), display.picture(whole)) for whole in display.deinterlaced(frame))
 
         for packet in container.demux(stream, *([] if track is None else [container.streams[track]])):
+            if not stamped and packet.size and packet.stream is stream and packet.dts is not None:
+                places.append(packet.dts)
             for frame in packet.decode():
                 if packet.stream.type == "audio":
                     for time, samples in resampler.samples(frame):
                         yield time - begin, None, samples
                     continue
-                time = frame.pts * frame.time_base - begin if stamped and frame.pts is not None else shown / rate
-                times.append((time, frame.duration * frame.time_base if frame.duration else 1 / rate))
+                stamp = frame.pts if stamped else places.popleft() if places else None
+                time = shown / rate if stamp is None else stamp * stream.time_base - begin
+                times.append((time, frame.duration * frame.time_base if stamped and frame.duration else 1 / rate))
                 shown += 1
                 yield from images(frame)
         yield from images(None)
