@@ -16,7 +16,7 @@ def known_name(map: Mapping[str, Any], name: str) -> str:
     """The name in a map that a written one means; empty if there is none, or several."""
     if name in map:
         return name
-    found = [each for each in map if _bare(each) == _bare(name)]
+    found = [each for each in map if bare_name(each) == bare_name(name)]
     return found[0] if len(found) == 1 else ""
 
 
@@ -43,5 +43,6 @@ ENTRY = "Tuple"
 """The type of `Name: value` as an argument; `["Name", value]` is an Array."""
 
 
-def _bare(name: object) -> str:
+def bare_name(name: object) -> str:
+    """The part of a name that counts: its letters without case, blanks and underscores."""
     return str(name).replace("_", "").replace(" ", "").casefold()

@@ -182,7 +182,9 @@ def _join(joined: Any, left: Any, right: Any, column: str, *_: Any) -> tuple[str
 
 
 def _twice(keys: Sequence[Any], *_: Any) -> tuple[str, str] | None:
-    """What counts as two keys: the number 8010 of one table, and the text "8010" of another."""
+    """What counts as two keys: the number 8010 of one table, and the text "8010" of another; also in rows."""
+    if keys and all(type(key) is dict for key in keys):
+        return next(filter(None, (_twice([row.get(name) for row in keys]) for name in keys[0])), None)
     numbers = {str(key): key for key in keys if type(key) is int}
     text = next((key for key in keys if isinstance(key, str) and key in numbers), None)
     return None if text is None else _unlike(numbers[text], text)
@@ -190,6 +192,7 @@ def _twice(keys: Sequence[Any], *_: Any) -> tuple[str, str] | None:
 
 _RESULTS: Final[dict[str, Callable[..., tuple[str, str] | None]]] = {
     "Transform.GroupBy": lambda groups, _: _twice([key for key, _ in groups]),
+    "Transform.Distinct": _twice,
 }
 _SEARCHES: Final[dict[str, Callable[..., tuple[str, str] | None]]] = {
     "Transform.Contains": _search,

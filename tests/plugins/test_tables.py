@@ -427,3 +427,56 @@ def test_one_faulty_line_does_not_make_one_column_in_silence(desk, capsys):
         desk("Table.Parse", 't,note\n1,ok\n2,"loose cable\n3,ok\n')
     desk("Table.Parse", "t   a   b\n1   2   3\n2       4\n")
     assert "line 3: 2 values where others have 3" in capsys.readouterr().out
+
+
+def test_columns_that_files_spell_differently_are_one(desk: Desk) -> None:
+    rows = [{"SKU": 1, "qty": 3}, {"Sku": 2, "Qty": 10}]
+    assert desk("Table.Select", rows, ["Qty"]) == [{"Qty": 3}, {"Qty": 10}]
+    assert [row["P"] for row in desk("Table.Join", rows, [{"Sku": 1, "P": 5}, {"Sku": 2, "P": 6}], "Sku")] == [5, 6]
+    desk("Table.Write", "all.csv", rows)
+    assert desk("Table.Read", "all.csv") == [{"SKU": 1, "qty": 3}, {"SKU": 2, "qty": 10}]
+    assert desk("Table.Select", [{"t": 1, "T": 2}], ["T", "t"]) == [{"T": 2, "t": 1}]
+
+
+def test_other_sheets_of_a_workbook_are_not_lost(desk: Desk) -> None:
+    with xlsxwriter.Workbook(desk.root / "book.xlsx") as book:
+        for name in ("Data", "Notes"):
+            book.add_worksheet(name).write_column(0, 0, ["a", name])
+    with pytest.raises(ValueError, match="Data, Notes, which would be lost"):
+        desk("Table.Write", "book.xlsx", [ANN])
+    assert desk("Table.Read", "book.xlsx", "Notes") == [{"a": "Notes"}]
+    for row in (BOB, ANN):
+        desk("Table.Write", "own.xlsx", [row])
+    assert desk("Table.Read", "own.xlsx") == [ANN]
+
+
+def test_texts_among_the_dates_and_numbers_of_a_spreadsheet_are_read_and_told(desk: Desk, capsys) -> None:
+    day = datetime.datetime(2026, 11, 2)
+    desk("Table.Write", "a.xlsx", [{"Day": day, "n": 1.5, "Sku": 7}, {"Day": "31.10.2026", "n": "2.5", "Sku": "A-7"}])
+    assert desk("Table.Read", "a.xlsx") == [
+        {"Day": day, "n": 1.5, "Sku": 7},
+        {"Day": datetime.datetime(2026, 10, 31), "n": 2.5, "Sku": "A-7"},
+    ]
+    assert 'the text "31.10.2026" is read as 2026-10-31' in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("text", "dates", "values", "note"),
+    [
+        ("a;b\n5%;1\n9,5 %;2\n-;3\n", "", [0.05, 0.095, None], ""),
+        ("a\n15-Nov-26\n", "", [datetime.datetime(2026, 11, 15)], ""),
+        ("a\n26/11/01\n26/11/15\n", "y/m/d", [datetime.datetime(2026, 11, day) for day in (1, 15)], ""),
+        ("a\n26/11/01\n26/11/15\n26/11/30\n", "", None, '`dates: "y/m/d"` has it first'),
+        ("a\n4000.1\n4000.10\n", "", [4000.1, 4000.1], '"4000.10" is read as 4000.1'),
+        ("a\n1001\n12E3\n", "", [1001, 12000], '"12E3" is read as 12000'),
+        ("a\n1\n10\n0.0\n0.00\n2.50\n", "", [1, 10, 0, 0, 2.5], ""),
+        ("a,b\nx,1\nTotal,1\n", "", ["x", "Total"], 'the row "Total" counts as any other'),
+        ("2026-11-01,Smith,5.5\n2026-11-02,Jones,1\n", "", None, "`header: false` keeps them"),
+        ("Sales export\na,b,c\n", "", [], "is taken for a title"),
+    ],
+)
+def test_exports_of_other_systems(desk: Desk, capsys, text: str, dates: str, values: list | None, note: str) -> None:
+    rows = desk("Table.Parse", text, True, "", dates)
+    told = capsys.readouterr().out
+    assert values is None or [row["a"] for row in rows] == values
+    assert note in told if note else not told

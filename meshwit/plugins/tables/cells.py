@@ -8,6 +8,7 @@ the cell and the option that settles it.
 from __future__ import annotations
 
 import datetime
+import decimal
 import re
 import unicodedata
 from collections import Counter
@@ -40,12 +41,14 @@ _TIME = r"(?:[ T]+(\d{1,2}:\d{2}(?::\d{2}(?:\.\d+)?)?)(?: ?([APap])\.?[Mm]\.?)?)
 _YEAR_FIRST = re.compile(r"\d{4}[-/.]\d{1,2}[-/.]\d{1,2}(?:[ T].*)?")
 _YEAR_LAST = re.compile(rf"(\d{{1,2}})([-/.])(\d{{1,2}})\2(\d{{4}}|\d{{2}}){_TIME}")
 _MONTHS: Final = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
-_MONTH_NAME = re.compile(rf"(\d{{1,2}})[ -]({'|'.join(_MONTHS)})[a-z]*\.?[ -](\d{{4}})", re.IGNORECASE)
+_MONTH_NAME = re.compile(rf"(\d{{1,2}})[ -]({'|'.join(_MONTHS)})[a-z]*\.?[ -](\d{{4}}|\d{{2}})", re.IGNORECASE)
 NOTHING = re.compile(r"-|\u2013|n/a|na|nan|null|none|#n/[a-z]!?|#nv|#[¡¿]?\w+(?:/0)?[!?]", re.IGNORECASE)
 """Texts that say, among numbers or dates, that there is none; also errors of spreadsheets, in their languages."""
 _CENTURY: Final = 70
 """Years of two digits below it are of this century."""
 ORDERS: Final = ("d/m/y", "m/d/y")
+YEAR_FIRST: Final = "y/m/d"
+"""For years of two digits, and only if somebody says so."""
 
 
 class Column:
@@ -56,7 +59,8 @@ class Column:
         cells: texts, None for empty ones, and other values where a spreadsheet has them.
         lines: the line of each.
         what: name of its file, for messages.
-        texts: all different texts; none if a cell has another value.
+        texts: all different texts.
+        kinds: the types of its other values.
     """
 
     def __init__(self, name: str, cells: Sequence[Any], lines: Sequence[int], what: str) -> None:
@@ -64,16 +68,23 @@ class Column:
         self.name = name
         self.cells = cells
         self.lines = lines
-        texts = {*cells} - {None}
-        self.texts = texts if all(isinstance(each, str) for each in texts) else set()
+        values = {*cells} - {None}
+        self.texts = {each for each in values if isinstance(each, str)}
+        self.kinds = set(map(type, values - self.texts))
 
     @cached_property
     def written(self) -> dict[str, str]:
         """The texts as numbers are written, with a minus in front and nothing else; without those that say "none"."""
-        found = {text: _without_dress(text) for text in self.texts if not NOTHING.fullmatch(text)}
+        behind = "% \u00a0" if self.is_percent else ""
+        found = {text: _without_dress(text.rstrip(behind)) for text in self.texts if not NOTHING.fullmatch(text)}
         if any(text[:1] == "+" for text in self.texts) and any(map(_MEASURED.match, self.texts)):
             return {text: _PLUS.sub("", each) for text, each in found.items()}
         return found
+
+    @cached_property
+    def is_percent(self) -> bool:
+        """True if all texts end with a percent sign."""
+        return all(text.endswith("%") or NOTHING.fullmatch(text) for text in self.texts)
 
     @cached_property
     def currencies(self) -> dict[str, str]:
@@ -121,6 +132,8 @@ def read_columns(columns: Sequence[Column], given: Spelling) -> list[Sequence[ob
 def _read(column: Column, given: Spelling, points: set[str], orders: set[str]) -> Sequence[object]:
     if not column.texts or column.name in given.texts:
         return column.cells
+    if column.kinds:
+        return _among_values(column, given, points, orders)
     if {text.casefold() for text in column.texts} <= {"true", "false"}:
         return [None if text is None else text.casefold() == "true" for text in column.cells]
     numbers = _numbers(column, given, points)
@@ -130,11 +143,42 @@ def _read(column: Column, given: Spelling, points: set[str], orders: set[str]) -
         print(
             f'{column.place(text)}: the text "{text}" is read as {numbers[text]}: `texts: ["{column.name}"]` keeps it'
         )
-    read = numbers or _dates(column, orders)
+    elif numbers and not given.typed:
+        _tell_of_keys(column, numbers)
+    read = numbers or _dates(column, orders, is_told=bool(given.dates))
     if read:
         return [read.get(text) for text in column.cells]
     _tell_of_strays(column, given)
     return column.cells
+
+
+def _among_values(column: Column, given: Spelling, points: set[str], orders: set[str]) -> Sequence[object]:
+    """A spreadsheet's column of numbers or dates in which some were typed as texts. Prints what became of these."""
+    if not column.written:
+        return column.cells
+    read: dict[str, Any] | None = None
+    with suppress(ValueError):  # they have two meanings
+        if column.kinds <= {int, float}:
+            read = _numbers(column, given, points)
+        elif column.kinds == {datetime.datetime}:
+            read = _dates(column, orders, is_told=bool(given.dates))
+    text = min(column.written)
+    if read:
+        print(f'{column.place(text)}: the text "{text}" is read as {read[text]}, like the rest of its column')
+        return [read.get(cell) if isinstance(cell, str) else cell for cell in column.cells]
+    if column.kinds == {datetime.datetime}:
+        print(f'{column.place(text)}: texts such as "{text}" stay texts among the dates of their column')
+    return column.cells
+
+
+def _tell_of_keys(column: Column, numbers: dict[str, Any]) -> None:
+    """Prints that keys such as `4000.1` and `4000.10`, or `12E3` among whole numbers, are read as numbers."""
+    keys = [text for text, number in numbers.items() if number and text[-1] == "0" and numbers.get(text[:-1]) == number]
+    if all(map(str.isalnum, numbers)) and any(map(str.isdecimal, numbers)):
+        keys += [text for text in numbers if not text.isdecimal()]
+    if keys:
+        text = min(keys)
+        print(f'{column.place(text)}: "{text}" is read as {numbers[text]}: `texts: ["{column.name}"]` keeps it')
 
 
 def _tell_of_strays(column: Column, given: Spelling) -> None:
@@ -195,6 +239,8 @@ def _numbers(column: Column, given: Spelling, points: set[str]) -> dict[str, Any
     found = {text: _number(written, point) for text, written in column.written.items()}
     if None in found.values():
         return None
+    if column.is_percent:
+        return {text: float(decimal.Decimal(str(value)) / 100) for text, value in found.items()}
     # A column has one type: otherwise `row.Price / 4` would cut the fraction in some rows only.
     with_fractions = any(isinstance(value, float) for value in found.values())
     return {text: float(value) for text, value in found.items() if value is not None} if with_fractions else found
@@ -225,7 +271,7 @@ def _orders(column: Column) -> dict[str, str]:
     return orders
 
 
-def _dates(column: Column, orders: set[str]) -> dict[str, Any] | None:
+def _dates(column: Column, orders: set[str], *, is_told: bool) -> dict[str, Any] | None:
     """The moments that the texts stand for; None if one stands for none."""
     texts = {text for text in column.texts if not NOTHING.fullmatch(text)}
     if not texts:
@@ -240,10 +286,13 @@ def _dates(column: Column, orders: set[str]) -> dict[str, Any] | None:
     parts = {text: _YEAR_LAST.fullmatch(text) for text in texts}
     if None in parts.values():
         return None
-    own = set(_orders(column))
+    is_short = all(found is not None and len(found[4]) == 2 for found in parts.values())
+    own = orders if YEAR_FIRST in orders and is_short else set(_orders(column))
     if len(own) == len(ORDERS):
         return None
     own = own or orders
+    if not is_told:
+        _tell_of_years(column, [found for found in parts.values() if found is not None])
     if len(own) != 1:
         text = min(texts)
         raise ValueError(
@@ -254,6 +303,14 @@ def _dates(column: Column, orders: set[str]) -> dict[str, Any] | None:
         return {text: _year_last(found, *own) for text, found in parts.items() if found is not None}
     except ValueError:
         return None
+
+
+def _tell_of_years(column: Column, dates: Sequence[re.Match[str]]) -> None:
+    """Prints that `26/11/01`, `26/11/15` and `26/11/30` are more likely days of one year than one day of many."""
+    firsts, lasts = {each[1] for each in dates}, {int(each[4]) for each in dates}
+    if len(firsts) == 1 and len(lasts) > 2 and int(*firsts) > 12 and max(lasts) <= 31:
+        text = min(each[0] for each in dates)
+        print(f'{column.place(text)}: "{text}" is read with the year last: `dates: "{YEAR_FIRST}"` has it first')
 
 
 def _stray_date(column: Column) -> tuple[str, str] | None:
@@ -288,17 +345,21 @@ def _is_date(text: str) -> bool:
 def _moment(text: str) -> datetime.datetime:
     named = _MONTH_NAME.fullmatch(text)
     if named is not None:
-        return datetime.datetime(int(named[3]), _MONTHS.index(named[2].casefold()) + 1, int(named[1]))
+        return datetime.datetime(_year(named[3]), _MONTHS.index(named[2].casefold()) + 1, int(named[1]))
     try:
         return parse_date(text, offset=False)
     except ValueError:
         return parse_date(text, offset=True)
 
 
+def _year(digits: str) -> int:
+    year = int(digits)
+    return year if year > 99 else year + (2000 if year < _CENTURY else 1900)
+
+
 def _year_last(found: re.Match[str], order: str) -> datetime.datetime:
-    first, second, year = int(found[1]), int(found[3]), int(found[4])
-    year += 0 if year > 99 else 2000 if year < _CENTURY else 1900
-    day, month = (first, second) if order == ORDERS[0] else (second, first)
+    parts = dict(zip(order.split("/"), (found[1], found[3], found[4]), strict=True))
+    day, month, year = int(parts["d"]), int(parts["m"]), _year(parts["y"])
     clock = found[5] or "00:00"
     time = datetime.time.fromisoformat(clock if clock[2] == ":" else f"0{clock}")
     moment = datetime.datetime.combine(datetime.date(year, month, day), time)

@@ -16,11 +16,11 @@ from meshwit.plugins.annotations import Bool, Script, String, StringCollection
 from meshwit.plugins.collections.comparing import identity
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
-from meshwit.plugins.owned_files import existing_file, save, write_file
-from meshwit.plugins.tables.cells import ORDERS, Spelling
-from meshwit.plugins.tables.sheets import KINDS, read_sheet, write_sheet
+from meshwit.plugins.owned_files import existing_file, inside, save, write_file
+from meshwit.plugins.tables.cells import ORDERS, YEAR_FIRST, Spelling
+from meshwit.plugins.tables.sheets import KINDS, read_sheet, refuse_several_sheets, write_sheet
 from meshwit.plugins.tables.texts import read_text
-from meshwit.plugins.tables.writing import cells_of, columns_of, table_text
+from meshwit.plugins.tables.writing import cells_of, columns_of, named_alike, table_text
 from meshwit.plugins.text import TEXT_BYTES_MAX, decode_text
 
 Rows = Annotated[list[dict[str, Any]], Script("MapCollection")]
@@ -54,7 +54,8 @@ class Tables(Controller):
         error says which option settles it: `decimal: ","`, `dates: "d/m/y"`. Empty rows, titles above the names of the
         columns and units in brackets below them are left out. `texts: ["Version"]` names columns that stay as they are
         written; a number that a spreadsheet only shows as `0042` is 42. Without names (`header: false`) columns are
-        called `Column1` and so on. Years of two digits are those from 1970 to 2069.
+        called `Column1` and so on. Years of two digits are those from 1970 to 2069. `5%` is 0.05. Hidden
+        rows and rows of totals count as any other.
         """
         file = existing_file(context, path)
         kind = file.suffix.lower()
@@ -91,11 +92,13 @@ class Tables(Controller):
 
         Texts stay texts in spreadsheets, also those that look like formulas: in a `.csv` file an apostrophe stands
         before them (`'+49 171`). With `plain: true` it does not, as databases need it. Where a comma stands before
-        fractions, write `separator: ";", decimal: ","`.
+        fractions, write `separator: ";", decimal: ","`. A workbook with several sheets is not replaced.
         """
         kind = Path(path).suffix.lower()
+        rows = rows if kind in (*_LINES, ".json") else named_alike(rows)
         names = columns_of(rows)
         if kind == ".xlsx":
+            refuse_several_sheets(inside(context, path), path)
             return write_file(context, path, lambda file: write_sheet(file, names, cells_of(names, rows)))
         if kind in _LINES:
             return save(context, path, "".join(f"{_json(row)}\n" for row in rows).encode())
@@ -114,6 +117,7 @@ class Tables(Controller):
     @activity(inline=True, gives=Gives.COLLECTION)
     def Select(self, rows: Rows, columns: StringCollection) -> Rows:
         """The rows with these columns only, in this order."""
+        rows = named_alike(rows, columns)
         missing = next((name for name in columns if rows and all(name not in row for row in rows)), None)
         if missing is not None:
             raise ValueError(f'the table has no column "{missing}": it has {", ".join(columns_of(rows))}')
@@ -126,6 +130,7 @@ class Tables(Controller):
         Where both have a column of one name, the value of the right one counts. With `all`, rows of the left table stay
         without a partner too.
         """
+        left, right = named_alike(left, [column]), named_alike(right, [column])
         for side, rows in (("left", left), ("right", right)):
             if rows and not any(column in row for row in rows):
                 raise ValueError(f'the {side} table has no column "{column}": it has {", ".join(columns_of(rows))}')
@@ -163,8 +168,8 @@ def _key(value: object, as_text: bool) -> object:
 def _spelling(decimal: str, dates: str, texts: Iterable[str] = ()) -> Spelling:
     if decimal not in ("", ".", ","):
         raise ValueError(f'a decimal point is "." or ",", not "{decimal}"')
-    if dates and dates not in ORDERS:
-        raise ValueError(f'the order of dates is "{ORDERS[0]}" or "{ORDERS[1]}", not "{dates}"')
+    if dates and dates not in (*ORDERS, YEAR_FIRST):
+        raise ValueError(f'the order of dates is "{ORDERS[0]}", "{ORDERS[1]}" or "{YEAR_FIRST}", not "{dates}"')
     return Spelling(decimal, dates, texts=frozenset(texts))
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime
 import decimal
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
@@ -98,6 +99,14 @@ def _cell(value: Any) -> Any:
                 hours=value.hour, minutes=value.minute, seconds=value.second, microseconds=value.microsecond
             )
     return value
+
+
+def refuse_several_sheets(file: Path, what: str) -> None:
+    """Raises ValueError for a workbook of which other sheets would be lost if a table replaced it."""
+    if file.is_file() and is_installed("python_calamine"):
+        with suppress(calamine.CalamineError, OSError), calamine.load_workbook(file) as book:
+            if len(names := book.sheet_names) > 1:
+                raise ValueError(f"{what} has the sheets {', '.join(names)}, which would be lost: write another file")
 
 
 def write_sheet(file: BinaryIO, names: Sequence[str], rows: Sequence[Sequence[Any]]) -> None:

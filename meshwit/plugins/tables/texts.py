@@ -26,6 +26,7 @@ _VALUE = re.compile(r"[-(]?[$€£¥]? ?\d")
 _YEAR = re.compile(r"(19|20)\d\d")
 _UNIT = re.compile(r"\[[^\]]*\]|\((?![\d.,]+\))[^)]*\)|-")
 """What stands below a name: `[s]`, `(m/s)`. A number in parentheses is negative."""
+_TOTAL = re.compile(r"((grand )?totals?|sum|summe|gesamt(summe)?|totale|totaal):?", re.IGNORECASE)
 _COMMA_OF_TEXTS = re.compile(r"(?<!\d),|,(?!\d)")
 _GUARDED = re.compile(r"'+[=+\-@\t\r]")
 """A text that spreadsheets would compute, with the quote that keeps them from it, see `writing`."""
@@ -133,7 +134,7 @@ def named_rows(rows: Sequence[Row], what: str, spelling: Spelling, *, header: bo
     filled = [Row(line, _trimmed(cells)) for line, cells in rows if any(cell is not None for cell in cells)]
     if not filled:
         return []
-    width = Counter(len(cells) for _, cells in filled).most_common(1)[0][0]
+    width = Counter(len(cells) for _, cells in reversed(filled)).most_common(1)[0][0]
     first = next(at for at, row in enumerate(filled) if len(row.cells) > 1 or width == 1)
     if header:
         first = _row_of_names(filled, first, what)
@@ -154,6 +155,8 @@ def named_rows(rows: Sequence[Row], what: str, spelling: Spelling, *, header: bo
         print(f'{what} has no column "{unknown[0]}" to keep as texts: it has {", ".join(names)}')
     if first == 1 and filled[0].line + 1 == filled[1].line and not any(_has_values(row.cells) for row in body):
         print(f'{what}, line {filled[0].line}: "{filled[0].cells[0]}" is taken for a title, and left out')
+    if header and body:
+        _tell_of_odd_rows(filled[first], body[-1], what)
     wide = next((row for row in body if len(row.cells) > len(names)), None)
     if wide is not None:
         raise ValueError(
@@ -163,6 +166,15 @@ def named_rows(rows: Sequence[Row], what: str, spelling: Spelling, *, header: bo
     padded = [cells + [None] * (len(names) - len(cells)) for _, cells in body]
     read = [Column(name, cells, lines, what) for name, cells in zip(names, zip(*padded, strict=True), strict=False)]
     return [dict(zip(names, row, strict=True)) for row in zip(*read_columns(read, spelling), strict=True)]
+
+
+def _tell_of_odd_rows(names: Row, last: Row, what: str) -> None:
+    """Prints that the names look like values, or the last values like totals."""
+    if _has_values(names.cells[:1]) and _has_values(names.cells[1:]):
+        print(f"{what}, line {names.line}: these values are taken for names of columns: `header: false` keeps them")
+    label = next(cell for cell in last.cells if cell is not None)
+    if isinstance(label, str) and _TOTAL.fullmatch(label):
+        print(f'{what}, line {last.line}: the row "{label}" counts as any other, also in sums')
 
 
 def _row_of_names(rows: Sequence[Row], first: int, what: str) -> int:

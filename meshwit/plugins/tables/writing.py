@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from meshwit.blob import Blob
+from meshwit.lang.map_names import bare_name
 from meshwit.lang.value_text import text_of
 
 _COMPUTED = re.compile(r"'*[=+\-@\t\r]")
@@ -21,6 +22,18 @@ _COMPUTED = re.compile(r"'*[=+\-@\t\r]")
 def columns_of(rows: Sequence[dict[str, Any] | None]) -> list[str]:
     """The names of all columns, in the order in which they first come."""
     return list(dict.fromkeys(name for row in rows for name in row or ()))
+
+
+def named_alike(rows: list[Any], wanted: Sequence[str] = ()) -> list[Any]:
+    """The rows with one spelling for each column, as `row.Name` finds it: tables that were put together may have `SKU`
+    and `Sku`. It is the wanted one, else the first. Names that stand in one row stay apart."""
+    names = columns_of(rows)
+    usual = {bare_name(name): name for name in reversed([*(each for each in wanted if each in names), *names])}
+    renamed = {name: usual[bare_name(name)] for name in names if usual[bare_name(name)] != name}
+    if not renamed:
+        return rows
+    alike = [row and {renamed.get(name, name): value for name, value in row.items()} for row in rows]
+    return alike if all(len(one or ()) == len(row or ()) for one, row in zip(alike, rows, strict=True)) else rows
 
 
 def cells_of(names: Sequence[str], rows: Sequence[dict[str, Any] | None]) -> list[list[Any]]:

@@ -25,6 +25,12 @@ class MapType(ScriptType):
     def holds(self, value: object) -> bool:
         return type(value) is dict and all(type(key) is str for key in value)
 
+    def coerce(self, value: object) -> object:
+        if type(value) is dict and not self.holds(value):
+            odd = next(key for key in value if type(key) is not str)
+            raise ValueError(f"the names in a Map are texts, {describe(odd)} is none")
+        return super().coerce(value)
+
     def adopt(self, value: object, blobs: Any) -> object:
         return {key: plain_number(each) for key, each in value.items()} if self.holds(value) else self.coerce(value)  # type: ignore[attr-defined]
 
