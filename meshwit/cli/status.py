@@ -53,7 +53,9 @@ def _facts(job: JobView) -> Iterator[tuple[str, str]]:
         yield "to do", f"continue it from this device: meshwit resume {job.id}"
     if job.state == "held":
         yield "question", question(job)
-        for line in (
-            decide_hint(job).splitlines() if job.to_decide else [f"it goes on by itself when {job.submitter} is back"]
-        ):
+        waiting = [
+            f"it goes on by itself when {job.submitter} is back",
+            f"if that device has left the mesh, also to join anew, end it on {job.leader}: meshwit cancel {job.id}",
+        ]
+        for line in decide_hint(job).splitlines() if job.to_decide else waiting:
             yield "to do", line

@@ -27,7 +27,12 @@ FileUse: TypeAlias = tuple[FileAccess, str]
 NOTED_MAX: Final = 100_000
 """Written files that are remembered for one job."""
 _READ_WHOLE: Final = ("Files.Read", "Files.ReadText", "Table.Read")
-_BY_NAME: Final = {"Files.Move": FileAccess.REMOVE, "Files.Delete": FileAccess.REMOVE, "Files.Exists": None}
+_BY_NAME: Final = {
+    "Files.Move": FileAccess.REMOVE,
+    "Files.Delete": FileAccess.REMOVE,
+    "Files.Copy": FileAccess.READ,
+    "Files.Exists": None,
+}
 """Activities whose signature does not tell."""
 
 

@@ -10,6 +10,7 @@ from typing import Final
 
 from meshwit.codec import Codec, CodecError
 from meshwit.lang import program as ir
+from meshwit.lang.job_analysis import names_used
 from meshwit.lang.retracing import Retracer
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import PeerError
@@ -76,6 +77,10 @@ class JobResumer:
             raise LookupError("it has ended")
         roots = await self._replication.stored_jobs.roots(job)
         program = await self._compiled(spec)
+        used = names_used(program, spec.name)
+        has_files = any(each.local and each.name in used for each in program.offer.activities.values())
+        if has_files and spec.submitter != self._replication.me:
+            raise PeerError(f"the job works on files of {spec.submitter_name}", f"there: meshwit resume {job}")
         return await asyncio.to_thread(
             plan_resume,
             lambda: Retracer(program, spec.name, self._codec.decode(spec.arguments.header, buffers)),

@@ -221,9 +221,11 @@ class KnownJobs:
         return self._replicated.replication.core.jobs.get(job) if self._replicated is not None else None
 
     def _goes_on(self, job: RunningJob) -> bool:
-        """True if a job that was held here is led on, here or on another peer."""
-        tracked = self._tracked(job.id)
-        return job.leader.state is JobState.HELD and tracked is not None and tracked.outcome is not JobState.HELD
+        """True if a job that has ended or was held here is led on, here or on another peer."""
+        tracked, state = self._tracked(job.id), job.leader.state
+        if tracked is None or state is JobState.RUNNING:
+            return False
+        return tracked.outcome is not JobState.HELD if state is JobState.HELD else tracked.term.epoch > job.epoch
 
     def _view(self, job: RunningJob) -> JobView:
         state = job.leader.state
@@ -270,6 +272,8 @@ class KnownJobs:
         if outcome is None and replication.core.jobs.goes_on(spec.id):
             state = JobState.RUNNING.value
         view = _recorded_view(spec, account, state, ended_at or time.time())
+        if spec.submitter == self._me:
+            view = msgspec.structs.replace(view, submitter=self._name)  # it may have been renamed since
         if tracked is None:
             return view
         standbys = [self._name_of(peer) for peer in tracked.standbys]

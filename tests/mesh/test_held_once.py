@@ -111,6 +111,27 @@ def test_a_job_goes_on_by_itself_when_the_device_with_its_files_is_back(studio, 
     leader.kill()
     gate.touch()
     wait_for(lambda: studio.jobs(others[0])[job]["state"] == "held", "it is held", *studio.sites)
+    leader.name = "renamed"
     leader.up()
     wait_for(lambda: studio.jobs(others[0])[job]["state"] == "completed", "it has gone on", *studio.sites)
     assert json.loads(leader.tell("result", job, "--json"))["variables"]["text"] == "dear all"
+
+
+def test_a_failed_job_is_resumed_on_another_device_unless_it_works_on_files(studio, tmp_path):
+    leader, script = studio.sites[0], tmp_path / "job.wit"
+
+    def failed(text: str):
+        script.write_text(text)
+        job = leader.tell("run", "--detach", str(script), "--root", str(tmp_path)).split()[-1]
+        wait_for(lambda: studio.jobs(leader)[job]["state"] == "failed", "it has failed", *studio.sites)
+        standby = studio.jobs(leader)[job]["standbys"][0]
+        return job, next(each for each in studio.sites if each.name == standby)
+
+    job, other = failed('Job:Main() { Pause(1500); Return(Files.ReadText("letter.txt")); }')
+    refused = other.run("resume", job)
+    assert refused.returncode and f"works on files of {leader.name}" in refused.stderr
+
+    job, other = failed(f'Job:Main() {{ Pause(1500); Return(Studio.Prepare(1, "{tmp_path}/later/notes")); }}')
+    (tmp_path / "later").mkdir()
+    other.tell("resume", job)
+    wait_for(lambda: studio.jobs(leader)[job]["state"] == "completed", "its first leader knows", *studio.sites)

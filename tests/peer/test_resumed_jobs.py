@@ -195,3 +195,25 @@ def test_a_script_that_only_looks_for_its_output_needs_no_leave(desk):
     )
     desk.missing.touch()
     assert desk.resume().state is JobState.COMPLETED
+
+
+def test_a_copy_of_a_damaged_file_does_not_pass_for_that_of_the_repaired_one(desk):
+    (desk.work / "1.txt").write_text("cut")
+    one = 'Files.Copy(x + ".txt", "archive/"); Return(Int(Files.ReadText(x + ".txt")));'
+    desk.run("Return(Grid.ForEach(x in [1]) => One(x, notes, missing));", one)
+    (desk.work / "1.txt").write_text("1")
+    assert '"archive/1.txt" already' in desk.resume().error.message
+    (desk.work / "archive" / "1.txt").unlink()
+    assert desk.resume().returned == [[1]]
+    assert (desk.work / "archive" / "1.txt").read_text() == "1"
+
+
+def test_changed_files_that_are_not_read_again_are_named(desk):
+    for name in ("good", "bad", "list"):
+        (desk.work / name).write_text("x" if name == "bad" else "1")
+    desk.run(f'Files.ReadText("list"); Grid.ForEach(p in ["good", "bad"], {SKIP}) => Int(Files.ReadText(p));')
+    for name in ("bad", "list"):
+        (desk.work / name).write_text("2")
+    desk.resume()
+    warnings = [each.message for each in desk.told if isinstance(each, events.WarningFound)]
+    assert warnings == ['"list" has changed since it was read here, and counts as it was']

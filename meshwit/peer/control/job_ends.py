@@ -32,6 +32,8 @@ _log = logging.getLogger(__name__)
 FILE_NAME: Final = "on_end.json"
 FILE_BYTES_MAX: Final = 4 * 1024 * 1024
 WAITING_MAX: Final = 1_000
+RESUMABLE_MAX: Final = 100
+"""Jobs that have ended with failures, and whose next end is told if they are resumed here."""
 LOOK_EVERY_S: Final = 1.0
 FORGET_S: Final = 366 * 86_400.0
 TRIES_S: Final = (0.0, 2.0, 10.0)
@@ -59,6 +61,11 @@ class AwaitedEnd(msgspec.Struct, kw_only=True):
     since: float
     told: str = ""
     folder: str = ""
+
+    @property
+    def is_open(self) -> bool:
+        """False after the job's end, until it is resumed."""
+        return self.told not in OVER
 
 
 class JobEnds:
@@ -93,10 +100,20 @@ class JobEnds:
         """Tell the end of a job; a command runs in the folder. Raises PeerError."""
         if tell == NOTIFY and notifier("", "") is None:
             raise PeerError("this device has no program that shows notifications", "give a command instead")
-        if len(self._awaited) >= WAITING_MAX:
+        if sum(each.is_open for each in self._awaited) >= WAITING_MAX:
             raise PeerError(f"the ends of {WAITING_MAX} jobs are awaited already")
+        ended = [each for each in self._awaited if not each.is_open][-RESUMABLE_MAX:]
+        self._awaited = [*ended, *(each for each in self._awaited if each.is_open)]
         self._awaited.append(AwaitedEnd(job=job, tell=tell, since=time.time(), folder=folder))
         self._save()
+        self._look()
+
+    def resumed(self, job: str) -> None:
+        """Tell the next end of a job too."""
+        for each in self._awaited:
+            if each.job == job and not each.is_open:
+                each.told = ""
+                self._save()
         self._look()
 
     def _save(self) -> None:
@@ -112,20 +129,21 @@ class JobEnds:
         return task
 
     def _look(self) -> None:
-        if self._awaited and (self._looking is None or self._looking.done()):
+        if any(each.is_open for each in self._awaited) and (self._looking is None or self._looking.done()):
             self._looking = self._spawn(self._follow())
 
     async def _follow(self) -> None:
-        while self._awaited:
+        while waiting := [each for each in self._awaited if each.is_open]:
             known = {job.id: job for job in await self._jobs.jobs()}
             changed = False
-            for each in list(self._awaited):
+            for each in waiting:
                 found = known.get(each.job) or next((one for one in await self._jobs.jobs(each.job)), None)
                 if found is not None and found.state in TOLD and found.state != each.told:
                     each.told = found.state
                     changed = True
                     self._spawn(tell(each.tell, found, each.folder))
-                if each.told in OVER or time.time() > each.since + FORGET_S:
+                may_go_on = each.told == "failed" or (each.told == "completed" and found is not None and found.failed)
+                if not (each.is_open or may_go_on) or time.time() > each.since + FORGET_S:
                     self._awaited.remove(each)
                     changed = True
             if changed:

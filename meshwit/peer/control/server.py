@@ -230,6 +230,12 @@ class ControlServer:
         jobs = self.jobs
         if jobs is not None:
             ends = self.ends = JobEnds(jobs, self.folder)
+
+            async def resume(job: str, asked: _Resume) -> str:
+                resumed = await resume_job(jobs, job, asked.again, asked.items)
+                ends.resumed(resumed)
+                return resumed
+
             routes += [
                 get_route("jobs", JobsApi.jobs, lambda: jobs.jobs()),
                 post_route("find", _Find, JobsApi.jobs, lambda asked: jobs.jobs(asked.like)),
@@ -250,9 +256,7 @@ class ControlServer:
                 post_route("start", TypedJob, start_job, lambda asked: start_job(jobs, asked)),
                 file_route(jobs),
                 job_route("pause", _Nothing, pause_job, lambda job, asked: pause_job(jobs, job)),
-                job_route(
-                    "resume", _Resume, resume_job, lambda job, asked: resume_job(jobs, job, asked.again, asked.items)
-                ),
+                job_route("resume", _Resume, resume_job, resume),
                 job_route("on-end", _OnEnd, JobEnds.add, lambda job, asked: ends.add(job, asked.tell)),
                 job_route("cancel", _Nothing, cancel_job, lambda job, asked: cancel_job(jobs, job)),
                 WebSocketRoute("/v1/jobs/run", JobSocket(jobs, self.limits, self._cut_connection, ends.add)),

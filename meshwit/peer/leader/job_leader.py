@@ -106,6 +106,7 @@ class JobLeader(Leader):
         self._id, self._files_at = id, files_at
         self._begun = self._only_replays = self._had_long_answer = False
         self._traced = 0
+        self._warnings: list[Diagnostic] = []
         self._rewritten = RewrittenFiles()
 
     @property
@@ -119,6 +120,8 @@ class JobLeader(Leader):
         """Begin, or go on after so many seconds under other leaders."""
         self._begun = True
         self._tell_started(self._interpreter.job.name, now, elapsed)
+        for warning in self._warnings:
+            self._request(warning, 0, now)
         return self._go_on(now)
 
     def replay(self, now: float) -> None:
@@ -195,6 +198,7 @@ class JobLeader(Leader):
     def keep(self, work: KeptWork) -> None:
         """Take the work that stays of a job that is resumed; before `start`."""
         self._answers.keep(work)
+        self._warnings = work.warnings
 
     def learned(self, path: Path, numbers: Sequence[int], values: Sequence[Any], now: float) -> list[Effect]:
         """Take results that a worker kept or another leader recorded; a call has one, as item 0."""

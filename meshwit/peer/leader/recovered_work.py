@@ -12,6 +12,7 @@ from typing import Any, Final, Protocol
 import msgspec
 
 from meshwit.ids import PeerId
+from meshwit.lang.diagnostics import Diagnostic
 from meshwit.lang.wishes import Path
 from meshwit.peer.leader.journal import Answer
 
@@ -51,11 +52,13 @@ class KeptWork(msgspec.Struct, frozen=True):
         answers: of calls and waits, and failures of Grid steps.
         results: of Grid steps, by item.
         given_up: why some of those results are None.
+        warnings: about files that have changed since that work read them.
     """
 
     answers: dict[Path, Answer] = {}
     results: dict[Path, dict[int, Any]] = {}
     given_up: dict[Path, dict[int, str]] = {}
+    warnings: list[Diagnostic] = []
 
     def __contains__(self, path: Path) -> bool:
         return path in self.answers or path in self.results

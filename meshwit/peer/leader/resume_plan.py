@@ -7,11 +7,14 @@ withheld: the wishes that it still makes do not rest on them, and keep their ans
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Sequence
+from functools import cached_property
 
 import msgspec
 
+from meshwit.lang.diagnostics import Diagnostic, Severity
 from meshwit.lang.file_uses import FileAccess, FileUse, changed_inputs, file_uses
 from meshwit.lang.retracing import Retracer, Trail
+from meshwit.lang.tree import Span
 from meshwit.lang.wishes import CallWish, Path, SleepWish, StepWish, Wish
 from meshwit.peer.leader.journal import Answer, Journal
 from meshwit.peer.leader.recovered_work import KeptWork
@@ -48,6 +51,7 @@ class _EndedRun:
         self.given_up: dict[Path, list[int]] = {}
         self._uses: dict[Path, list[FileUse]] = {}
         self._calls: set[Path] = set()
+        self._spans: dict[Path, Span] = {}
         self._once: dict[Path, list[str]] = {}
         for wish in script.requests():
             if isinstance(wish, Wish) and (answer := journal.answer_to(wish)) is not None:
@@ -61,11 +65,15 @@ class _EndedRun:
             if reasons := journal.given_up(wish.path):
                 results = journal.items(wish.path)
                 self.given_up[wish.path] = sorted(item for item in reasons if results.get(item) is None)
-            if uses := file_uses(wish):
-                self._uses[wish.path] = uses
+            if uses := file_uses(_without(wish, self.given_up.get(wish.path, ()))):
+                self._uses[wish.path], self._spans[wish.path] = uses, wish.span
                 self._calls.update([wish.path] if isinstance(wish, CallWish) else ())
             if once := [each.name for each in activities_of(wish) if each.once]:
                 self._once[wish.path] = once
+
+    @cached_property
+    def _own(self) -> set[str]:
+        return {file for uses in self._uses.values() for access, file in uses if access is not FileAccess.READ}
 
     def causes(self, trails: Sequence[Trail]) -> Iterator[Path]:
         """The failed wishes that failures came from: all attempts, but none that the script has coped with."""
@@ -76,16 +84,36 @@ class _EndedRun:
 
     def stale(self, trails: Sequence[Trail], has_changed: Callable[[str], bool]) -> Iterator[Path]:
         """The calls before failures that read a file which was changed since, and not by the job."""
-        own = {file for uses in self._uses.values() for access, file in uses if access is not FileAccess.READ}
         for trail in trails:
             for path in filter(self._calls.__contains__, trail.wishes):
-                if any(file not in own and has_changed(file) for _, file in self._uses[path]):
+                if any(file not in self._own and has_changed(file) for _, file in self._uses[path]):
                     yield path
+
+    def outdated(self, kept: KeptWork, has_changed: Callable[[str], bool]) -> Iterator[Diagnostic]:
+        """A warning for each place of the script whose kept work has read files that were changed since."""
+        read: dict[Span, dict[str, None]] = {}
+        for path in filter(kept.__contains__, self._uses):
+            files = (file for _, file in self._uses[path] if file not in self._own)
+            read.setdefault(self._spans[path], {}).update(dict.fromkeys(files))
+        for span, named in read.items():
+            if changed := list(filter(has_changed, named)):
+                more = f" (and {len(changed) - 1} more)" if len(changed) > 1 else ""
+                message = f'"{changed[0]}"{more} has changed since it was read here, and counts as it was'
+                help = "to read it again, run the script anew"
+                yield Diagnostic("WIT906", message, span, help=help, severity=Severity.WARNING)
 
     def repeated(self, kept: KeptWork) -> list[str]:
         """See `ResumePlan.repeated`."""
         files = changed_inputs(use for path, uses in self._uses.items() if path not in kept for use in uses)
         return [*files, *{name: None for path, names in self._once.items() if path not in kept for name in names}]
+
+
+def _without(wish: CallWish | StepWish, items: Collection[int]) -> CallWish | StepWish:
+    """A Grid step without these items."""
+    if not items or not isinstance(wish, StepWish):
+        return wish
+    dropped = set(items)
+    return msgspec.structs.replace(wish, items=[each for at, each in enumerate(wish.items) if at not in dropped])
 
 
 def plan_resume(
@@ -118,6 +146,7 @@ def plan_resume(
         why = "its skipped items would fail as before" if trails else "no item was skipped"
         raise LookupError(f"it has ended, and {why}")
     _keep(make_script(), journal, plan)
+    plan.kept.warnings.extend(run.outdated(plan.kept, has_changed))
     return msgspec.structs.replace(plan, repeated=run.repeated(plan.kept))
 
 

@@ -106,3 +106,15 @@ def test_a_command_runs_in_the_folder_of_its_job(tmp_path: Path) -> None:
 def test_the_log_says_why_a_command_has_failed(caplog: pytest.LogCaptureFixture) -> None:
     asyncio.run(tell("echo first >&2; echo no mail server >&2; exit 3", JobView(id=JOB, state="completed")))
     assert "exit code 3: no mail server" in caplog.text
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="the command is written for a POSIX shell")
+def test_the_end_of_a_resumed_job_is_told_too(tmp_path: Path):
+    jobs, told = FakeJobs(tmp_path / "blobs"), tmp_path / "told"
+    with ServedJobs(tmp_path, jobs) as served:
+        ask(served, f'echo $MESHWIT_JOB_STATE >> "{told}"')
+        set_state(jobs, "failed")
+        wait_for(told.exists)
+        set_state(jobs, "completed")
+        served.client.resume_job(JOB)
+        wait_for(lambda: told.read_text().split() == ["failed", "completed"])
