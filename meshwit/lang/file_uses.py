@@ -6,6 +6,7 @@ import enum
 import posixpath
 from collections import Counter
 from collections.abc import Iterable
+from pathlib import PurePath
 from typing import Final, TypeAlias
 
 from meshwit.lang import program as ir
@@ -18,6 +19,7 @@ from meshwit.lang.wishes import CallWish, StepWish
 class FileAccess(enum.Enum):
     """How a call uses a file."""
 
+    LOOK = "look"
     READ = "read"
     WRITE = "write"
     REMOVE = "remove"
@@ -31,13 +33,17 @@ _BY_NAME: Final = {
     "Files.Move": FileAccess.REMOVE,
     "Files.Delete": FileAccess.REMOVE,
     "Files.Copy": FileAccess.READ,
-    "Files.Exists": None,
+    "Files.Exists": FileAccess.LOOK,
 }
 """Activities whose signature does not tell."""
 
 
-def file_uses(wish: CallWish | StepWish) -> list[FileUse]:
-    """The uses by a call or a Grid step, in order; items count as paths where a variable names the file."""
+def file_uses(wish: CallWish | StepWish, folder: str = "") -> list[FileUse]:
+    """The uses by a call or a Grid step, in order; items count as paths where a variable names the file.
+
+    Files in the job's `folder` are named from there.
+    """
+    start = _plain(folder) + "/" if folder else ""
     uses: list[FileUse] = []
     for call in [wish.call] if isinstance(wish, CallWish) else reversed(activities_in(wish.task)):
         activity = call.activity
@@ -51,8 +57,12 @@ def file_uses(wish: CallWish | StepWish) -> list[FileUse]:
             values = [wish.arguments[at]]
         else:
             values = wish.items if isinstance(call.arguments[at], ir.Load) else []
-        uses += [(access, posixpath.normpath(each)) for each in values if isinstance(each, str)]
+        uses += [(access, _plain(each).removeprefix(start)) for each in values if isinstance(each, str)]
     return uses
+
+
+def _plain(path: str) -> str:
+    return posixpath.normpath(PurePath(path).as_posix())
 
 
 def changed_inputs(uses: Iterable[FileUse]) -> list[str]:
@@ -62,7 +72,7 @@ def changed_inputs(uses: Iterable[FileUse]) -> list[str]:
     for access, path in uses:
         if access is FileAccess.READ:
             read.add(path)
-        elif access is FileAccess.REMOVE or path in read:
+        elif access is FileAccess.REMOVE or (access is FileAccess.WRITE and path in read):
             changed[path] = None
     return list(changed)
 

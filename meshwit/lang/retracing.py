@@ -19,7 +19,8 @@ from meshwit.lang.wishes import CallWish, ItemFailure, Path, Request, StepWish
 
 
 class Trail(NamedTuple):
-    """A failure, and the wishes of the strand in which it arose, from its last Grid step on."""
+    """A failure, and the wishes before it: those of the branches in which it arose, or outside of branches those from
+    the last Grid step on."""
 
     failure: Failure
     wishes: list[Path]
@@ -72,15 +73,18 @@ class Retracer(Interpreter):
                 self.skipped += [(request.path[-1], each) for each in self._trails(strand, request.failure)]
             elif isinstance(request, CallWish | StepWish):
                 self._uncaught.pop(strand, None)
-                earlier = self._wishes.get(strand, []) if isinstance(request, CallWish) else []
-                earlier.append(request.path)
-                self._wishes[strand] = earlier
+                if strand.branch is None and isinstance(request, StepWish):
+                    self._wishes.pop(strand, None)
+                self._wishes.setdefault(strand, []).append(request.path)
         if not strand.stack:
             self._wishes.pop(strand, None)
             self._uncaught.pop(strand, None)
 
     def _trails(self, strand: Strand, failure: Failure) -> list[Trail]:
-        return self._uncaught.pop(strand, None) or [Trail(failure, self._wishes.get(strand, []))]
+        wishes, inner = self._wishes.get(strand, []), self._uncaught.pop(strand, [])
+        if strand.branch is None:
+            return inner or [Trail(failure, wishes)]
+        return [Trail(each.failure, wishes + each.wishes) for each in inner] or [Trail(failure, wishes)]
 
     def _strand_ended(self, strand: Strand, value: Any, error: BaseException | None) -> None:
         if isinstance(error, Failed):

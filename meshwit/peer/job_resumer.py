@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import stat
+import time
 from collections.abc import Awaitable, Callable, Collection
 from functools import partial
 from pathlib import Path
@@ -15,7 +17,7 @@ from meshwit.lang.retracing import Retracer
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.leader.recovered_work import KeptWork
-from meshwit.peer.leader.resume_plan import ResumePlan, plan_resume
+from meshwit.peer.leader.resume_plan import JobFiles, ResumePlan, plan_resume
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.tasks import span
 from meshwit.peer.replication.job_store import StoreError
@@ -75,7 +77,7 @@ class JobResumer:
         spec, buffers, replay = await self._replication.replay(job)
         if replay.end is None or replay.end.state not in (JobState.FAILED, JobState.COMPLETED):
             raise LookupError("it has ended")
-        roots = await self._replication.stored_jobs.roots(job)
+        folder = next(iter(await self._replication.stored_jobs.roots(job)), "")
         program = await self._compiled(spec)
         used = names_used(program, spec.name)
         has_files = any(each.local and each.name in used for each in program.offer.activities.values())
@@ -85,18 +87,21 @@ class JobResumer:
             plan_resume,
             lambda: Retracer(program, spec.name, self._codec.decode(spec.arguments.header, buffers)),
             replay.journal,
-            lambda file: bool(roots) and _has_changed(Path(roots[0], file), spec.started_at),
+            JobFiles(folder, partial(_changed_at, folder), spec.started_at, replay.end.ended_at),
             has_failed=replay.end.state is JobState.FAILED,
             items=items,
         )
 
 
-def _has_changed(file: Path, since: float) -> bool:
-    """True for a file that was written after that time, or was put there with an older date."""
+def _changed_at(folder: str, name: str) -> float:
+    """When a file was written, or put there with its older date; 0 if there is none."""
     try:
-        return file.is_file() and max((found := file.stat()).st_mtime, found.st_ctime) > since
+        found = Path(folder, name).stat()
     except (OSError, ValueError):
-        return False
+        return 0.0
+    # A date in the future, which cameras with a wrong clock leave, tells nothing.
+    written = found.st_mtime if found.st_mtime <= time.time() else 0.0
+    return max(written, found.st_ctime) if folder and stat.S_ISREG(found.st_mode) else 0.0
 
 
 def _would_repeat(job: str, repeated: list[str]) -> PeerError:

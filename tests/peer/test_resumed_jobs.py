@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections import Counter
 from pathlib import Path
 
@@ -217,3 +218,48 @@ def test_changed_files_that_are_not_read_again_are_named(desk):
     desk.resume()
     warnings = [each.message for each in desk.told if isinstance(each, events.WarningFound)]
     assert warnings == ['"list" has changed since it was read here, and counts as it was']
+
+
+@pytest.mark.parametrize("task", ["Lab.Fussy", "One"])
+def test_a_job_that_failed_for_want_of_a_skipped_item_gets_it(desk, task):
+    main = f"IntCollection:ys = Grid.ForEach(x in [10, 11], {SKIP}) => {task}(x, notes, missing); Return(ys[1] + 1);"
+    assert desk.run(main, "Return(Lab.Fussy(x, notes, missing));").state is JobState.FAILED
+    desk.missing.touch()
+    assert desk.resume().returned == [122]
+
+
+FUSSY = f"Grid.ForEach(x in [11], {SKIP}) => Lab.Fussy(x, notes, missing);"
+
+
+@pytest.mark.parametrize(
+    ("main", "named"),
+    [
+        (f"Grid.ForEach(x in [1], {SKIP}) => Lab.Fussy(10 + Lab.NoteOnce(x, notes), notes, missing);", "NoteOnce"),
+        (FUSSY + "Try { Grid.ForEach(x in [1, 0]) => Int(6 / Lab.NoteOnce(x, notes)); }", "NoteOnce"),
+        (FUSSY + 'Lab.Note(1, notes, 0.0); Files.WriteText("notes", Files.ReadText(notes) + "2 2");', ": notes"),
+    ],
+    ids=["skipped item", "failed step", "two names"],
+)
+def test_work_that_must_not_be_repeated_is_found(desk, main, named):
+    desk.run(main)
+    with pytest.raises(PeerError, match=named):
+        desk.resume()
+
+
+@pytest.mark.parametrize(
+    "one",
+    [
+        'String:t = Files.ReadText("a.txt"); Files.WriteText("a.txt", Text.Trim(t)); Return(Int(t));',
+        'String:t = Files.ReadText("a.txt"); Grid.ForEach(y in [1]) => Lab.Note(y, notes, 0.0); Return(Int(t));',
+        'String:t = Files.ReadText("a.txt"); Int:y; Parallel.Invoke() { y = Int(t); Trace(t); } Return(y);',
+        'Int:y = 0; If(Files.Exists("b.txt")) { y = 1; } Return(1 / y);',
+    ],
+    ids=["written", "step", "block", "exists"],
+)
+def test_a_repair_is_seen_wherever_the_item_looked(desk, one):
+    (desk.work / "a.txt").write_text("x")
+    desk.run(f"Return(Grid.ForEach(x in [1], {SKIP}) => One(x, notes, missing));", one)
+    time.sleep(0.02)  # the clock of files is coarse
+    for name in ("a.txt", "b.txt"):
+        (desk.work / name).write_text("1")
+    assert desk.resume(again=True).returned == [[1]]

@@ -435,7 +435,8 @@ def test_columns_that_files_spell_differently_are_one(desk: Desk) -> None:
     assert [row["P"] for row in desk("Table.Join", rows, [{"Sku": 1, "P": 5}, {"Sku": 2, "P": 6}], "Sku")] == [5, 6]
     desk("Table.Write", "all.csv", rows)
     assert desk("Table.Read", "all.csv") == [{"SKU": 1, "qty": 3}, {"SKU": 2, "qty": 10}]
-    assert desk("Table.Select", [{"t": 1, "T": 2}], ["T", "t"]) == [{"T": 2, "t": 1}]
+    rows = [{"t": 1, "T": 2, "N": 3}, {"t": 4, "T": 5, "n": 6}]
+    assert desk("Table.Select", rows, ["T", "t", "n"]) == [{"T": 2, "t": 1, "n": 3}, {"T": 5, "t": 4, "n": 6}]
 
 
 def test_other_sheets_of_a_workbook_are_not_lost(desk: Desk) -> None:

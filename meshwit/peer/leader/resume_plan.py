@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import cached_property
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -19,6 +20,8 @@ from meshwit.lang.wishes import CallWish, Path, SleepWish, StepWish, Wish
 from meshwit.peer.leader.journal import Answer, Journal
 from meshwit.peer.leader.recovered_work import KeptWork
 from meshwit.peer.leader.step_factory import activities_of
+
+_READING: Final = (FileAccess.LOOK, FileAccess.READ)
 
 
 class ResumePlan(msgspec.Struct, frozen=True):
@@ -38,6 +41,21 @@ class ResumePlan(msgspec.Struct, frozen=True):
     repeated: list[str] = []
 
 
+class JobFiles(NamedTuple):
+    """The files of a job.
+
+    Attributes:
+        folder: where its paths begin.
+        changed_at: when a file was last changed, in seconds since 1970; 0 if there is none.
+        began_at, ended_at: the same of the job.
+    """
+
+    folder: str
+    changed_at: Callable[[str], float]
+    began_at: float
+    ended_at: float
+
+
 class _EndedRun:
     """The job as it ran.
 
@@ -46,7 +64,8 @@ class _EndedRun:
         given_up: the skipped items of Grid steps that ran on workers.
     """
 
-    def __init__(self, script: Retracer, journal: Journal) -> None:
+    def __init__(self, script: Retracer, journal: Journal, files: JobFiles) -> None:
+        self._files = files
         self.failures: dict[Path, str] = {}
         self.given_up: dict[Path, list[int]] = {}
         self._uses: dict[Path, list[FileUse]] = {}
@@ -59,21 +78,34 @@ class _EndedRun:
                 script.answer(wish.path, answer.value, answer.failure)
 
     def _note(self, wish: Wish, answer: Answer, journal: Journal) -> None:
+        path = wish.path
         if answer.failure is not None:
-            self.failures[wish.path] = answer.failure.message
-        elif not isinstance(wish, SleepWish):
-            if reasons := journal.given_up(wish.path):
-                results = journal.items(wish.path)
-                self.given_up[wish.path] = sorted(item for item in reasons if results.get(item) is None)
-            if uses := file_uses(_without(wish, self.given_up.get(wish.path, ()))):
-                self._uses[wish.path], self._spans[wish.path] = uses, wish.span
-                self._calls.update([wish.path] if isinstance(wish, CallWish) else ())
-            if once := [each.name for each in activities_of(wish) if each.once]:
-                self._once[wish.path] = once
+            self.failures[path] = answer.failure.message
+        if isinstance(wish, StepWish):
+            results, reasons = journal.items(path), journal.given_up(path)
+            missing = {item for item in reasons if results.get(item) is None}
+            if missing and answer.failure is None:
+                self.given_up[path] = sorted(missing)
+            if missing or answer.failure is not None:  # only the other items have done their work
+                done = [each for item, each in enumerate(wish.items) if item in results and item not in missing]
+                wish = msgspec.structs.replace(wish, items=done)
+        elif isinstance(wish, SleepWish) or answer.failure is not None:
+            return
+        if uses := file_uses(wish, self._files.folder):
+            self._uses[path], self._spans[path] = uses, wish.span
+            self._calls.update([path] if isinstance(wish, CallWish) else ())
+        if once := [each.name for each in activities_of(wish) if each.once]:
+            self._once[path] = once
 
     @cached_property
     def _own(self) -> set[str]:
-        return {file for uses in self._uses.values() for access, file in uses if access is not FileAccess.READ}
+        return {file for uses in self._uses.values() for access, file in uses if access not in _READING}
+
+    def _changed_reads(self, path: Path) -> list[str]:
+        """The files that a wish read and somebody else than the job has changed."""
+        _, changed_at, began_at, ended_at = self._files
+        read = (file for access, file in self._uses[path] if access in _READING)
+        return [file for file in read if changed_at(file) > (ended_at if file in self._own else began_at)]
 
     def causes(self, trails: Sequence[Trail]) -> Iterator[Path]:
         """The failed wishes that failures came from: all attempts, but none that the script has coped with."""
@@ -82,44 +114,33 @@ class _EndedRun:
                 if path == wishes[-1] or self.failures[path] == failure.message:
                     yield path
 
-    def stale(self, trails: Sequence[Trail], has_changed: Callable[[str], bool]) -> Iterator[Path]:
-        """The calls before failures that read a file which was changed since, and not by the job."""
-        for trail in trails:
-            for path in filter(self._calls.__contains__, trail.wishes):
-                if any(file not in self._own and has_changed(file) for _, file in self._uses[path]):
-                    yield path
+    def stale(self, trails: Sequence[Trail]) -> set[Path]:
+        """The calls before failures that read a file which was changed since."""
+        return set(filter(self._changed_reads, self._calls & {path for trail in trails for path in trail.wishes}))
 
-    def outdated(self, kept: KeptWork, has_changed: Callable[[str], bool]) -> Iterator[Diagnostic]:
+    def outdated(self, kept: KeptWork) -> Iterator[Diagnostic]:
         """A warning for each place of the script whose kept work has read files that were changed since."""
         read: dict[Span, dict[str, None]] = {}
         for path in filter(kept.__contains__, self._uses):
-            files = (file for _, file in self._uses[path] if file not in self._own)
-            read.setdefault(self._spans[path], {}).update(dict.fromkeys(files))
+            read.setdefault(self._spans[path], {}).update(dict.fromkeys(self._changed_reads(path)))
         for span, named in read.items():
-            if changed := list(filter(has_changed, named)):
+            if changed := list(named):
                 more = f" (and {len(changed) - 1} more)" if len(changed) > 1 else ""
                 message = f'"{changed[0]}"{more} has changed since it was read here, and counts as it was'
                 help = "to read it again, run the script anew"
                 yield Diagnostic("WIT906", message, span, help=help, severity=Severity.WARNING)
 
-    def repeated(self, kept: KeptWork) -> list[str]:
-        """See `ResumePlan.repeated`."""
+    def repeated(self, kept: KeptWork, skipped: Collection[Path]) -> list[str]:
+        """See `ResumePlan.repeated`; the `skipped` items of a step may have failed after such an activity."""
+        once = (name for path, names in self._once.items() if path not in kept or path in skipped for name in names)
         files = changed_inputs(use for path, uses in self._uses.items() if path not in kept for use in uses)
-        return [*files, *{name: None for path, names in self._once.items() if path not in kept for name in names}]
-
-
-def _without(wish: CallWish | StepWish, items: Collection[int]) -> CallWish | StepWish:
-    """A Grid step without these items."""
-    if not items or not isinstance(wish, StepWish):
-        return wish
-    dropped = set(items)
-    return msgspec.structs.replace(wish, items=[each for at, each in enumerate(wish.items) if at not in dropped])
+        return [*files, *dict.fromkeys(once)]
 
 
 def plan_resume(
     make_script: Callable[[], Retracer],
     journal: Journal,
-    has_changed: Callable[[str], bool],
+    files: JobFiles,
     *,
     has_failed: bool,
     items: Collection[int] | None = None,
@@ -127,27 +148,28 @@ def plan_resume(
     """Plan a job that has failed, or has completed without some items. Raises LookupError if nothing is to be done.
 
     Args:
-        has_changed: true for a file that was changed since the job began.
         items: of those that were skipped, the ones that run again; None for all.
     """
     script = make_script()
-    run = _EndedRun(script, journal)
-    if has_failed:
-        trails, skipped = script.uncaught, {}
-    else:
+    run = _EndedRun(script, journal, files)
+    plan = ResumePlan(set(run.causes(script.uncaught)), run.stale(script.uncaught), {})
+    # A job that has failed by itself keeps its skipped items, or all its later work would be lost.
+    if not (plan.failed or plan.stale) or any("NULL" in each.failure.message for each in script.uncaught):
         trails = [trail for item, trail in script.skipped if items is None or item in items]
-        chosen = {path: [n for n in numbers if items is None or n in items] for path, numbers in run.given_up.items()}
-        skipped = {path: numbers for path, numbers in chosen.items() if numbers}
-    failed = set(run.causes(trails))
-    if not (has_failed or trails or skipped) and items is None:
-        failed = set(run.failures)  # a loop with `Try` skips items in its own way
-    plan = ResumePlan(failed, set(run.stale(trails, has_changed)), skipped)
-    if not (has_failed or plan.failed or plan.stale or plan.skipped):
-        why = "its skipped items would fail as before" if trails else "no item was skipped"
-        raise LookupError(f"it has ended, and {why}")
+        plan.failed.update(run.causes(trails))
+        plan.stale.update(run.stale(trails))
+        for path, numbers in run.given_up.items():
+            if chosen := [each for each in numbers if items is None or each in items]:
+                plan.skipped[path] = chosen
+        if not (has_failed or plan.failed or plan.stale or plan.skipped):
+            if trails:
+                raise LookupError("it has ended, and its skipped items would fail as before: run the script anew")
+            if items is not None or not run.failures:
+                raise LookupError("it has ended, and no item was skipped")
+            plan.failed.update(run.failures)  # a loop with `Try` skips items in its own way
     _keep(make_script(), journal, plan)
-    plan.kept.warnings.extend(run.outdated(plan.kept, has_changed))
-    return msgspec.structs.replace(plan, repeated=run.repeated(plan.kept))
+    plan.kept.warnings.extend(run.outdated(plan.kept))
+    return msgspec.structs.replace(plan, repeated=run.repeated(plan.kept, plan.skipped))
 
 
 def _keep(script: Retracer, journal: Journal, plan: ResumePlan) -> None:

@@ -8,6 +8,7 @@ import decimal
 import io
 import json
 import re
+from collections import Counter
 from collections.abc import Sequence
 from typing import Any
 
@@ -28,12 +29,14 @@ def named_alike(rows: list[Any], wanted: Sequence[str] = ()) -> list[Any]:
     """The rows with one spelling for each column, as `row.Name` finds it: tables that were put together may have `SKU`
     and `Sku`. It is the wanted one, else the first. Names that stand in one row stay apart."""
     names = columns_of(rows)
-    usual = {bare_name(name): name for name in reversed([*(each for each in wanted if each in names), *names])}
+    usual = {bare_name(name): name for name in reversed([*wanted, *names])}
     renamed = {name: usual[bare_name(name)] for name in names if usual[bare_name(name)] != name}
-    if not renamed:
-        return rows
-    alike = [row and {renamed.get(name, name): value for name, value in row.items()} for row in rows]
-    return alike if all(len(one or ()) == len(row or ()) for one, row in zip(alike, rows, strict=True)) else rows
+    for kind in {tuple(row or ()) for row in rows} if renamed else ():
+        counts = Counter(map(bare_name, kind))
+        renamed = {name: new for name, new in renamed.items() if counts[bare_name(name)] < 2}
+    return (
+        [row and {renamed.get(name, name): value for name, value in row.items()} for row in rows] if renamed else rows
+    )
 
 
 def cells_of(names: Sequence[str], rows: Sequence[dict[str, Any] | None]) -> list[list[Any]]:
