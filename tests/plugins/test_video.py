@@ -333,6 +333,20 @@ def test_joined_films_keep_times_and_sound(desk, tmp_path):
     assert [tone_at(whole, at) for at in (0.1, 0.7, 0.9, 1.1, 1.3, 1.6, 1.85)] == [440, 440, 0, 0, 440, 440, 0]
 
 
+@pytest.mark.parametrize(("name", "codec", "sound"), [("a.ts", "libx264", 1.6), ("a.mpg", "mpeg2video", 0)])
+def test_recordings_that_were_put_behind_each_other_keep_their_lengths(desk, tmp_path, name, codec, sound):
+    both = b""
+    for start in (0, 40):
+        film_of_others(tmp_path / name, codec, start=start, sound=sound)
+        both += (tmp_path / name).read_bytes()
+    film = desk("Video.FromBlob", desk.blobs.put(both, "application/octet-stream"))
+    converted = desk("Video.Convert", film)
+    for each in (film, converted):
+        assert desk("Video.Probe", each).duration_seconds == pytest.approx(3.2, abs=0.2)
+        assert number_of(desk("Video.ExtractFrame", each, 60)) == 60
+    assert not sound or tone_at(converted, 2.8) == 440
+
+
 def test_empty_places_of_an_avi_keep_their_time(desk, tmp_path):
     film_of_others(tmp_path / "a.avi", "mpeg4", fps=50, every=2)
     converted = desk("Video.Convert", desk("Video.FromBlob", desk.blobs.put_file(tmp_path / "a.avi")))

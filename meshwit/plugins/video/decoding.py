@@ -20,6 +20,7 @@ from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import Picture, label_of
 from meshwit.plugins.video.display import Display
+from meshwit.plugins.video.splices import packets
 from meshwit.plugins.video.types import VideoInfo
 
 if TYPE_CHECKING:
@@ -136,7 +137,7 @@ def frame_times(source: Blob) -> FrameTimes:
     with opened_film(source) as (container, stream):
         kind = str(container.format.name)
         end = 0.0
-        for packet in container.demux():
+        for packet in packets(container):
             end = max(end, ((packet.pts or packet.dts or 0) + (packet.duration or 0)) * float(packet.time_base or 0))
             if packet.size and packet.stream_index == stream.index and not packet.is_discard:
                 shown.append((packet.pts, packet.duration or 0))
@@ -177,7 +178,7 @@ def frames(source: Blob, wanted: range, times: FrameTimes | None = None) -> Iter
         start = times.start_before(times.shown[number][0]) if times.exact else None
         if start is not None:
             container.seek(start, stream=stream)
-        for position, frame in enumerate(container.decode(stream)):
+        for position, frame in enumerate(each for packet in packets(container, stream) for each in packet.decode()):
             # A decoder may drop or repeat broken frames. Time stamps identify each frame; without them frames are
             # counted.
             time = times.shown[number][0]

@@ -16,6 +16,7 @@ from meshwit.plugins.image.coding import label_of
 from meshwit.plugins.video.decoding import READABLE
 from meshwit.plugins.video.encoding import MUXING
 from meshwit.plugins.video.metadata import lasting_metadata
+from meshwit.plugins.video.splices import packets
 
 if TYPE_CHECKING:
     import av
@@ -174,7 +175,8 @@ def _sound_of(source: Blob) -> Generator[tuple[Fraction, Samples]]:
 
 def _samples(container: Any, track: int) -> Iterator[tuple[Fraction, Samples]]:
     resampler, begin = Resampler(), Fraction(container.start_time or 0, av.time_base)
-    for frame in itertools.chain(container.decode(container.streams[track]), [None]):
+    frames = (frame for packet in packets(container, container.streams[track]) for frame in packet.decode())
+    for frame in itertools.chain(frames, [None]):
         for time, samples in resampler.samples(frame):
             yield time - begin, samples
 

@@ -16,6 +16,7 @@ from meshwit.plugins.video.display import Display
 from meshwit.plugins.video.encoding import MUXING, film_frame, film_size, film_stream
 from meshwit.plugins.video.metadata import lasting_metadata
 from meshwit.plugins.video.sound import Resampler, SoundTrack, heard_track
+from meshwit.plugins.video.splices import packets
 
 if TYPE_CHECKING:
     import av
@@ -54,8 +55,8 @@ def encode_again(
         begin, ticks = Fraction(0), -1
         durations: dict[int, int] = {}
 
-        def write(packets: list[Any]) -> None:
-            for packet in packets:  # the encoder takes all images for equally long, which is wrong for the last one
+        def write(coded: list[Any]) -> None:
+            for packet in coded:  # the encoder takes all images for equally long, which is wrong for the last one
                 packet.duration = durations.pop(packet.pts, packet.duration)
                 target.mux(packet)
 
@@ -119,7 +120,7 @@ def _parts(source: Blob, track: int | None) -> Iterator[tuple[Fraction, Fraction
         def images(frame: Any) -> Iterator[tuple[Fraction, Fraction, Picture]]:
             return ((*times.popleft(), display.picture(whole)) for whole in display.deinterlaced(frame))
 
-        for packet in container.demux(stream, *([] if track is None else [container.streams[track]])):
+        for packet in packets(container, stream, *([] if track is None else [container.streams[track]])):
             if not stamped and packet.size and packet.stream is stream and packet.dts is not None:
                 places.append(packet.dts)
             for frame in packet.decode():
