@@ -10,7 +10,7 @@ pytest.importorskip("PIL")
 
 from calling import Desk
 from PIL import Image as Pillow
-from PIL import TiffImagePlugin
+from PIL import PngImagePlugin, TiffImagePlugin
 
 from meshwit.plugins.image import fonts, load_image, store_image
 from meshwit.plugins.image.controller import Images
@@ -118,3 +118,23 @@ def test_a_photo_on_a_plain_ground_keeps_its_author_and_a_logo_gives_none(desk):
 
 def test_corners_of_a_turned_photo_may_be_transparent(desk):
     assert load_image(desk("Image.Rotate", photo(desk), 30.0, background="#00000000")).getpixel((0, 0))[3] == 0
+
+
+def test_a_scan_of_16_bits_with_0_for_white_is_no_negative_and_keeps_its_resolution(desk):
+    file = io.BytesIO()
+    Pillow.fromarray(np.array([[0, 65535]], np.uint16)).save(file, "TIFF", dpi=(600, 600))
+    photometric = struct.pack("<HHI", 262, 3, 1)
+    scan = desk.blobs.put(file.getvalue().replace(photometric + b"\1", photometric + b"\0"), "image/tiff")
+    assert np.asarray(load_image(scan)).tolist() == [[255, 0]]
+    with Pillow.open(desk("Image.Convert", scan, "PNG").path) as made:
+        assert np.asarray(made).tolist() == [[65535, 0]]
+        assert round(made.info["dpi"][0]) == 600
+
+
+def test_author_and_copyright_of_a_png_stay(desk):
+    texts = PngImagePlugin.PngInfo()
+    texts.add_text("Author", "Städtisches Museum")
+    texts.add_text("Copyright", "CC BY")
+    with Pillow.open(desk("Image.Convert", photo(desk, kind="PNG", pnginfo=texts), "JPEG").path) as made:
+        exif = made.getexif()
+    assert (exif[0x013B].encode("latin-1").decode(), exif[0x8298]) == ("Städtisches Museum", "CC BY")

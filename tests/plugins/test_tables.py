@@ -473,6 +473,9 @@ def test_texts_among_the_dates_and_numbers_of_a_spreadsheet_are_read_and_told(de
         ("a\n1\n10\n0.0\n0.00\n2.50\n", "", [1, 10, 0, 0, 2.5], ""),
         ("a,b\nx,1\nTotal,1\n", "", ["x", "Total"], 'the row "Total" counts as any other'),
         ("2026-11-01,Smith,5.5\n2026-11-02,Jones,1\n", "", None, "`header: false` keeps them"),
+        ("a\n1E5\n2E3\n", "", [1e5, 2e3], '"1E5" is read as 100000'),
+        ('a\tb\tc\n1\t"Mill\t2\n3\tBarn\t4\n5\tReel 7"\t6\n', "", [1], "several lines that look like rows"),
+        ('a,b\n1,"Mill Lane\nYork"\n', "", [1], ""),
         ("Sales export\na,b,c\n", "", [], "is taken for a title"),
     ],
 )

@@ -163,7 +163,7 @@ def load_deep_image(source: Blob, scale_to: int | None = None) -> Picture | Deep
                 pixels = deep.deep_colors(image, source.read())
             else:
                 with _reading(label_of(source)):
-                    pixels = np.asarray(image)
+                    pixels = deep.deep_grey(image)
                 turn = _ORIENTATIONS.get(orientation_of(image))  # Pillow may have turned it
             if pixels is not None:
                 found = DeepImage.of(pixels, info)
@@ -220,7 +220,7 @@ def _eight_bits(image: Picture, shown: str) -> Picture:
         return image.convert("L")
     if mode == "I" or mode.startswith("I;16"):
         # 16 bits of grey; Pillow's own conversion would clip at 255.
-        values = np.asarray(image).astype(np.int64)
+        values = (np.asarray(image) if mode == "I" else deep.deep_grey(image)).astype(np.int64)
         return Image.fromarray((np.clip(values, 0, 65535) >> 8).astype(np.uint8))
     if mode == "F":
         raise ValueError(f"{shown} has floating point pixels, whose range is not known: use 8 or 16 bits per channel")

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from meshwit.lazy import lazy_module
-from meshwit.plugins.image.metadata import tiff_tags
+from meshwit.plugins.image.metadata import dots_per_inch, tiff_tags
 
 if TYPE_CHECKING:
     import av
@@ -29,6 +29,7 @@ FORMATS = ("PNG", "TIFF")
 """Formats with 16 bits."""
 _PNG_COLORS = {1: 0, 3: 2, 4: 6}
 _TILE_WIDTH = 322
+_DOTS_MAX = 10_000_000
 _PNG_UP = 2
 """The filter of a PNG's rows that writes each as its difference to the one above."""
 
@@ -98,6 +99,8 @@ class DeepImage:
             chunks.append((b"iCCP", b"ICC profile\0\0" + zlib.compress(self.info["icc_profile"])))
         if "exif" in self.info:
             chunks.append((b"eXIf", self.info["exif"].removeprefix(b"Exif\0\0")))
+            if (dots := dots_per_inch(self.info["exif"])) and max(dots) < _DOTS_MAX:
+                chunks.append((b"pHYs", struct.pack(">IIB", *(round(each / 0.0254) for each in dots), 1)))
         if "xmp" in self.info:
             chunks.append((b"iTXt", b"XML:com.adobe.xmp\0\0\0\0\0" + self.info["xmp"]))
         chunks += [(b"IDAT", zlib.compress(differences.tobytes(), level)), (b"IEND", b"")]
@@ -139,6 +142,13 @@ def _png_bits(image: Image.Image) -> int:
     bits = file.read(1)[0]
     file.seek(place)
     return int(bits)
+
+
+def deep_grey(image: Image.Image) -> NDArray[np.uint16]:
+    """The pixels of a grey image of 16 bits, with 0 for black; Pillow leaves those of a TIFF with 0 for white."""
+    pixels = np.asarray(image)
+    is_negative = image.format == "TIFF" and image.tag_v2.get(262) == 0  # type: ignore[attr-defined]
+    return ~pixels if is_negative else pixels
 
 
 def deep_colors(image: Image.Image, data: bytes) -> NDArray[np.uint16] | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import subprocess
+import sys
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
@@ -36,4 +37,8 @@ def run_program(command: Sequence[str | Path], folder: Path, given: str | bytes 
     if ended.returncode:
         said = (ended.stderr.strip() or ended.stdout.strip()).decode("utf-8", "replace")[-_COMPLAINT_CHARS:]
         raise ProgramEndedError(f"{name} ended {how_it_ended(ended.returncode)}" + (f": {said}" if said else ""))
-    return ended.stdout.decode("utf-8", "replace")
+    try:
+        return ended.stdout.decode()
+    except UnicodeDecodeError:
+        print(f"{name} has printed bytes that are no UTF-8: they are read as Windows-1252", file=sys.stderr)
+        return ended.stdout.decode("windows-1252", "replace")

@@ -172,10 +172,10 @@ def _among_values(column: Column, given: Spelling, points: set[str], orders: set
 
 
 def _tell_of_keys(column: Column, numbers: dict[str, Any]) -> None:
-    """Prints that keys such as `4000.1` and `4000.10`, or `12E3` among whole numbers, are read as numbers."""
+    """Prints that keys such as `4000.1` and `4000.10`, or `12E3`, are read as numbers."""
     keys = [text for text, number in numbers.items() if number and text[-1] == "0" and numbers.get(text[:-1]) == number]
-    if all(map(str.isalnum, numbers)) and any(map(str.isdecimal, numbers)):
-        keys += [text for text in numbers if not text.isdecimal()]
+    if all(map(str.isalnum, numbers)):
+        keys += [text for text in numbers if "E" in text]
     if keys:
         text = min(keys)
         print(f'{column.place(text)}: "{text}" is read as {numbers[text]}: `texts: ["{column.name}"]` keeps it')

@@ -63,6 +63,7 @@ def read_text(text: str, what: str, spelling: Spelling, *, header: bool = True) 
         lines, separator = _aligned(lines, what), "\t"
     with without_collecting():  # a large table would take twice as long
         rows = list(_rows(lines, separator, what, skipped))
+        _tell_of_quoted_rows(rows, separator, what)
         return named_rows(rows, what, spelling._replace(plain=separator in ",\t"), header=header)
 
 
@@ -79,6 +80,16 @@ def _rows(text: str, separator: str, what: str, skipped: int = 0) -> Iterator[Ro
         raise ValueError(f"{what}, line {line}: {fault}") from None
     finally:
         csv.field_size_limit(limit)
+
+
+def _tell_of_quoted_rows(rows: Sequence[Row], separator: str, what: str) -> None:
+    """Prints that a cell seems to hold rows, as between two inch marks."""
+    for row, later in zip_longest(rows, rows[1:]):
+        if len(row.cells) > 1 and (later is None or later.line > row.line + 1):
+            lines = (cell for cell in row.cells if cell and "\n" in cell)
+            if any(cell.count(separator) == cell.count("\n") * (len(row.cells) - 1) for cell in lines):
+                print(f"{what}, line {row.line}: quotation marks make one cell of several lines that look like rows")
+                return
 
 
 def _cell(text: str) -> str | None:

@@ -66,7 +66,10 @@ class Text(Controller):
 
     @activity(timeout_s=PATTERN_TIMEOUT_S)
     def Matches(self, text: String, pattern: String, ignoreCase: Bool = False) -> StringCollection:
-        """All matches of a regular expression in a text, from left to right, without overlaps."""
+        r"""All matches of a regular expression in a text, from left to right, without overlaps.
+
+        With `(?m)`, `$` matches before a line feed only: write `\r?$` for texts from Windows.
+        """
         return [match[0] for match in compiled(pattern, ignoreCase).finditer(text)]
 
     @activity(timeout_s=PATTERN_TIMEOUT_S)
