@@ -143,6 +143,6 @@ def test_the_whole_mesh_is_stopped_and_started_again(scene, tmp_path):
     states = ("interrupted", "running")  # it goes on by itself if nobody resumes it for a while
     wait_for(lambda: studio.jobs(standby)[filming.id]["state"] in states, "it has not ended", *studio.sites)
     filming.allow(FRAMES)
-    standby.run("resume", filming.id)
+    standby.run("resume", filming.id, "--out", str(filming.out))
     standby.tell("result", filming.id, "--wait", "--out", str(filming.out))
     check(scene, filming, len(NAMES) * IN_FLIGHT)

@@ -117,7 +117,8 @@ class Text(Controller):
         """The template with `{0}`, `{1}` replaced by the values' texts.
 
         `{0:8}` makes a column of 8 characters, `{0:-8}` one whose texts begin at the left, `{0:04}` fills with zeros,
-        `{0:.2}` rounds to two digits as `Math.Round` does. `{{` and `}}` stand for braces.
+        `{0:.2}` rounds to two digits, halves to the even one: for money write `Math.Round(x, 2)` as the value. `{{` and
+        `}}` stand for braces.
         """
         return _assembled(_filled(template, values))
 
@@ -222,15 +223,6 @@ def _zeros(digits: str) -> int:
     return len(digits) if len(digits) > 1 and not digits.strip("0") else 0
 
 
-def _with_digits(number: float | decimal.Decimal, digits: int) -> str:
-    """A number with so many digits after the point, rounded as `Math.Round` does; zero has no sign."""
-    written = decimal.Decimal(str(number))
-    if not written.is_finite() or (isinstance(number, float) and (digits > 15 or abs(number) >= 2**53)):
-        return f"{number:.{digits}f}"
-    with decimal.localcontext(rounding=decimal.ROUND_HALF_UP):
-        return f"{written:z.{digits}f}"
-
-
 def _place_text(template: str, place: re.Match[str], values: tuple[Any, ...]) -> str:
     if place[0] in ("{{", "}}"):
         return place[0][0]
@@ -249,7 +241,7 @@ def _place_text(template: str, place: re.Match[str], values: tuple[Any, ...]) ->
     if digits is not None:
         if isinstance(value, bool) or not isinstance(value, (int, float, decimal.Decimal)):
             raise ValueError(f"{place[0]} at character {at} rounds numbers, {describe(value)} is none")
-        text = _with_digits(value, _zeros(digits) or int(digits))
+        text = f"{value:.{_zeros(digits) or int(digits)}f}"
     if width.startswith("-"):
         return text.ljust(int(width[1:] or "0"))
     if width.startswith("0"):
