@@ -23,7 +23,7 @@ class StepAccount(msgspec.Struct, frozen=True, array_like=True):
 
 
 class JobAccount(msgspec.Struct, frozen=True, array_like=True):
-    """See the module.
+    """See the module. Stored ones may have a ninth field, a list of texts, which is not read.
 
     Attributes:
         done, total: items of its Grid steps.
