@@ -31,12 +31,12 @@ def named_alike(rows: list[Any], wanted: Sequence[str] = ()) -> list[Any]:
     names = columns_of(rows)
     usual = {bare_name(name): name for name in reversed([*wanted, *names])}
     renamed = {name: usual[bare_name(name)] for name in names if usual[bare_name(name)] != name}
-    for kind in {tuple(row or ()) for row in rows} if renamed else ():
-        counts = Counter(map(bare_name, kind))
-        renamed = {name: new for name, new in renamed.items() if counts[bare_name(name)] < 2}
-    return (
-        [row and {renamed.get(name, name): value for name, value in row.items()} for row in rows] if renamed else rows
-    )
+    if not renamed:
+        return rows
+    headers = {tuple(row or ()) for row in rows}
+    apart = {bare for header in headers for bare, count in Counter(map(bare_name, header)).items() if count > 1}
+    renamed = {name: new for name, new in renamed.items() if bare_name(name) not in apart}
+    return [row and {renamed.get(name, name): value for name, value in row.items()} for row in rows]
 
 
 def cells_of(names: Sequence[str], rows: Sequence[dict[str, Any] | None]) -> list[list[Any]]:
