@@ -47,7 +47,7 @@ from meshwit.peer.replicated_jobs import ReplicatedJobs, Safety
 from meshwit.peer.replication.job_store import JobStore
 from meshwit.peer.replication.past_jobs import PastJobs
 from meshwit.peer.system.home import PROMISED_FOLDER
-from meshwit.peer.wire.frames import Channel
+from meshwit.peer.wire.frames import Channel, FrameTarget
 from meshwit.plugins.packages import change_among
 from meshwit.plugins.registry import Registry
 
@@ -303,6 +303,18 @@ class JobEngine:
             parcel = self.routes.receive(peer, frame)
             if parcel is not None:
                 self.services.received(peer, parcel.message, parcel.buffers)
+
+    def job_target(self, peer: PeerId, begun: memoryview, missing: int) -> FrameTarget | None:
+        """The place for the rest of a long frame of Channel.JOB. Each part of it shows that the peer lives."""
+        target = self.routes.target(peer, begun, missing)
+        if target is None:
+            return None
+
+        def filled(size: int) -> None:
+            self.services.spoke(peer)
+            target.filled(size)
+
+        return FrameTarget(target.room, filled)
 
     def blob_frame(self, peer: PeerId, frame: bytes) -> None:
         """Take a frame of Channel.BLOB."""

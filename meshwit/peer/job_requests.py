@@ -104,6 +104,7 @@ class JobRequests:
     def listen(self, links: Links) -> None:
         """Take the frames of the channels for jobs, for blobs, and for memory shared within a device."""
         links.on_frame(Channel.JOB, lambda link, payload: self.engine.job_frame(link.peer, payload))
+        links.on_long_frame(Channel.JOB, lambda link, begun, missing: self.engine.job_target(link.peer, begun, missing))
         links.on_message(Channel.BLOB, lambda link, payload: self.engine.blob_frame(link.peer, payload))
         links.on_message(Channel.DEVICE, lambda link, payload: self.engine.device_frame(link.peer, payload))
 

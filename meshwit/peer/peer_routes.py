@@ -15,7 +15,7 @@ from meshwit.peer.protocol.route import MessageRoute, RouteLink
 from meshwit.peer.protocol.tasks import WorkerHeartbeat
 from meshwit.peer.protocol.transfer import GoneError, Parcel, TransferError
 from meshwit.peer.system.spare_memory import SpareMemory
-from meshwit.peer.wire.frames import Channel
+from meshwit.peer.wire.frames import Channel, FrameTarget
 
 
 class PeerRoutes:
@@ -82,6 +82,11 @@ class PeerRoutes:
         """Send one frame of another channel; False if the link is full, or there is none."""
         link = self._links.get(peer)
         return link is not None and link.send(channel, payload)
+
+    def target(self, peer: PeerId, begun: memoryview, missing: int) -> FrameTarget | None:
+        """The place for the rest of a long frame; None leaves it, and what is wrong with it, to `receive`."""
+        route = self._routes.get(peer)
+        return None if route is None else route.target(begun, missing)
 
     def receive(self, peer: PeerId, frame: Buffer) -> Parcel | None:
         """Take a frame of a message; returns the message that it completes."""

@@ -7,7 +7,7 @@ the identity of the peer, as TLS would. A host has one address.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import lru_cache
 from ipaddress import IPv4Address
 from typing import Any, Final
@@ -75,6 +75,10 @@ class Transport(asyncio.Transport):
         if not self._closing and not self.end.send(bytes(data), len(data) + TLS_BYTES) and self.end.open:
             self.abort()
 
+    def writelines(self, list_of_data: Iterable[Any]) -> None:
+        for data in list_of_data:
+            self.write(data)
+
     def close(self) -> None:
         if not self._closing:
             self.end.close()
@@ -101,9 +105,12 @@ class Transport(asyncio.Transport):
         """Take data from the stream."""
         if not self._reading:
             self._waiting.append(data)
-        elif not self._closing:
-            self.connection.parser.room(len(data))[: len(data)] = data
-            self.connection.buffer_updated(len(data))
+            return
+        rest = memoryview(data)
+        while rest and not self._closing:
+            room = self.connection.get_buffer(-1)[: len(rest)]
+            room[:], rest = rest[: len(room)], rest[len(room) :]
+            self.connection.buffer_updated(len(room))
 
     def broken(self) -> None:
         """The stream has ended."""

@@ -24,7 +24,7 @@ from meshwit.peer.protocol.transfer import (
     Unpacker,
     ViewSegment,
 )
-from meshwit.peer.wire.frames import Channel
+from meshwit.peer.wire.frames import Channel, FrameTarget
 
 UNFINISHED_BYTES_MAX: Final = 2 * 1024**3
 """Buffers whose message has not come."""
@@ -87,6 +87,10 @@ class MessageRoute:
     def receive(self, frame: Buffer) -> Parcel | None:
         """Take a frame; return the message that it completes. Raises TransferError and GoneError."""
         return self._unpacker.receive(frame)
+
+    def target(self, begun: memoryview, missing: int) -> FrameTarget | None:
+        """The place for the rest of a long frame, see `Unpacker.target`."""
+        return self._unpacker.target(begun, missing)
 
     def close(self) -> None:
         """Drop all messages: the link has ended."""

@@ -3,7 +3,8 @@
 A frame on Channel.JOB is a `message` or a `piece`. The buffers of a message, and its header if that is long, go first,
 as streams of pieces; the message names them. If the rest of a message is too long for a frame, it goes as one more
 stream, followed by a frame that names it. So a message is complete when it arrives, and small messages can go between
-the pieces of a large one. A piece is a head and a view of its buffer: nothing is copied to send it. A buffer that the
+the pieces of a large one. A piece is a head and a view of its buffer: nothing is copied to send it, and TLS
+decrypts it into its place. A buffer that the
 receiver can read in shared memory is not sent: the message says where it lies.
 """
 
@@ -18,12 +19,13 @@ import msgspec
 from meshwit.codec import Buffer
 from meshwit.peer.exec.messages import SegmentRef
 from meshwit.peer.protocol.messages import PeerMessage
+from meshwit.peer.wire.frames import FrameTarget
 
 MESSAGE: Final = 0
 PIECE: Final = 1
 LONG_MESSAGE: Final = 2
-PIECE_BYTES: Final = 240 * 1024
-"""A frame may have 1 MiB. A piece fits one read of asyncio and the cache of a core; shorter ones cost more calls."""
+PIECE_BYTES: Final = 1008 * 1024
+"""A frame may have 1 MiB; shorter pieces cost more calls."""
 PIECE_BYTES_MIN: Final = 64 * 1024
 """For all but the last piece of a stream, so that a few bytes cannot make the receiver set memory aside."""
 HEADER_BYTES_MAX: Final = 64 * 1024
@@ -123,13 +125,17 @@ class GoneError(Exception):
 
 
 class _Stream:
-    """A buffer that is being received."""
+    """A buffer being received: `missing` bytes are in no piece yet, `arriving` ones in a piece that has begun."""
 
-    __slots__ = ("data", "missing", "size")
+    __slots__ = ("arriving", "data", "missing", "size")
 
     def __init__(self, data: memoryview) -> None:
         self.data = data
         self.size = self.missing = len(data)
+        self.arriving = 0
+
+    def arrived(self, size: int) -> None:
+        self.arriving -= size
 
 
 class Unpacker:
@@ -162,25 +168,41 @@ class Unpacker:
             return self._message(self._taken(stream))
         if kind != PIECE or len(frame) < _PIECE.size:
             raise TransferError("a frame of unknown kind")
-        self._piece(frame)
+        self._piece(memoryview(frame), 0)
         return None
 
-    def _piece(self, frame: Buffer) -> None:
+    def target(self, begun: memoryview, missing: int) -> FrameTarget | None:
+        """Take the beginning of a frame, and name the place of its `missing` bytes in their buffer. None if it is no
+        piece that can be taken: `receive` tells why."""
+        if len(begun) < _PIECE.size or begun[0] != PIECE:
+            return None
+        try:
+            incoming = self._piece(begun, missing)
+        except (TransferError, MemoryError):
+            return None
+        end = incoming.size - incoming.missing
+        return FrameTarget(incoming.data[end - missing : end], incoming.arrived)
+
+    def _piece(self, frame: memoryview, later: int) -> _Stream:
+        """Take a piece whose last `later` bytes are still to come."""
         _, stream, size = _PIECE.unpack_from(frame)
-        data = memoryview(frame)[_PIECE.size :]
+        data = frame[_PIECE.size :]
+        length = len(data) + later
         incoming = self._streams.get(stream)
         if incoming is None and (self._bytes + size > self._bytes_max or len(self._streams) >= STREAMS_MAX):
             raise TransferError(f"more than {self._bytes_max} bytes under way")
         missing = size if incoming is None else incoming.missing
-        if len(data) > missing or (incoming is not None and (size != incoming.size or not missing)):
+        if length > missing or (incoming is not None and (size != incoming.size or not missing)):
             raise TransferError("a stream longer than announced")
-        if len(data) < min(PIECE_BYTES_MIN, missing):
+        if length < min(PIECE_BYTES_MIN, missing):
             raise TransferError("a stream in pieces that are too short")
         if incoming is None:
             incoming = self._streams[stream] = _Stream(self._room(size))
             self._bytes += size
         incoming.data[size - missing : size - missing + len(data)] = data
-        incoming.missing -= len(data)
+        incoming.missing -= length
+        incoming.arriving += later
+        return incoming
 
     def _message(self, payload: Buffer) -> Parcel:
         try:
@@ -210,7 +232,7 @@ class Unpacker:
 
     def _taken(self, stream: int) -> Buffer:
         incoming = self._streams.pop(stream, None)
-        if incoming is None or incoming.missing:
+        if incoming is None or incoming.missing or incoming.arriving:
             raise TransferError("a message before its buffers")
         self._bytes -= incoming.size
         return incoming.data.toreadonly()

@@ -13,9 +13,13 @@ import sys
 import weakref
 from typing import Final
 
+from meshwit.bench.memory import usable_memory_bytes
+
 MAPPED_BYTES_MIN: Final = 1024 * 1024
 """The C library keeps smaller blocks for the next use by itself."""
-SPARE_BYTES_MAX: Final = 128 * 1024 * 1024
+SPARE_BYTES_MAX: Final = 1024 * 1024 * 1024
+SPARE_SHARE_MAX: Final = 1 / 16
+"""Of the memory of the device. A program that maps again and again gets its results into the pages of the last ones."""
 SPARE_S: Final = 5.0
 """Spare memory goes back to the system once no long buffer has come for so long."""
 
@@ -27,6 +31,7 @@ class SpareMemory:
         self._loop = asyncio.get_running_loop()
         self._timer: asyncio.TimerHandle | None = None
         self._spare: list[mmap.mmap] = []
+        self._spare_bytes_max = min(SPARE_BYTES_MAX, SPARE_SHARE_MAX * usable_memory_bytes())
 
     def room_for(self, size: int) -> memoryview:
         """So many bytes, all to be overwritten: they may be those of an earlier buffer. Raises MemoryError."""
@@ -50,7 +55,7 @@ class SpareMemory:
     def _keep(self, block: mmap.mmap) -> None:
         """Called by the garbage collector, in any thread and at any moment: a lock could block."""
         spare = self._spare
-        if self._timer is not None and len(block) + sum(map(len, spare)) <= SPARE_BYTES_MAX:
+        if self._timer is not None and len(block) + sum(map(len, spare)) <= self._spare_bytes_max:
             spare.append(block)
 
 

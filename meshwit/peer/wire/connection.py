@@ -9,24 +9,29 @@ chunk.
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import deque
 from collections.abc import Callable
 from typing import Any, Final, Protocol
 
 from meshwit.peer.wire.addresses import Address, from_socket
-from meshwit.peer.wire.frames import HEADER_BYTES, Channel, FrameParser, Payload, WireFrameError, frame_header
+from meshwit.peer.wire.frames import (
+    HEADER_BYTES,
+    Channel,
+    FindTarget,
+    FrameParser,
+    Payload,
+    WireFrameError,
+    frame_header,
+)
 from meshwit.peer.wire.link_errors import LinkEnd
 from meshwit.peer.wire.settings import LinkSettings
 from meshwit.peer.wire.traffic import Traffic
 
-WRITE_BYTES: Final = 64 * 1024
-"""Bytes joined into one write, and bytes that the transport may buffer."""
-TURN_BYTES: Final = 1024 * 1024
-TURN_S: Final = 0.005
-"""Bytes written in one turn of the event loop, which waits meanwhile, and the time for them: beside threads that
-compute, each write waits for the interpreter's lock."""
-_RECORD_BYTES: Final = 17 * 1024
-"""TLS may hold the beginning of one record besides the input that it counts."""
+WRITE_BYTES: Final = 2 * 1024 * 1024
+"""Bytes of one write, and bytes that the transport may hold before it gets the next."""
+_JOINED_BYTES: Final = 64 * 1024
+"""Payloads are joined up to this size: each part of a write becomes a record of TLS or more."""
 _BURST_S: Final = 1.0
 """Seconds of input above the allowed rate before reading pauses."""
 
@@ -64,6 +69,7 @@ class Connection(asyncio.BufferedProtocol):
     Attributes:
         owner: reads the frames.
         parser: `parser.only` is the channel that is open before membership is proved.
+        find_target: is offered the long frames before they are complete.
         id: identifies it among the connections of the same two peers; 8 bytes of the client's nonce.
         remote: address of the other end.
         local: host of this end; empty if it is unknown.
@@ -79,6 +85,7 @@ class Connection(asyncio.BufferedProtocol):
     ) -> None:
         self.owner: ConnectionOwner = NoOwner()
         self.parser = FrameParser(Channel.HANDSHAKE)
+        self.find_target: FindTarget | None = None
         self.id = b""
         self.outgoing = outgoing
         self.remote: Address = ("", 0)
@@ -124,8 +131,7 @@ class Connection(asyncio.BufferedProtocol):
         return self._transport.get_extra_info("ssl_object") if self._transport is not None else None
 
     def get_buffer(self, sizehint: int) -> memoryview:
-        """Room for all input that TLS holds: it drops the rest if the connection ends."""
-        return self.parser.room(sizehint + _RECORD_BYTES)
+        return self.parser.next_room()
 
     def buffer_updated(self, nbytes: int) -> None:
         if self.end is not None or self._finishing:
@@ -145,12 +151,12 @@ class Connection(asyncio.BufferedProtocol):
 
     def pause_writing(self) -> None:
         self._paused = True
-        self._timer("stalled", self._settings.stalled_s, self._stalled)
+        self._watch_output(math.inf)
 
     def resume_writing(self) -> None:
         self._paused = False
         self._cancel("stalled")
-        self._flush()
+        self._flush_soon()
 
     # --- output ------------------------------------------------------------------------------------------------
 
@@ -166,7 +172,8 @@ class Connection(asyncio.BufferedProtocol):
         With `always` the queue may be full. Neither part may change afterwards. Raises ValueError if they are too long
         for their channel.
         """
-        size = _bytes_of(payload) + _bytes_of(rest)
+        payload, rest = _flat(payload), _flat(rest)
+        size = len(payload) + len(rest)
         header = frame_header(channel, size)
         if self._finishing or self.end is not None:
             return False
@@ -228,27 +235,38 @@ class Connection(asyncio.BufferedProtocol):
         transport = self._transport
         if transport is None:
             return
-        queue = self._queue
-        left_for_later, until = self._queued - TURN_BYTES, self._loop.time() + TURN_S
-        while queue and not self._paused:
-            batch: list[Payload] = []
-            size = 0
-            while queue and size < WRITE_BYTES:
-                batch.append(queue.popleft())
-                size += _bytes_of(batch[-1])
-            self._queued -= size
-            long = [memoryview(batch.pop()).cast("B")] if size > 2 * WRITE_BYTES else []  # not worth a copy
-            transport.writelines([b"".join(batch), *long] if batch else long)
-            if queue and (self._queued <= left_for_later or self._loop.time() > until):
+        if self._queue and not self._paused:
+            transport.writelines(self._next_write())
+            if self._queue and not self._paused:
                 self._flush_soon()
-                break
         if self._waiters and self._queued <= self._settings.output_bytes_max // 2:
             self._wake()
-        if self._finishing and not queue and not transport.is_closing():
+        if self._finishing and not self._queue and not transport.is_closing():
             transport.close()
 
-    def _stalled(self) -> None:
-        self.fail(LinkEnd("timeout", f"it accepted no data for {self._settings.stalled_s:g} s", local=True))
+    def _next_write(self) -> list[Payload]:
+        """Takes payloads from the queue: short ones joined, long ones as they are."""
+        queue, size = self._queue, 0
+        parts: list[Payload] = []
+        while queue and size < WRITE_BYTES:
+            part = queue.popleft()
+            if queue and len(part) + len(queue[0]) <= _JOINED_BYTES:
+                part = bytearray(part)
+                while queue and len(part) + len(queue[0]) <= _JOINED_BYTES:
+                    part += queue.popleft()
+            parts.append(part)
+            size += len(part)
+        self._queued -= size
+        return parts
+
+    def _watch_output(self, unsent_before: float) -> None:
+        """Ends the connection unless the transport has sent something since the last look."""
+        assert self._transport is not None
+        unsent = self._transport.get_write_buffer_size()
+        if unsent < unsent_before:
+            self._timer("stalled", self._settings.stalled_s, lambda: self._watch_output(unsent))
+        else:
+            self.fail(LinkEnd("timeout", f"it accepted no data for {self._settings.stalled_s:g} s", local=True))
 
     # --- input -------------------------------------------------------------------------------------------------
 
@@ -274,6 +292,8 @@ class Connection(asyncio.BufferedProtocol):
             while not self._holds and self.end is None and not self._finishing:
                 frame = self.parser.next_frame()
                 if frame is None:
+                    if self.find_target is not None and self.parser.divert(self.find_target):
+                        self.traffic.messages_in += 1
                     break
                 self.traffic.messages_in += 1
                 self.owner.frame_received(self, *frame)
@@ -338,5 +358,5 @@ class Connection(asyncio.BufferedProtocol):
             timer.cancel()
 
 
-def _bytes_of(payload: Payload) -> int:
-    return payload.nbytes if isinstance(payload, memoryview) else len(payload)
+def _flat(payload: Payload) -> Payload:
+    return payload.cast("B") if type(payload) is memoryview and payload.nbytes != len(payload) else payload

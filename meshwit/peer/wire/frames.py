@@ -3,15 +3,16 @@
 A frame is 4 bytes of length (big-endian, of everything after them), 1 byte of channel, and the payload. Each channel
 has a limit. A longer frame is an error as soon as its first five bytes have arrived, so none of it is stored. The
 parser has one buffer, for an incomplete frame and a chunk of input: TLS decrypts into it, and payloads are views of it.
+The reader of a long frame can name a target instead, into which TLS decrypts the rest.
 Unknown channels have the common limit and are passed on like others: a newer peer may have more channels.
 """
 
 from __future__ import annotations
 
 import struct
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from enum import IntEnum
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 Payload: TypeAlias = bytes | bytearray | memoryview
 
@@ -41,9 +42,12 @@ LIMITS: Final[Mapping[int, int]] = {
     Channel.DEVICE: 512 * 1024,
 }
 """Payload bytes by channel, for channels with a lower limit."""
+BEGUN_BYTES: Final = 64
+"""Bytes of the payload that are there when a long frame is offered."""
 _HEADER: Final = struct.Struct(">IB")
 _NOTHING: Final = memoryview(bytearray())
 _SHORT_BYTES: Final = 32 * 1024
+_CHUNK_BYTES: Final = 16 * 1024
 _SHORT_FRAMES: Final = 32
 """After so many short frames in a row, a buffer that has grown for long ones is given back."""
 
@@ -64,6 +68,17 @@ def frame_header(channel: int, payload_bytes: int) -> bytes:
     return _HEADER.pack(payload_bytes + 1, channel)
 
 
+class FrameTarget(NamedTuple):
+    """The memory for the rest of a long frame, and a function that hears how many more of its bytes have come."""
+
+    room: memoryview
+    filled: Callable[[int], None]
+
+
+FindTarget: TypeAlias = Callable[[int, memoryview, int], FrameTarget | None]
+"""Takes the channel, the beginning of the payload and the bytes still to come; None leaves the frame alone."""
+
+
 class FrameParser:
     """Cuts a stream of chunks into frames.
 
@@ -76,6 +91,7 @@ class FrameParser:
         self._buffer = _NOTHING
         self._at = self._end = 0
         self._short_frames = 0
+        self._target: FrameTarget | None = None
 
     @property
     def buffered_bytes(self) -> int:
@@ -83,7 +99,7 @@ class FrameParser:
         return self._end - self._at
 
     def feed(self, chunk: bytes) -> None:
-        """Takes the next bytes of the stream."""
+        """Takes the next bytes of a stream of which no frame is diverted."""
         self.room(len(chunk))[: len(chunk)] = chunk
         self.filled(len(chunk))
 
@@ -100,9 +116,38 @@ class FrameParser:
         self._at, self._end = 0, len(rest)
         return self._buffer[self._end :]
 
+    def next_room(self) -> memoryview:
+        """The place for the next bytes, see `filled`. It ends with a long frame, so that the frame is never moved."""
+        if self._target is not None:
+            return self._target.room
+        missing = self._missing()
+        return self.room(missing)[:missing] if missing > _CHUNK_BYTES else self.room(_CHUNK_BYTES)[:_CHUNK_BYTES]
+
     def filled(self, size: int) -> None:
-        """Takes the next bytes of the stream, which were written into the last `room`."""
-        self._end += size
+        """Takes the next bytes of the stream, which were written into the last room."""
+        target = self._target
+        if target is None:
+            self._end += size
+        else:
+            self._target = FrameTarget(target.room[size:], target.filled) if size < len(target.room) else None
+            target.filled(size)
+
+    def divert(self, find: FindTarget) -> bool:
+        """Offers a long frame that has begun; True if it has a target now, and so does not come from `next_frame`."""
+        missing = self._missing()
+        if missing <= _CHUNK_BYTES or self.buffered_bytes < HEADER_BYTES + BEGUN_BYTES:
+            return False
+        self._target = find(self._buffer[self._at + 4], self._buffer[self._at + HEADER_BYTES : self._end], missing)
+        if self._target is not None:
+            self._at = self._end
+        return self._target is not None
+
+    def _missing(self) -> int:
+        """Bytes that the next frame lacks; 0 unless its header is here and allowed."""
+        if self._end - self._at < HEADER_BYTES or self.only is not None:
+            return 0
+        length, channel = _HEADER.unpack_from(self._buffer, self._at)
+        return self._at + 4 + int(length) - self._end if length - 1 <= payload_bytes_max(channel) else 0
 
     def next_frame(self) -> tuple[int, memoryview] | None:
         """The next frame as channel and payload; None if more bytes are needed. Raises WireFrameError."""

@@ -19,11 +19,12 @@ import logging
 import math
 import time
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Final, Protocol, TypeAlias, assert_never
 
 from meshwit.peer.wire.addresses import Address
 from meshwit.peer.wire.connection import Connection
-from meshwit.peer.wire.frames import Channel, Payload
+from meshwit.peer.wire.frames import Channel, FrameTarget, Payload
 from meshwit.peer.wire.link_errors import LinkEnd
 from meshwit.peer.wire.peer_info import PeerInfo, printable
 from meshwit.peer.wire.session_messages import (
@@ -40,6 +41,7 @@ from meshwit.peer.wire.traffic import Traffic
 
 Handler: TypeAlias = Callable[["Link", bytes], None]
 FrameHandler: TypeAlias = Callable[["Link", memoryview], None]
+TargetFinder: TypeAlias = Callable[["Link", memoryview, int], FrameTarget | None]
 _LOG: Final = logging.getLogger(__name__)
 ANSWER_S: Final = 2.0
 """Time in which a peer answers if it runs. Lower: it counts as restarted while the link is busy. Higher: a device that
@@ -76,6 +78,7 @@ class Link:
         outgoing_stays: bool,
         address: Address,
         handlers: Mapping[int, FrameHandler],
+        finders: Mapping[int, TargetFinder],
         owner: LinkOwner,
     ) -> None:
         self.peer = info.id
@@ -87,6 +90,7 @@ class Link:
         self._retiring: Connection | None = None
         self._outgoing_stays = outgoing_stays
         self._handlers = handlers
+        self._finders = finders
         self._owner = owner
         self._past = Traffic()
         self._waiting = False
@@ -97,7 +101,11 @@ class Link:
         self._ping = 0
         self._question = 0
         self._asked_at = -math.inf
+        self._own(connection)
+
+    def _own(self, connection: Connection) -> None:
         connection.owner = self
+        connection.find_target = partial(self._find_target, connection)
 
     # --- output ------------------------------------------------------------------------------------------------
 
@@ -184,6 +192,10 @@ class Link:
         except Exception:
             _LOG.exception("a handler of channel %d failed", channel)
 
+    def _find_target(self, connection: Connection, channel: int, begun: memoryview, missing: int) -> FrameTarget | None:
+        finder = self._finders.get(channel)
+        return None if finder is None or connection in self._over_received else finder(self, begun, missing)
+
     def replace(self) -> None:
         """Ends the link because the peer, which lost it or was restarted, has made a new one."""
         self._end(LinkEnd("closed", "the peer connected again"), finish=False)
@@ -247,7 +259,7 @@ class Link:
 
     def add(self, connection: Connection) -> None:
         """Adds a second connection; one of the two is closed once it is read to its end."""
-        connection.owner = self
+        self._own(connection)
         for _ in range(self._holds):
             connection.hold()
         if connection.outgoing == self._outgoing_stays:

@@ -25,7 +25,7 @@ from meshwit.peer.wire.handshake import Authority, Proved
 from meshwit.peer.wire.handshake_factory import HandshakeFactory
 from meshwit.peer.wire.handshake_runner import HandshakeRunner
 from meshwit.peer.wire.join_stream import JoinStream
-from meshwit.peer.wire.link import FrameHandler, Handler, Link
+from meshwit.peer.wire.link import FrameHandler, Handler, Link, TargetFinder
 from meshwit.peer.wire.link_dialer import LinkDialer
 from meshwit.peer.wire.link_errors import CHECKING, DOUBLED, LinkEnd, LinkError
 from meshwit.peer.wire.peer_info import PeerInfo
@@ -111,6 +111,7 @@ class Links:
         self._rng = rng or random.Random()
         self._handshakes = HandshakeFactory(key, transport, authority, info, verify, entropy)
         self._handlers: dict[int, FrameHandler] = {}
+        self._finders: dict[int, TargetFinder] = {}
         self._links: dict[PeerId, Link] = {}
         self.links: Mapping[PeerId, Link] = MappingProxyType(self._links)
         self._gone: OrderedDict[PeerId, bytes] = OrderedDict()
@@ -152,6 +153,10 @@ class Links:
     def on_frame(self, channel: int, handler: FrameHandler) -> None:
         """As `on_message` without a copy: the payload is overwritten after the call."""
         self._handlers[channel] = handler
+
+    def on_long_frame(self, channel: int, finder: TargetFinder) -> None:
+        """Offers long frames as they begin: `finder(link, begun, missing)`. One with a target skips the handler."""
+        self._finders[channel] = finder
 
     async def start(self, hosts: Sequence[str] = ("0.0.0.0", "::"), port: int = 0) -> int:
         """Listens on one port for all hosts; returns it. IPv6 may be missing. Raises OSError if the port is taken."""
@@ -323,7 +328,7 @@ class Links:
         address = connection.remote
         if not connection.outgoing and info.addresses:
             address = (address[0], info.addresses[0][1])
-        link = Link(connection, info, self._handshakes.me < info.id, address, self._handlers, self)
+        link = Link(connection, info, self._handshakes.me < info.id, address, self._handlers, self._finders, self)
         self._links[info.id] = link
         if info.id in self._redialers:
             self._redialers[info.id].link_up(address)

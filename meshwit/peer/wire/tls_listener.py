@@ -17,6 +17,7 @@ from meshwit.peer.wire.connection import Connection
 from meshwit.peer.wire.host_limits import ConnectionGate
 from meshwit.peer.wire.settings import LinkSettings
 from meshwit.peer.wire.sockets import bound_sockets, prepare_for_links
+from meshwit.peer.wire.tls_layer import start_tls
 
 _BACKLOG: Final = 128
 _REST_S: Final = 0.2
@@ -115,7 +116,6 @@ class TlsListener:
     async def _serve(self, sock: socket.socket, host: str) -> None:
         """Starts TLS; the connection does the rest."""
         self._taken.discard(sock)  # if this task is cancelled before it runs, `close` closes the socket
-        settings = self._settings
         inside = [host]
 
         def leave() -> None:
@@ -124,13 +124,7 @@ class TlsListener:
 
         connection = self._connection(leave)
         try:
-            await asyncio.get_running_loop().connect_accepted_socket(
-                lambda: connection,
-                sock,
-                ssl=self._context,
-                ssl_handshake_timeout=settings.handshake_s,
-                ssl_shutdown_timeout=settings.close_s,
-            )
+            await start_tls(connection, sock, self._context, self._settings.handshake_s)
         except OSError:  # includes TLS errors, resets and timeouts
             connection.abort()
         except BaseException:

@@ -5,7 +5,6 @@ Links use nothing but `LinkTransport`; simulations have another implementation.
 
 from __future__ import annotations
 
-import asyncio
 import ssl
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -17,6 +16,7 @@ from meshwit.peer.wire.happy_eyeballs import open_tcp
 from meshwit.peer.wire.link_errors import LinkError
 from meshwit.peer.wire.settings import LinkSettings
 from meshwit.peer.wire.tls import certificate_der, certificate_key, client_context, server_certificate, server_context
+from meshwit.peer.wire.tls_layer import start_tls
 from meshwit.peer.wire.tls_listener import TlsListener
 
 Accepting: TypeAlias = Callable[[Callable[[], None]], Connection]
@@ -89,15 +89,8 @@ class TlsTransport:
         """Starts TLS over a connected socket."""
         where = address_text(address)
         try:
-            await asyncio.get_running_loop().create_connection(
-                lambda: connection,
-                sock=dialled,
-                ssl=self._client_context,
-                server_hostname="",
-                ssl_handshake_timeout=settings.handshake_s,
-                ssl_shutdown_timeout=settings.close_s,
-            )
-        except (ConnectionAbortedError, TimeoutError):
+            await start_tls(connection, dialled, self._client_context, settings.handshake_s)
+        except TimeoutError:
             raise LinkError("timeout", f"TLS with {where} took longer than {settings.handshake_s:g} s") from None
         except ssl.SSLError as error:
             raise LinkError("protocol", f"{where} does not speak TLS 1.3: {error.reason or error}") from None

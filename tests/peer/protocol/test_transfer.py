@@ -155,7 +155,7 @@ def test_a_message_longer_than_any_may_be_is_not_sent(monkeypatch):
 def test_attack_a_long_message_that_is_not_there_or_too_long_is_refused(monkeypatch):
     with pytest.raises(TransferError, match="before its buffers"):
         Unpacker(ROOM).receive(bytes([LONG_MESSAGE]) + bytes(4))
-    frames = [b"".join(frame) for frame in Packer().frames(AssignBatch(1, 2, Span(listed=[5] * 600_000), b""))]
+    frames = [b"".join(frame) for frame in Packer().frames(AssignBatch(1, 2, Span(listed=[5] * 2 * PIECE_BYTES), b""))]
     monkeypatch.setattr(transfer, "MESSAGE_BYTES_MAX", 1000)
     unpacker = Unpacker(ROOM)
     for frame in frames[:-1]:
@@ -244,6 +244,34 @@ def test_attack_a_stream_that_goes_on_after_its_end_is_refused(size: int):
     unpacker.receive(start + bytes(size))
     with pytest.raises(TransferError, match="longer"):
         unpacker.receive(start)
+
+
+def test_pieces_are_written_into_their_place_and_count_once_they_are_whole():
+    data = filled(PIECE_BYTES + 70_000, 3)
+    *pieces, message = frames_of(Packer(), WorkerHeartbeat(), [data])
+
+    def unpacker_without(last_bytes):
+        unpacker = Unpacker(ROOM)
+        for piece in pieces:
+            target = unpacker.target(memoryview(piece)[:100], len(piece) - 100)
+            target.room[:] = piece[100:]
+            target.filled(len(target.room) - last_bytes)
+        return unpacker
+
+    assert unpacker_without(0).receive(message).buffers == [data]
+    with pytest.raises(TransferError, match="before its buffers"):  # it would show what the memory held before
+        unpacker_without(1).receive(message)
+
+
+def test_attack_a_piece_that_breaks_a_rule_gets_no_place():
+    def head(size):
+        return memoryview(bytes([PIECE]) + (1).to_bytes(4, "little") + size.to_bytes(8, "little") + bytes(50))
+
+    assert Unpacker(ROOM).target(head(100_000), 99_950) is not None
+    assert Unpacker(ROOM).target(head(100_000), 99_951) is None
+    assert Unpacker(ROOM).target(head(100_000), 20_000) is None
+    assert Unpacker(ROOM).target(head(ROOM + 1), 99_950) is None
+    assert Unpacker(ROOM).target(memoryview(bytes([MESSAGE]) * 64), 99_950) is None
 
 
 def test_attack_a_stream_in_tiny_pieces_is_refused():

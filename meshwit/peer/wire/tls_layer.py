@@ -1,0 +1,247 @@
+"""TLS between a connection and the plain transport of its socket. Adapter.
+
+It stands in for the layer of asyncio, which needs a turn of the loop for each 256 KiB and copies long messages more
+often. Here a turn moves megabytes, of which OpenSSL gets a slice at a time, so that its copies stay in the cache of a
+core. Handshake and records are those of `ssl`: the other end may use any implementation of TLS.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+import ssl
+from collections import deque
+from collections.abc import Iterable
+from typing import Any, Final
+
+from meshwit.peer.wire.frames import Payload
+
+ENCRYPTED_BYTES: Final = 256 * 1024
+DECRYPTED_BYTES: Final = 128 * 1024
+"""The slices for OpenSSL. Each encrypted one is a call of the system."""
+TURN_S: Final = 0.005
+"""Time for writing in one turn of the loop: beside threads that compute, each call waits for the interpreter's lock."""
+READ_BYTES_MIN: Final = 16 * 1024
+READ_BYTES_MAX: Final = 2 * 1024 * 1024
+"""The buffer for input doubles each time that a read fills it, and is small again after `_SHORT_READS` short ones."""
+_SHORT_READS: Final = 32
+_RECORD_BYTES: Final = 17 * 1024
+"""More than any record of TLS has."""
+
+
+async def start_tls(
+    protocol: asyncio.BufferedProtocol, sock: socket.socket, context: ssl.SSLContext, within_s: float
+) -> None:
+    """Connects `protocol` to a socket through TLS, as the side that `context` is made for.
+
+    Raises TimeoutError, ssl.SSLError and other OSErrors; the socket is closed then.
+    """
+    layer = TlsLayer(protocol, context)
+    await asyncio.get_running_loop().create_connection(lambda: layer, sock=sock)
+    try:
+        async with asyncio.timeout(within_s):
+            error = await asyncio.shield(layer.shaken)
+    except BaseException:
+        layer.abort()
+        raise
+    if error is not None:
+        raise error
+
+
+class TlsLayer(asyncio.BufferedProtocol, asyncio.Transport):
+    """The protocol of a socket's transport, and the transport of `protocol`, which hears of it once TLS is up.
+
+    All input that has been read is handed over, also after `pause_reading`. `close` waits for the other end to close
+    too, so that unread input does not reset the connection; the owner sets a limit to that by `abort`.
+
+    Attributes:
+        shaken: the end of the handshake, with the error if it failed.
+    """
+
+    _plain: asyncio.Transport
+
+    def __init__(self, protocol: asyncio.BufferedProtocol, context: ssl.SSLContext) -> None:
+        self._loop = asyncio.get_running_loop()
+        self.shaken: asyncio.Future[OSError | None] = self._loop.create_future()
+        self._protocol = protocol
+        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._tls = context.wrap_bio(self._incoming, self._outgoing, context.protocol == ssl.PROTOCOL_TLS_SERVER)
+        self._input = memoryview(bytearray(READ_BYTES_MIN))
+        self._short_reads = 0
+        self._waiting: deque[Payload] = deque()
+        self._waiting_bytes = 0
+        self._unsent_max = 64 * 1024
+        self._paused = False
+        self._is_up = False
+        self._closing = False
+        self._has_ended = False
+        self._error: OSError | None = None
+
+    # --- as the protocol of the socket ---------------------------------------------------------------------------
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        assert isinstance(transport, asyncio.Transport)
+        self._plain = transport
+        transport.set_write_buffer_limits(high=0)
+        self.buffer_updated(0)
+
+    def get_buffer(self, sizehint: int) -> memoryview:
+        return self._input
+
+    def buffer_updated(self, nbytes: int) -> None:
+        arrived = self._input[:nbytes]
+        self._fit_input(nbytes)
+        try:
+            if self._is_up:
+                self._decrypt(arrived)
+            else:
+                self._shake_hands(arrived)
+        except ssl.SSLError as error:
+            self._error = error
+        if self._outgoing.pending and not self._plain.is_closing():
+            self._plain.write(self._outgoing.read())
+        if self._error is not None:
+            self.abort()
+
+    def eof_received(self) -> None:
+        if self._is_up:
+            self._protocol.eof_received()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._waiting.clear()
+        if self._is_up:
+            self._protocol.connection_lost(self._error or exc)
+        else:
+            broken = exc if isinstance(exc, OSError) else ConnectionResetError("the connection was closed")
+            self.shaken.set_result(self._error or broken)
+
+    def resume_writing(self) -> None:
+        self._loop.call_soon(self._send)  # the transport is in the middle of its own write
+
+    def _shake_hands(self, arrived: memoryview) -> None:
+        self._incoming.write(arrived)
+        try:
+            self._tls.do_handshake()
+        except ssl.SSLWantReadError:
+            return
+        self._is_up = True
+        self.shaken.set_result(None)
+        self._protocol.connection_made(self)
+        self._decrypt(arrived[:0])
+
+    def _decrypt(self, arrived: memoryview) -> None:
+        """Fills one buffer of the protocol after the other, until no whole record is left."""
+        read: Any = self._tls.read
+        protocol, incoming = self._protocol, self._incoming
+        more = True
+        while more and not self.is_closing():
+            room: Any = protocol.get_buffer(-1)
+            size = left = len(room)
+            count = 1
+            try:
+                while left and count:
+                    if incoming.pending < _RECORD_BYTES and arrived:
+                        incoming.write(arrived[:DECRYPTED_BYTES])
+                        arrived = arrived[DECRYPTED_BYTES:]
+                    count = read(left, room[-left:])
+                    left -= count
+            except ssl.SSLWantReadError:
+                more = bool(arrived)
+            except ssl.SSLZeroReturnError:
+                count = 0
+            finally:
+                if left < size:
+                    protocol.buffer_updated(size - left)
+            if not count:  # the other end has closed
+                protocol.eof_received()
+                self.close()
+                self._plain.close()
+
+    def _fit_input(self, nbytes: int) -> None:
+        size = len(self._input)
+        self._short_reads = self._short_reads + 1 if nbytes < READ_BYTES_MIN else 0
+        if nbytes == size < READ_BYTES_MAX:
+            self._input = memoryview(bytearray(2 * size))
+        elif self._short_reads == _SHORT_READS:
+            self._input = memoryview(bytearray(READ_BYTES_MIN))
+
+    # --- as the transport of the protocol ------------------------------------------------------------------------
+
+    def write(self, data: Payload) -> None:
+        self.writelines([data])
+
+    def writelines(self, list_of_data: Iterable[Payload]) -> None:
+        """Sends parts of single bytes, which must not change afterwards; drops them if the connection is closing."""
+        if not self.is_closing():
+            for part in filter(None, list_of_data):
+                self._waiting.append(part)
+                self._waiting_bytes += len(part)
+            self._send()
+
+    def close(self) -> None:
+        if not self.is_closing():
+            self._closing = True
+            self._plain.resume_reading()
+            self._send()
+
+    def abort(self) -> None:
+        self._plain.abort()
+
+    def is_closing(self) -> bool:
+        return self._closing or self._plain.is_closing()
+
+    def pause_reading(self) -> None:
+        self._plain.pause_reading()
+
+    def resume_reading(self) -> None:
+        self._plain.resume_reading()
+
+    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
+        self._unsent_max = high or 0
+
+    def get_write_buffer_size(self) -> int:
+        return self._waiting_bytes + self._plain.get_write_buffer_size()
+
+    def get_extra_info(self, name: str, default: Any = None) -> Any:
+        return self._tls if name == "ssl_object" else self._plain.get_extra_info(name, default)
+
+    def _send(self) -> None:
+        """Encrypts no more than the socket takes, and one slice."""
+        plain, until = self._plain, self._loop.time() + TURN_S
+        while self._waiting and not plain.get_write_buffer_size() and not plain.is_closing():
+            plain.write(self._next_records())
+            if self._waiting and self._loop.time() > until:
+                self._loop.call_soon(self._send)
+                break
+        if plain.is_closing():
+            return
+        if self._closing:
+            self._end_output()
+        elif self._paused != (self.get_write_buffer_size() > self._unsent_max):
+            self._paused = not self._paused
+            (self._protocol.pause_writing if self._paused else self._protocol.resume_writing)()
+
+    def _next_records(self) -> bytes:
+        waiting, room = self._waiting, ENCRYPTED_BYTES
+        while waiting and room:
+            part = waiting.popleft()
+            if len(part) > room:
+                waiting.appendleft(memoryview(part)[room:])
+                part = memoryview(part)[:room]
+            self._tls.write(part)
+            room -= len(part)
+        self._waiting_bytes -= ENCRYPTED_BYTES - room
+        return self._outgoing.read()
+
+    def _end_output(self) -> None:
+        """Tells the other end that no more comes, once all is encrypted."""
+        if self._waiting or self._has_ended:
+            return
+        self._has_ended = True
+        self._incoming.read()
+        with contextlib.suppress(ssl.SSLError):  # it asks for the other end's notice, which nobody waits for
+            self._tls.unwrap()
+        self._plain.write(self._outgoing.read())
+        with contextlib.suppress(OSError):
+            self._plain.write_eof()
