@@ -47,6 +47,7 @@ from meshwit.peer.replicated_jobs import ReplicatedJobs, Safety
 from meshwit.peer.replication.job_store import JobStore
 from meshwit.peer.replication.past_jobs import PastJobs
 from meshwit.peer.system.home import PROMISED_FOLDER
+from meshwit.peer.system.spare_memory import MAPPED_BYTES_MIN
 from meshwit.peer.wire.frames import Channel, FrameTarget
 from meshwit.plugins.packages import change_among
 from meshwit.plugins.registry import Registry
@@ -286,9 +287,15 @@ class JobEngine:
     def linked(self, peer: PeerId, link: RouteLink) -> None:
         """There is a new link to a peer."""
         self.unlinked(peer)
-        self.routes.add(peer, link)
+        self.routes.add(peer, link, partial(self._room_for_items, peer))
         self._exchange.link_up(peer)
         self.services.linked(peer)
+
+    def _room_for_items(self, peer: PeerId, size: int) -> memoryview | None:
+        """Long buffers of a leader are items as a rule: they are received where the worker processes read them."""
+        if size >= MAPPED_BYTES_MIN and any(leader == peer for leader, _ in self.services.worker_service.host.jobs()):
+            return self._pool.spare_room(size)
+        return None
 
     def unlinked(self, peer: PeerId) -> None:
         """The link to a peer has ended."""

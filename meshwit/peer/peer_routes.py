@@ -50,12 +50,14 @@ class PeerRoutes:
     def __contains__(self, peer: PeerId) -> bool:
         return peer in self._routes
 
-    def add(self, peer: PeerId, link: RouteLink) -> None:
-        """A peer is linked."""
+    def add(self, peer: PeerId, link: RouteLink, best_room: Callable[[int], memoryview | None]) -> None:
+        """A peer is linked; `best_room` may know the place where a buffer of so many bytes from it is needed."""
+
+        def room(size: int) -> memoryview:
+            return best_room(size) or self._memory.room_for(size)
+
         transfer = self.memory_transfer
-        self._routes[peer] = MessageRoute(
-            link, partial(transfer.place, peer), partial(transfer.view, peer), self._memory.room_for
-        )
+        self._routes[peer] = MessageRoute(link, partial(transfer.place, peer), partial(transfer.view, peer), room)
         self._links[peer] = link
         transfer.link_up(peer)
 

@@ -228,6 +228,10 @@ class WorkerPool:
             self._batches.report(record, record.fail(list(failures), failures.values(), -1, not record.positions))
         self._perform(effects)
 
+    def spare_room(self, size: int) -> memoryview | None:
+        """Memory that an earlier item has left, from which a buffer reaches a worker process without a copy."""
+        return self._segments.spare_room(size)
+
     def wants_more(self) -> int:
         """Number of further batches that would run or be prefetched at once."""
         return self._core.wants_more()

@@ -125,6 +125,19 @@ class Segments:
                 places.append(place)
         return places, inline
 
+    def spare_room(self, size: int) -> memoryview | None:
+        """A spare segment to fill, if one fits. `place_all` forwards the filled buffer without a copy."""
+        with self._lock:
+            self._collect()
+            own = self._take_spare(size)
+            if own is None:
+                return None
+            try:
+                return self._lease(self._own_map(own), SegmentRef(own.name, 0, size), "")
+            except (OSError, ValueError):
+                self._discard(own)
+                return None
+
     def share(self, places: Sequence[Place], reader: str) -> None:
         """Allow one more reader for buffers that `place_all` has placed."""
         with self._lock:
@@ -199,7 +212,6 @@ class Segments:
         Raises:
             SegmentError: there is no such segment, or it is too small.
         """
-        ctypes = importlib.import_module("ctypes")
         with self._lock:
             own = self._own.get(ref.name)
             try:
@@ -208,16 +220,7 @@ class Segments:
                 raise SegmentError(f"segment {ref.name!r} cannot be read: {error}") from error
             if ref.offset < 0 or ref.size <= 0 or ref.offset + ref.size > len(mapped):
                 raise SegmentError(f"segment {ref.name!r} of {len(mapped)} bytes has no {ref.size} at {ref.offset}")
-            exporter = (ctypes.c_char * ref.size).from_buffer(mapped, ref.offset)
-            lease = _Lease(ref, sender, ctypes.addressof(exporter))
-            key = id(exporter)
-            lease.reference = weakref.ref(exporter, lambda _: self._end(key))
-            self._leases[key] = lease
-            self._held_count += 1
-            self._held_bytes += ref.size
-            if own is not None:
-                own.holds[""] += 1
-        return memoryview(exporter).cast("B").toreadonly()
+            return self._lease(mapped, ref, sender).toreadonly()
 
     @property
     def held(self) -> tuple[int, int]:
@@ -235,6 +238,19 @@ class Segments:
             return self._dropped.pop(sender, [])
 
     # How
+
+    def _lease(self, mapped: mmap.mmap, ref: SegmentRef, sender: str) -> memoryview:
+        ctypes = importlib.import_module("ctypes")
+        exporter = (ctypes.c_char * ref.size).from_buffer(mapped, ref.offset)
+        lease = _Lease(ref, sender, ctypes.addressof(exporter))
+        key = id(exporter)
+        lease.reference = weakref.ref(exporter, lambda _: self._end(key))
+        self._leases[key] = lease
+        self._held_count += 1
+        self._held_bytes += ref.size
+        if ref.name in self._own:
+            self._own[ref.name].holds[""] += 1
+        return memoryview(exporter).cast("B")
 
     def _let_go(self, reader: str) -> None:
         for own in list(self._own.values()):
@@ -255,7 +271,8 @@ class Segments:
             lease = self._ended.popleft()
             self._held_count -= 1
             self._held_bytes -= lease.size
-            self._dropped[lease.sender].append(lease.name)
+            if lease.sender:
+                self._dropped[lease.sender].append(lease.name)
             own = self._own.get(lease.name)
             if own is not None:
                 self._release(own, "")
@@ -309,9 +326,6 @@ class Segments:
         size = buffer.nbytes
         own = self._take_spare(size)
         try:
-            if own is not None and not (self._directory / own.name).exists():  # removed behind our back
-                self._discard(own)
-                own = None
             if own is None:
                 own = self._make(buffer)
             else:
@@ -332,9 +346,13 @@ class Segments:
                 best = own
                 if own.size == size:
                     break
-        if best is not None:
-            self._spare.remove(best)
-        return best
+        if best is None:
+            return None
+        self._spare.remove(best)
+        if os.path.exists(self._directory / best.name):
+            return best
+        self._discard(best)  # removed behind our back
+        return None
 
     def _make(self, buffer: memoryview) -> _Own | None:
         size = buffer.nbytes

@@ -18,16 +18,14 @@ from typing import Any, Final
 from meshwit.peer.wire.frames import Payload
 
 ENCRYPTED_BYTES: Final = 256 * 1024
-DECRYPTED_BYTES: Final = 128 * 1024
-"""The slices for OpenSSL. Each encrypted one is a call of the system."""
-TURN_S: Final = 0.005
-"""Time for writing in one turn of the loop: beside threads that compute, each call waits for the interpreter's lock."""
+"""Bytes for one call of the system."""
+TURN_S: Final = 0.003
+"""Time for reading or writing in one turn of the loop. Beside threads that compute, each call of OpenSSL waits for the
+interpreter's lock."""
 READ_BYTES_MIN: Final = 16 * 1024
-READ_BYTES_MAX: Final = 2 * 1024 * 1024
+READ_BYTES_MAX: Final = 256 * 1024
 """The buffer for input doubles each time that a read fills it, and is small again after `_SHORT_READS` short ones."""
 _SHORT_READS: Final = 32
-_RECORD_BYTES: Final = 17 * 1024
-"""More than any record of TLS has."""
 
 
 async def start_tls(
@@ -37,7 +35,7 @@ async def start_tls(
 
     Raises TimeoutError, ssl.SSLError and other OSErrors; the socket is closed then.
     """
-    layer = TlsLayer(protocol, context)
+    layer = TlsLayer(protocol, context, sock)
     await asyncio.get_running_loop().create_connection(lambda: layer, sock=sock)
     try:
         async with asyncio.timeout(within_s):
@@ -61,10 +59,12 @@ class TlsLayer(asyncio.BufferedProtocol, asyncio.Transport):
 
     _plain: asyncio.Transport
 
-    def __init__(self, protocol: asyncio.BufferedProtocol, context: ssl.SSLContext) -> None:
+    def __init__(self, protocol: asyncio.BufferedProtocol, context: ssl.SSLContext, sock: socket.socket) -> None:
         self._loop = asyncio.get_running_loop()
         self.shaken: asyncio.Future[OSError | None] = self._loop.create_future()
         self._protocol = protocol
+        self._socket = sock
+        self._reads_on = isinstance(self._loop, asyncio.SelectorEventLoop)  # others have a read of their own under way
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, context.protocol == ssl.PROTOCOL_TLS_SERVER)
         self._input = memoryview(bytearray(READ_BYTES_MIN))
@@ -90,13 +90,10 @@ class TlsLayer(asyncio.BufferedProtocol, asyncio.Transport):
         return self._input
 
     def buffer_updated(self, nbytes: int) -> None:
-        arrived = self._input[:nbytes]
-        self._fit_input(nbytes)
+        until = self._loop.time() + TURN_S
         try:
-            if self._is_up:
-                self._decrypt(arrived)
-            else:
-                self._shake_hands(arrived)
+            while self._take(nbytes) and self._reads_on and self._loop.time() < until:
+                nbytes = self._read_more()
         except ssl.SSLError as error:
             self._error = error
         if self._outgoing.pending and not self._plain.is_closing():
@@ -119,8 +116,24 @@ class TlsLayer(asyncio.BufferedProtocol, asyncio.Transport):
     def resume_writing(self) -> None:
         self._loop.call_soon(self._send)  # the transport is in the middle of its own write
 
-    def _shake_hands(self, arrived: memoryview) -> None:
-        self._incoming.write(arrived)
+    def _take(self, nbytes: int) -> bool:
+        """Works on input; True if it had filled the buffer, and more is welcome."""
+        is_full = nbytes == len(self._input)
+        self._incoming.write(self._input[:nbytes])
+        self._fit_input(nbytes)
+        if not self._is_up:
+            self._shake_hands()
+        if self._is_up:
+            self._decrypt()
+        return is_full and self._plain.is_reading()
+
+    def _read_more(self) -> int:
+        try:
+            return self._socket.recv_into(self._input)
+        except OSError:  # empty, or broken: the transport then meets the end
+            return 0
+
+    def _shake_hands(self) -> None:
         try:
             self._tls.do_handshake()
         except ssl.SSLWantReadError:
@@ -128,26 +141,23 @@ class TlsLayer(asyncio.BufferedProtocol, asyncio.Transport):
         self._is_up = True
         self.shaken.set_result(None)
         self._protocol.connection_made(self)
-        self._decrypt(arrived[:0])
 
-    def _decrypt(self, arrived: memoryview) -> None:
+    def _decrypt(self) -> None:
         """Fills one buffer of the protocol after the other, until no whole record is left."""
         read: Any = self._tls.read
-        protocol, incoming = self._protocol, self._incoming
-        more = True
+        protocol, more = self._protocol, True
+        if self.is_closing():
+            self._incoming.read()
         while more and not self.is_closing():
             room: Any = protocol.get_buffer(-1)
             size = left = len(room)
             count = 1
             try:
                 while left and count:
-                    if incoming.pending < _RECORD_BYTES and arrived:
-                        incoming.write(arrived[:DECRYPTED_BYTES])
-                        arrived = arrived[DECRYPTED_BYTES:]
                     count = read(left, room[-left:])
                     left -= count
             except ssl.SSLWantReadError:
-                more = bool(arrived)
+                more = False
             except ssl.SSLZeroReturnError:
                 count = 0
             finally:

@@ -1,4 +1,4 @@
-"""Segments on a system that refuses to remove mapped files. Windows itself was never run: its refusals are played."""
+"""Segments. Windows, which refuses to remove mapped files, was never run: its refusals are played."""
 
 from __future__ import annotations
 
@@ -29,3 +29,20 @@ def test_a_file_that_is_mapped_elsewhere_is_removed_later(tmp_path, monkeypatch)
             mapped.clear()
     segments.close()
     assert not list(tmp_path.iterdir())
+
+
+def test_a_spare_segment_is_filled_in_place_and_not_given_out_while_it_is_read(tmp_path):
+    own, reader, size = Segments(tmp_path, "own", 1 << 24, 8), Segments(tmp_path, "reader", 1 << 24, 8), 1 << 20
+    assert own.spare_room(size) is None
+    (first,), _ = own.place_all([memoryview(bytes(size))], "reader")
+    assert own.spare_room(size) is None
+    own.freed([first.name], "reader")
+    room = own.spare_room(size - 8)
+    room[:] = b"\7" * (size - 8)
+    (second,), _ = own.place_all([room.toreadonly()], "reader")
+    del room
+    assert (second.name, own.spare_room(size)) == (first.name, None)
+    assert reader.view(second, "own") == b"\7" * (size - 8)
+    own.freed([second.name], "reader")
+    assert own.spare_room(size) is not None
+    assert own.take_dropped("") == []
