@@ -1,4 +1,4 @@
-"""Modules that are imported on first use, so that a peer that never computes a matrix never loads numpy."""
+"""Modules that are imported on first use, so that a command or worker process loads only what its job needs."""
 
 from __future__ import annotations
 

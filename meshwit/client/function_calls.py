@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple
 from meshwit.blob import Blob
 from meshwit.peer.blobs.store import BlobStore
 from meshwit.plugins.by_value import dumps_by_value
-from meshwit.plugins.mapped_arrays import REDUCERS
+from meshwit.plugins.mapped_arrays import reducers
 from meshwit.plugins.python import pickled
 
 INLINE_BYTES_MAX: Final = 64 * 1024
@@ -72,11 +72,11 @@ def _kept(buffers: list[memoryview]) -> list[memoryview]:
 def _dumps(value: object, protocol: int = 5, buffer_callback: Callable[[Any], object] | None = None) -> bytes:
     file = io.BytesIO()
     pickler = pickle.Pickler(file, protocol, buffer_callback=buffer_callback)
-    pickler.dispatch_table = {**copyreg.dispatch_table, **REDUCERS}  # a plain dict: any other mapping is slow
+    pickler.dispatch_table = {**copyreg.dispatch_table, **reducers()}  # a plain dict: any other mapping is slow
     pickler.dump(value)
     return file.getvalue()
 
 
 def dumps_with_files(value: object, protocol: int = 5, buffer_callback: Callable[[Any], object] | None = None) -> bytes:
     """Pickle by value, and mapped arrays by their files. Raises the errors of pickling."""
-    return dumps_by_value(value, protocol, buffer_callback, tuple(REDUCERS.items()))
+    return dumps_by_value(value, protocol, buffer_callback, tuple(reducers().items()))

@@ -12,13 +12,17 @@ import shutil
 import threading
 from collections import OrderedDict
 from collections.abc import Sequence
-from typing import Any, Final, NamedTuple
-
-import numpy as np
-from numpy.typing import NDArray
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from meshwit.blob import Blob
+from meshwit.lazy import lazy_module
 from meshwit.peer.blobs.store import BlobStore
+
+if TYPE_CHECKING:
+    import numpy as np
+    from numpy.typing import NDArray
+else:
+    np = lazy_module("numpy")
 
 SHARED_BYTES_MIN: Final = 1024 * 1024
 ALONE_BYTES_MAX: Final = 64 * 1024 * 1024

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 import msgspec
+import numpy  # noqa: F401  (loaded on first use, it would hold the loop of a running peer)
 
 from meshwit.gossip.members import NEVER, KnownMember, MemberState
 from meshwit.ids import PeerId, short

@@ -8,9 +8,14 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
-import numpy as np
+from meshwit.lazy import lazy_module
+
+if TYPE_CHECKING:
+    import numpy as np
+else:
+    np = lazy_module("numpy")
 
 PROGRAM_FILE: Final = "meshwit.program_file"
 """The audit event; its argument is the path."""
@@ -43,5 +48,7 @@ def reopened(
     return np.ndarray(shape, dtype, whole, start, strides)
 
 
-REDUCERS: Final[dict[type, Callable[[Any], Any]]] = {np.memmap: reduced}
-"""For the `dispatch_table` of a pickler."""
+def reducers() -> dict[type, Callable[[Any], Any]]:
+    """For the `dispatch_table` of a pickler. A program that has not loaded numpy has no such arrays."""
+    memmap = getattr(sys.modules.get("numpy"), "memmap", None)
+    return {} if memmap is None else {memmap: reduced}

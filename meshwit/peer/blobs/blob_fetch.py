@@ -15,10 +15,10 @@ usable sources with the same manifest, without first holders.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-
-import numpy as np
+from typing import TYPE_CHECKING
 
 from meshwit.ids import PeerId
+from meshwit.lazy import lazy_module
 from meshwit.peer.blobs import effects as do
 from meshwit.peer.blobs.chunk_picker import ChunkPicker
 from meshwit.peer.blobs.chunk_sources import ChunkSource, FetchSources, Mask, is_consistent
@@ -27,6 +27,11 @@ from meshwit.peer.blobs.manifest import FetchRandom, Manifest, chunk_count
 from meshwit.peer.blobs.manifest_fetch import FalseManifestError, ManifestFetch
 from meshwit.peer.blobs.messages import Chunk, Denial, HasChunks, Hashes, WantChunks
 from meshwit.peer.blobs.settings import BlobSettings
+
+if TYPE_CHECKING:
+    import numpy as np
+else:
+    np = lazy_module("numpy")
 
 UNASKED = "sent chunks of a blob that were not requested"
 WHOLE_AGAIN = 4

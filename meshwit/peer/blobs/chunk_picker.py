@@ -4,16 +4,21 @@ Core."""
 from __future__ import annotations
 
 from collections.abc import Iterable
-
-import numpy as np
-import numpy.typing as npt
+from typing import TYPE_CHECKING, TypeAlias
 
 from meshwit.ids import PeerId
+from meshwit.lazy import lazy_module
 from meshwit.peer.blobs.chunk_sources import ChunkSource, Mask
 from meshwit.peer.blobs.manifest import FetchRandom
 from meshwit.peer.blobs.settings import BlobSettings
 
-Chunks = npt.NDArray[np.intp]
+if TYPE_CHECKING:
+    import numpy as np
+    import numpy.typing as npt
+else:
+    np = lazy_module("numpy")
+
+Chunks: TypeAlias = "npt.NDArray[np.intp]"
 
 
 class ChunkPicker:

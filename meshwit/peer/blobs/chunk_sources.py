@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final
-
-import numpy as np
-import numpy.typing as npt
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 from meshwit.ids import PeerId, short
+from meshwit.lazy import lazy_module
 from meshwit.peer.blobs.effects import Effect, SendBlobMessage
 from meshwit.peer.blobs.messages import HASH_BYTES, AskBlob, HasChunks
 from meshwit.peer.blobs.settings import BlobSettings
 
-Mask = npt.NDArray[np.bool_]
+if TYPE_CHECKING:
+    import numpy as np
+    import numpy.typing as npt
+else:
+    np = lazy_module("numpy")
+
+Mask: TypeAlias = "npt.NDArray[np.bool_]"
 GAIN: Final = 0.25
 """Weight of the newest latency in the smoothed one."""
 

@@ -12,11 +12,10 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final, assert_never
-
-import numpy as np
+from typing import TYPE_CHECKING, Final, assert_never
 
 from meshwit.ids import PeerId, id_text
+from meshwit.lazy import lazy_module
 from meshwit.peer.blobs.blob_fetch import UNASKED, BlobFetch
 from meshwit.peer.blobs.effects import (
     Effect,
@@ -47,6 +46,11 @@ from meshwit.peer.blobs.messages import (
 )
 from meshwit.peer.blobs.settings import BlobSettings
 from meshwit.peer.blobs.uploads import BUSY_MS, FEW_CHUNKS, Uploads
+
+if TYPE_CHECKING:
+    import numpy as np
+else:
+    np = lazy_module("numpy")
 
 TICK_S: Final = 0.1
 LOOK_UP_ANSWER_S: Final = 1.0

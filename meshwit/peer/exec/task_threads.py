@@ -12,6 +12,7 @@ import sys
 from collections.abc import Callable
 from typing import Any, Final
 
+from meshwit.bench.cores import usable_cores
 from meshwit.lazy import lazy_module
 
 threadpoolctl = lazy_module("threadpoolctl")
@@ -28,6 +29,7 @@ class TaskThreads:
     def __init__(self) -> None:
         self._cores = 0
         self._limits: Any = None
+        self._was_limited = False
         self.variables: dict[str, str] = {}
         """Environment variables that are set for libraries which are loaded later."""
 
@@ -58,10 +60,11 @@ class TaskThreads:
         if cores and not wanted:
             self.variables = dict.fromkeys(_VARIABLES, str(cores))
             os.environ.update(self.variables)
-        if cores:
+            self._was_limited = True
+        if cores or self._was_limited:  # a library that was loaded under a limit takes it for its own default
             if "numpy" in sys.modules:  # waits for another thread that may be loading its library just now
                 importlib.import_module("numpy")
-            self._limits = threadpoolctl.threadpool_limits(max([1, *wanted]) if wanted else cores)
+            self._limits = threadpoolctl.threadpool_limits(max([1, *wanted]) if wanted else cores or usable_cores())
 
 
 THREADS: Final = TaskThreads()

@@ -6,12 +6,11 @@ import contextlib
 import struct
 import zlib
 from collections.abc import Collection, Container, Iterable, Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
-import numpy as np
-import numpy.typing as npt
 
+from meshwit.lazy import lazy_module
 from meshwit.peer.protocol.timeline import (
     DONE,
     FAILED,
@@ -23,6 +22,12 @@ from meshwit.peer.protocol.timeline import (
     TimelineWindow,
     timeline_view,
 )
+
+if TYPE_CHECKING:
+    import numpy as np
+    import numpy.typing as npt
+else:
+    np = lazy_module("numpy")
 
 NEWS_S: Final = 5.0
 SHORT_S: Final = 0.02
@@ -96,7 +101,7 @@ class Timeline:
         times = (min(int(begin * 1000), _TIME_MAX), min(round(length * 1000), _TIME_MAX))
         number = self._activities.setdefault(activity, len(self._activities)) & 0xFFFF
         self._rows += _PACKED.pack(*times, item & _TIME_MAX, count, lane, number, kind)
-        if len(self._rows) > ROWS_MAX * ROW.itemsize:
+        if len(self._rows) > ROWS_MAX * _PACKED.size:
             self._rows = bytearray(_coarser(self._bars(), ROWS_MAX // 2).tobytes())
             self._told = self._told[0], len(self._rows)
 
@@ -157,7 +162,9 @@ class Timeline:
 
     def record(self) -> TimelineRecord:
         """The timeline to be kept, coarser if it is long."""
-        return self._about(max(self._ends, default=0.0), zlib.compress(_coarser(self._bars(), KEPT_ROWS_MAX).tobytes()))
+        is_long = len(self._rows) > KEPT_ROWS_MAX * _PACKED.size
+        rows = _coarser(self._bars(), KEPT_ROWS_MAX).tobytes() if is_long else self._rows
+        return self._about(max(self._ends, default=0.0), zlib.compress(rows))
 
 
 def _packed(bars: npt.NDArray[np.void]) -> bytes:
@@ -165,12 +172,12 @@ def _packed(bars: npt.NDArray[np.void]) -> bytes:
     bars = bars[np.lexsort((bars["begin"], bars["lane"]))]
     bars["begin"][1:] -= bars["begin"][:-1] + bars["length"][:-1]
     bars["item"][1:] -= bars["item"][:-1].copy()
-    return zlib.compress(bars.view(np.uint8).reshape(-1, ROW.itemsize).T.tobytes(), 9)
+    return zlib.compress(bars.view(np.uint8).reshape(-1, _PACKED.size).T.tobytes(), 9)
 
 
 def _unpacked(data: bytes) -> npt.NDArray[np.void]:
     """The bars that `_packed` was given, in its order. Raises ValueError and zlib.error."""
-    columns = np.frombuffer(zlib.decompress(data), np.uint8).reshape(ROW.itemsize, -1)
+    columns = np.frombuffer(zlib.decompress(data), np.uint8).reshape(_PACKED.size, -1)
     bars = columns.T.copy().reshape(-1).view(ROW)
     bars["item"] = np.cumsum(bars["item"], dtype=np.uint32)
     bars["begin"] = np.cumsum(bars["begin"], dtype=np.uint32)

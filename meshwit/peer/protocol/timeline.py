@@ -7,11 +7,17 @@ lane was, in cells, with all that went wrong as bars besides. Times are those of
 from __future__ import annotations
 
 import zlib
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
-import numpy as np
-import numpy.typing as npt
+
+from meshwit.lazy import lazy_module
+
+if TYPE_CHECKING:
+    import numpy as np
+    import numpy.typing as npt
+else:
+    np = lazy_module("numpy")
 
 BARS_MAX: Final = 5_000
 """Bars in one view. More could not be told apart on a screen, and would take long to draw."""
@@ -20,11 +26,11 @@ DONE: Final = 0
 FAILED: Final = 1
 SURPLUS: Final = 2
 """Another attempt at the item was the first to end."""
-ROW: Final = np.dtype(
-    [("begin", "<u4"), ("length", "<u4"), ("item", "<u4"), ("count", "<u4"), ("lane", "<u2"), ("activity", "<u2"),
-     ("kind", "u1")]
-)  # fmt: skip
-"""One bar: times in milliseconds since the job started, and `count` items that ran one after another."""
+ROW: Final = [
+    ("begin", "<u4"), ("length", "<u4"), ("item", "<u4"), ("count", "<u4"), ("lane", "<u2"), ("activity", "<u2"),
+    ("kind", "u1"),
+]  # fmt: skip
+"""One bar, as a dtype: times in milliseconds since the job started, and `count` items that ran one after another."""
 
 
 class TimelineLane(msgspec.Struct, frozen=True):

@@ -9,17 +9,23 @@ from __future__ import annotations
 
 from bisect import bisect_left, insort
 from collections.abc import Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING
 
 import msgspec
-import numpy as np
-import numpy.typing as npt
 
 from meshwit.ids import PeerId
+from meshwit.lazy import lazy_module
 from meshwit.peer.sched.config import SchedulerConfig
 from meshwit.peer.sched.forecast import Forecast
 from meshwit.peer.sched.ledger import Holder
 from meshwit.peer.sched.pending import Pending
 from meshwit.peer.sched.rate_model import RateModel
+
+if TYPE_CHECKING:
+    import numpy as np
+    import numpy.typing as npt
+else:
+    np = lazy_module("numpy")
 
 
 class DataLocality(msgspec.Struct, frozen=True):

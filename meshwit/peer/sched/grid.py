@@ -18,12 +18,10 @@ from anybody who was given it.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence, Set
-from typing import Final, Literal
-
-import numpy as np
-import numpy.typing as npt
+from typing import TYPE_CHECKING, Final, Literal
 
 from meshwit.ids import PeerId
+from meshwit.lazy import lazy_module
 from meshwit.peer.sched.assignment_reasons import reasons
 from meshwit.peer.sched.batch_assignment import BatchAssignment
 from meshwit.peer.sched.batch_choice import BatchChoice
@@ -38,6 +36,12 @@ from meshwit.peer.sched.locality_choice import LocalityChoice, near_opening
 from meshwit.peer.sched.pending import Pending
 from meshwit.peer.sched.rate_model import ObservedPace, RateModel, RatePrior
 from meshwit.peer.sched.stragglers import Stragglers
+
+if TYPE_CHECKING:
+    import numpy as np
+    import numpy.typing as npt
+else:
+    np = lazy_module("numpy")
 
 Strategy = Literal["Balanced", "Queued", "Adaptive"]
 STRATEGIES: Final = ("Balanced", "Queued", "Adaptive")

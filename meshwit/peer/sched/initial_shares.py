@@ -7,13 +7,17 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Iterator, Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-import numpy as np
-
+from meshwit.lazy import lazy_module
 from meshwit.peer.sched.effects import Share
 from meshwit.peer.sched.forecast import Forecast
 from meshwit.peer.sched.ledger import Holder
+
+if TYPE_CHECKING:
+    import numpy as np
+else:
+    np = lazy_module("numpy")
 
 _EXACT_PLAN_MAX: Final = 200_000
 
