@@ -8,8 +8,10 @@ outcomes in parts.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import sys
+import weakref
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
@@ -230,7 +232,16 @@ class WorkerPool:
 
     def spare_room(self, size: int) -> memoryview | None:
         """Memory that an earlier item has left, from which a buffer reaches a worker process without a copy."""
-        return self._segments.spare_room(size)
+        room = self._segments.spare_room(size)
+        if room is not None:
+            weakref.finalize(room.obj, self._room_left).atexit = False
+        return room
+
+    def _room_left(self) -> None:
+        """Called by the garbage collector, in any thread. The step may have ended before."""
+        if not self._outbox.programs:
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                self._loop.call_soon_threadsafe(self._segments.trim)
 
     def wants_more(self) -> int:
         """Number of further batches that would run or be prefetched at once."""

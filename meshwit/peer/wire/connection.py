@@ -9,7 +9,6 @@ chunk.
 from __future__ import annotations
 
 import asyncio
-import math
 from collections import deque
 from collections.abc import Callable
 from typing import Any, Final, Protocol
@@ -100,6 +99,7 @@ class Connection(asyncio.BufferedProtocol):
         self._transport: asyncio.Transport | None = None
         self._queue: deque[Payload] = deque()
         self._queued = 0
+        self._written = 0
         self._flushing = False
         self._paused = False
         self._finishing = False
@@ -151,11 +151,9 @@ class Connection(asyncio.BufferedProtocol):
 
     def pause_writing(self) -> None:
         self._paused = True
-        self._watch_output(math.inf)
 
     def resume_writing(self) -> None:
         self._paused = False
-        self._cancel("stalled")
         self._flush_soon()
 
     # --- output ------------------------------------------------------------------------------------------------
@@ -239,6 +237,8 @@ class Connection(asyncio.BufferedProtocol):
             transport.writelines(self._next_write())
             if self._queue and not self._paused:
                 self._flush_soon()
+            if "stalled" not in self._timers:
+                self._watch_output()
         if self._waiters and self._queued <= self._settings.output_bytes_max // 2:
             self._wake()
         if self._finishing and not self._queue and not transport.is_closing():
@@ -257,16 +257,19 @@ class Connection(asyncio.BufferedProtocol):
             parts.append(part)
             size += len(part)
         self._queued -= size
+        self._written += size
         return parts
 
-    def _watch_output(self, unsent_before: float) -> None:
-        """Ends the connection unless the transport has sent something since the last look."""
+    def _watch_output(self, sent_before: int = -1) -> None:
+        """Ends the connection if the transport holds output, and has sent nothing since the last look."""
         assert self._transport is not None
-        unsent = self._transport.get_write_buffer_size()
-        if unsent < unsent_before:
-            self._timer("stalled", self._settings.stalled_s, lambda: self._watch_output(unsent))
+        unsent, stalled_s = self._transport.get_write_buffer_size(), self._settings.stalled_s
+        if not unsent:
+            self._cancel("stalled")
+        elif (sent := max(0, self._written - unsent)) > sent_before:
+            self._timer("stalled", stalled_s, lambda: self._watch_output(sent))
         else:
-            self.fail(LinkEnd("timeout", f"it accepted no data for {self._settings.stalled_s:g} s", local=True))
+            self.fail(LinkEnd("timeout", f"it accepted no data for {stalled_s:g} s", local=True))
 
     # --- input -------------------------------------------------------------------------------------------------
 
@@ -327,6 +330,7 @@ class Connection(asyncio.BufferedProtocol):
             if self.end is not None:
                 return
         self.end = end
+        self.parser.drop_target()
         self._cancel("stalled")
         self._cancel("rate")
         self._queue.clear()

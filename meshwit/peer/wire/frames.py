@@ -142,6 +142,10 @@ class FrameParser:
             self._at = self._end
         return self._target is not None
 
+    def drop_target(self) -> None:
+        """Releases the memory of a frame that will never be complete."""
+        self._target = None
+
     def _missing(self) -> int:
         """Bytes that the next frame lacks; 0 unless its header is here and allowed."""
         if self._end - self._at < HEADER_BYTES or self.only is not None:

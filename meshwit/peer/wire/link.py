@@ -194,7 +194,11 @@ class Link:
 
     def _find_target(self, connection: Connection, channel: int, begun: memoryview, missing: int) -> FrameTarget | None:
         finder = self._finders.get(channel)
-        return None if finder is None or connection in self._over_received else finder(self, begun, missing)
+        try:
+            return None if finder is None or connection in self._over_received else finder(self, begun, missing)
+        except Exception:
+            _LOG.exception("a handler of channel %d failed", channel)
+            return None
 
     def replace(self) -> None:
         """Ends the link because the peer, which lost it or was restarted, has made a new one."""

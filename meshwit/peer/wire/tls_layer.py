@@ -75,7 +75,8 @@ class TlsLayer(asyncio.BufferedProtocol, asyncio.Transport):
         self._paused = False
         self._is_up = False
         self._closing = False
-        self._has_ended = False
+        self._input_ended = self._output_ended = self._is_lost = False
+        self._sending: asyncio.Handle | None = None
         self._error: OSError | None = None
 
     # --- as the protocol of the socket ---------------------------------------------------------------------------
@@ -101,11 +102,17 @@ class TlsLayer(asyncio.BufferedProtocol, asyncio.Transport):
         if self._error is not None:
             self.abort()
 
-    def eof_received(self) -> None:
+    def eof_received(self) -> bool:
+        """Closes, after all that was written."""
+        self._input_ended = True
         if self._is_up:
             self._protocol.eof_received()
+            self._closing = True
+            self._send_soon()
+        return self._is_up
 
     def connection_lost(self, exc: Exception | None) -> None:
+        self._is_lost = True
         self._waiting.clear()
         if self._is_up:
             self._protocol.connection_lost(self._error or exc)
@@ -114,7 +121,7 @@ class TlsLayer(asyncio.BufferedProtocol, asyncio.Transport):
             self.shaken.set_result(self._error or broken)
 
     def resume_writing(self) -> None:
-        self._loop.call_soon(self._send)  # the transport is in the middle of its own write
+        self._send_soon()  # the transport is in the middle of its own write
 
     def _take(self, nbytes: int) -> bool:
         """Works on input; True if it had filled the buffer, and more is welcome."""
@@ -164,9 +171,7 @@ class TlsLayer(asyncio.BufferedProtocol, asyncio.Transport):
                 if left < size:
                     protocol.buffer_updated(size - left)
             if not count:  # the other end has closed
-                protocol.eof_received()
-                self.close()
-                self._plain.close()
+                self.eof_received()
 
     def _fit_input(self, nbytes: int) -> None:
         size = len(self._input)
@@ -187,16 +192,20 @@ class TlsLayer(asyncio.BufferedProtocol, asyncio.Transport):
             for part in filter(None, list_of_data):
                 self._waiting.append(part)
                 self._waiting_bytes += len(part)
-            self._send()
+            if self._sending is None:
+                self._send()
+            else:
+                self._regulate()
 
     def close(self) -> None:
         if not self.is_closing():
             self._closing = True
             self._plain.resume_reading()
-            self._send()
+            self._send_soon()
 
     def abort(self) -> None:
-        self._plain.abort()
+        if not self._is_lost:
+            self._plain.abort()
 
     def is_closing(self) -> bool:
         return self._closing or self._plain.is_closing()
@@ -216,19 +225,28 @@ class TlsLayer(asyncio.BufferedProtocol, asyncio.Transport):
     def get_extra_info(self, name: str, default: Any = None) -> Any:
         return self._tls if name == "ssl_object" else self._plain.get_extra_info(name, default)
 
+    def _send_soon(self) -> None:
+        if self._sending is None:
+            self._sending = self._loop.call_soon(self._send)
+
     def _send(self) -> None:
         """Encrypts no more than the socket takes, and one slice."""
+        self._sending = None
         plain, until = self._plain, self._loop.time() + TURN_S
         while self._waiting and not plain.get_write_buffer_size() and not plain.is_closing():
             plain.write(self._next_records())
             if self._waiting and self._loop.time() > until:
-                self._loop.call_soon(self._send)
+                self._send_soon()
                 break
         if plain.is_closing():
             return
         if self._closing:
             self._end_output()
-        elif self._paused != (self.get_write_buffer_size() > self._unsent_max):
+        else:
+            self._regulate()
+
+    def _regulate(self) -> None:
+        if self._paused != (self.get_write_buffer_size() > self._unsent_max):
             self._paused = not self._paused
             (self._protocol.pause_writing if self._paused else self._protocol.resume_writing)()
 
@@ -246,12 +264,15 @@ class TlsLayer(asyncio.BufferedProtocol, asyncio.Transport):
 
     def _end_output(self) -> None:
         """Tells the other end that no more comes, once all is encrypted."""
-        if self._waiting or self._has_ended:
+        if self._waiting:
             return
-        self._has_ended = True
-        self._incoming.read()
-        with contextlib.suppress(ssl.SSLError):  # it asks for the other end's notice, which nobody waits for
-            self._tls.unwrap()
-        self._plain.write(self._outgoing.read())
-        with contextlib.suppress(OSError):
-            self._plain.write_eof()
+        if not self._output_ended:
+            self._output_ended = True
+            self._incoming.read()
+            with contextlib.suppress(ssl.SSLError):  # it asks for the other end's notice, which nobody waits for
+                self._tls.unwrap()
+            self._plain.write(self._outgoing.read())
+            with contextlib.suppress(OSError):
+                self._plain.write_eof()
+        if self._input_ended:
+            self._plain.close()

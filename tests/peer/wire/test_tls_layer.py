@@ -129,11 +129,40 @@ def test_two_ends_that_close_at_once_wait_for_no_limit(server):
     asyncio.run(main())
 
 
-def test_a_slow_reader_keeps_its_connection_and_one_that_stops_loses_it(server):
+def test_output_leaves_although_the_other_end_has_closed_its_own(server):
+    async def main():
+        reader, sent = Reader(close_s=60), [bytes(1_000_000)]
+        with await beside_blocking(reader, server, 32 * 1024) as line:
+            for payload in sent:
+                reader.connection.send(Channel.JOB, payload)
+            reader.connection.finish()
+            socket.socket.shutdown(line, socket.SHUT_WR)
+            assert await asyncio.to_thread(b"".join, iter(line.recv, b"")) == framed(sent)
+            await reader.connection.closed()
+        reader.connection.abort()
+
+    asyncio.run(main())
+
+
+def test_a_frame_that_breaks_off_releases_its_target(server):
+    async def main():
+        reader = Reader()
+        reader.parts, reader.connection.find_target = [], reader.divert
+        with await beside_blocking(reader, server) as line:
+            line.sendall(framed([bytes(900_000)])[:30_000])
+        await reader.ended
+        reader.frames[0].clear()  # refused while there is a view of it
+        assert 0 < sum(reader.parts) < 30_000
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("megabytes", [1, 7])
+def test_a_slow_reader_keeps_its_connection_and_one_that_stops_loses_it(server, megabytes):
     async def main():
         reader = Reader(stalled_s=1.5)
         with await beside_blocking(reader, server, 32 * 1024) as line:
-            for _ in range(7):
+            for _ in range(megabytes):
                 reader.connection.send(Channel.JOB, bytes(1_000_000))
             for _ in range(40):
                 await asyncio.to_thread(line.recv, 16 * 1024)
