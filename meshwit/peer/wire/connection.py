@@ -31,6 +31,8 @@ WRITE_BYTES: Final = 2 * 1024 * 1024
 """Bytes of one write, and bytes that the transport may hold before it gets the next."""
 _JOINED_BYTES: Final = 64 * 1024
 """Payloads are joined up to this size: each part of a write becomes a record of TLS or more."""
+_HANDLING_S: Final = 0.01
+"""Time in the handlers of frames after which the rest of the loop gets a turn."""
 _BURST_S: Final = 1.0
 """Seconds of input above the allowed rate before reading pauses."""
 
@@ -106,6 +108,7 @@ class Connection(asyncio.BufferedProtocol):
         self._holds = 0
         self._delivering = False
         self._input_due = 0.0
+        self._handled_s = 0.0
         self._timers: dict[str, asyncio.TimerHandle] = {}
         self._waiters: list[asyncio.Future[None]] = []
 
@@ -287,7 +290,7 @@ class Connection(asyncio.BufferedProtocol):
             if self._holds == 0 and self._transport is not None and not self._transport.is_closing():
                 self._transport.resume_reading()
 
-    def _deliver(self) -> None:
+    def _deliver(self, *, is_last: bool = False) -> None:
         if self._delivering:
             return
         self._delivering = True
@@ -299,7 +302,12 @@ class Connection(asyncio.BufferedProtocol):
                         self.traffic.messages_in += 1
                     break
                 self.traffic.messages_in += 1
+                began = self._loop.time()
                 self.owner.frame_received(self, *frame)
+                self._handled_s += self._loop.time() - began
+                if self._handled_s > _HANDLING_S and not is_last:
+                    self._handled_s = 0.0
+                    self._rest(0.0)
         except WireFrameError as error:
             self.fail(LinkEnd("protocol", str(error), local=True))
         finally:
@@ -310,9 +318,13 @@ class Connection(asyncio.BufferedProtocol):
         settings, now = self._settings, self._loop.time()
         cost_s = size / settings.input_bytes_per_s + messages / settings.input_messages_per_s
         self._input_due = max(self._input_due, now - _BURST_S) + cost_s
-        if self._input_due > now and "rate" not in self._timers and self.end is None:
+        if self._input_due > now:
+            self._rest(self._input_due - now)
+
+    def _rest(self, seconds: float) -> None:
+        if "rate" not in self._timers and self.end is None:
             self.hold()
-            self._timer("rate", self._input_due - now, self._rested)
+            self._timer("rate", seconds, self._rested)
 
     def _rested(self) -> None:
         self._timers.pop("rate", None)
@@ -326,7 +338,7 @@ class Connection(asyncio.BufferedProtocol):
         if "rate" in self._timers and not end.local and self._holds == 1:
             self._cancel("rate")
             self._holds = 0
-            self._deliver()
+            self._deliver(is_last=True)
             if self.end is not None:
                 return
         self.end = end

@@ -4,6 +4,7 @@ import asyncio
 import random
 import socket
 import ssl
+import time
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
@@ -197,5 +198,30 @@ def test_a_failed_handshake_raises_and_closes_the_socket(answer, error):
                 await start_tls(Reader().connection, one, tls.client_context(), 0.2 if answer == b"" else 30)
             await asyncio.sleep(0)
             assert one.fileno() == -1
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("closes", [False, True])
+def test_slow_handlers_leave_turns_to_others_and_lose_no_frame(server, closes):
+    class Slow(Reader):
+        def frame_received(self, connection, channel, payload):
+            super().frame_received(connection, channel, payload)
+            time.sleep(0.004)
+
+    async def main():
+        reader, sent, seen = Slow(), [bytes([number]) for number in range(30)], set()
+        with await beside_blocking(reader, server) as line:
+            line.sendall(framed(sent))
+            if closes:
+                line.setblocking(False)
+                with pytest.raises(ssl.SSLWantReadError):
+                    line.unwrap()
+            while len(reader.frames) < len(sent) and not reader.ended.done():
+                seen.add(len(reader.frames))
+                await asyncio.sleep(0)
+        assert reader.frames == sent
+        assert closes or len(seen) >= 10
+        await reader.ended
 
     asyncio.run(main())
