@@ -99,12 +99,17 @@ class ProgramMoment:
 
 @dataclass(slots=True)
 class CallSeries:
-    """Calls that all find their function and the program as the first did: those of a `map`, or a single one."""
+    """Calls that all find their function and the program as the first did: those of a `map`, or a single one.
+
+    Attributes:
+        copies: large arrays of the next calls are copied too, since they may change before the calls leave.
+    """
 
     function: Callable[..., Any]
     needs: StreamNeeds
     moment: ProgramMoment = field(default_factory=ProgramMoment)
     packed: PackedFunction | None = None
+    copies: bool = False
 
 
 class CallStreams:
@@ -185,6 +190,8 @@ class CallStreams:
         found = [self._packed(function, packed, call, always_code=form is BY_VALUE) for call in calls]
         if stream.takes_blobs:
             self._arrays.share([each[1] for each in found if isinstance(each, tuple)])
+        for buffers in (each[1] for each in found if series.copies and isinstance(each, tuple)):
+            buffers[:] = [each if isinstance(each, Blob) else memoryview(bytes(each)) for each in buffers]
         if len(found) == 1 and isinstance(found[0], tuple) and not places and stream.shortcut is not None:
             return [stream.shortcut.submit(found[0]) or stream.submit(found[0])]
         good = [at for at, each in enumerate(found) if isinstance(each, tuple)]

@@ -168,7 +168,9 @@ class Executor(FuturesExecutor):
         sizes = [len(each) for each in iterables if isinstance(each, Sized)]
         series = self._series(fn)
 
-        def submit(calls: FlatCalls, first: int) -> list[Future[Any]]:
+        def submit(calls: FlatCalls, first: int, may_change: bool) -> list[Future[Any]]:
+            if isinstance(series, CallSeries):
+                series.copies = may_change
             return self._submit(series, [(each, {}) for each in calls], range(first, first + len(calls)))
 
         def submit_group(calls: FlatCalls, first: int) -> CallGroup | None:

@@ -27,7 +27,7 @@ SHORT_S: Final = 0.001
 GROUP_S: Final = 0.01
 """Work of a group. Lower: tasks cost more than their calls; higher: slots end unevenly."""
 
-Submit: TypeAlias = Callable[[FlatCalls, int], list[Future[Any]]]
+Submit: TypeAlias = Callable[[FlatCalls, int, bool], list[Future[Any]]]
 SubmitGroup: TypeAlias = Callable[[FlatCalls, int], CallGroup | None]
 
 
@@ -37,7 +37,7 @@ class MapRun:
     Args:
         inputs: one for each argument of the calls.
         is_sized: they are known to end.
-        submit: runs calls, of which the first has that place.
+        submit: runs calls, of which the first has that place; with True their arguments may change right afterwards.
         submit_group: runs them as a group, if they can be one.
 
     Attributes:
@@ -138,10 +138,10 @@ class MapRun:
             some = self._next(int(min(count, self._group or CHUNK_MAX)))
             self.more = bool(some)
             if some:
-                group = self._submit_group(some, self._submitted) if self._group else None
+                group = self._submit_group(some, self._submitted) if self._group and not self._may_reuse else None
                 if self._group and group is None:
                     self._end_groups()
-                for each in self._submit(some, self._submitted) if group is None else [group]:
+                for each in self._submit(some, self._submitted, self._may_reuse) if group is None else [group]:
                     self._ahead.append(each)
                     if self._progress is not None:
                         each.add_done_callback(self._progress.ended)

@@ -52,7 +52,7 @@ def open_stream(client: ControlClient, asked: OpenStream, codec: Codec) -> Strea
         answer = job_client.answer(connection, asked)
         if not isinstance(answer, Accepted):
             raise job_client.refused(answer)
-        stream = RemoteStream(connection, codec, answer.slots)
+        stream = RemoteStream(connection, codec, answer.slots, answer.bytes_max)
         stream.takes_blobs = answer.takes_blobs
         return stream
     except BaseException:
@@ -63,13 +63,16 @@ def open_stream(client: ControlClient, asked: OpenStream, codec: Codec) -> Strea
 class RemoteStream(Stream):
     """A stream over one connection to the peer that leads it."""
 
-    def __init__(self, connection: WebSocket, codec: Codec, slots: int) -> None:
+    def __init__(
+        self, connection: WebSocket, codec: Codec, slots: int, bytes_max: int = UNACKNOWLEDGED_BYTES_MAX
+    ) -> None:
         super().__init__(slots)
         self._connection = connection
         self._codec = codec
         self._signal = threading.Event()
         self._sizes: dict[int, int] = {}
         self._bytes_out = 0
+        self._bytes_max = bytes_max
         self._item_bytes = _ROOM
         for work in (self._write, self._read):
             threading.Thread(target=work, name="meshwit stream", daemon=True).start()
@@ -89,7 +92,7 @@ class RemoteStream(Stream):
                 if self._cancelled:
                     self._connection.send(encode(Cancel()))
                     return
-                while self._bytes_out <= UNACKNOWLEDGED_BYTES_MAX:
+                while self._has_room():
                     entries = self._take(max(1, min(ITEMS_MAX, ITEMS_BYTES // self._item_bytes)))
                     if not entries:
                         break
@@ -101,6 +104,11 @@ class RemoteStream(Stream):
                     self._connection.send(encode(CloseStream()))
                     return
 
+    def _has_room(self) -> bool:
+        """Large items take more than the usual bytes only until each slot has one to run and one that waits."""
+        slots_wait = len(self._sizes) < 2 * self.slots
+        return self._bytes_out <= (self._bytes_max if slots_wait else UNACKNOWLEDGED_BYTES_MAX)
+
     def _send(self, entries: list[Entry]) -> None:
         try:
             header, buffers = self._codec.encode([entry.item for entry in entries])
@@ -111,8 +119,11 @@ class RemoteStream(Stream):
             if len(entries) == 1:
                 self._reject(entries[0], reason)
                 return
-            for entry in entries:
-                self._send([entry])
+            rest = entries[::-1]
+            while rest and self._has_room():
+                self._send([rest.pop()])
+            for entry in rest:
+                self.returned(entry)
             return
         item_bytes = size // max(1, len(entries))
         self._item_bytes = max(1, item_bytes)

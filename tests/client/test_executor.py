@@ -158,6 +158,16 @@ def test_a_task_that_fits_nowhere_is_refused_with_the_reason(executor):
         executor.options(memory="900TiB").submit(math.sqrt, 4).result(PATIENCE_S)
 
 
+def test_a_generator_may_fill_one_large_array_again_and_again(executor):
+    def frames():
+        frame = numpy.empty(300_000)
+        for number in range(16):
+            frame[:] = number
+            yield frame
+
+    assert list(executor.map(numpy.max, frames())) == list(range(16))
+
+
 def test_an_array_for_many_calls_crosses_once_and_as_it_is_each_time(executor, session):
     array = numpy.ones(500_000)
     store = session._ready.result().blobs.folder

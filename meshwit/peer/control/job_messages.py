@@ -33,7 +33,7 @@ TEXT_CHARS: Final = 200
 RETURNED: Final = "returned"
 """Name of the values of `Return`, where results are requested by name."""
 UNACKNOWLEDGED_BYTES_MAX: Final = 64 * 1024 * 1024
-"""Limit for the items of a stream without an outcome; one message may exceed it."""
+"""Limit for the items of a stream without an outcome, unless the peer accepts more; one message may exceed it."""
 
 Refusal = Literal["peer", "script", "parameter"]
 
@@ -130,7 +130,7 @@ class OpenStream(msgspec.Struct, frozen=True, kw_only=True, tag="open_stream"):
 class Items(msgspec.Struct, frozen=True, tag="items"):
     """A list of items, encoded; their numbers start at `first` and continue over all messages.
 
-    While more than `UNACKNOWLEDGED_BYTES_MAX` bytes of items have no outcome, no more may be sent. `direct` counts the
+    While more than `Accepted.bytes_max` bytes of items have no outcome, no more may be sent. `direct` counts the
     calls that tasks of the stream have answered besides, since the last message.
     """
 
@@ -149,13 +149,15 @@ ToPeer: TypeAlias = Submit | Attach | Plan | Pause | Resume | Cancel | OpenStrea
 
 class Accepted(msgspec.Struct, frozen=True, tag="accepted"):
     """The job is led. For a stream, `slots` is the number of its tasks that may run at the same time. `script` answers
-    `Attach`, `outline` an unchecked `Submit`. `takes_blobs`: large buffers of pickled calls may be blobs."""
+    `Attach`, `outline` an unchecked `Submit`. `takes_blobs`: large buffers of pickled calls may be blobs.
+    `bytes_max`: for the items of a stream without an outcome."""
 
     job_id: str
     slots: int = 0
     script: JobScript | None = None
     takes_blobs: bool = False
     outline: JobOutline | None = None
+    bytes_max: int = UNACKNOWLEDGED_BYTES_MAX
 
 
 class NotDone(msgspec.Struct, frozen=True, tag="not_done"):

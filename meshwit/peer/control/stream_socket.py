@@ -11,6 +11,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final
 
+from meshwit.bench.memory import usable_memory_bytes
 from meshwit.codec import Codec, CodecError
 from meshwit.events import StreamEvent
 from meshwit.outcome import TaskFault
@@ -31,6 +32,8 @@ from meshwit.peer.control.job_messages import (
 
 Outcome = tuple[int, Any | TaskFault]
 
+MEMORY_SHARE_MAX: Final = 1 / 16
+"""Of this device, for the items of one stream. Lower: slots of a mesh stay without work if items are large."""
 OUTCOMES_MAX: Final = 1024
 EVENTS_MAX: Final = 4096
 OUTCOMES_BYTES: Final = 32 * 1024 * 1024
@@ -73,8 +76,10 @@ async def serve_stream(
 ) -> None:
     """Serve the stream to its end. Raises what `receive` and `send` raise, and StreamMisused."""
     held: dict[int, int] = {}
-    reading = asyncio.create_task(_read(stream, held, codec, receive))
-    telling = asyncio.create_task(_tell(stream, outcomes, held, codec, send))
+    bytes_max = max(UNACKNOWLEDGED_BYTES_MAX, int(MEMORY_SHARE_MAX * usable_memory_bytes()))
+    accepted = Accepted(stream.id, stream.slots, takes_blobs=True, bytes_max=bytes_max)
+    reading = asyncio.create_task(_read(stream, held, bytes_max, codec, receive))
+    telling = asyncio.create_task(_tell(stream, accepted, outcomes, held, codec, send))
     try:
         await asyncio.wait((reading, telling), return_when=asyncio.FIRST_COMPLETED)
         await (telling if telling.done() else reading)
@@ -88,7 +93,7 @@ async def serve_stream(
 
 
 async def _read(
-    stream: StreamRun, held: dict[int, int], codec: Codec, receive: Callable[[], Awaitable[ToPeer]]
+    stream: StreamRun, held: dict[int, int], bytes_max: int, codec: Codec, receive: Callable[[], Awaitable[ToPeer]]
 ) -> None:
     """Read messages of the client; ends only by an exception."""
     expected = 0
@@ -98,7 +103,7 @@ async def _read(
             case Items() as message:
                 if closed or message.first != expected:
                     raise StreamMisused(f"items {message.first} on are not expected")
-                if sum(held.values()) > UNACKNOWLEDGED_BYTES_MAX:
+                if sum(held.values()) > bytes_max:
                     raise StreamMisused("too many items without an outcome")
                 size = len(message.header) + sum(each.nbytes for each in message.buffers)
                 try:
@@ -123,12 +128,13 @@ async def _read(
 
 async def _tell(
     stream: StreamRun,
+    accepted: Accepted,
     outcomes: OutcomeQueue,
     held: dict[int, int],
     codec: Codec,
     send: Callable[[bytes], Awaitable[None]],
 ) -> None:
-    await send(encode(Accepted(stream.id, stream.slots, takes_blobs=True)))
+    await send(encode(accepted))
     outcome_bytes = QUICK_BYTES
     ending = asyncio.create_task(stream.ended())
     ending.add_done_callback(lambda _: outcomes.changed.set())
@@ -149,10 +155,10 @@ async def _tell(
             else:
                 messages = await asyncio.to_thread(outcomes_messages, some, codec, stream.slots)
             outcome_bytes = sum(map(len, messages)) // len(some)
+            for number, _ in some:  # first: the client sends more as soon as it has one of them
+                held.pop(number, None)
             for message in messages:
                 await send(message)
-            for number, _ in some:
-                held.pop(number, None)
     finally:
         ending.cancel()
 

@@ -234,11 +234,11 @@ class WorkerPool:
         """Memory that an earlier item has left, from which a buffer reaches a worker process without a copy."""
         room = self._segments.spare_room(size)
         if room is not None:
-            weakref.finalize(room.obj, self._room_left).atexit = False
+            weakref.finalize(room.obj, self._trim_if_idle).atexit = False
         return room
 
-    def _room_left(self) -> None:
-        """Called by the garbage collector, in any thread. The step may have ended before."""
+    def _trim_if_idle(self) -> None:
+        """Release segments that came free after the last step. The garbage collector calls it too, in any thread."""
         if not self._outbox.programs:
             with contextlib.suppress(RuntimeError):  # the loop is closed
                 self._loop.call_soon_threadsafe(self._segments.trim)
@@ -339,6 +339,7 @@ class WorkerPool:
         self._segments.gone(worker.name)
         if self._closing:
             return
+        self._trim_if_idle()
         cause, run = exit_cause(worker.returncode), self._core.running(slot)
         on_death = None if run is None else self._on_death.get(run.step_id)
         if on_death is not None:

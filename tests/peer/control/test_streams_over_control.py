@@ -77,6 +77,7 @@ def test_bytes_without_an_outcome_are_bounded(served, monkeypatch):
     monkeypatch.setattr(remote_streams, "UNACKNOWLEDGED_BYTES_MAX", 1_000_000)
     monkeypatch.setattr(remote_streams, "ITEMS_BYTES", 200_000)
     monkeypatch.setattr(stream_socket, "UNACKNOWLEDGED_BYTES_MAX", 1_000_000)
+    monkeypatch.setattr(stream_socket, "MEMORY_SHARE_MAX", 0)
     array = numpy.arange(25_000.0)
     with opened(served, "Python.Call", arguments=2, requires="python.functions") as stream:
         futures = stream.submit_many([("numpy:negative", [array + n]) for n in range(60)])
@@ -84,8 +85,30 @@ def test_bytes_without_an_outcome_are_bounded(served, monkeypatch):
             assert numpy.array_equal(future.result(PATIENCE_S), -(array + n))
 
 
+def test_items_that_are_too_large_for_one_message_together_keep_to_the_limit(served, monkeypatch):
+    monkeypatch.setattr(remote_streams, "MESSAGE_BYTES_MAX", 2_000_000)
+    for module in (remote_streams, stream_socket):
+        monkeypatch.setattr(module, "UNACKNOWLEDGED_BYTES_MAX", 1_000_000)
+    monkeypatch.setattr(stream_socket, "MEMORY_SHARE_MAX", 0)
+    with opened(served, "Python.Call", arguments=2, requires="python.functions") as stream:
+        futures = stream.submit_many([("numpy:max", [numpy.full(100_000, float(n))]) for n in range(12)])
+        assert [future.result(PATIENCE_S) for future in futures] == list(range(12))
+
+
+def test_each_slot_gets_an_item_however_large(served, monkeypatch, tmp_path):
+    monkeypatch.setattr(remote_streams, "UNACKNOWLEDGED_BYTES_MAX", 10)
+    monkeypatch.setattr(stream_socket, "UNACKNOWLEDGED_BYTES_MAX", 10)
+    with opened(served, "Mischief.WaitFor") as stream:
+        waiting = stream.submit(str(tmp_path / "later"))
+        while not waiting.running():
+            time.sleep(0.01)
+        stream.submit(str(tmp_path)).result(PATIENCE_S)
+        (tmp_path / "later").touch()
+
+
 def test_a_client_that_sends_more_than_it_may_is_cut_off(served, monkeypatch, tmp_path):
     monkeypatch.setattr(stream_socket, "UNACKNOWLEDGED_BYTES_MAX", 1000)
+    monkeypatch.setattr(stream_socket, "MEMORY_SHARE_MAX", 0)
     connection = job_client.opened(served.client)
     answer = job_client.answer(connection, OpenStream(activity="Mischief.WaitFor"))
     assert isinstance(answer, Accepted) and answer.slots == 2
