@@ -201,7 +201,8 @@ class Parts:
         )  # fmt: skip
         advertiser = Advertiser(self.me, self.directory, self.listening_at, self._offers)
         own = self.device_watch.run(), self._save_experience(), self.benchmark_service.run()
-        for work in (self.mesh_merger.run(), self.contact.note_presence(), advertiser.run(), *own):
+        of_mesh = self.mesh_merger.run(), self.contact.note_presence(), advertiser.run()
+        for work in (*of_mesh, *own, self._memory.watch_growth()):
             self.spawn(work)
 
     def goodbye(self) -> None:

@@ -209,3 +209,23 @@ def test_python_searches_large_collections_seldom_while_jobs_run(monkeypatch):
         trimmer.close()
 
     asyncio.run(main())
+
+
+def test_an_idle_peer_frees_large_garbage_that_no_job_has_left(monkeypatch):
+    class Ring(list):
+        pass
+
+    async def main():
+        watching = asyncio.create_task(memory_release.MemoryTrimmer(lambda: False).watch_growth())
+        await asyncio.sleep(0)
+        ring = Ring([b"x" * 3 * memory_release.GROWN_BYTES])
+        ring.append(ring)
+        gc.collect()  # now it is old, and waits for a full search
+        freed = asyncio.Event()
+        weakref.finalize(ring, freed.set)
+        del ring
+        await asyncio.wait_for(freed.wait(), 30)
+        watching.cancel()
+
+    monkeypatch.setattr(memory_release, "TRIM_S", 0.05)
+    asyncio.run(main())

@@ -16,10 +16,13 @@ import time
 from collections.abc import Callable
 from typing import Final
 
+import psutil
+
 TRIM_S: Final = 5.0
 TRIMS: Final = 6
 """Free memory is given back every `TRIM_S` while jobs begin, and so often after the last one: what jobs took is freed a
 while after their ends, on a busy device a long while. Each time takes some milliseconds."""
+GROWN_BYTES: Final = 32 * 1024 * 1024
 _M_ARENA_MAX: Final = -8
 """Parameter of glibc's `mallopt`."""
 OBJECTS_WHILE_BUSY: Final = 1_000_000
@@ -93,6 +96,19 @@ class MemoryTrimmer:
         gc.set_threshold(*self._usual)
         if self._timer is not None:
             self._timer.cancel()
+
+    async def watch_growth(self) -> None:
+        """Search and give back once whenever an idle peer has grown: calls of Python programs begin no job here."""
+        process = psutil.Process()
+        before = process.memory_info().rss
+        while True:
+            await asyncio.sleep(TRIM_S)
+            if self._timer is None and not self._is_busy():
+                if process.memory_info().rss > before + GROWN_BYTES:
+                    collect()
+                    await asyncio.to_thread(trim)
+                    before = process.memory_info().rss
+                before = min(before, process.memory_info().rss)
 
     def _soon(self) -> None:
         self._timer = asyncio.get_running_loop().call_later(TRIM_S, self._trim)

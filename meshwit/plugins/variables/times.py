@@ -94,6 +94,8 @@ class DateTimeType(ScriptType):
         return isinstance(value, datetime.datetime) and (value.tzinfo is not None) == self.offset
 
     def literal(self, value: object) -> object:
+        if type(value) is datetime.date:  # a day is its beginning, as in a text
+            value = value.isoformat()
         return parse_date(value, offset=self.offset) if isinstance(value, str) else self.coerce(value)
 
     def text(self, value: Any) -> str:
