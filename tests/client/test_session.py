@@ -441,3 +441,4 @@ Job:Main(Double:x, Int:n, String:t, IntCollection:ns, DateTime:day) { Return(x, 
     assert session.run(text, *given).returned == [
         3.0, 4, "a", [1, 2], datetime.datetime(2026, 1, 2, 3, 4, 5, 500_000)
     ]  # fmt: skip
+    assert session.run(text, *given[:4], datetime.date(2026, 1, 2)).returned[4] == datetime.datetime(2026, 1, 2)

@@ -12,7 +12,7 @@ import xlsxwriter
 from calling import Desk
 
 from meshwit.plugins.tables import Tables
-from meshwit.plugins.tables.cells import Spelling
+from meshwit.plugins.tables.column import Spelling
 from meshwit.plugins.tables.texts import read_text
 from meshwit.plugins.tables.writing import cell_text, table_text
 

@@ -17,7 +17,8 @@ from meshwit.plugins.collections.comparing import identity
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
 from meshwit.plugins.owned_files import existing_file, inside, save, write_file
-from meshwit.plugins.tables.cells import ORDERS, YEAR_FIRST, Spelling
+from meshwit.plugins.tables.column import Spelling
+from meshwit.plugins.tables.column_dates import ORDERS, YEAR_FIRST
 from meshwit.plugins.tables.sheets import KINDS, read_sheet, refuse_several_sheets, write_sheet
 from meshwit.plugins.tables.texts import read_text
 from meshwit.plugins.tables.writing import cells_of, columns_of, named_alike, table_text

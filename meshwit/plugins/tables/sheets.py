@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
 from meshwit.lazy import is_installed, lazy_module
-from meshwit.plugins.tables.cells import Spelling
+from meshwit.plugins.tables.column import Spelling
 from meshwit.plugins.tables.formulas import with_errors, without_results
 from meshwit.plugins.tables.texts import Row, named_rows
 from meshwit.plugins.tables.writing import cell_text, clocked

@@ -13,7 +13,8 @@ from typing import Any, Final, NamedTuple
 
 from meshwit.lang.gc_pause import without_collecting
 from meshwit.lang.types import STRING_CHARS_MAX
-from meshwit.plugins.tables.cells import NOTHING, Column, Spelling, read_columns
+from meshwit.plugins.tables.cells import read_columns
+from meshwit.plugins.tables.column import NOTHING, Column, Spelling
 
 SEPARATORS: Final = ",;\t|"
 _EXAMINED_ROWS: Final = 200

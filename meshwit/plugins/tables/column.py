@@ -1,0 +1,110 @@
+"""A column of a table as it was read, and how its table spells numbers and dates."""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections.abc import Sequence
+from functools import cached_property
+from typing import Any, Final, NamedTuple
+
+_CURRENCY = re.compile("[$€£¥]")
+_MONEY: Final = "$€£¥ "
+GROUPS: Final = "'\u2019\u00a0\u202f "
+
+
+def _number_pattern(point: str, group: str) -> re.Pattern[str]:
+    """Numbers with this decimal point, with or without separators between thousands."""
+    whole = rf"(?:0|[1-9]\d*|[1-9]\d{{0,2}}(?:([{re.escape(group)}{GROUPS}])\d{{3}})(?:\1\d{{3}})*)"
+    return re.compile(rf"-?{whole}(?:{re.escape(point)}\d+)?(?:[eE][+-]?\d{{1,3}})?")
+
+
+NUMBERS: Final = {".": _number_pattern(".", ","), ",": _number_pattern(",", ".")}
+_MEASURED = re.compile(r"-\d|\+?\d+[.,eE][+-]?\d")
+"""Negative numbers and fractions: beside them a plus is a sign, not the beginning of a telephone number."""
+_PLUS = re.compile(r"^\+(?=\d)")
+NOTHING = re.compile(r"-|\u2013|n/a|na|nan|null|none|#n/[a-z]!?|#nv|#[¡¿]?\w+(?:/0)?[!?]", re.IGNORECASE)
+"""Texts that say, among numbers or dates, that there is none; also errors of spreadsheets, in their languages."""
+
+
+class Column:
+    """A column as it was read.
+
+    Attributes:
+        name: above it.
+        cells: texts, None for empty ones, and other values where a spreadsheet has them.
+        lines: the line of each.
+        what: name of its file, for messages.
+        texts: all different texts.
+        kinds: the types of its other values.
+    """
+
+    def __init__(self, name: str, cells: Sequence[Any], lines: Sequence[int], what: str) -> None:
+        self.what = what
+        self.name = name
+        self.cells = cells
+        self.lines = lines
+        values = {*cells} - {None}
+        self.texts = {each for each in values if isinstance(each, str)}
+        self.kinds = set(map(type, values - self.texts))
+
+    @cached_property
+    def written(self) -> dict[str, str]:
+        """The texts as numbers are written, with a minus in front and nothing else; without those that say "none"."""
+        behind = "% \u00a0" if self.is_percent else ""
+        found = {text: _without_dress(text.rstrip(behind)) for text in self.texts if not NOTHING.fullmatch(text)}
+        if any(text[:1] == "+" for text in self.texts) and any(map(_MEASURED.match, self.texts)):
+            return {text: _PLUS.sub("", each) for text, each in found.items()}
+        return found
+
+    @cached_property
+    def is_percent(self) -> bool:
+        """True if all texts end with a percent sign."""
+        return all(text.endswith("%") or NOTHING.fullmatch(text) for text in self.texts)
+
+    @cached_property
+    def currencies(self) -> dict[str, str]:
+        """The currencies before or behind the numbers, each with a text that has it."""
+        return {sign[0]: text for text in self.written if (sign := _CURRENCY.search(text))}
+
+    @cached_property
+    def points(self) -> list[str]:
+        """The decimal points with which all texts are numbers; none for numbers of several currencies."""
+        written = self.written.values()
+        if len(self.currencies) > 1:
+            return []
+        return [point for point, pattern in NUMBERS.items() if written and all(map(pattern.fullmatch, written))]
+
+    def place(self, text: str) -> str:
+        """Where a text stands, for messages."""
+        return f'{self.what}, line {self.lines[self.cells.index(text)]}, column "{self.name}"'
+
+
+class Spelling(NamedTuple):
+    """How a table spells numbers and dates, as far as somebody said so.
+
+    Attributes:
+        decimal: the decimal point, `.` or `,`; empty if unknown.
+        dates: `d/m/y` or `m/d/y`; empty if unknown.
+        plain: a lone point is certainly a decimal point: so it is where commas separate the columns.
+        texts: columns that stay as they are written.
+        typed: the file tells texts from numbers, as a spreadsheet does.
+    """
+
+    decimal: str = ""
+    dates: str = ""
+    plain: bool = False
+    texts: frozenset[str] = frozenset()
+    typed: bool = False
+
+
+def _without_dress(text: str) -> str:
+    """A number without currency, with plain digits, and with a minus for brackets or one behind it."""
+    if not text.isascii():
+        text = unicodedata.normalize("NFKC", text).replace("\u2212", "-")
+    text = text.strip(_MONEY)
+    if text.startswith("(") and text.endswith(")"):
+        return f"-{text[1:-1].strip(_MONEY)}"
+    if text.startswith("-"):
+        return f"-{text[1:].lstrip(_MONEY)}"
+    return f"-{text[:-1]}" if text.endswith("-") and text[0].isdecimal() else text

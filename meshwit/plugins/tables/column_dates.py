@@ -1,0 +1,136 @@
+"""Reads the texts of a column as dates."""
+
+from __future__ import annotations
+
+import datetime
+import re
+from collections import Counter
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final
+
+from meshwit.plugins.tables.column import NOTHING, Column
+from meshwit.plugins.variables.times import parse_date
+
+_TIME = r"(?:[ T]+(\d{1,2}:\d{2}(?::\d{2}(?:\.\d+)?)?)(?: ?([APap])\.?[Mm]\.?)?)?"
+_YEAR_FIRST = re.compile(r"\d{4}[-/.]\d{1,2}[-/.]\d{1,2}(?:[ T].*)?")
+_YEAR_LAST = re.compile(rf"(\d{{1,2}})([-/.])(\d{{1,2}})\2(\d{{4}}|\d{{2}}){_TIME}")
+_MONTHS: Final = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
+_MONTH_NAME = re.compile(rf"(\d{{1,2}})[ -]({'|'.join(_MONTHS)})[a-z]*\.?[ -](\d{{4}}|\d{{2}})", re.IGNORECASE)
+_CENTURY: Final = 70
+"""Years of two digits below it are of this century."""
+ORDERS: Final = ("d/m/y", "m/d/y")
+YEAR_FIRST: Final = "y/m/d"
+"""For years of two digits, and only if somebody says so."""
+
+
+def orders_of(column: Column) -> dict[str, str]:
+    """The orders of day and month that some date of a column must have, each with that date."""
+    orders = {}
+    for text in column.texts:
+        found = _YEAR_LAST.fullmatch(text)
+        if found is None:
+            continue
+        if found[2] == "." or int(found[1]) > 12:
+            orders[ORDERS[0]] = text
+        elif int(found[3]) > 12:
+            orders[ORDERS[1]] = text
+    return orders
+
+
+def dates_of(column: Column, orders: set[str], *, is_told: bool) -> dict[str, Any] | None:
+    """The moments that the texts stand for; None if one stands for none."""
+    texts = {text for text in column.texts if not NOTHING.fullmatch(text)}
+    if not texts:
+        return None
+    if all(_YEAR_FIRST.fullmatch(text) or _MONTH_NAME.fullmatch(text) for text in texts):
+        try:
+            found = {text: _moment(text) for text in texts}
+        except ValueError:
+            return None
+        zones = Counter(moment.tzinfo is None for moment in found.values())
+        return dict(found) if len(zones) == 1 else None
+    parts = {text: _YEAR_LAST.fullmatch(text) for text in texts}
+    if None in parts.values():
+        return None
+    is_short = all(found is not None and len(found[4]) == 2 for found in parts.values())
+    own = orders if YEAR_FIRST in orders and is_short else set(orders_of(column))
+    if len(own) == len(ORDERS):
+        return None
+    own = own or orders
+    if not is_told:
+        _tell_of_years(column, [found for found in parts.values() if found is not None])
+    if len(own) != 1:
+        text = min(texts)
+        raise ValueError(
+            f'{column.place(text)}: "{text}" may begin with the day or with the month: '
+            'say which, `dates: "d/m/y"` or `dates: "m/d/y"`'
+        )
+    try:
+        return {text: _year_last(found, *own) for text, found in parts.items() if found is not None}
+    except ValueError:
+        return None
+
+
+def _tell_of_years(column: Column, dates: Sequence[re.Match[str]]) -> None:
+    """Prints that `26/11/01`, `26/11/15` and `26/11/30` are more likely days of one year than one day of many."""
+    firsts, lasts = {each[1] for each in dates}, {int(each[4]) for each in dates}
+    if len(firsts) == 1 and len(lasts) > 2 and int(*firsts) > 12 and max(lasts) <= 31:
+        text = min(each[0] for each in dates)
+        print(f'{column.place(text)}: "{text}" is read with the year last: `dates: "{YEAR_FIRST}"` has it first')
+
+
+def stray_date(column: Column) -> tuple[str, str] | None:
+    """A text that keeps a column from being one of dates, and why; None if most of its texts are no dates."""
+    texts = sorted(text for text in column.texts if not NOTHING.fullmatch(text))
+    first = [text for text in texts if _YEAR_FIRST.fullmatch(text) or _MONTH_NAME.fullmatch(text)]
+    last = [text for text in texts if _YEAR_LAST.fullmatch(text)]
+    others = sorted({*texts} - {*first, *last})
+    if len(first) + len(last) < 2 or len(others) > max(len(texts) // 4, len(texts) > 2):
+        return None
+    wrong = next((text for text in sorted(first + last) if not _is_date(text)), None)
+    by_order = orders_of(column)
+    if not others and wrong is None and len(by_order) > 1:
+        return by_order[ORDERS[1]], f'"{by_order[ORDERS[1]]}" has the month first, "{by_order[ORDERS[0]]}" the day'
+    if others or wrong is not None:
+        stray = others[0] if others else str(wrong)
+        return stray, f'"{stray}" is no date'
+    fewer, more = sorted((first, last), key=len)
+    return (fewer[0], f'the date "{fewer[0]}" is written in another way than "{more[0]}"') if fewer else None
+
+
+def _is_date(text: str) -> bool:
+    found = _YEAR_LAST.fullmatch(text)
+    ways = [partial(_moment, text)] if found is None else [partial(_year_last, found, order) for order in ORDERS]
+    for way in ways:
+        with suppress(ValueError):
+            way()
+            return True
+    return False
+
+
+def _moment(text: str) -> datetime.datetime:
+    named = _MONTH_NAME.fullmatch(text)
+    if named is not None:
+        return datetime.datetime(_year(named[3]), _MONTHS.index(named[2].casefold()) + 1, int(named[1]))
+    try:
+        return parse_date(text, offset=False)
+    except ValueError:
+        return parse_date(text, offset=True)
+
+
+def _year(digits: str) -> int:
+    year = int(digits)
+    return year if year > 99 else year + (2000 if year < _CENTURY else 1900)
+
+
+def _year_last(found: re.Match[str], order: str) -> datetime.datetime:
+    parts = dict(zip(order.split("/"), (found[1], found[3], found[4]), strict=True))
+    day, month, year = int(parts["d"]), int(parts["m"]), _year(parts["y"])
+    clock = found[5] or "00:00"
+    time = datetime.time.fromisoformat(clock if clock[2] == ":" else f"0{clock}")
+    moment = datetime.datetime.combine(datetime.date(year, month, day), time)
+    if found[6] and not 1 <= moment.hour <= 12:
+        raise ValueError("no hour of a clock with twelve")
+    return moment.replace(hour=moment.hour % 12 + 12 * (found[6] in "Pp")) if found[6] else moment

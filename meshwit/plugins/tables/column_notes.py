@@ -1,0 +1,41 @@
+"""Notes on a column that is read in another way than its author may expect."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from typing import Any
+
+from meshwit.plugins.tables.column import NUMBERS, Column, Spelling
+from meshwit.plugins.tables.column_dates import stray_date
+
+
+def tell_of_keys(column: Column, numbers: dict[str, Any]) -> None:
+    """Prints that keys such as `4000.1` and `4000.10`, or `12E3`, are read as numbers."""
+    keys = [text for text, number in numbers.items() if number and text[-1] == "0" and numbers.get(text[:-1]) == number]
+    if all(map(str.isalnum, numbers)):
+        keys += [text for text in numbers if "E" in text]
+    if keys:
+        text = min(keys)
+        print(f'{column.place(text)}: "{text}" is read as {numbers[text]}: `texts: ["{column.name}"]` keeps it')
+
+
+def tell_of_strays(column: Column, given: Spelling) -> None:
+    """Prints why a column of numbers is one of texts: few cells are no numbers, or have another decimal point."""
+    spellings = [pattern for point, pattern in NUMBERS.items() if given.decimal in ("", point)]
+    strays = min(
+        ([text for text, each in column.written.items() if not one.fullmatch(each)] for one in spellings), key=len
+    )
+    are_numbers = all(any(map(_matches(each), NUMBERS.values())) for each in column.written.values())
+    if are_numbers and len(column.currencies) > 1:
+        one, other, *_ = column.currencies.values()
+        print(f'{column.place(one)}: "{one}" and "{other}" are of two currencies, so the whole column counts as text')
+    elif strays and (are_numbers or len(strays) <= max(len(column.texts) // 4, len(column.texts) > 2)):
+        why = "has another decimal point" if are_numbers else "is no number"
+        print(f'{column.place(strays[0])}: "{strays[0]}" {why}, so the whole column counts as text')
+    elif stray := stray_date(column):
+        print(f"{column.place(stray[0])}: {stray[1]}, so the whole column counts as text")
+
+
+def _matches(text: str) -> Callable[[re.Pattern[str]], object]:
+    return lambda pattern: pattern.fullmatch(text)

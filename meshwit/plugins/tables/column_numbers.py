@@ -1,0 +1,50 @@
+"""Reads the texts of a column as numbers."""
+
+from __future__ import annotations
+
+import decimal
+import re
+from typing import Any, Final
+
+from meshwit.plugins.tables.column import GROUPS, Column, Spelling
+
+_UNGROUPED: Final = {".": str.maketrans("", "", f",{GROUPS}"), ",": str.maketrans(",", ".", f".{GROUPS}")}
+_OPEN = re.compile(r"-?[1-9]\d{0,2}[.,]\d{3}")
+"""`1.234`: a thousand and more, or one and a bit."""
+
+
+def numbers_of(column: Column, given: Spelling, points: set[str]) -> dict[str, Any] | None:
+    """The numbers that the texts stand for; None if one stands for none."""
+    fitting = [point for point in column.points if given.decimal in ("", point)]
+    if not fitting:
+        return None
+    point = fitting[0]
+    unclear = next((text for text in sorted(column.written) if _OPEN.fullmatch(column.written[text])), None)
+    if len(fitting) > 1 and unclear is not None:
+        if len(points) == 1:
+            (point,) = points
+            if point not in unclear and not given.decimal:
+                whole = _number(column.written[unclear], point)
+                print(f'{column.place(unclear)}: "{unclear}" is read as {whole}: other columns have "{point}" as point')
+        elif not (given.plain and "." in unclear):
+            other = unclear.replace(".", "").replace(",", "")
+            raise ValueError(
+                f'{column.place(unclear)}: "{unclear}" may be {unclear.replace(",", ".")} or {other}: '
+                'say which character is the decimal point, `decimal: "."` or `decimal: ","`'
+            )
+    found = {text: _number(written, point) for text, written in column.written.items()}
+    if None in found.values():
+        return None
+    if column.is_percent:
+        return {text: float(decimal.Decimal(str(value)) / 100) for text, value in found.items()}
+    # A column has one type: otherwise `row.Price / 4` would cut the fraction in some rows only.
+    with_fractions = any(isinstance(value, float) for value in found.values())
+    return {text: float(value) for text, value in found.items() if value is not None} if with_fractions else found
+
+
+def _number(text: str, point: str) -> int | float | None:
+    """The number; None if it has more digits than a number holds, as keys of other systems do."""
+    plain = text.translate(_UNGROUPED[point])
+    if plain.lstrip("-").isdecimal():
+        return int(plain) if len(plain) <= 18 else None
+    return float(plain)
