@@ -18,10 +18,11 @@ from collections.abc import Callable, Iterable, Iterator, Sequence, Sized
 from concurrent.futures import Executor as FuturesExecutor
 from concurrent.futures import Future
 from types import TracebackType
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
+from meshwit.bench.memory import usable_memory_bytes
 from meshwit.bench.sizes import size_in_bytes
 from meshwit.client.call_groups import CallGroup
 from meshwit.client.call_streams import NO_FUNCTION as NO_FUNCTION
@@ -37,6 +38,8 @@ from meshwit.peer.exec.grouped_calls import FlatCalls
 from meshwit.peer.protocol.stream_needs import StreamNeeds
 
 Function = str | Callable[..., Any]
+_AHEAD_SHARE_MAX: Final = 1 / 16
+"""Of the memory, for the arguments that `map` reads from a generator before their results are taken."""
 
 
 class Executor(FuturesExecutor):
@@ -180,7 +183,8 @@ class Executor(FuturesExecutor):
 
         inputs = [tuple(each) if isinstance(each, list | set | dict) else each for each in iterables]  # as they are now
         line = ProgressLine(min(sizes, default=None)) if progress else None
-        run = MapRun(inputs, bool(sizes), submit, submit_group, line)
+        bytes_max = int(_AHEAD_SHARE_MAX * usable_memory_bytes()) if self.on_demand and not sizes else None
+        run = MapRun(inputs, bool(sizes), submit, submit_group, line, bytes_max)
         if run.more:
             with self._lock:
                 self._runs.append(run)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import sys
 import time
 import warnings
 from collections import deque
@@ -20,6 +21,7 @@ from meshwit.plugins.fresh_callables import FIXED
 
 AHEAD_MAX: Final = 4096
 """Results that `map` computes before they are taken."""
+AHEAD_MIN: Final = 4
 CHUNK: Final = 64
 CHUNK_MAX: Final = 1024
 SHORT_S: Final = 0.001
@@ -39,6 +41,7 @@ class MapRun:
         is_sized: they are known to end.
         submit: runs calls, of which the first has that place; with True their arguments may change right afterwards.
         submit_group: runs them as a group, if they can be one.
+        ahead_bytes_max: for arguments that are read before their results are taken, judged by the latest.
 
     Attributes:
         more: calls may be left that are not submitted.
@@ -51,6 +54,7 @@ class MapRun:
         submit: Submit,
         submit_group: SubmitGroup,
         progress: ProgressLine | None,
+        ahead_bytes_max: int | None = None,
     ) -> None:
         self.more = True
         self._arity = max(1, len(inputs))
@@ -70,6 +74,9 @@ class MapRun:
         self._groups_from = 0
         """Groups that did not pay are tried again after as many calls again."""
         self._since = 0.0, 0
+        self._ahead_bytes_max = ahead_bytes_max
+        self._fitting = AHEAD_MAX if ahead_bytes_max is None else 1
+        """Calls that may be ahead by their size."""
         self._fill(CHUNK)
 
     def finish(self) -> None:
@@ -134,8 +141,8 @@ class MapRun:
         self._fill(self._look_ahead - (self._submitted - self._taken))
 
     def _fill(self, count: float) -> None:
-        while self.more and count > 0:
-            some = self._next(int(min(count, self._group or CHUNK_MAX)))
+        while self.more and (fitting := min(count, self._room_by_size())) > 0:
+            some = self._next(int(min(fitting, self._group or CHUNK_MAX)))
             self.more = bool(some)
             if some:
                 group = self._submit_group(some, self._submitted) if self._group and not self._may_reuse else None
@@ -148,6 +155,9 @@ class MapRun:
                 self._submitted += len(some)
                 count -= len(some)
 
+    def _room_by_size(self) -> float:
+        return math.inf if self._ahead_bytes_max is None else self._fitting - (self._submitted - self._taken)
+
     def _next(self, count: int) -> FlatCalls:
         arguments = list(islice(self._arguments, (1 if self._may_reuse else count) * self._arity))
         if self._may_reuse:
@@ -155,7 +165,21 @@ class MapRun:
             now = [each for each in parts if type(each) not in FIXED and not callable(each)]
             self._may_reuse = self._before is None or not set(map(id, now)).isdisjoint(map(id, self._before))
             self._before = now if self._may_reuse else None
+        if self._ahead_bytes_max is not None and arguments:
+            self._fitting = max(
+                AHEAD_MIN, self._ahead_bytes_max // (1 + sum(map(_bytes_of, arguments[-self._arity :])))
+            )
         return FlatCalls(arguments, self._arity)
 
     def _end_groups(self) -> None:
         self._group, self._groups_from = 0, 2 * self._submitted
+
+
+def _bytes_of(argument: Any) -> int:
+    """The size of an array, a text or a table, also in a tuple; of other values that of their outer part."""
+    if type(argument) is tuple:
+        return sum(map(_bytes_of, argument[:CHUNK]))
+    try:
+        return int(argument.nbytes) if hasattr(type(argument), "nbytes") else sys.getsizeof(argument)
+    except Exception:  # of the program's own classes
+        return 0

@@ -7,9 +7,11 @@ import math
 import multiprocessing
 import os
 import platform
+import random
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Iterator
 from concurrent.futures import CancelledError, as_completed
 from concurrent.futures import Executor as FuturesExecutor
@@ -269,6 +271,32 @@ def test_map_reads_an_endless_input_only_so_far_ahead():
     assert list(itertools.islice(results, 1000)) == [2 * x for x in range(1000)]
     assert next(counted) <= 1000 + AHEAD_MAX
     results.close()
+
+
+def test_map_reads_few_large_items_ahead(monkeypatch):
+    monkeypatch.setattr("meshwit.client.executor._AHEAD_SHARE_MAX", 1e-9)
+    read = []
+    results = meshwit.map(len, (read.append(size) or b"x" * size for size in range(1000, 1030)), here=True)
+    assert [(size, len(read) - taken <= 5) for taken, size in enumerate(results)] == [(size, True) for size in read]
+    assert len(read) == 30
+
+
+def test_a_new_executor_forgets_the_seeds_of_earlier_tasks():
+    def seed():
+        random.seed(0)
+        numpy.random.seed(0)
+        return os.getpid(), (random.Random(0).random(), numpy.random.RandomState(0).random_sample())
+
+    def draw(_):
+        time.sleep(0.05)
+        return os.getpid(), (random.random(), numpy.random.random())
+
+    with meshwit.Executor(here=True) as executor:
+        process, seeded = next(executor.map(lambda _: seed(), [0]))
+    with meshwit.Executor(here=True) as executor:
+        drawn = list(executor.map(draw, range(20)))
+    assert process in {each for each, _ in drawn}
+    assert not {*seeded} & {number for _, numbers in drawn for number in numbers}
 
 
 def test_all_calls_run_though_nobody_takes_their_results(tmp_path):

@@ -48,6 +48,8 @@ class ProgramSettings:
             sys.meta_path.insert(0, self._watch)
         loaded = [sys.modules[name] for name in self._values if name in sys.modules]
         if calling.get("executor", "") not in self._executors:
+            if self._executors:
+                _seed_anew()
             self._executors.append(calling.get("executor", ""))
             _clear_caches(loaded)
         changed = pickle.loads(calling["settings"]) if calling["settings"] else {}
@@ -153,6 +155,13 @@ def _keep_own_parts(present: Any, before: Any, now: Any) -> None:
         new.update(
             {key: own[key] for key in old.keys() & new.keys() & own.keys() if _pickled(old[key]) == _pickled(new[key])}
         )
+
+
+def _seed_anew() -> None:
+    """Forget the seeds that tasks gave the shared generators: all processes would go on with the same numbers."""
+    for name in ("random", "numpy.random"):
+        if (seed := getattr(sys.modules.get(name), "seed", None)) is not None:
+            seed()
 
 
 def _clear_caches(modules: list[ModuleType]) -> None:
