@@ -87,6 +87,8 @@ class RemoteStream(Stream):
             while True:
                 self._signal.wait()
                 self._signal.clear()
+                with self._lock:
+                    self._woken = False  # without room nothing is taken, and yet a cancel has to wake it
                 if self._over is not None:
                     return
                 if self._cancelled:

@@ -106,6 +106,17 @@ def test_each_slot_gets_an_item_however_large(served, monkeypatch, tmp_path):
         (tmp_path / "later").touch()
 
 
+def test_a_stream_without_room_is_cancelled_at_once(served, monkeypatch, tmp_path):
+    monkeypatch.setattr(stream_socket, "UNACKNOWLEDGED_BYTES_MAX", 10)
+    monkeypatch.setattr(stream_socket, "MEMORY_SHARE_MAX", 0)
+    stream = opened(served, "Mischief.WaitFor")
+    for _ in range(2):
+        stream.submit(str(tmp_path / "never"))
+        time.sleep(0.3)
+    stream.cancel()
+    assert stream.wait(10)
+
+
 def test_a_client_that_sends_more_than_it_may_is_cut_off(served, monkeypatch, tmp_path):
     monkeypatch.setattr(stream_socket, "UNACKNOWLEDGED_BYTES_MAX", 1000)
     monkeypatch.setattr(stream_socket, "MEMORY_SHARE_MAX", 0)
