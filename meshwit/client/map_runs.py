@@ -75,7 +75,7 @@ class MapRun:
         """Groups that did not pay are tried again after as many calls again."""
         self._since = 0.0, 0
         self._ahead_bytes_max = ahead_bytes_max
-        self._fitting = AHEAD_MAX if ahead_bytes_max is None else 1
+        self._fitting = math.inf if ahead_bytes_max is None else 1
         """Calls that may be ahead by their size."""
         self._fill(CHUNK)
 
@@ -141,7 +141,7 @@ class MapRun:
         self._fill(self._look_ahead - (self._submitted - self._taken))
 
     def _fill(self, count: float) -> None:
-        while self.more and (fitting := min(count, self._room_by_size())) > 0:
+        while self.more and (fitting := min(count, self._fitting - (self._submitted - self._taken))) > 0:
             some = self._next(int(min(fitting, self._group or CHUNK_MAX)))
             self.more = bool(some)
             if some:
@@ -154,9 +154,6 @@ class MapRun:
                         each.add_done_callback(self._progress.ended)
                 self._submitted += len(some)
                 count -= len(some)
-
-    def _room_by_size(self) -> float:
-        return math.inf if self._ahead_bytes_max is None else self._fitting - (self._submitted - self._taken)
 
     def _next(self, count: int) -> FlatCalls:
         arguments = list(islice(self._arguments, (1 if self._may_reuse else count) * self._arity))

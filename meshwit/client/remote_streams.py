@@ -63,9 +63,7 @@ def open_stream(client: ControlClient, asked: OpenStream, codec: Codec) -> Strea
 class RemoteStream(Stream):
     """A stream over one connection to the peer that leads it."""
 
-    def __init__(
-        self, connection: WebSocket, codec: Codec, slots: int, bytes_max: int = UNACKNOWLEDGED_BYTES_MAX
-    ) -> None:
+    def __init__(self, connection: WebSocket, codec: Codec, slots: int, bytes_max: int) -> None:
         super().__init__(slots)
         self._connection = connection
         self._codec = codec

@@ -3,9 +3,8 @@
 A frame on Channel.JOB is a `message` or a `piece`. The buffers of a message, and its header if that is long, go first,
 as streams of pieces; the message names them. If the rest of a message is too long for a frame, it goes as one more
 stream, followed by a frame that names it. So a message is complete when it arrives, and small messages can go between
-the pieces of a large one. A piece is a head and a view of its buffer: nothing is copied to send it, and TLS
-decrypts it into its place. A buffer that the
-receiver can read in shared memory is not sent: the message says where it lies.
+the pieces of a large one. A piece is a head and a view of its buffer: nothing is copied to send it, and TLS decrypts it
+into its place. A buffer that the receiver can read in shared memory is not sent: the message says where it lies.
 """
 
 from __future__ import annotations

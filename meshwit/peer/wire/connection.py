@@ -322,12 +322,12 @@ class Connection(asyncio.BufferedProtocol):
             self._rest(self._input_due - now)
 
     def _rest(self, seconds: float) -> None:
-        if "rate" not in self._timers and self.end is None:
+        if "rest" not in self._timers and self.end is None:
             self.hold()
-            self._timer("rate", seconds, self._rested)
+            self._timer("rest", seconds, self._rested)
 
     def _rested(self) -> None:
-        self._timers.pop("rate", None)
+        self._timers.pop("rest", None)
         self.release()
 
     # --- end ---------------------------------------------------------------------------------------------------
@@ -335,8 +335,8 @@ class Connection(asyncio.BufferedProtocol):
     def _lost(self, end: LinkEnd) -> None:
         if self.end is not None:
             return
-        if "rate" in self._timers and not end.local and self._holds == 1:
-            self._cancel("rate")
+        if "rest" in self._timers and not end.local and self._holds == 1:
+            self._cancel("rest")
             self._holds = 0
             self._deliver(is_last=True)
             if self.end is not None:
@@ -344,7 +344,7 @@ class Connection(asyncio.BufferedProtocol):
         self.end = end
         self.parser.drop_target()
         self._cancel("stalled")
-        self._cancel("rate")
+        self._cancel("rest")
         self._queue.clear()
         self._queued = 0
         self._wake()
