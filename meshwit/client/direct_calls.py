@@ -126,7 +126,8 @@ class DirectCalls:
                 line = _accepted(listener, task)
         except Exception as reason:  # whatever it is: the stream can run the calls
             _log.debug("no direct calls: %s", reason)
-            self._enough = min(self._enough * 8, ROW_MAX)
+            with self._lock:
+                self._enough, self._row = min(self._enough * 8, ROW_MAX), 0
         else:
             with line, suppress(OSError):  # the process ends by its call, by its owner, or by `submit`
                 line.send(_message(first))

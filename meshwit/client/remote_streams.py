@@ -164,7 +164,6 @@ class RemoteStream(Stream):
                     self._came(
                         [(number, message.failures.get(number, value)) for number, value in pairs], message.slots
                     )
-                    self._signal.set()
                 case Happened():
                     event = event_of(message)
                     if isinstance(event, events.StreamEvent):

@@ -16,6 +16,7 @@ import numpy as np
 import pytest
 
 import meshwit
+from meshwit.client import direct_calls
 from meshwit.client.task_errors import TaskError
 from meshwit.peer.exec import served_calls
 from meshwit.peer.exec.local_line import Listener, connect
@@ -119,6 +120,21 @@ def test_direct_calls_end_with_their_stream(executor: meshwit.Executor, monkeypa
     while streams() > 4 and time.monotonic() < ends:
         time.sleep(0.05)
     assert streams() <= 4, "the present stream and that of its direct calls, two threads each at most"
+
+
+def test_a_device_that_runs_no_direct_calls_is_seldom_asked_again(executor: meshwit.Executor) -> None:
+    """As when the calls require another device. Each attempt costs a thread and a socket."""
+    attempts = []
+
+    def refuse():
+        attempts.append(time.monotonic())
+        raise OSError("not here")
+
+    executor.submit(int).result()
+    ((_, stream),) = executor._streams._streams.values()
+    stream.shortcut = direct_calls.DirectCalls(stream, refuse)
+    assert all(executor.submit(abs, -1).result() == 1 for _ in range(3 * direct_calls.ROW_MAX))
+    assert 1 <= len(attempts) <= 5
 
 
 def test_cancel_ends_a_direct_call(executor: meshwit.Executor) -> None:

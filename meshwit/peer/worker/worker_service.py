@@ -374,6 +374,9 @@ class WorkerService:
 
     def _forget(self, batch: int) -> None:
         self._begun_lately.pop(batch, None)
+        if self._telling_begun is not None and not self._begun_lately:  # else it would tell the next batch too soon
+            self._telling_begun.cancel()
+            self._telling_begun = None
         self._left.pop(batch, None)
         self._step_of.pop(batch, None)
 
