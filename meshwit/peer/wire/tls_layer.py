@@ -26,6 +26,7 @@ READ_BYTES_MIN: Final = 16 * 1024
 READ_BYTES_MAX: Final = 256 * 1024
 """The buffer for input doubles each time that a read fills it, and is small again after `_SHORT_READS` short ones."""
 _SHORT_READS: Final = 32
+_HALF_A_PAGE: Final = 2048
 
 
 async def start_tls(
@@ -45,6 +46,12 @@ async def start_tls(
         raise
     if error is not None:
         raise error
+
+
+def _input_buffer(size: int) -> memoryview:
+    """A buffer that begins half a page after its memory. OpenSSL's buffer is made next, and would else lie whole pages
+    and a few bytes away: processors of AMD's Zen 3 then copy at a tenth of their speed."""
+    return memoryview(bytearray(size + 2 * _HALF_A_PAGE))[_HALF_A_PAGE:-_HALF_A_PAGE]
 
 
 class TlsLayer(asyncio.BufferedProtocol, asyncio.Transport):
@@ -67,7 +74,7 @@ class TlsLayer(asyncio.BufferedProtocol, asyncio.Transport):
         self._reads_on = isinstance(self._loop, asyncio.SelectorEventLoop)  # others have a read of their own under way
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, context.protocol == ssl.PROTOCOL_TLS_SERVER)
-        self._input = memoryview(bytearray(READ_BYTES_MIN))
+        self._input = _input_buffer(READ_BYTES_MIN)
         self._short_reads = 0
         self._waiting: deque[Payload] = deque()
         self._waiting_bytes = 0
@@ -177,9 +184,9 @@ class TlsLayer(asyncio.BufferedProtocol, asyncio.Transport):
         size = len(self._input)
         self._short_reads = self._short_reads + 1 if nbytes < READ_BYTES_MIN else 0
         if nbytes == size < READ_BYTES_MAX:
-            self._input = memoryview(bytearray(2 * size))
+            self._input = _input_buffer(2 * size)
         elif self._short_reads == _SHORT_READS:
-            self._input = memoryview(bytearray(READ_BYTES_MIN))
+            self._input = _input_buffer(READ_BYTES_MIN)
 
     # --- as the transport of the protocol ------------------------------------------------------------------------
 
