@@ -17,10 +17,10 @@ from meshwit.cli.command_line import Option
 from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.peer_names import pick, shown
 from meshwit.cli.terminal import harmless
-from meshwit.cli.up_waiting import waiting
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.client import ControlClient, NoAnswerError, RunningPeer, find_all
 from meshwit.peer.control.runtime_file import home_folder
+from meshwit.peer.control.waiting_peers import waiting
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.file_lock import LOCK_FILE, FileLock
 

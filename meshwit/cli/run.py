@@ -31,6 +31,7 @@ from meshwit.lang.diagnostic_output import to_json
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.lazy import lazy_module
 from meshwit.peer.control.activity_notice import first_running
+from meshwit.peer.control.waiting_peers import tell_of_waiting
 
 if TYPE_CHECKING:
     from meshwit.cli import compiling
@@ -176,6 +177,8 @@ def run_script(options: RunOptions) -> ExitCode:
     if options.alone or not (options.plan or options.detach or first_running()):
         others = usable_cores() - 1  # one core is busy with the script
         process_start.start_early(min(options.workers or others, others))
+        if not (options.alone or options.quiet):
+            tell_of_waiting()
     try:
         if not (options.plan or options.detach) and (finished := run_unchecked(source, options)) is not None:
             return print_report(*finished, options)

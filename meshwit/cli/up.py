@@ -23,11 +23,11 @@ from meshwit.cli.up_join import PlainPrompt, TerminalPrompt
 from meshwit.cli.up_options import PORT_MAX, read_functions, read_host, read_properties
 from meshwit.cli.up_run import run_peer
 from meshwit.cli.up_screens import JsonScreen, LiveScreen, PlainScreen, Screen
-from meshwit.cli.up_waiting import end_waiting
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.client import RunningPeer, find_all
 from meshwit.peer.control.options import JoinPrompt, MakePeer, UpOptions
 from meshwit.peer.control.runtime_file import home_folder
+from meshwit.peer.control.waiting_peers import end_waiting
 
 app = CommandLine()
 

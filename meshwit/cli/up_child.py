@@ -14,10 +14,10 @@ from typing import Final
 
 import msgspec
 
-from meshwit.cli import up_waiting
 from meshwit.cli.log_file import LogFile
 from meshwit.cli.up_join import LineReader, PlainPrompt, TerminalPrompt, approval_lines
 from meshwit.cli.up_screens import PlainScreen
+from meshwit.peer.control import waiting_peers
 from meshwit.peer.control.runtime_file import own_folder
 
 LOG_NAME: Final = "peer.log"
@@ -69,13 +69,13 @@ class Child:
 
     def waits(self, text: str) -> None:
         """Report that a person has to act first; the process that started this one need not wait for that."""
-        up_waiting.note(self.home)
+        waiting_peers.note(self.home)
         self._tell(ChildMessage("waits", text, log=str(self.log.path)))
         self._let_go()
 
     def ready(self) -> None:
         """Report that the peer answers."""
-        up_waiting.forget(self.home)
+        waiting_peers.forget(self.home)
         folder = own_folder(self.home)
         if folder is not None:
             self.log.move(folder / LOG_NAME)

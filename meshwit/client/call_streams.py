@@ -39,6 +39,7 @@ from meshwit.outcome import TaskFault
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control.client import first_peer
 from meshwit.peer.control.job_messages import OpenStream
+from meshwit.peer.control.waiting_peers import tell_of_waiting
 from meshwit.peer.exec.grouped_calls import FlatCalls
 from meshwit.peer.protocol.calling_program import CallingProgram
 from meshwit.peer.protocol.stream_needs import StreamNeeds
@@ -102,10 +103,11 @@ class CallSeries:
     """Calls that all find their function and the program as the first did: those of a `map`, or a single one.
 
     Attributes:
-        copies: large arrays of the next calls are copied too, since they may change before the calls leave.
+        function: or the name of an activity.
+        copies: all arguments of the next calls are copied, large arrays too: they may change before the calls leave.
     """
 
-    function: Callable[..., Any]
+    function: Callable[..., Any] | str
     needs: StreamNeeds
     moment: ProgramMoment = field(default_factory=ProgramMoment)
     packed: PackedFunction | None = None
@@ -137,6 +139,8 @@ class CallStreams:
         """Each with the state of the program that it was opened for."""
         self._former: list[Stream] = []
         self._peer = None if here or in_task() else first_peer()
+        if self._peer is None and not (here or in_task()):
+            tell_of_waiting()
         self._blobs = BlobStore(user_folder())
         self._arrays = SharedArrays(self._blobs, here=self.here)
         self._functions = PackedFunctions(lambda function: pack_function(function, self._blobs))
@@ -178,7 +182,8 @@ class CallStreams:
             else:
                 hint = NO_FUNCTION.format(package=module.partition(".")[0])
                 form = CallForm("Python.Call", 3, needed_for(module), hint)
-                return self._stream(form, series.needs, series.moment).submit_many(items, places)
+                stream = self._stream(form, series.needs, series.moment)
+                return stream.submit_many(self._copied(items) if series.copies else items, places)
         self._check_open()
         try:
             packed = series.packed = series.packed or self._functions.packed(function)
@@ -210,10 +215,9 @@ class CallStreams:
         except Exception:  # one by one, each call gets its own error
             return None
 
-    def call_activity(
-        self, name: str, calls: list[Call], needs: StreamNeeds, places: Sequence[int] = ()
-    ) -> list[Future[Any]]:
+    def call_activity(self, series: CallSeries, calls: list[Call], places: Sequence[int] = ()) -> list[Future[Any]]:
         """Run calls of an activity, with `places` as for functions. Raises TypeError, ValueError, RuntimeError."""
+        name = str(series.function)
         if any(named for _, named in calls):
             raise TypeError(f"the activity `{name}` takes arguments by place only")
         counts = {len(args) for args, _ in calls}
@@ -221,7 +225,8 @@ class CallStreams:
             raise ValueError(f"`{name}` cannot be called without an argument here")
         count = counts.pop()
         items = [args[0] if count == 1 else args for args, _ in calls]
-        return self._stream(CallForm(name, 0 if count == 1 else count), needs).submit_many(items, places)
+        stream = self._stream(CallForm(name, 0 if count == 1 else count), series.needs)
+        return stream.submit_many(self._copied(items) if series.copies else items, places)
 
     def call_pickled(self, call: bytes, buffers: list[memoryview], needs: StreamNeeds) -> Future[Any]:
         """Run a call that is already pickled. Raises RuntimeError once closed."""
@@ -264,6 +269,14 @@ class CallStreams:
             raise RuntimeError("cannot schedule new futures after shutdown: the executor has been shut down")
         if self._broken:
             raise BrokenExecutor(self._broken)
+
+    def _copied(self, items: list[Any]) -> list[Any]:
+        """Items of native types as they are now: a stream encodes them later."""
+        try:
+            header, buffers = self._codec.encode(items)
+        except (CodecError, OSError):  # the stream gives each call its error
+            return items
+        return list(self._codec.decode(header, [bytes(each) for each in buffers]))
 
     def _form_for(self, packed: PackedFunction) -> CallForm:
         """With a limit, all calls take one form: their stream counts the tasks."""

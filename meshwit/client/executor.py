@@ -145,7 +145,7 @@ class Executor(FuturesExecutor):
             RuntimeError: after `shutdown`.
             BrokenExecutor: the initializer has failed.
         """
-        return self._submit(self._series(fn), [(args, kwargs)])[0]
+        return self._submit(CallSeries(fn, self._needs), [(args, kwargs)])[0]
 
     def map(
         self,
@@ -169,17 +169,14 @@ class Executor(FuturesExecutor):
             progress: show how many calls have ended, and the time left, in terminals and notebooks.
         """
         sizes = [len(each) for each in iterables if isinstance(each, Sized)]
-        series = self._series(fn)
+        series = CallSeries(fn, self._needs)
 
         def submit(calls: FlatCalls, first: int, may_change: bool) -> list[Future[Any]]:
-            if isinstance(series, CallSeries):
-                series.copies = may_change
+            series.copies = may_change
             return self._submit(series, [(each, {}) for each in calls], range(first, first + len(calls)))
 
         def submit_group(calls: FlatCalls, first: int) -> CallGroup | None:
-            if isinstance(series, str) or timeout is not None:
-                return None
-            return self._streams.call_group(series, calls, first)
+            return self._streams.call_group(series, calls, first) if timeout is None else None
 
         inputs = [tuple(each) if isinstance(each, list | set | dict) else each for each in iterables]  # as they are now
         line = ProgressLine(min(sizes, default=None)) if progress else None
@@ -225,12 +222,9 @@ class Executor(FuturesExecutor):
 
     # --- inside --------------------------------------------------------------------------------------------------
 
-    def _series(self, fn: Function) -> CallSeries | str:
-        return fn if isinstance(fn, str) else CallSeries(fn, self._needs)
-
-    def _submit(self, series: CallSeries | str, calls: list[Call], places: Sequence[int] = ()) -> list[Future[Any]]:
-        if isinstance(series, str):
-            futures = self._streams.call_activity(series, calls, self._needs, places)
+    def _submit(self, series: CallSeries, calls: list[Call], places: Sequence[int] = ()) -> list[Future[Any]]:
+        if isinstance(series.function, str):
+            futures = self._streams.call_activity(series, calls, places)
         else:
             futures = self._streams.call_function(series, calls, places)
         if not self.on_demand:

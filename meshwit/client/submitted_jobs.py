@@ -17,6 +17,7 @@ from meshwit.peer.control import job_submission
 from meshwit.peer.control.client import NoAnswerError, OtherVersionError, first_peer
 from meshwit.peer.control.job_client import ArgumentsRefusedError, OnEvent
 from meshwit.peer.control.peer_controllers import newer_than_peer
+from meshwit.peer.control.waiting_peers import tell_of_waiting
 from meshwit.peer.control.watched_job import RunningPeers, WatchedJob
 from meshwit.plugins.discovery import installed
 
@@ -44,8 +45,11 @@ def start(
         ScriptError: the peer has other controllers than this installation.
         PeerError: the peer refuses the job, or is gone before it answers.
     """
-    peer = None if in_task() else first_peer()
+    if in_task():
+        return None
+    peer = first_peer()
     if peer is None:
+        tell_of_waiting()
         return None
     checked = named_job(program, job)
     blobs = BlobStore(user_folder())

@@ -21,9 +21,9 @@ from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.log_file import LogFile
 from meshwit.cli.up_background import start_in_background
 from meshwit.cli.up_options import as_arguments, host_text, read_host, read_properties
-from meshwit.cli.up_waiting import waiting
 from meshwit.peer.control.client import find_all
 from meshwit.peer.control.options import UpOptions
+from meshwit.peer.control.waiting_peers import waiting
 
 FAKE_UP = [sys.executable, str(Path(__file__).with_name("fake_up.py"))]
 posix = pytest.mark.skipif(sys.platform == "win32", reason="needs signals for other processes, or a pty")
@@ -404,6 +404,28 @@ def test_who_waits_in_the_background_is_told_of_and_can_be_ended(home, cli):
     assert "stopped the peer that waited" in done.stderr
     assert not process.is_running() or process.status() == psutil.STATUS_ZOMBIE
     assert "no peer is running" in cli("down", "--home", str(home)).stderr
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        ["-m", "meshwit", "run", "one.wit"],
+        ["-c", "import meshwit; print(meshwit.Executor().submit(abs, -7).result())"],
+        ["-c", "import meshwit; print(meshwit.run(open('one.wit').read()))"],
+    ],
+    ids=["the command", "an executor", "a script from Python"],
+)
+def test_work_beside_a_peer_that_waits_says_that_it_runs_alone(home, tmp_path, command):
+    (tmp_path / "one.wit").write_text("Job:One() { Return(7); }")
+    process = psutil.Process(start_in_background(UpOptions(home=home), background(home, "waits")).pid)
+    try:
+        environment = os.environ | {"MESHWIT_HOME": str(home)}
+        done = subprocess.run([sys.executable, *command], cwd=tmp_path, env=environment, capture_output=True, text=True)
+    finally:
+        process.terminate()
+        process.wait(30)
+    assert "7" in done.stdout
+    assert done.stderr.count("works alone: its peer still waits to join a mesh") == 1
 
 
 def test_a_number_that_is_another_process_now_is_left_alone(home):

@@ -170,6 +170,16 @@ def test_a_generator_may_fill_one_large_array_again_and_again(executor):
     assert list(executor.map(numpy.max, frames())) == list(range(16))
 
 
+def test_a_generator_may_give_an_activity_one_list_again_and_again(executor):
+    def words():
+        line = [""]
+        for number in range(200):
+            line[0] = str(number)
+            yield line
+
+    assert list(executor.map("Text.Join", itertools.repeat(""), words())) == [str(each) for each in range(200)]
+
+
 def test_an_array_for_many_calls_crosses_once_and_as_it_is_each_time(executor, session):
     array = numpy.ones(500_000)
     store = session._ready.result().blobs.folder

@@ -8,11 +8,21 @@ from __future__ import annotations
 
 import contextlib
 import os
+from functools import cache
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
-import psutil
+
+from meshwit.lazy import lazy_module
+from meshwit.peer.system.home import default_folder
+
+if TYPE_CHECKING:
+    import logging
+
+    import psutil
+else:
+    logging, psutil = lazy_module("logging"), lazy_module("psutil")
 
 ENDED_WITHIN_S: Final = 5.0
 
@@ -54,6 +64,16 @@ def waiting(home: Path) -> list[psutil.Process]:
             with contextlib.suppress(OSError):
                 path.unlink(missing_ok=True)
     return found
+
+
+@cache
+def tell_of_waiting() -> None:
+    """Say, once in a process, that it works alone although `meshwit up` was typed."""
+    with contextlib.suppress(OSError, RuntimeError):  # RuntimeError: a user without a home
+        if waiting(default_folder()):
+            logging.getLogger(__name__).warning(
+                "this device works alone: its peer still waits to join a mesh (on a member: meshwit approve)"
+            )
 
 
 def end_waiting(home: Path) -> int:
