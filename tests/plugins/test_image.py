@@ -267,10 +267,11 @@ def bomb():
         (b"%PDF-1.7 and so on", "not a readable image: 18 B that begin with b'%PDF"),
         (b"%!PS-Adobe-3.0 EPSF-3.0\n%%BoundingBox: 0 0 9 9\n", "not a readable image"),
         (PHOTO.read_bytes()[:9000], "broken or cut short: image file is truncated"),
+        (PHOTO.read_bytes()[:9000].ljust(2_000_000, b"\0"), "broken or cut short: its end is filled with zeros"),
         (png(size=(64, 64))[:-30], "broken or cut short"),
         (bomb(), "decompression bomb: more than 178,956,970 pixels"),
     ],
-    ids=["empty", "PDF", "EPS", "cut JPEG", "cut PNG", "bomb"],
+    ids=["empty", "PDF", "EPS", "cut JPEG", "JPEG with zeros", "cut PNG", "bomb"],
 )
 def test_what_is_no_image_is_refused(desk, content, why):
     blob = desk.blobs.put(content)
@@ -575,6 +576,11 @@ def test_the_date_of_an_edit_counts_last(desk):
     xmp = KEYWORDS.replace('xmp:Rating="4"', 'xmp:CreateDate="2025-06-14T10:30+02:00"').encode()
     assert desk("Image.Taken", jpeg_with(desk, exif=exif, xmp=xmp)).isoformat() == "2025-06-14T10:30:00"
     assert desk("Image.Taken", jpeg_with(desk, exif=exif)).year == 2026
+
+
+def test_a_whole_jpeg_may_be_padded_with_zeros(desk):
+    padded = desk("Image.FromBlob", desk.blobs.put(PHOTO.read_bytes() + bytes(4096)))
+    assert load_image(padded).tobytes() == load_image(PHOTO).tobytes()
 
 
 def test_fields_of_iptc_stay_unless_xmp_has_them(desk):

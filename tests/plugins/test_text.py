@@ -113,6 +113,21 @@ def test_a_wrong_pattern_says_where(desk: Desk, pattern: str, reason: str) -> No
             desk(name, "text", pattern)
 
 
+@pytest.mark.parametrize(
+    ("text", "pattern", "is_told"),
+    [
+        ("a1\r\nb2\r\n", r"(?m)\d$", True),
+        ("a1\nb2\n", r"(?m)\d$", False),
+        ("a1\r\nb2\r\n", r"(?m)\d\r?$", False),
+        ("a$1\r\nb2\r\n", r"(?m)^a\$", False),
+    ],
+)
+def test_ends_of_lines_that_a_pattern_misses_are_told(desk, capsys, text, pattern, is_told):
+    desk("Text.Matches", text, pattern)
+    desk("Text.ReplacePattern", text, pattern, "")
+    assert capsys.readouterr().err.count(r"write \r?$ for $") == 2 * is_told
+
+
 def test_a_doubtful_pattern_warns_nobody(desk: Desk) -> None:
     assert desk("Text.Matches", "[a]", "[[a]") == ["[", "a"]
 

@@ -138,7 +138,7 @@ def load_image(source: Blob | Path, scale_to: int | None = None) -> Picture:
         with _reading(label_of(source)):
             if scale_to is not None:
                 image.draft(None, (scale_to, scale_to))
-            image.load()
+            _decode(image)
         profile = profile_of(image)
         if image.mode == "CMYK":  # the profile tells what the inks look like
             pixels = _eight_bits(in_srgb(image, profile), label_of(source))
@@ -148,6 +148,18 @@ def load_image(source: Blob | Path, scale_to: int | None = None) -> Picture:
         pixels = pixels.copy() if turn is None else pixels.transpose(Image.Transpose[turn])
         pixels.info = dict(lasting_info(image))
     return pixels
+
+
+def _decode(image: Any) -> None:
+    """Load the pixels of an opened image. Raises Pillow's errors, see `_reading`."""
+    if image.format in ("JPEG", "MPO"):  # a copy that broke off leaves zeros, which the decoder takes for pixels
+        pixels_at = image.fp.tell()
+        image.fp.seek(-len(_ZEROS), io.SEEK_END)
+        if image.fp.read() == _ZEROS:
+            image.fp.seek(pixels_at)
+            if _END_OF_JPEG not in image.fp.read():
+                raise OSError("its end is filled with zeros")
+    image.load()
 
 
 def load_deep_image(source: Blob, scale_to: int | None = None) -> Picture | DeepImage:
@@ -172,6 +184,8 @@ def load_deep_image(source: Blob, scale_to: int | None = None) -> Picture | Deep
     return load_image(source, scale_to)
 
 
+_ZEROS = bytes(16)
+_END_OF_JPEG = b"\xff\xd9"
 _SERIES = ("GIF", "PNG", "TIFF", "WEBP")
 """Formats whose further pictures are animations or pages; those of phones hold previews."""
 
@@ -290,7 +304,7 @@ def identify(source: Blob | BinaryIO, name: str = "") -> str:
                 "is used; export it as JPEG or TIFF",
                 file=sys.stderr,
             )
-        image.load()
+        _decode(image)
     # An MPO is a JPEG followed by further images.
     return (
         "image/jpeg"

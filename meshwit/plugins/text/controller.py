@@ -18,7 +18,7 @@ from meshwit.lang.types import COLLECTION_ITEMS_MAX, STRING_CHARS_MAX, describe
 from meshwit.lang.value_text import text_of
 from meshwit.plugins.annotations import Array, Blob, Bool, Int, Object, String, StringCollection, TupleCollection
 from meshwit.plugins.controller import Controller, activity
-from meshwit.plugins.text.patterns import compiled, replaced, replacement_parts
+from meshwit.plugins.text.patterns import compiled, replaced, replacement_parts, tell_of_line_ends
 from meshwit.plugins.text.words import merged, ranked, words
 from meshwit.text_encoding import decode_text
 
@@ -70,7 +70,9 @@ class Text(Controller):
 
         With `(?m)`, `$` matches before a line feed only: write `\r?$` for texts from Windows.
         """
-        return [match[0] for match in compiled(pattern, ignoreCase).finditer(text)]
+        found = compiled(pattern, ignoreCase)
+        tell_of_line_ends(text, found)
+        return [match[0] for match in found.finditer(text)]
 
     @activity(timeout_s=PATTERN_TIMEOUT_S)
     def ReplacePattern(self, text: String, pattern: String, replacement: String, ignoreCase: Bool = False) -> String:
@@ -79,6 +81,7 @@ class Text(Controller):
         In the replacement `\1` is the first group, `\g<name>` a named one, `\\` a backslash.
         """
         found = compiled(pattern, ignoreCase)
+        tell_of_line_ends(text, found)
         return _assembled(replaced(text, found, replacement_parts(replacement, found)))
 
     # --- joining and splitting ---------------------------------------------------------------------------------

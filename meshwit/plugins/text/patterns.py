@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import sys
 import warnings
 from collections.abc import Iterator
 from functools import lru_cache
@@ -11,6 +12,7 @@ from meshwit.lang.types import describe
 
 PATTERN_CHARS_MAX = 1000
 _REFERENCE = re.compile(r"\\(?:(\d{1,2})|g<(\w+)>|([\\nt])|)")
+_BARE_END = re.compile(r"(?<!\\)(?<!\\r)(?<!\\[rs][?*])\$")
 _ESCAPED = {"\\": "\\", "n": "\n", "t": "\t"}
 
 
@@ -28,6 +30,12 @@ def compiled(pattern: str, ignore_case: bool) -> re.Pattern[str]:
         raise ValueError(f'the pattern "{pattern}" is wrong{where}: {reason.msg}') from None
     except (OverflowError, RecursionError):
         raise ValueError(f"the pattern {describe(pattern)} is too large") from None
+
+
+def tell_of_line_ends(text: str, pattern: re.Pattern[str]) -> None:
+    """Print a note if `$` is meant for the ends of lines, and misses those of a text from Windows."""
+    if pattern.flags & re.MULTILINE and _BARE_END.search(pattern.pattern) and "\r\n" in text:
+        print(f'the text has line ends of Windows: in "{pattern.pattern}" write \\r?$ for $', file=sys.stderr)
 
 
 def replacement_parts(replacement: str, pattern: re.Pattern[str]) -> list[str | int]:
