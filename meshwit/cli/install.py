@@ -41,6 +41,7 @@ def install(
     client = first_peer()
     known = [] if client is None else client.peers()
     peers = [one for one in known if one.state == "alive"]
+    print(f"building and trying {package}; that may need the package index", file=sys.stderr)
     with tempfile.TemporaryDirectory() as folder:
         try:
             wheel = built_wheel(package, Path(folder))

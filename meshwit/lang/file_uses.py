@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 import posixpath
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import PurePath
 from typing import Final, TypeAlias
 
@@ -39,7 +39,7 @@ _BY_NAME: Final = {
 
 
 def file_uses(wish: CallWish | StepWish, folder: str = "") -> list[FileUse]:
-    """The uses by a call or a Grid step, in order; items count as paths where a variable names the file.
+    """The uses by a call or a Grid step, in order.
 
     Files in the job's `folder` are named from there.
     """
@@ -56,9 +56,22 @@ def file_uses(wish: CallWish | StepWish, folder: str = "") -> list[FileUse]:
         if isinstance(wish, CallWish):
             values = [wish.arguments[at]]
         else:
-            values = wish.items if isinstance(call.arguments[at], ir.Load) else []
+            values = [_text_of(call.arguments[at], item, wish.captured) for item in wish.items]
         uses += [(access, _plain(each).removeprefix(start)) for each in values if isinstance(each, str)]
     return uses
+
+
+def _text_of(node: ir.Expression | None, item: object, captured: Sequence[object]) -> object:
+    """The value of an argument in a task, as far as variables and `+` of texts make it; else None."""
+    match node:
+        case ir.Constant(value=value):
+            return value
+        case ir.Load(slot=slot):
+            return captured[slot - 1] if slot else item
+        case ir.Operate(symbol="+"):
+            left, right = _text_of(node.left, item, captured), _text_of(node.right, item, captured)
+            return left + right if isinstance(left, str) and isinstance(right, str) else None
+    return None
 
 
 def _plain(path: str) -> str:

@@ -69,8 +69,10 @@ def test_later_reports_name_what_is_missing_until_it_is_there(device, tmp_path):
         'Grid.ForEach(p in ["list.txt"]) => Files.WriteText(p, Files.ReadText(p) + "x");',
         'Files.Move("list.txt", "old.txt"); Files.WriteText("list.txt", Files.ReadText("old.txt") + "x"); '
         'Files.Delete("old.txt");',
+        'String:end = ".txt"; StringCollection:read = Grid.ForEach(p in ["list"]) => Files.ReadText(p + end); '
+        'Files.WriteText("list.txt", read[0] + "x");',
     ],
-    ids=["calls", "step", "moved"],
+    ids=["calls", "step", "moved", "joined path"],
 )
 def test_files_are_changed_a_second_time_only_on_demand(device, tmp_path, change):
     work = tmp_path / "work"
