@@ -20,6 +20,7 @@ from meshwit.lang.types import describe
 Tell = Callable[[Diagnostic], object]
 _QUOTED_MAX: Final = 80
 _NUMBER: Final = re.compile(r"-?\d{1,15}([.,]\d{1,15})?")
+_AMOUNT: Final = re.compile(r"\d{1,15}(:\d\d){0,2}(\.\d{1,15})?")
 _WHOLE: Final = frozenset(("Byte", "SByte", "Short", "UShort", "Int", "UInt", "Long", "ULong"))
 
 
@@ -56,6 +57,8 @@ class RunWarnings:
                 return (found[0], self._alike(node, left) or found[1]) if found else None
 
             return self._watched(function, compared, "WIT906", node)
+        if node.symbol in ("<", "<=", ">", ">="):
+            return self._watched(function, _by_letters, "WIT906", node)
         return function
 
     def call(self, node: ir.Invoke, function: Callable[..., Any]) -> Callable[..., Any]:
@@ -142,6 +145,26 @@ def _unlike(one: Any, other: Any) -> tuple[str, str] | None:
     return f"the number {describe(value)} never equals the text {_shown(text)}", help
 
 
+def _by_letters(_: Any, left: Any, right: Any) -> tuple[str, str] | None:
+    """Why `"10:30" < "9:00"`: both are texts."""
+    if type(left) is not str or type(right) is not str or not (_AMOUNT.fullmatch(left) and _AMOUNT.fullmatch(right)):
+        return None
+    one, other = ([float(part) for part in each.split(":")] for each in (left, right))
+    if one == other or (one < other) == (left < right):
+        return None
+    message = f"texts are compared letter by letter: {_shown(min(left, right))} is less than {_shown(max(left, right))}"
+    return message, f"compare them as `{'TimeSpan' if ':' in left else 'Double'}(…)`"
+
+
+def _date_as_text(dates: Sequence[Any], texts: Sequence[Any]) -> tuple[str, str] | None:
+    """Why a date of a table has no partner: JSON has it as a text."""
+    days = {each.date().isoformat() for each in dates if isinstance(each, datetime.datetime)}
+    text = next((each for each in texts if isinstance(each, str) and each[:10] in days), None) if days else None
+    return (
+        None if text is None else (f"a date never equals the text {_shown(text)}", "`DateTime(…)` makes a date of it")
+    )
+
+
 def _number(text: str) -> float | None:
     return float(text.replace(",", ".")) if _NUMBER.fullmatch(text) else None
 
@@ -178,7 +201,7 @@ def _join(joined: Any, left: Any, right: Any, column: str, *_: Any) -> tuple[str
         if isinstance(text, str) and text not in known and (number := _number(text)) in known.values():
             help = f'read both as texts: `Table.Read(…, texts: ["{column}"])`'
             return f"the text {_shown(text)} is not joined with the number {number:g}", help
-    return None
+    return _date_as_text(numbers, texts)
 
 
 def _twice(keys: Sequence[Any], *_: Any) -> tuple[str, str] | None:
@@ -187,7 +210,7 @@ def _twice(keys: Sequence[Any], *_: Any) -> tuple[str, str] | None:
         return next(filter(None, (_twice([row.get(name) for row in keys]) for name in keys[0])), None)
     numbers = {str(key): key for key in keys if type(key) is int}
     text = next((key for key in keys if isinstance(key, str) and key in numbers), None)
-    return None if text is None else _unlike(numbers[text], text)
+    return _date_as_text(keys, keys) if text is None else _unlike(numbers[text], text)
 
 
 _RESULTS: Final[dict[str, Callable[..., tuple[str, str] | None]]] = {

@@ -199,6 +199,8 @@ def describe(value: object) -> str:
     if type(value) in TYPES_OF_RECORDS:
         name = TYPES_OF_RECORDS[type(value)].name
         return f"{article(name)} {name}"
+    if isinstance(value, datetime.datetime) and value.tzinfo is not None:
+        return "a DateTimeOffset"
     known = _NAMES.get(type(value)) or {1: "Vector", 2: "Matrix"}.get(getattr(value, "ndim", 0))
     return f"{article(known)} {known}" if known else f"a value of type {type(value).__name__}"
 

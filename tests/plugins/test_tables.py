@@ -284,6 +284,7 @@ def test_units_below_the_names_are_left_out_and_told(desk: Desk, capsys: pytest.
         (["31.01.2025", "01.02.2025", "31.04.2025"], '"31.04.2025" is no date'),
         (["1.2.2025", "2025-01-31", "2025-02-28"], 'the date "1.2.2025" is written in another way than "2025-01-31"'),
         (["1.2.2025", "2.2.2025", "3.2.2025", "soon"], '"soon" is no date'),
+        (["2026-03-01T08:00Z", "2026-03-01 23:00"], 'has an offset from UTC, "2026-03-01 23:00" has none'),
         (["soon", "later", "1.2.2025"], ""),
     ],
 )
@@ -319,6 +320,13 @@ def test_amounts_of_two_currencies_are_not_summed(desk, capsys):
     assert [row["a"] for row in desk("Table.Parse", "a\n$5\n€7.50\n$9\n")] == ["$5", "€7.50", "$9"]
     assert "are of two currencies, so the whole column counts as text" in capsys.readouterr().out
     assert [row["a"] for row in desk("Table.Parse", "a\n$5\n7.50\n-$9\n($2)\n")] == [5.0, 7.5, -9.0, -2.0]
+
+
+def test_one_date_does_not_overrule_the_order_that_is_given(desk):
+    text = "a\n04/03/2026\n03/13/2026\n"
+    with pytest.raises(ValueError, match='line 3, column "a": "03/13/2026" is no date of the order "d/m/y"'):
+        desk("Table.Parse", text, dates="d/m/y")
+    assert desk("Table.Parse", text, dates="d/m/y", texts=["a"])[1] == {"a": "03/13/2026"}
 
 
 def test_dates_in_two_orders_stay_texts_and_are_told(desk, capsys):
@@ -468,6 +476,10 @@ def test_texts_among_the_dates_and_numbers_of_a_spreadsheet_are_read_and_told(de
         ("a\n15-Nov-26\n", "", [datetime.datetime(2026, 11, 15)], ""),
         ("a\n26/11/01\n26/11/15\n", "y/m/d", [datetime.datetime(2026, 11, day) for day in (1, 15)], ""),
         ("a\n26/11/01\n26/11/15\n26/11/30\n", "", None, '`dates: "y/m/d"` has it first'),
+        ("a\n26-03-01\n26-03-02\n", "", None, '`dates: "y/m/d"` has it first'),
+        ("a\n03.04.2026\n", "m/d/y", [datetime.datetime(2026, 4, 3)], 'read as d/m/y, although `dates` is "m/d/y"'),
+        ("a\tb\n1.250\tx\n980\ty\n", "", [1.25, 980], '`decimal: ","` makes thousands'),
+        ("a\tb\n1.250\tx\n980.000\ty\n", "", [1.25, 980], ""),
         ("a\n4000.1\n4000.10\n", "", [4000.1, 4000.1], '"4000.10" is read as 4000.1'),
         ("a\n1001\n12E3\n", "", [1001, 12000], '"12E3" is read as 12000'),
         ("a\n1\n10\n0.0\n0.00\n2.50\n", "", [1, 10, 0, 0, 2.5], ""),

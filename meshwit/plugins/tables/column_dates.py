@@ -58,6 +58,8 @@ def dates_of(column: Column, orders: set[str], *, is_told: bool) -> dict[str, An
     own = orders if YEAR_FIRST in orders and is_short else set(orders_of(column))
     if len(own) == len(ORDERS):
         return None
+    if is_told and own and own != orders:
+        _check_order(column, *own, *orders)
     own = own or orders
     if not is_told:
         _tell_of_years(column, [found for found in parts.values() if found is not None])
@@ -73,10 +75,22 @@ def dates_of(column: Column, orders: set[str], *, is_told: bool) -> dict[str, An
         return None
 
 
+def _check_order(column: Column, own: str, told: str) -> None:
+    """Raises ValueError if a date has day and month the other way than somebody said; dots may go either way."""
+    text = orders_of(column)[own]
+    if "." in text[:3] or told == YEAR_FIRST:
+        print(f'{column.place(text)}: "{text}" and its column are read as {own}, although `dates` is "{told}"')
+    else:
+        raise ValueError(
+            f'{column.place(text)}: "{text}" is no date of the order "{told}": correct it, or keep the column as it is '
+            f'by `texts: ["{column.name}"]`'
+        )
+
+
 def _tell_of_years(column: Column, dates: Sequence[re.Match[str]]) -> None:
     """Prints that `26/11/01`, `26/11/15` and `26/11/30` are more likely days of one year than one day of many."""
     firsts, lasts = {each[1] for each in dates}, {int(each[4]) for each in dates}
-    if len(firsts) == 1 and len(lasts) > 2 and int(*firsts) > 12 and max(lasts) <= 31:
+    if len(firsts) < len(lasts) and min(map(int, firsts)) > 12 and max(lasts) <= 31:
         text = min(each[0] for each in dates)
         print(f'{column.place(text)}: "{text}" is read with the year last: `dates: "{YEAR_FIRST}"` has it first')
 
@@ -96,6 +110,8 @@ def stray_date(column: Column) -> tuple[str, str] | None:
     if others or wrong is not None:
         stray = others[0] if others else str(wrong)
         return stray, f'"{stray}" is no date'
+    if zoned := [text for text in first if not last and _moment(text).tzinfo is not None]:
+        return zoned[0], f'"{zoned[0]}" has an offset from UTC, "{min({*first} - {*zoned})}" has none'
     fewer, more = sorted((first, last), key=len)
     return (fewer[0], f'the date "{fewer[0]}" is written in another way than "{more[0]}"') if fewer else None
 

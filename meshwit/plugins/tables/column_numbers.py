@@ -32,6 +32,8 @@ def numbers_of(column: Column, given: Spelling, points: set[str]) -> dict[str, A
                 f'{column.place(unclear)}: "{unclear}" may be {unclear.replace(",", ".")} or {other}: '
                 'say which character is the decimal point, `decimal: "."` or `decimal: ","`'
             )
+        elif _are_thousands(column):
+            print(f'{column.place(unclear)}: "{unclear}" is read with a decimal point: `decimal: ","` makes thousands')
     found = {text: _number(written, point) for text, written in column.written.items()}
     if None in found.values():
         return None
@@ -40,6 +42,12 @@ def numbers_of(column: Column, given: Spelling, points: set[str]) -> dict[str, A
     # A column has one type: otherwise `row.Price / 4` would cut the fraction in some rows only.
     with_fractions = any(isinstance(value, float) for value in found.values())
     return {text: float(value) for text, value in found.items() if value is not None} if with_fractions else found
+
+
+def _are_thousands(column: Column) -> bool:
+    """True for `1.250` beside `980`: no program writes fractions so, neither with three digits nor with the fewest."""
+    written = column.written.values()
+    return any("." not in each for each in written) and any("." in each and each[-1] == "0" for each in written)
 
 
 def _number(text: str, point: str) -> int | float | None:

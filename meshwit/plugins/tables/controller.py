@@ -75,9 +75,16 @@ class Tables(Controller):
         return read_text(text, path, spelling, header=header)
 
     @activity
-    def Parse(self, text: String, header: Bool = True, decimal: String = "", dates: String = "") -> Rows:
+    def Parse(
+        self,
+        text: String,
+        header: Bool = True,
+        decimal: String = "",
+        dates: String = "",
+        texts: StringCollection | None = None,
+    ) -> Rows:
         """The rows of a table in a text with separators, see `Table.Read`."""
-        return read_text(text, "the text", _spelling(decimal, dates), header=header)
+        return read_text(text, "the text", _spelling(decimal, dates, texts or ()), header=header)
 
     @activity(local=True, effect=True)
     def Write(

@@ -201,7 +201,7 @@ class Variables(Controller):
 
     @activity(inline=True, name="DateTime.Parse")
     def parsed_date(self, text: String, pattern: String) -> DateTime:
-        """The date that a text in this form stands for."""
+        """The date that a text in this form stands for; without a year in the form it is of 2000."""
         return parsed(text, pattern)
 
     @activity(inline=True, name="DateTime.AddMonths")

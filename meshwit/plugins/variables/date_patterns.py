@@ -62,7 +62,7 @@ def formatted(moment: datetime.datetime, pattern: str) -> str:
 def parsed(text: str, pattern: str) -> datetime.datetime:
     """The moment that a text in the form of a pattern stands for. Raises ValueError."""
     parts = _read(pattern)
-    form = "".join(re.escape(part) if isinstance(part, str) else f"({part.characters})" for part in parts)
+    form = "".join(_between(part) if isinstance(part, str) else f"({part.characters})" for part in parts)
     found = re.fullmatch(form, text.strip(), re.IGNORECASE)
     if found is None:
         raise ValueError(f'"{text}" does not have the form "{pattern}"')
@@ -72,7 +72,9 @@ def parsed(text: str, pattern: str) -> datetime.datetime:
     year = numbers.get("year", numbers.get("short year", 0) + (2000 if numbers.get("short year", 0) < 70 else 1900))
     named = given.get("month name", "")
     month = next((at for at, name in enumerate(_MONTHS, 1) if named and name.lower().startswith(named.lower())), 1)
-    hour = numbers.get("hour", numbers.get("clock hour", 0) % 12 + 12 * (given.get("half", "").upper() == "PM"))
+    hour = numbers.get("hour", numbers.get("clock hour", 0))
+    if "half" in given and "hour" not in given:
+        hour = hour % 12 + 12 * (given["half"].upper() == "PM")
     try:
         return datetime.datetime(
             year, numbers.get("month", month), numbers.get("day", 1), hour, numbers.get("minute", 0),
@@ -80,6 +82,11 @@ def parsed(text: str, pattern: str) -> datetime.datetime:
         )  # fmt: skip
     except ValueError as reason:
         raise ValueError(f'"{text}" is not a date: {reason}') from None
+
+
+def _between(text: str) -> str:
+    """A regular expression for the text between two parts. Logs pad with spaces: `Dec  6`."""
+    return " +".join(map(re.escape, re.split(" +", text)))
 
 
 def _small(pattern: str) -> str:

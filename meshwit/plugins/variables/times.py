@@ -77,21 +77,27 @@ _PARTS = {
     name: Member("Int", operator.attrgetter(name.lower()))
     for name in ("Year", "Month", "Day", "Hour", "Minute", "Second")
 }
+_WITHOUT_OFFSET = Member("DateTime", lambda value: value.replace(tzinfo=None))
 
 
 class DateTimeType(ScriptType):
     """A date and time without (DateTime) or with (DateTimeOffset) its offset from UTC."""
 
-    members = _PARTS
     fails_late = True
 
     def __init__(self, name: str, *, offset: bool) -> None:
         self.name = name
+        self.members = _PARTS | {"DateTime": _WITHOUT_OFFSET} if offset else _PARTS
         self.offset = offset
         self.literal_forms = '"2025/07/18", "2025/07/18 15:43" or ISO 8601'
 
     def holds(self, value: object) -> bool:
         return isinstance(value, datetime.datetime) and (value.tzinfo is not None) == self.offset
+
+    def coerce(self, value: object) -> object:
+        if isinstance(value, datetime.datetime) and value.tzinfo is not None and not self.offset:
+            raise ValueError(f"{value} has an offset from UTC, so it is not a DateTime: `.DateTime` leaves it out")
+        return super().coerce(value)
 
     def literal(self, value: object) -> object:
         if type(value) is datetime.date:  # a day is its beginning, as in a text
