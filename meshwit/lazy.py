@@ -5,7 +5,10 @@ from __future__ import annotations
 import importlib
 import importlib.util
 from types import ModuleType
-from typing import Any
+from typing import Any, Final
+
+_EXTRAS: Final = {"av": "media", "PIL": "media", "scipy": "matrices"}
+"""The extra of the package that brings a module."""
 
 
 class LazyModule:
@@ -20,8 +23,17 @@ class LazyModule:
     def __getattr__(self, attribute: str) -> Any:
         module = self._module
         if module is None:
-            module = self._module = importlib.import_module(self._name)
+            module = self._module = _imported(self._name)
         return getattr(module, attribute)
+
+
+def _imported(name: str) -> ModuleType:
+    try:
+        return importlib.import_module(name)
+    except ModuleNotFoundError as reason:
+        if reason.name in _EXTRAS:
+            reason.msg += f": pip install 'meshwit[{_EXTRAS[reason.name]}]'"
+        raise
 
 
 def lazy_module(name: str) -> Any:

@@ -583,12 +583,23 @@ def test_a_whole_jpeg_may_be_padded_with_zeros(desk):
     assert load_image(padded).tobytes() == load_image(PHOTO).tobytes()
 
 
-def test_fields_of_iptc_stay_unless_xmp_has_them(desk):
-    fields = b"".join(
-        bytes([0x1C, 2, number, 0, len(text)]) + text for number, text in ((116, b"\xa9 A&B"), (25, b"old"))
-    )
+def with_iptc(desk, given, **options):
+    fields = b"".join(bytes([0x1C, 2, number, 0, len(text)]) + text for number, text in given.items())
     block = b"Photoshop 3.0\x008BIM\x04\x04\0\0" + len(fields).to_bytes(4, "big") + fields
-    photo = jpeg_with(desk, extra=b"\xff\xed" + (len(block) + 2).to_bytes(2, "big") + block, xmp=KEYWORDS.encode())
+    return jpeg_with(desk, extra=b"\xff\xed" + (len(block) + 2).to_bytes(2, "big") + block, **options)
+
+
+@pytest.mark.parametrize(
+    ("time", "taken"), [({}, "00:00:00"), ({60: b"100203"}, "10:02:03"), ({60: b"100203+0200"}, "10:02:03")]
+)
+def test_the_date_of_iptc_counts_and_stays(desk, time, taken):
+    photo = with_iptc(desk, {55: b"20250601", **time})
+    for each in (photo, desk("Image.Resize", photo, 8)):
+        assert desk("Image.Taken", each).isoformat() == f"2025-06-01T{taken}"
+
+
+def test_fields_of_iptc_stay_unless_xmp_has_them(desk):
+    photo = with_iptc(desk, {116: b"\xa9 A&B", 25: b"old"}, xmp=KEYWORDS.encode())
     text = load_image(desk("Image.Resize", photo, 8)).info["xmp"].decode()
     assert '<dc:rights><rdf:Alt><rdf:li xml:lang="x-default">© A&amp;B<' in text
     assert ">cake<" in text

@@ -92,7 +92,8 @@ def _bytes_of_all(images: Any, *_: Any) -> float:
 class Images(Controller):
     """Images: reading, sizes, filters, formats, contact sheets. All results are PNG unless converted.
 
-    A changed photo keeps its date, place, camera, author, copyright, keywords (XMP) and dots per inch.
+    A changed photo keeps its date, place, camera, author, copyright, keywords (XMP) and dots per inch, except
+    as GIF or BMP.
     Sizes and parts keep 16 bits per channel, as PNG and TIFF; everything else has 8, and is converted to sRGB by the
     colour profile of the photo. Of a RAW file only the preview is read.
     """

@@ -41,8 +41,10 @@ _ALSO: Final = (f"{{{_XMP}}}Rating", f"{{{_XMP}}}Label", *_DATES)
 _IPTC: Final = {
     5: ("dc", "title", "Alt"),
     25: ("dc", "subject", "Bag"),
+    40: ("photoshop", "Instructions", ""),
     80: ("dc", "creator", "Seq"),
     90: ("photoshop", "City", ""),
+    92: ("Iptc4xmpCore", "Location", ""),
     95: ("photoshop", "State", ""),
     101: ("photoshop", "Country", ""),
     105: ("photoshop", "Headline", ""),
@@ -52,6 +54,7 @@ _IPTC: Final = {
     120: ("dc", "description", "Alt"),
 }
 """Namespace, name and kind of list in XMP, by the number of a field."""
+_DAY, _TIME = (2, 55), (2, 60)
 _ANY_LANGUAGE: Final = {"{http://www.w3.org/XML/1998/namespace}lang": "x-default"}
 
 
@@ -77,9 +80,10 @@ def lasting_xmp(image: Image.Image) -> bytes:
 
 
 def dates_in_xmp(image: Image.Image) -> list[str]:
-    """Texts that tell when a photo was taken, the surest first."""
+    """Texts of XMP and IPTC that tell when a photo was taken, the surest first."""
     descriptions = _descriptions(image)
-    return [text for name in _DATES for each in descriptions if (text := each.get(name) or each.findtext(name))]
+    found = [text for name in _DATES for each in descriptions if (text := each.get(name) or each.findtext(name))]
+    return found + [part.text or "" for part in _from_iptc(image) if part.tag in _DATES]
 
 
 def _descriptions(image: Image.Image) -> list[ElementTree.Element]:
@@ -100,6 +104,10 @@ def _from_iptc(image: Any) -> Iterator[ElementTree.Element]:
         fields = IptcImagePlugin.getiptcinfo(image) or {}
     except Exception:
         return  # the image is usable even with damaged metadata
+    if created := _created(fields.get(_DAY), fields.get(_TIME)):
+        part = ElementTree.Element(f"{{{_KEPT['photoshop']}}}DateCreated")
+        part.text = created
+        yield part
     for number, (prefix, name, form) in _IPTC.items():
         given = fields.get((2, number))
         texts = [_text(each) for each in (given if isinstance(given, list) else [given]) if each]
@@ -113,6 +121,16 @@ def _from_iptc(image: Any) -> Iterator[ElementTree.Element]:
         else:
             part.text = texts[0]
         yield part
+
+
+def _created(day: object, time: object) -> str:
+    """`20250601` and `100000+0200` of IPTC as XMP writes them; empty without a day."""
+    if not (isinstance(day, bytes) and (date := re.fullmatch(r"(\d{4})(\d\d)(\d\d)", _text(day)))):
+        return ""
+    clock = isinstance(time, bytes) and re.fullmatch(r"(\d\d)(\d\d)(\d\d)(?:([+-]\d\d)(\d\d))?", _text(time))
+    if not clock:
+        return "-".join(date.groups())
+    return date.expand(r"\1-\2-\3") + clock.expand(r"T\1:\2:\3\4:\5").rstrip(":")
 
 
 def _text(data: bytes) -> str:
