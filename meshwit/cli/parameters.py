@@ -41,6 +41,11 @@ else:
 PREFIX = "param."
 """`--param.json x` sets the parameter `json`, since `--json` is an option of the command."""
 
+OPTIONS = (
+    "job", "params", "out", "only", "json", "watch", "quiet", "workers", "here", "plan", "detach", "keep", "standbys",
+    "on_end", "root", "time_limit", "memory_limit", "help",
+)  # fmt: skip
+"""The options of `meshwit run`, as parameters would be named."""
 _FILE_FORMS = (".json", ".toml", ".msgpack", ".mpk")
 _OPTION = re.compile(r"--[^\W\d][\w.-]*(=.*)?", re.DOTALL)
 
@@ -152,9 +157,10 @@ def list_parameters(parameters: Sequence[JobParameter], types: Mapping[str, Scri
     """The parameters of a job for people, one per line."""
     if not parameters:
         return ["it takes no parameters"]
-    names = max(len(one.name) for one in parameters)
+    typed = {one.name: PREFIX * (one.name in OPTIONS) + one.name for one in parameters}
+    names = max(map(len, typed.values()))
     kinds = max(len(one.type) for one in parameters)
     return [
-        f"--{one.name.ljust(names)}  {one.type.ljust(kinds)}  {usage_text(one, types.get(one.type))}".rstrip()
+        f"--{typed[one.name].ljust(names)}  {one.type.ljust(kinds)}  {usage_text(one, types.get(one.type))}".rstrip()
         for one in parameters
     ]

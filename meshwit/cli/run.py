@@ -19,7 +19,7 @@ from meshwit.cli.command_line import Argument, CommandLine, Described, Option
 from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.in_process_peer import in_process_peer
 from meshwit.cli.job_names import ways_back
-from meshwit.cli.parameters import list_parameters
+from meshwit.cli.parameters import PREFIX, list_parameters, split_arguments
 from meshwit.cli.print_diagnostics import show
 from meshwit.cli.run_by_peer import explained_by_peers
 from meshwit.cli.run_job import leave_job, pick_job, plan_job, run_job, run_unchecked
@@ -29,6 +29,7 @@ from meshwit.cli.sources import ScriptSource, read_source
 from meshwit.cli.terminal import harmless
 from meshwit.lang.diagnostic_output import to_json
 from meshwit.lang.diagnostics import ScriptError
+from meshwit.lang.program import CheckedJob
 from meshwit.lazy import lazy_module
 from meshwit.peer.control.activity_notice import first_running
 from meshwit.peer.control.waiting_peers import tell_of_waiting
@@ -151,6 +152,11 @@ def run(
         keep_s=parse_duration(keep, "--keep"),
         standbys=standbys,
         on_end=on_end,
+        typed=frozenset(
+            each.opts[0][2:].replace("-", "_")
+            for each in context.command.params
+            if context.get_parameter_source(each.name or "") is click.core.ParameterSource.COMMANDLINE
+        ),
     )
     if watch and quiet:
         raise CommandError("--watch and --quiet exclude each other")
@@ -181,11 +187,13 @@ def run_script(options: RunOptions) -> ExitCode:
             tell_of_waiting()
     try:
         if not (options.plan or options.detach) and (finished := run_unchecked(source, options)) is not None:
+            _tell_of_namesakes(finished[2], options)
             return print_report(*finished, options)
         program = compiling.compiled(source)
         if not (options.as_json or options.quiet):
             show(program.warnings, source)
         job = pick_job(program, options.job)
+        _tell_of_namesakes(job, options)
         if options.plan:
             _print_plan(plan_job(program, job, options), options)
             return ExitCode.COMPLETED
@@ -196,6 +204,14 @@ def run_script(options: RunOptions) -> ExitCode:
     except ScriptError as error:
         _refuse(error, source, options)
         return ExitCode.SCRIPT_ERRORS
+
+
+def _tell_of_namesakes(job: CheckedJob, options: RunOptions) -> None:
+    """Warn of an option that may be meant for a parameter of the same name."""
+    given = split_arguments(options.arguments)
+    for name in (one.name for one in job.parameters if one.name in options.typed and one.name not in given):
+        option = f"--{name.replace('_', '-')} is an option of `meshwit run`"
+        print(f"warning: {option}: the parameter `{name}` is set by --{PREFIX}{name}", file=sys.stderr)
 
 
 def _print_plan(lines: list[str], options: RunOptions) -> None:

@@ -22,7 +22,7 @@ class RunOptions(NamedTuple):
 
     `arguments` are the words that are not options of the command: the parameters of the script. With `detach` nobody
     follows the job. Its outcome is kept for `keep_s` seconds; `standbys` peers can take it over. `on_end`
-    says how the peer tells of its end.
+    says how the peer tells of its end. `typed` are the names of the options that were given.
     """
 
     script: str
@@ -44,6 +44,7 @@ class RunOptions(NamedTuple):
     keep_s: float = 86400.0
     standbys: int = 2
     on_end: str = ""
+    typed: frozenset[str] = frozenset()
 
     @property
     def alone(self) -> bool:

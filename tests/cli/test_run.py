@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -12,6 +13,8 @@ from pathlib import Path
 
 import pytest
 from cli_process import environment
+
+from meshwit.cli.parameters import OPTIONS
 
 SUM = """
 Job:Sum(IntCollection:numbers, Int:start = 0)
@@ -117,6 +120,18 @@ def test_parameters_named_like_options(cli, script):
 
     assert cli("run", name, "--param.json", "5", "--param.out=x", "--quiet").stdout == 'returned = [5, "x"]\n'
     assert cli("run", name, "--quiet", "--", "--json", "5", "--out", "x").stdout == 'returned = [5, "x"]\n'
+
+
+def test_an_option_that_may_be_meant_for_a_parameter_is_told(cli, script):
+    name = script('Job:Main(String:out = "usual.csv") { Return(out); }')
+    assert "the parameter `out` is set by --param.out" in cli("run", name, "--out", "march.csv").stderr
+    assert "--param.out" not in cli("run", name, "--out", "web", "--param.out", "march.csv").stderr
+    assert "--param.out" not in cli("run", name).stderr
+    described = cli("run", name, "--help").stdout
+    assert "--param.out  String" in described
+    assert {
+        each.replace("-", "_") for each in re.findall(r"^  --([a-z-]+)", described.split("Parameters")[0], re.M)
+    } == {*OPTIONS}
 
 
 def test_another_job_of_the_file(cli, script):
