@@ -30,6 +30,10 @@ class ShownOptions(Protocol):
     def quiet(self) -> bool:
         """Show nothing but errors."""
 
+    @property
+    def out(self) -> Path:
+        """Folder for results that are files."""
+
 
 class ResultOptions(NamedTuple):
     """Options of a command that follows a job submitted earlier, and prints its results."""

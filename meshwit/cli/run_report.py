@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+import shlex
 import sys
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 from meshwit.cli.exit_codes import ExitCode
@@ -59,7 +61,8 @@ def print_report(finished: FinishedJob, program: Program, job: CheckedJob, optio
         for line in incidents.missing(None if outcome.error is None else outcome.error.failure):
             print(line, file=sys.stderr)
         if incidents.skipped_count and finished.job_id and outcome.state is JobState.COMPLETED:
-            print(f"  compute skipped items again: meshwit resume {finished.job_id}", file=sys.stderr)
+            out = "" if options.out == Path() else f" --out {shlex.quote(str(options.out))}"
+            print(f"  compute skipped items again: meshwit resume {finished.job_id}{out}", file=sys.stderr)
     if not options.quiet:
         if is_cut:
             print("long results are cut at …; --json prints all of them", file=sys.stderr)

@@ -15,6 +15,7 @@ from meshwit.lang import program as ir
 from meshwit.lang.job_analysis import names_used
 from meshwit.lang.retracing import Retracer
 from meshwit.outcome import JobState
+from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.leader.recovered_work import KeptWork
 from meshwit.peer.leader.resume_plan import JobFiles, ResumePlan, plan_resume
@@ -25,6 +26,8 @@ from meshwit.peer.replication.records import DecisionRecord, JobSpec
 from meshwit.peer.replication.replay import Replay
 from meshwit.peer.replication.replication_service import ReplicationService
 from meshwit.peer.replication.takeover_handler import CannotLeadError
+from meshwit.plugins import files
+from meshwit.plugins.context import Context
 
 REPEATED_NAMED_MAX: Final = 3
 
@@ -87,7 +90,9 @@ class JobResumer:
             plan_resume,
             lambda: Retracer(program, spec.name, self._codec.decode(spec.arguments.header, buffers)),
             replay.journal,
-            JobFiles(folder, partial(_changed_at, folder), spec.started_at, replay.end.ended_at),
+            JobFiles(
+                folder, partial(_changed_at, folder), spec.started_at, replay.end.ended_at, partial(_matching, folder)
+            ),
             has_failed=replay.end.state is JobState.FAILED,
             items=items,
         )
@@ -102,6 +107,13 @@ def _changed_at(folder: str, name: str) -> float:
     # A date in the future, which cameras with a wrong clock leave, tells nothing.
     written = found.st_mtime if found.st_mtime <= time.time() else 0.0
     return max(written, found.st_ctime) if folder and stat.S_ISREG(found.st_mode) else 0.0
+
+
+def _matching(folder: str, pattern: str) -> list[str]:
+    try:
+        return files.matching_files(Context(BlobStore(user_folder()), [Path(folder)], Path(folder)), pattern)
+    except (OSError, ValueError):  # its folder is gone
+        return []
 
 
 def _would_repeat(job: str, repeated: list[str]) -> PeerError:

@@ -259,7 +259,9 @@ class ReplicatedJobs:
         _log.info("leads the job %s on, %s of %s", spec.id, spec.name, spec.submitter_name)
         roots = tuple(Path(root) for root in taken.roots)
         running = self._add_job(spec, leader, roots, taken.term)
-        leader.keep(self._resumer.take_kept(spec.id, taken.term))
+        kept = self._resumer.take_kept(spec.id, taken.term)
+        leader.keep(kept)
+        running.failed_before = kept.failed
         self._learn(running, leader, taken.replay)
         self._spawn(self._run(running, taken))
 

@@ -51,18 +51,8 @@ class Files(Controller):
         any number of folders. Names that begin with a dot match only if the pattern has the dot; names that are not
         Unicode never match. Fails for more than 100,000 files.
         """
-        root = inside(context, ".")
-        walk = _Walk(context)
-        found: set[str] = set()
-        for one in _paths_in(pattern):
-            parts = _pattern_parts(one)
-            if parts[0] == "~" and not (root / "~").exists():
-                raise ValueError(f'"{pattern}": `~` means nothing here, write the path from the folder {root} on')
-            for path in walk.matches(root, parts):
-                if len(found) >= FOUND_MAX:
-                    raise ValueError(f'"{pattern}" matches more than {FOUND_MAX:,} files: make it narrower')
-                found.add(path.relative_to(root).as_posix())
-        paths = sorted(found)
+        root, walk = inside(context, "."), _Walk(context)
+        paths = _all_matches(walk, root, pattern)
         for hint in _hints(pattern, root, paths, walk.in_other_case):  # each may be right, and may be a slip
             print(hint)
         for reason, passed in walk.passed.items():
@@ -94,6 +84,9 @@ class Files(Controller):
     @activity(local=True, effect=True)
     def Write(self, context: Context, path: String, blob: Blob) -> String:
         """Writes a blob to a file and returns its path. Creates folders, and replaces an existing file as a whole."""
+        named = media_type_of(path)
+        if named != blob.media_type and named.startswith("image/") and blob.media_type.startswith("image/"):
+            print(f'"{path}" holds {blob.media_type} in spite of its name: `Image.Save` converts a picture')
         return save(context, path, blob)
 
     @activity(local=True, effect=True)
@@ -156,6 +149,24 @@ class Files(Controller):
     def Name(self, path: String) -> String:
         """The last part of a path: `cat.jpg` for `photos/cat.jpg`."""
         return re.split(r"[/\\]", path.rstrip("/\\"))[-1]
+
+
+def matching_files(context: Context, pattern: str) -> list[str]:
+    """As `Files.Glob`, without its notes. Raises ValueError and OSError."""
+    return _all_matches(_Walk(context), inside(context, "."), pattern)
+
+
+def _all_matches(walk: _Walk, root: Path, pattern: str) -> list[str]:
+    found: set[str] = set()
+    for one in _paths_in(pattern):
+        parts = _pattern_parts(one)
+        if parts[0] == "~" and not (root / "~").exists():
+            raise ValueError(f'"{pattern}": `~` means nothing here, write the path from the folder {root} on')
+        for path in walk.matches(root, parts):
+            if len(found) >= FOUND_MAX:
+                raise ValueError(f'"{pattern}" matches more than {FOUND_MAX:,} files: make it narrower')
+            found.add(path.relative_to(root).as_posix())
+    return sorted(found)
 
 
 def _paths_in(pattern: str) -> list[str]:

@@ -62,6 +62,48 @@ def test_later_reports_name_what_is_missing_until_it_is_there(device, tmp_path):
     assert "failed" not in again.stderr and "back" in again.stdout
 
 
+def test_a_move_that_failed_is_not_taken_for_done_when_its_file_is_gone(device, tmp_path):
+    work = tmp_path / "work"
+    for name in ("a.txt", "b.txt"):
+        (work / name).write_text(name)
+    (work / "sort.wit").write_text('Job:Main() { Files.Move("a.txt", "b.txt"); }')
+    assert 'there is a file "b.txt" already' in device.run("run", "sort.wit").stderr
+    (work / "a.txt").rename(work / "c.txt")
+    resumed = device.run("resume", "Main")
+    assert resumed.returncode and 'no file "a.txt"' in resumed.stderr
+
+
+@pytest.mark.parametrize(
+    ("change", "told"),
+    [
+        (lambda work: (work / "m" / "3.txt").write_text("3"), '"m/3.txt" has come since the files were listed'),
+        (lambda work: (work / "m" / "1.txt").unlink(), '"m/1.txt" is gone since it was listed'),
+        (lambda work: (work / "m" / "notes.md").write_text(""), ""),
+    ],
+    ids=["added", "deleted", "another kind"],
+)
+def test_a_resumed_job_tells_that_its_list_of_files_is_old(device, tmp_path, change, told):
+    work = tmp_path / "work"
+    (work / "m").mkdir()
+    (work / "m" / "1.txt").write_text("1")
+    (work / "sum.wit").write_text("""Job:Main() {
+        StringCollection:texts = Grid.ForEach(path in Files.Glob("m/*.txt")) => Files.ReadText(path);
+        Files.WriteText("m/own.txt", "0");
+        Return(Files.ReadText("late.txt"));
+    }""")
+    assert device.run("run", "sum.wit").returncode
+    (work / "late.txt").write_text("late")
+    change(work)
+    resumed = device.run("resume", "Main")
+    assert "late" in resumed.stdout
+    assert told in resumed.stderr if told else "listed" not in resumed.stderr
+
+
+def test_the_hint_to_resume_names_the_folder_for_results(device, tmp_path):
+    (tmp_path / "work" / "skips.wit").write_text(SKIPS)
+    assert " --out web\n" in device.run("run", "skips.wit", "--out", "web").stderr
+
+
 @pytest.mark.parametrize(
     "change",
     [

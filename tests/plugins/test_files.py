@@ -215,6 +215,15 @@ def test_writing_makes_folders_and_gives_a_path_that_reads(desk: Desk) -> None:
     assert (desk.root / "latin.txt").read_bytes() == b"\xe9"
 
 
+def test_a_picture_under_the_name_of_another_format_is_told(desk: Desk, capsys) -> None:
+    blob = desk.blobs.put(b"pixels", "image/png")
+    desk("Files.Write", "a.png", blob)
+    desk("Files.Write", "a.bin", blob)
+    assert not capsys.readouterr().out
+    desk("Files.Write", "a.jpg", blob)
+    assert '"a.jpg" holds image/png' in capsys.readouterr().out
+
+
 def test_a_second_folder_is_named_in_full(desk: Desk, tmp_path: Path) -> None:
     second = tmp_path / "second"
     second.mkdir()

@@ -53,12 +53,14 @@ class KeptWork(msgspec.Struct, frozen=True):
         results: of Grid steps, by item.
         given_up: why some of those results are None.
         warnings: about files that have changed since that work read them.
+        failed: wishes that are made again since they failed: they have done nothing yet.
     """
 
     answers: dict[Path, Answer] = {}
     results: dict[Path, dict[int, Any]] = {}
     given_up: dict[Path, dict[int, str]] = {}
     warnings: list[Diagnostic] = []
+    failed: set[Path] = set()
 
     def __contains__(self, path: Path) -> bool:
         return path in self.answers or path in self.results

@@ -48,12 +48,14 @@ class JobFiles(NamedTuple):
         folder: where its paths begin.
         changed_at: when a file was last changed, in seconds since 1970; 0 if there is none.
         began_at, ended_at: the same of the job.
+        matching: the files that a pattern matches now.
     """
 
     folder: str
     changed_at: Callable[[str], float]
     began_at: float
     ended_at: float
+    matching: Callable[[str], Collection[str]]
 
 
 class _EndedRun:
@@ -71,6 +73,7 @@ class _EndedRun:
         self._uses: dict[Path, list[FileUse]] = {}
         self._calls: set[Path] = set()
         self._spans: dict[Path, Span] = {}
+        self._lists: list[tuple[CallWish, list[str]]] = []
         self._once: dict[Path, list[str]] = {}
         for wish in script.requests():
             if isinstance(wish, Wish) and (answer := journal.answer_to(wish)) is not None:
@@ -91,6 +94,8 @@ class _EndedRun:
                 wish = msgspec.structs.replace(wish, items=done)
         elif isinstance(wish, SleepWish) or answer.failure is not None:
             return
+        elif wish.call.activity.name == "Files.Glob":
+            self._lists.append((wish, answer.value))
         if uses := file_uses(wish, self._files.folder):
             self._uses[path], self._spans[path] = uses, wish.span
             self._calls.update([path] if isinstance(wish, CallWish) else ())
@@ -103,7 +108,7 @@ class _EndedRun:
 
     def _changed_reads(self, path: Path) -> list[str]:
         """The files that a wish read and somebody else than the job has changed."""
-        _, changed_at, began_at, ended_at = self._files
+        _, changed_at, began_at, ended_at, _ = self._files
         read = (file for access, file in self._uses[path] if access in _READING)
         return [file for file in read if changed_at(file) > (ended_at if file in self._own else began_at)]
 
@@ -129,6 +134,20 @@ class _EndedRun:
                 message = f'"{changed[0]}"{more} has changed since it was read here, and counts as it was'
                 help = "to read it again, run the script anew"
                 yield Diagnostic("WIT906", message, span, help=help, severity=Severity.WARNING)
+        others = {
+            wish.span: each for wish, found in self._lists if wish.path in kept for each in self._other(wish, found)
+        }
+        for span, message in others.items():
+            help = "to list the files again, run the script anew"
+            yield Diagnostic("WIT906", message, span, help=help, severity=Severity.WARNING)
+
+    def _other(self, wish: CallWish, found: list[str]) -> Iterator[str]:
+        """How the files of a pattern differ by now, except by what the job did itself."""
+        now = {*self._files.matching(wish.arguments[0])}
+        if gone := {*found} - now - self._own:
+            yield f'"{min(gone)}" is gone since it was listed here, and still counts'
+        if new := [file for file in now - {*found} if self._files.changed_at(file) > self._files.ended_at]:
+            yield f'"{min(new)}" has come since the files were listed here, and does not count'
 
     def repeated(self, kept: KeptWork, skipped: Collection[Path]) -> list[str]:
         """See `ResumePlan.repeated`; the `skipped` items of a step may have failed after such an activity."""
@@ -168,6 +187,7 @@ def plan_resume(
                 raise LookupError("it has ended, and no item was skipped")
             plan.failed.update(run.failures)  # a loop with `Try` skips items in its own way
     _keep(make_script(), journal, plan)
+    plan.kept.failed.update(run.failures)
     plan.kept.warnings.extend(run.outdated(plan.kept))
     return msgspec.structs.replace(plan, repeated=run.repeated(plan.kept, plan.skipped))
 

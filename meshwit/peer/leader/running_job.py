@@ -60,6 +60,7 @@ class RunningJob:
         latest_file: the latest result of a Grid step that is a file.
         epoch: of this leadership, with its `rank`; 0 if the job ends with its leader.
         submitter: the peer on which it was submitted.
+        failed_before: wishes that failed before the job was resumed.
         released: its values are dropped; the outcome is read from the records.
         limits: by log, the last `since` for which results computed for that leader still count.
     """
@@ -91,6 +92,7 @@ class RunningJob:
         self.epoch = self.rank = 0
         self.released = False
         self.submitter: PeerId | None = None
+        self.failed_before: set[tuple[int, ...]] = set()
         self.limits: dict[tuple[int, PeerId], int] = {}
         self._watchers: list[OnEvent] = [] if on_event is None else [on_event]
         self._begun: events.JobStarted | None = None

@@ -142,7 +142,7 @@ class WorkerMessenger:
             [str(root) for root in job.roots] if own else [], job.calling is not None,
             path=effect.path, epoch=job.epoch, rank=job.rank, since=effect.since, adopted=effect.adopted,
             software=encoded.software, calling=calling,
-            cores=settings.cores, memory_bytes=settings.memory_bytes,
+            cores=settings.cores, memory_bytes=settings.memory_bytes, failed_before=effect.path in job.failed_before,
         )  # fmt: skip
         if not own and not encoded.stored:
             self._share(encoded)

@@ -73,6 +73,7 @@ class OpenStep(msgspec.Struct, frozen=True, array_like=True, tag=1):
         cores: that each task takes, with as many threads of numerical libraries; 0 for one core, and threads as they
             like; `ALL_CORES` for all that the worker gives.
         memory_bytes: that each task needs; 0 if nobody said.
+        failed_before: the job was resumed after this call had failed, so it has not done its work yet.
     """
 
     step: int
@@ -98,6 +99,7 @@ class OpenStep(msgspec.Struct, frozen=True, array_like=True, tag=1):
     calling: CallingProgram | None = None
     cores: int = 0
     memory_bytes: int = 0
+    failed_before: bool = False
 
     @property
     def needed(self) -> list[BlobRef]:

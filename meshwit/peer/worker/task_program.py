@@ -104,7 +104,7 @@ class TaskPrograms:
             "functions": None if any_function else self._functions,
             "pickles": any_function or self._pickles,
             "own": own or same_person,
-            "led_on": opened.epoch > 1,
+            "led_on": opened.epoch > 1 and not opened.failed_before,
         }
 
     def _controllers(self, task: object, *, own: bool) -> tuple[list[str], str]:
