@@ -13,8 +13,9 @@ from typing import TYPE_CHECKING, Any
 from meshwit.version import __version__ as __version__
 
 if TYPE_CHECKING:
+    from meshwit.client import aio, control
     from meshwit.client.executor import Executor, map
-    from meshwit.client.mesh import attach, jobs, peers, submit
+    from meshwit.client.mesh import MeshJob, attach, jobs, peers, submit
     from meshwit.client.session import Session, compile, run, run_async
     from meshwit.client.task_errors import TaskError
     from meshwit.lang.diagnostics import Diagnostic, ScriptError
@@ -22,12 +23,16 @@ if TYPE_CHECKING:
     from meshwit.outcome import JobError, JobState, Outcome
     from meshwit.parameters import ParameterError
     from meshwit.peer.control.api import PeerError
+    from meshwit.peer.control.views import JobView, PeerView
 
 _HOMES = {
     "Executor": "meshwit.client.executor",
     "TaskError": "meshwit.client.task_errors",
     "map": "meshwit.client.executor",
     "Diagnostic": "meshwit.lang.diagnostics",
+    "JobView": "meshwit.peer.control.views",
+    "PeerView": "meshwit.peer.control.views",
+    "MeshJob": "meshwit.client.mesh",
     "JobError": "meshwit.outcome",
     "JobState": "meshwit.outcome",
     "Outcome": "meshwit.outcome",
@@ -50,15 +55,20 @@ __all__ = [
     "Executor",
     "JobError",
     "JobState",
+    "JobView",
+    "MeshJob",
     "Outcome",
     "ParameterError",
     "PeerError",
+    "PeerView",
     "Program",
     "ScriptError",
     "Session",
     "TaskError",
+    "aio",
     "attach",
     "compile",
+    "control",
     "jobs",
     "map",
     "peers",
@@ -75,6 +85,8 @@ def register_joblib() -> None:
 
 
 def __getattr__(name: str) -> Any:
+    if name in ("aio", "control"):
+        return importlib.import_module(f"meshwit.client.{name}")
     home = _HOMES.get(name)
     if home is None:
         raise AttributeError(f"module 'meshwit' has no attribute {name!r}")

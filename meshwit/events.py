@@ -161,13 +161,14 @@ class LanesChanged(Event, frozen=True, tag="lanes"):
 
 
 class Printed(Event, frozen=True, tag="output"):
-    """An activity printed this text, perhaps shortened."""
+    """An activity printed this text, perhaps shortened; `early` while it still runs."""
 
     activity: str
     item: int | None
     worker: int
     text: str
     peer: str = ""
+    early: bool = False
 
 
 class ItemFailed(Event, frozen=True, tag="item-failed"):

@@ -91,6 +91,8 @@ def _plain(value: Any, *, is_table: bool) -> Any:
     origin = kind.__module__.partition(".")[0]
     if origin == "pandas" and kind.__name__ in ("Timestamp", "NaTType", "NAType"):
         return value.to_pydatetime() if kind.__name__ == "Timestamp" else None
+    if origin == "pandas" and kind.__name__ == "Timedelta":
+        return value.to_pytimedelta()
     if origin == "numpy" and getattr(value, "ndim", 1) == 0:
         value = value.astype("datetime64[us]") if kind.__name__ == "datetime64" else value  # finer ones are numbers
         value = value.item()

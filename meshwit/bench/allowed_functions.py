@@ -13,12 +13,18 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from meshwit.lazy import is_installed
+
 PICKLE: Final = "python.pickle"
 _NAMED: Final = re.compile(r"python\.(?:functions|pickle)\b[\w.]*")
 
 
 def function_capabilities(functions: Sequence[str], *, pickle: bool) -> dict[str, object]:
-    """The capabilities of a device that allows the functions of these packages, and pickles if `pickle` is true."""
+    """The capabilities of a device that allows the functions of these packages, and pickles if `pickle` is true.
+
+    A package that is not installed is no capability.
+    """
+    functions = [package for package in functions if is_installed(package.partition(".")[0])]
     found: dict[str, object] = {f"python.functions.{package}": True for package in functions}
     if functions:
         found["python.functions"] = ",".join(functions)

@@ -121,6 +121,7 @@ class CallStreams:
         here: use a peer in this process even if one runs on this device.
         tasks_max: limit for the tasks that run at the same time.
         initializer: called with its arguments in each process before its first task.
+        per_process: calls after which a process is replaced; 0 for never.
     """
 
     def __init__(
@@ -129,7 +130,9 @@ class CallStreams:
         here: bool,
         tasks_max: int | None,
         initializer: tuple[Callable[..., object], tuple[Any, ...]] | None,
+        per_process: int = 0,
     ) -> None:
+        self._per_process = per_process
         self._tasks_max = tasks_max
         self._initializer = initializer
         self.id = uuid.uuid4().hex
@@ -206,7 +209,7 @@ class CallStreams:
     def call_group(self, series: CallSeries, calls: FlatCalls, first: int) -> CallGroup | None:
         """Run further calls of a `map` as one task, from the place `first` on; None if they have to go one by one."""
         packed = series.packed
-        if packed is None or isinstance(packed.code, Blob) or series.needs.retries:
+        if packed is None or isinstance(packed.code, Blob) or series.needs.retries or self._per_process:
             return None
         try:
             form = self._form_for(packed)
@@ -284,7 +287,7 @@ class CallStreams:
 
     def _shared_module(self, function: Callable[..., Any]) -> str:
         """The module of a function that another device runs by its name; empty if none does."""
-        if self._peer is None or self._initializer is not None or self._tasks_max is not None:
+        if self._peer is None or self._initializer is not None or self._tasks_max is not None or self._per_process:
             return ""
         if self._allowed is None:
             others = [each.capabilities for each in self._peer.peers() if not each.me]
@@ -343,20 +346,19 @@ class CallStreams:
         if form.activity == PICKLED.activity:
             stream.convert = _unpickled
             stream.fault = self._fault
-            if not needs.retries:
+            if not (needs.retries or self._per_process):
                 stream.shortcut = DirectCalls(stream, partial(self._lend, needs, moment))
         return stream
 
-    def _lend(self, needs: StreamNeeds, moment: ProgramMoment) -> tuple[Stream, str]:
-        """A stream to this device alone, and its name."""
-        name = ""
+    def _lend(self, needs: StreamNeeds, moment: ProgramMoment) -> Stream:
+        """A stream to this device alone."""
         if self._peer is not None:
             name = next(each.name for each in self._peer.peers() if each.me)
             here = f'peer == "{name}"'
             needs = msgspec.structs.replace(
                 needs, requires=f"({needs.requires}) and {here}" if needs.requires else here
             )
-        return self._opened(PICKLED, needs, moment), name
+        return self._opened(PICKLED, needs, moment)
 
     def _opened(self, form: CallForm, needs: StreamNeeds, moment: ProgramMoment) -> Stream:
         calling = moment.programs.get(form.activity)
@@ -383,6 +385,7 @@ class CallStreams:
             self.id,
             [(blob.hash, blob.size) for blob in modules],
             loaded_packages() if self._peer is not None and form.activity == PICKLED.activity else None,
+            self._per_process,
         )
 
     def _shortened(self, program: CallingProgram) -> CallingProgram:

@@ -44,10 +44,10 @@ class DirectCalls:
 
     Args:
         stream: runs all other calls.
-        lend: opens a stream to this device alone; returns it with the name of this device. Raises any error.
+        lend: opens a stream to this device alone. Raises any error.
     """
 
-    def __init__(self, stream: Stream, lend: Callable[[], tuple[Stream, str]]) -> None:
+    def __init__(self, stream: Stream, lend: Callable[[], Stream]) -> None:
         self._stream = stream
         self._lend = lend
         self._lock = threading.Lock()
@@ -63,7 +63,6 @@ class DirectCalls:
         self._served = 0
         """Answers of the present line."""
         self._lent: Stream | None = None
-        self._peer = ""
 
     def submit(self, item: Item) -> Future[Any] | None:
         """Run a call directly; None if the stream shall run it."""
@@ -118,7 +117,7 @@ class DirectCalls:
         self._served = 0
         try:
             if self._lent is None:
-                self._lent, self._peer = self._lend()
+                self._lent = self._lend()
             if self._is_closed:
                 self._lent.close()
             with Listener() as listener:
@@ -160,7 +159,7 @@ class DirectCalls:
             if answer is not None and call is not None:
                 outcome, printed = pickle.loads(answer)
                 if printed:
-                    task_output.show(printed, None, self._peer)
+                    task_output.show(printed, None, "")
                 self._stream.settled(call, outcome)
                 self._served += 1
             if is_over:

@@ -53,20 +53,26 @@ class Executor(FuturesExecutor):
         max_workers: limit for the tasks that run at the same time; by default as many as the devices take.
         initializer: called once in each process before its first task, with `initargs`.
         initargs: arguments for it.
+        max_tasks_per_child: calls after which a process is replaced by a new one.
+        mp_context, thread_name_prefix: as other executors take them; without effect.
         here: use a peer in this process even if one runs on this device.
         requires, retries, cores, memory: see `options`.
 
     Raises:
-        ValueError: `max_workers` is not positive, or `memory` is not a size.
+        ValueError: `max_workers` or `max_tasks_per_child` is not positive, `cores` or `retries` is negative, or
+            `memory` is not a size.
         TypeError: `initializer` is not callable.
     """
 
     def __init__(
         self,
         max_workers: int | None = None,
-        *,
+        mp_context: object = None,
         initializer: Callable[..., object] | None = None,
         initargs: tuple[Any, ...] = (),
+        *,
+        max_tasks_per_child: int | None = None,
+        thread_name_prefix: str = "",
         here: bool = False,
         requires: str = "",
         retries: int = 0,
@@ -75,11 +81,15 @@ class Executor(FuturesExecutor):
     ) -> None:
         if max_workers is not None and max_workers <= 0:
             raise ValueError("max_workers must be greater than 0")
+        if max_tasks_per_child is not None and max_tasks_per_child <= 0:
+            raise ValueError("max_tasks_per_child must be >= 1")
         if initializer is not None and not callable(initializer):
             raise TypeError("initializer must be a callable")
         prepare = None if initializer is None else (initializer, tuple(initargs))
-        self._streams = CallStreams(here=here, tasks_max=max_workers, initializer=prepare)
-        self._needs = StreamNeeds(requires, retries, cores, size_in_bytes(memory))
+        self._streams = CallStreams(
+            here=here, tasks_max=max_workers, initializer=prepare, per_process=max_tasks_per_child or 0
+        )
+        self._needs = _checked(StreamNeeds(requires, retries, cores, size_in_bytes(memory)))
         self._lock = threading.Lock()
         self._runs: list[MapRun] = []
         """Calls of `map` that have not all been submitted."""
@@ -121,14 +131,14 @@ class Executor(FuturesExecutor):
             memory: that each task needs, `"2GB"` or a number of bytes. A device runs no more tasks than fit.
 
         Raises:
-            ValueError: `memory` is not a size.
+            ValueError: `cores` or `retries` is negative, or `memory` is not a size.
         """
         given = {"requires": requires, "retries": retries, "cores": cores}
         if memory is not None:
             given["memory_bytes"] = size_in_bytes(memory)
         view = copy.copy(self)
         changed = {name: value for name, value in given.items() if value is not None}
-        view._needs = msgspec.structs.replace(self._needs, **changed)
+        view._needs = _checked(msgspec.structs.replace(self._needs, **changed))
         return view
 
     def submit(self, fn: Function, /, *args: Any, **kwargs: Any) -> Future[Any]:
@@ -168,6 +178,8 @@ class Executor(FuturesExecutor):
             chunksize: ignored: the number of tasks that are sent together depends on how long they take.
             progress: show how many calls have ended, and the time left, in terminals and notebooks.
         """
+        if chunksize < 1:
+            raise ValueError("chunksize must be >= 1")
         sizes = [len(each) for each in iterables if isinstance(each, Sized)]
         series = CallSeries(fn, self._needs)
 
@@ -230,6 +242,12 @@ class Executor(FuturesExecutor):
         if not self.on_demand:
             _finish_at_exit(self)
         return futures
+
+
+def _checked(needs: StreamNeeds) -> StreamNeeds:
+    if needs.cores < 0 or needs.retries < 0:
+        raise ValueError("cores and retries must not be negative")
+    return needs
 
 
 _open_executors: set[Executor] = set()

@@ -28,7 +28,8 @@ class JobNotes:
             self._printed += 1
             if self._printed <= PRINTED_MAX:
                 item = "" if event.item is None else f", item {event.item}"
-                _log.warning("%s%s: %s", event.activity, item, harmless(event.text.rstrip()))
+                peer = f" at {harmless(event.peer)}" if event.peer else ""
+                _log.warning("%s%s%s: %s", event.activity, item, peer, harmless(event.text.rstrip()))
         elif isinstance(event, events.Completed | events.JobFailed | events.Cancelled):
             error = event.failure if isinstance(event, events.JobFailed) else None
             for line in (*self._incidents.lines(), *self._incidents.missing(error, more="")):

@@ -61,8 +61,8 @@ class MeshJob:
     def __repr__(self) -> str:
         return f"<meshwit job {self.id}>"
 
-    def events(self) -> Iterator[JobEvent]:
-        """All events since it was followed, then further ones as they come; ends with the job.
+    def events(self, after: int = 0) -> Iterator[JobEvent]:
+        """The events that are kept of it, or those `after` a number, then further ones as they come; ends with the job.
 
         Of more than `EVENTS_MAX` that nobody has taken yet the first are dropped.
         """
@@ -76,7 +76,8 @@ class MeshJob:
                 dropped = self._count - len(self._events)
                 at = max(at, dropped) + 1
                 event = self._events[at - 1 - dropped]
-            yield event
+            if not after or event.number > after:
+                yield event
 
     def on(self, kind: str, function: Callable[[Any], object]) -> None:
         """Call a function with each event of a kind, on a thread of its own.
@@ -134,7 +135,7 @@ class MeshJob:
 
     def explain(self, item: int | None = None) -> list[str]:
         """Why the job, or one item of its latest Grid steps, is where it is."""
-        return _peer().explain(self.id, item)
+        return running_peer().explain(self.id, item)
 
     def __await__(self) -> Generator[Any, Any, Outcome]:
         return anyio.to_thread.run_sync(self.result, abandon_on_cancel=True).__await__()
@@ -165,12 +166,12 @@ class MeshJob:
 
 def peers() -> list[PeerView]:
     """All known peers of the mesh, as `meshwit peers --json` tells of them."""
-    return _peer().peers()
+    return running_peer().peers()
 
 
 def jobs() -> list[JobView]:
     """The jobs of the mesh, newest first."""
-    return _peer().jobs()
+    return running_peer().jobs()
 
 
 def submit(script: str | Path | Program, *args: object, job: str | None = None, **params: object) -> MeshJob:
@@ -178,6 +179,7 @@ def submit(script: str | Path | Program, *args: object, job: str | None = None, 
 
     Args:
         script: as for `run`, like the others.
+        params: besides those of the job `keep_s`, the seconds for which its results are kept, and `standbys`.
 
     Raises:
         ScriptError: the script has errors.
@@ -197,21 +199,28 @@ def submit(script: str | Path | Program, *args: object, job: str | None = None, 
 
 def attach(job: str) -> MeshJob:
     """Follow a job of the mesh: by its id, the start of it, or its name. Raises PeerError if it is not just one."""
-    peer = _peer()
-    found = jobs_meant(job, *jobs_for(job, peer))
-    if len(found) != 1:
-        among = ", ".join(each.id for each in found[:10])
-        raise PeerError(f"`{job}` may be any of these jobs: {among}" if found else f"there is no job `{job}`")
+    peer = running_peer()
+    meant = job_meant(job, peer)
     codec = installed().codec(BlobStore(user_folder()).wire_type())
 
     def follow(tell: Callable[[JobEvent], None]) -> WatchedJob:
         onlooker = job_submission.Onlooker(RunningPeers(), _log.warning, tell)
-        return job_submission.attach(peer, found[0].id, codec, onlooker)
+        return job_submission.attach(peer, meant, codec, onlooker, after=0)
 
     return MeshJob(follow)
 
 
-def _peer() -> ControlClient:
+def job_meant(job: str, peer: ControlClient) -> str:
+    """The id of the one job with this id, start of an id, or name. Raises PeerError."""
+    found = jobs_meant(job, *jobs_for(job, peer))
+    if len(found) != 1:
+        among = ", ".join(each.id for each in found[:10])
+        raise PeerError(f"`{job}` may be any of these jobs: {among}" if found else f"there is no job `{job}`")
+    return found[0].id
+
+
+def running_peer() -> ControlClient:
+    """The peer of this device. Raises PeerError."""
     peer = first_peer()
     if peer is None:
         raise _no_peer()

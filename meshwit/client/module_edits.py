@@ -4,11 +4,14 @@ code must not be used again."""
 from __future__ import annotations
 
 import contextlib
+import importlib.util
 import logging
 import os
+import struct
 import sys
 import threading
 from collections.abc import Iterator, Mapping
+from importlib.machinery import SourceFileLoader
 from itertools import islice
 from types import ModuleType
 from typing import Final
@@ -35,6 +38,8 @@ class ModuleEdits:
         with self._lock:
             edited = [file for file, state in states.items() if self._states.get(file, state) != state]
             unloaded = [file for file in edited if file in specs and self._specs.get(file) is specs[file]]
+            new = (file for file, spec in specs.items() if file not in self._states and _is_plain(spec))
+            unloaded += filter(_is_newer_than_compiled, new)
             self._states |= states
             self._specs = specs
             self._version += bool(edited)
@@ -42,6 +47,21 @@ class ModuleEdits:
         if unloaded and AUTORELOAD not in sys.modules:
             _log.warning("%s has changed: tasks run its new code, the program its old until it reloads it", unloaded[0])
         return version
+
+
+def _is_plain(spec: object) -> bool:
+    """True if a module was loaded in the usual way; other loaders keep compiled files of their own."""
+    return type(getattr(spec, "loader", None)) is SourceFileLoader
+
+
+def _is_newer_than_compiled(file: str) -> bool:
+    """True if a file was edited after its import, which has left its time and size in `__pycache__`."""
+    with contextlib.suppress(OSError, ValueError), open(importlib.util.cache_from_source(file), "rb") as compiled:
+        state = os.stat(file)
+        _, flags, time, size = struct.unpack("<4L", compiled.read(16).ljust(16))
+        is_written = not sys.dont_write_bytecode and os.access(os.path.dirname(compiled.name), os.W_OK)
+        return is_written and not flags and (time, size) != (int(state.st_mtime) % 2**32, state.st_size % 2**32)
+    return False
 
 
 def _files_beside(loaded: Mapping[str, ModuleType]) -> Iterator[str]:

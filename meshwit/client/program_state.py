@@ -131,6 +131,7 @@ def current_program(
     owner: str = "",
     modules: Sequence[tuple[str, int]] = (),
     packages: Mapping[str, str] | None = None,
+    tasks_max: int = 0,
 ) -> CallingProgram:
     """The program as it is now.
 
@@ -138,11 +139,12 @@ def current_program(
         modules: the archive of its modules, see `program_modules`.
         packages: versions of the packages that it has loaded.
         initializer: a function and its arguments, for one call in each process that takes the program's place.
-        owner: id of the executor; if it has an initializer, only its calls go to these processes.
+        owner: id of the executor; with an initializer or `tasks_max`, only its calls go to these processes.
+        tasks_max: see `CallingProgram`.
     """
     prepared = b"" if initializer is None else dumps_by_value(initializer)
     version = code_version() + _edits.version(_code.modules())
-    tenant = "-".join(filter(None, (_RUN, str(version), owner if prepared else "")))
+    tenant = "-".join(filter(None, (_RUN, str(version), owner if prepared or tasks_max else "")))
     folder = os.getcwd()
     path = [os.path.join(folder, each) for each in sys.path]
     path += sorted({_folder_of(module) for name, module in _code.modules().items() if "." not in name} - set(path))
@@ -150,7 +152,7 @@ def current_program(
     _, calls, resets = PROCESS_SETTINGS.current()
     return CallingProgram(
         tenant, folder, path, dict(os.environ), prepared, list(modules), dict(packages or {}), settings,
-        calls, _name(), values, owner, resets=resets,
+        calls, _name(), values, owner, resets=resets, tasks_max=tasks_max,
     )  # fmt: skip
 
 

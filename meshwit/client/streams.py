@@ -15,6 +15,7 @@ from concurrent.futures import Future
 from itertools import chain, repeat
 from types import TracebackType
 from typing import Any, Final, NamedTuple, Protocol
+from weakref import WeakSet
 
 from meshwit.client import task_output
 from meshwit.client.stream_window import WINDOW_MAX, StreamWindow
@@ -89,6 +90,8 @@ class Stream(abc.ABC):
         """For calls that are made alone, see `client.direct_calls`. It ends with the stream."""
         self.direct = 0
         """Calls that its tasks have answered besides their items, and that its leader has not counted."""
+        self._carriers: WeakSet[Future[Any]] = WeakSet()
+        """Of tasks that make several calls, and tell by themselves what each has printed."""
         self._heir: Stream | None = None
         self._window = StreamWindow(slots)
         self._closed = False
@@ -142,10 +145,12 @@ class Stream(abc.ABC):
         """As `submit`, for an item that others may `follow`: until then the stream does not end."""
         self._expect(1)
         try:
-            return self.submit(item)
+            future = self.submit(item)
         except RuntimeError:
             self._expect(-1)
             raise
+        self._carriers.add(future)
+        return future
 
     def follow(self, entries: Sequence[Entry], calls: int) -> None:
         """Run these next, even if the stream is closed by now, and count further calls that the item has made."""
@@ -358,7 +363,8 @@ class Stream(abc.ABC):
             return
         with self._lock:
             entry = self._flying.get(event.item) if event.item is not None else None
-        task_output.show(event.text, None if entry is None else entry.place, event.peer)
+        if not (event.early and entry is not None and entry.future in self._carriers):
+            task_output.show(event.text, None if entry is None else entry.place, event.peer)
 
     def _hand_over(self) -> None:
         """Have the successor run what has no outcome; called before the stream ends."""

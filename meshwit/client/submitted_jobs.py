@@ -8,20 +8,24 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from meshwit.client.program_state import in_task
+from meshwit.codec import Codec
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.job_analysis import names_used
 from meshwit.lang.program import Program
 from meshwit.parameters import ParameterError, bind_parameters, named_job
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control import job_submission
-from meshwit.peer.control.client import NoAnswerError, OtherVersionError, first_peer
+from meshwit.peer.control.client import ControlClient, NoAnswerError, OtherVersionError, first_peer
 from meshwit.peer.control.job_client import ArgumentsRefusedError, OnEvent
+from meshwit.peer.control.job_messages import Submit
 from meshwit.peer.control.peer_controllers import newer_than_peer
 from meshwit.peer.control.waiting_peers import tell_of_waiting
 from meshwit.peer.control.watched_job import RunningPeers, WatchedJob
 from meshwit.plugins.discovery import installed
 
 _log = logging.getLogger(__name__)
+_OPTIONS = ("keep_s", "standbys")
+"""Fields of a submission that are given like parameters, unless the job has such."""
 
 
 def start(
@@ -51,18 +55,14 @@ def start(
     if peer is None:
         tell_of_waiting()
         return None
-    checked = named_job(program, job)
-    blobs = BlobStore(user_folder())
-    codec = installed().codec(blobs.wire_type())
-    arguments = bind_parameters(checked, args, params, program.offer, blobs)
+    asked, codec = _submission(program, job, args, params)
     try:
-        asked = job_submission.submission(program, checked.name, arguments, codec, roots=[Path.cwd()])
         return job_submission.start(peer, asked, codec, job_submission.Onlooker(RunningPeers(), _log.warning, on_event))
     except (NoAnswerError, OtherVersionError) as reason:
         _log.info("the local peer of this process runs the job: %s", reason)
         return None
     except ScriptError:
-        newer = newer_than_peer(peer.peers(), installed(), names_used(program, checked.name))
+        newer = newer_than_peer(peer.peers(), installed(), names_used(program, asked.job))
         if not newer:
             raise
         _log.warning(
@@ -70,5 +70,27 @@ def start(
             " and ".join(newer),
         )
         return None
+    except ArgumentsRefusedError as reason:
+        raise ParameterError(reason.message) from None
+
+
+def plan(
+    peer: ControlClient, program: Program, job: str | None, args: Sequence[object], params: Mapping[str, object]
+) -> list[str]:
+    """The shares of the peers in a job, for people. Raises what `start` raises."""
+    return job_submission.plan(peer, _submission(program, job, args, params)[0])
+
+
+def _submission(
+    program: Program, job: str | None, args: Sequence[object], params: Mapping[str, object]
+) -> tuple[Submit, Codec]:
+    checked = named_job(program, job)
+    named, own = dict(params), {each.name for each in checked.parameters}
+    options = {name: named.pop(name) for name in _OPTIONS if name in named and name not in own}
+    blobs = BlobStore(user_folder())
+    codec = installed().codec(blobs.wire_type())
+    arguments = bind_parameters(checked, args, named, program.offer, blobs)
+    try:
+        return job_submission.submission(program, checked.name, arguments, codec, roots=[Path.cwd()], **options), codec
     except ArgumentsRefusedError as reason:
         raise ParameterError(reason.message) from None

@@ -286,6 +286,10 @@ class JobRequests:
 
     async def explain(self, job: str, item: int | None) -> list[str]:
         """Explain which peers ran a job, or one item of its Grid steps, and why."""
+        if self.known_jobs.programs.has_ended(job):
+            raise PeerError(
+                "that was a Python program: its calls are explained only while it runs", "see: meshwit jobs"
+            )
         with contextlib.suppress(PeerError):
             return self.known_jobs.explain(job, item)
         with contextlib.suppress(LookupError, StoreError):

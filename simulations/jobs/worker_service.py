@@ -65,6 +65,7 @@ class SimulatedPool:
         memory_max_bytes: int | None = None,
         once: bool = False,
         tenant: str = "",
+        tasks_max: int = 0,
         on_death: OnDeath | None = None,
     ) -> None:
         """Prepare a step."""
@@ -119,6 +120,9 @@ class SimulatedPool:
 
     def warm(self) -> None:
         """Do nothing: virtual processes need no start."""
+
+    def printed_by(self, slot: int, start: int, size: int) -> bytes:
+        return b""
 
     def lanes(self, activity_of: Callable[[int], str]) -> list[Lane]:
         """Lanes of the worker processes: none, since they are not shown."""

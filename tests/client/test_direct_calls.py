@@ -8,6 +8,7 @@ import sys
 import threading
 import time
 import traceback
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import nullcontext
 from pathlib import Path
@@ -135,6 +136,44 @@ def test_a_device_that_runs_no_direct_calls_is_seldom_asked_again(executor: mesh
     stream.shortcut = direct_calls.DirectCalls(stream, refuse)
     assert all(executor.submit(abs, -1).result() == 1 for _ in range(3 * direct_calls.ROW_MAX))
     assert 1 <= len(attempts) <= 5
+
+
+def talk_until(file: Path) -> None:
+    print("first\nsecond")
+    print("half a ", end="")
+    while not file.exists():
+        time.sleep(0.02)
+    print("line")
+
+
+def test_lines_of_a_long_call_come_while_it_runs_and_once(executor, capsys, tmp_path) -> None:
+    call, said = executor.submit(talk_until, tmp_path / "go"), ""
+    try:
+        ends = time.monotonic() + 30
+        while "second" not in (said := said + capsys.readouterr().out) and time.monotonic() < ends:
+            time.sleep(0.02)
+    finally:
+        (tmp_path / "go").touch()
+    assert said == "first\nsecond\n"
+    call.result()
+    assert capsys.readouterr().out == "half a line\n"
+
+
+def test_lines_of_a_long_direct_call_come_once(executor, capsys, tmp_path) -> None:
+    becomes_direct(executor)
+    call = executor.submit(talk_until, tmp_path / "go")
+    time.sleep(2)
+    (tmp_path / "go").touch()
+    call.result()
+    assert capsys.readouterr().out == "first\nsecond\nhalf a line\n"
+
+
+@pytest.mark.parametrize("most", [1, 3])
+def test_a_process_makes_no_more_calls_than_it_may(executor, most) -> None:
+    with meshwit.Executor(here=executor.here, max_tasks_per_child=most) as limited:
+        processes = [*limited.map(lambda _: os.getpid(), range(7)), limited.submit(os.getpid).result()]
+    assert max(Counter(processes).values()) <= most
+    assert len({*processes}) < len(processes) or most == 1
 
 
 def test_cancel_ends_a_direct_call(executor: meshwit.Executor) -> None:

@@ -57,6 +57,31 @@ def test_a_function_crosses_by_its_name_with_all_its_arguments(executor):
     assert [each.result() for each in futures] == [f"{x}-b" for x in range(20)]
 
 
+def test_arguments_are_those_of_the_executors_of_the_standard_library(executor):
+    context = multiprocessing.get_context("spawn")
+    with meshwit.Executor(1, context, os.putenv, ("UNUSED", ""), thread_name_prefix="mine") as other:
+        assert other.submit(abs, -1).result(PATIENCE_S) == 1
+    for wrong in ({"max_tasks_per_child": 0}, {"cores": -1}, {"retries": -1}):
+        with pytest.raises(ValueError, match=next(iter(wrong))):
+            meshwit.Executor(**wrong)
+    with pytest.raises(ValueError, match="chunksize"):
+        executor.map(abs, [1], chunksize=0)
+
+
+def test_an_edit_before_the_first_call_is_told(tmp_path):
+    (tmp_path / "edited.py").write_text("def value(): return 1")
+    (tmp_path / "kept.py").write_text("def value(): return 1")
+    program = (
+        "import edited, kept, meshwit; open('edited.py', 'w').write('def value(): return 2222'); "
+        "meshwit.Executor(here=True).submit(edited.value).result()"
+    )
+    environment = {name: text for name, text in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
+    done = subprocess.run(
+        [sys.executable, "-c", program], cwd=tmp_path, env=environment, capture_output=True, text=True
+    )
+    assert "edited.py has changed" in done.stderr and "kept.py" not in done.stderr
+
+
 def test_an_activity_is_called_by_its_name(executor):
     assert list(executor.submit("Int.Range", 2, 5).result(PATIENCE_S)) == [2, 3, 4]
     assert list(executor.map("Text.Lines", ["one\ntwo", "three"])) == [["one", "two"], ["three"]]

@@ -6,9 +6,11 @@ import asyncio
 import os
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
+import pandas
 import pytest
 
 import meshwit
@@ -55,6 +57,22 @@ def test_a_function_is_called_with_events_of_one_kind(served):
     assert [type(each) for each in found] == [events.Returned]
     with pytest.raises(ValueError, match="there are no events `sneezed`: there are started"):
         job.on("sneezed", print)
+
+
+def test_a_program_is_listed_before_its_first_result(served):
+    with meshwit.Executor() as executor:
+        executor.submit(time.sleep, 1000)
+        ends = time.monotonic() + PATIENCE_S
+        while not (found := [each for each in meshwit.jobs() if each.state == "running" and each.total == 1]):
+            assert time.monotonic() < ends
+            time.sleep(0.05)
+        executor.cancel()
+    assert found[0].done == 0
+
+
+def test_a_time_span_of_pandas_is_a_parameter(served):
+    outcome = meshwit.submit("Job:A(TimeSpan:x) { Return(x); }", pandas.Timedelta("90s")).result(PATIENCE_S)
+    assert outcome.returned[0].total_seconds() == 90
 
 
 def test_a_job_is_found_again_and_steered(served):

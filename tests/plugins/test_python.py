@@ -79,3 +79,8 @@ def test_options_of_up_are_read_and_written_back():
         read_functions("numpy;rm")
     options = UpOptions(functions=("numpy", "scipy"), allow_pickle=True)
     assert as_arguments(options) == ["--functions", "numpy,scipy", "--allow-pickle"]
+
+
+def test_a_package_that_is_not_installed_is_no_capability():
+    found = function_capabilities(["json.decoder", "not_installed"], pickle=False)
+    assert found == {"python.functions.json.decoder": True, "python.functions": "json.decoder"}

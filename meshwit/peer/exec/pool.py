@@ -161,6 +161,7 @@ class WorkerPool:
         memory_max_bytes: int | None = None,
         once: bool = False,
         tenant: str = "",
+        tasks_max: int = 0,
         on_death: OnDeath | None = None,
     ) -> None:
         """Announce a step.
@@ -171,7 +172,7 @@ class WorkerPool:
             timeout_s: time limit for one task.
             memory_max_bytes: limit for one task: for its worker process and the processes that it started.
             once: a task whose worker process died may have run, and is not retried.
-            tenant: the Python program that it belongs to, see `pool_dispatch`.
+            tenant, tasks_max: see `pool_dispatch`.
             on_death: called with slot and cause when a worker process dies while it works on the step.
 
         Raises:
@@ -179,8 +180,9 @@ class WorkerPool:
         """
         header, buffers = self._codec.encode(program)
         self.prepare_encoded(
-            step_id, header, buffers, timeout_s=timeout_s, memory_max_bytes=memory_max_bytes, once=once, tenant=tenant
-        )
+            step_id, header, buffers, timeout_s=timeout_s, memory_max_bytes=memory_max_bytes, once=once, tenant=tenant,
+            tasks_max=tasks_max,
+        )  # fmt: skip
         if on_death is not None:
             self._on_death[step_id] = on_death
 
@@ -194,10 +196,11 @@ class WorkerPool:
         memory_max_bytes: int | None = None,
         once: bool = False,
         tenant: str = "",
+        tasks_max: int = 0,
     ) -> None:
         """As `prepare`, with a program already encoded by the same codec, here or elsewhere."""
         kills_max = 1 if once else KILLS_MAX
-        self._core.prepare(step_id, timeout_s, memory_max_bytes or self.memory_max_bytes, kills_max, tenant)
+        self._core.prepare(step_id, timeout_s, memory_max_bytes or self.memory_max_bytes, kills_max, tenant, tasks_max)
         self._outbox.keep(step_id, header, buffers)
 
     def release(self, step_id: int) -> None:
@@ -269,6 +272,10 @@ class WorkerPool:
                 lane(slot, self._batches.worked[slot], run, at, activity, () if record is None else record.numbers)
             )
         return lanes
+
+    def printed_by(self, slot: int, start: int, size: int) -> bytes:
+        """A part of what the task in a slot has printed so far."""
+        return b"" if (worker := self._crew.workers[slot]) is None else worker.printed_part(start, size)
 
     def warm(self) -> None:
         """Start all worker processes now."""

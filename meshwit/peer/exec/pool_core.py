@@ -79,11 +79,12 @@ class PoolCore:
         memory_max_bytes: int | None = None,
         kills_max: int = KILLS_MAX,
         tenant: str = "",
+        tasks_max: int = 0,
     ) -> None:
         """Announce a step; its program goes to a worker process with the first run there."""
         if step_id in self._ledger.steps:
             raise ValueError(f"step {step_id} is prepared already")
-        self._ledger.steps[step_id] = PoolStep(timeout_s, memory_max_bytes, kills_max, tenant)
+        self._ledger.steps[step_id] = PoolStep(timeout_s, memory_max_bytes, kills_max, tenant, tasks_max)
 
     def release(self, step_id: int) -> list[Effect]:
         """Forget a step that has no open batch. Raises ValueError if it has."""
@@ -104,7 +105,8 @@ class PoolCore:
         if len(ledger.pending) >= QUEUE_MAX_PER_SLOT * self.size:
             raise PoolFullError(f"{len(ledger.pending)} batches wait already; submit when wants_more() says so")
         ledger.batches[batch_id] = BatchRecord(step_id, len(positions))
-        ledger.pending.append(ledger.new_run(step_id, batch_id, positions))
+        runs = [[each] for each in positions] if ledger.steps[step_id].tasks_max else [positions]
+        ledger.pending.extend(ledger.new_run(step_id, batch_id, each) for each in runs)
         effects: list[Effect] = []
         self._dispatch.dispatch(now, effects)
         return effects
@@ -288,7 +290,7 @@ class PoolCore:
         slot.running = slot.queued = slot.verdict = None
         slot.blameless = False
         slot.prepared.clear()
-        slot.tenant = ""
+        slot.tenant, slot.runs = "", 0
         effects: list[Effect] = []
         if queued is not None:
             self._ledger.put_back(queued, queued.rest(), effects)

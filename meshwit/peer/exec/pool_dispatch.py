@@ -5,7 +5,7 @@ that runs out of work takes that second run from another.
 
 A step of a Python program has a **tenant**: the program as it is now, with its folder, its environment and its modules.
 The first run of a tenant makes a worker process its own. From then on the process runs nothing else. It ends when
-another run needs its slot.
+another run needs its slot. A step with `tasks_max` has runs of one task, of which a process gets so many at most.
 """
 
 from __future__ import annotations
@@ -58,7 +58,9 @@ class PoolDispatch:
             if len(pending) <= starting:
                 break
             if slot.state is SlotState.READY and slot.running is not None and slot.queued is None:
-                ahead = next((run for run in pending if slot.tenant == self._tenant(run)), None)
+                ahead = next(
+                    (run for run in pending if slot.tenant == self._tenant(run) and self._fits(slot, run)), None
+                )
                 if ahead is not None:
                     slot.queued = self._send(slot, ahead, effects)
 
@@ -108,8 +110,11 @@ class PoolDispatch:
         return "" if step is None else step.tenant
 
     def _fits(self, slot: Slot, run: RunRecord) -> bool:
-        """True if the process in a slot has no tenant, or that of the run."""
-        return not slot.tenant or slot.tenant == self._tenant(run)
+        """True if the process in a slot has no tenant, or that of the run and may go on for it."""
+        step = self._ledger.steps.get(run.step_id)
+        return not slot.tenant or (
+            step is not None and slot.tenant == step.tenant and not 0 < step.tasks_max <= slot.runs
+        )
 
     def _may_serve(self, slot: Slot, run: RunRecord) -> bool:
         """True if a slot has a process for the run, or will have a new one."""
@@ -122,6 +127,7 @@ class PoolDispatch:
     def _send(self, slot: Slot, run: RunRecord, effects: list[Effect]) -> RunRecord:
         self._ledger.pending.remove(run)
         slot.tenant = self._tenant(run)
+        slot.runs += bool(slot.tenant)
         if run.step_id not in slot.prepared:
             slot.prepared.add(run.step_id)
             effects.append(SendPrepare(slot.index, run.step_id))

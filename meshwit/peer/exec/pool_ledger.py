@@ -76,12 +76,14 @@ class PoolStep:
 
     Attributes:
         tenant: the Python program that it belongs to, see `pool_dispatch`; may be empty.
+        tasks_max: of one worker process; 0 for any number.
     """
 
     timeout_s: float | None
     memory_max_bytes: int | None
     kills_max: int
     tenant: str = ""
+    tasks_max: int = 0
     load_deaths: int = 0
 
 
@@ -127,6 +129,7 @@ class Slot:
         not_before: no new worker process before this time.
         prepared: steps whose program the worker process has.
         tenant: the Python program that the worker process serves, if any.
+        runs: that it was given for its tenant.
         blameless: the worker process is being killed, but no task is at fault.
         flushed: serial and position of the task for which a flush was last requested.
     """
@@ -137,6 +140,7 @@ class Slot:
     not_before: float = 0.0
     prepared: set[int] = field(default_factory=set)
     tenant: str = ""
+    runs: int = 0
     running: RunRecord | None = None
     queued: RunRecord | None = None
     verdict: Verdict | None = None

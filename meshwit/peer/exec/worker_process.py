@@ -88,6 +88,13 @@ class WorkerProcess:
             return file.read().decode("utf-8", "replace").strip()
         return ""
 
+    def printed_part(self, start: int, size: int) -> bytes:
+        """Bytes of its output that was not taken yet."""
+        with contextlib.suppress(OSError), self._capture_path.open("rb", buffering=0) as file:
+            file.seek(start)
+            return file.read(size)
+        return b""
+
     def kill(self, grace_s: float = GRACE_S) -> None:
         """End it and all processes that it started; ``on_exit`` follows."""
         if self._ended:

@@ -24,6 +24,7 @@ from meshwit.peer.leader.step_run import StepOutcomes, StepRun
 from meshwit.peer.leader.timeline import Timeline
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.software import ControllerVersion
+from meshwit.peer.protocol.tasks import PrintedLines
 
 
 class Leader(abc.ABC):
@@ -101,6 +102,19 @@ class Leader(abc.ABC):
             return []
         self._dispatcher.given_back(step, peer, items, now)
         return self._after(now)
+
+    def printed(self, peer: PeerId, lines: PrintedLines, now: float) -> list[Effect]:
+        """Report lines of a task that still runs."""
+        step = self._given(lines.step, peer)
+        if step is not None:
+            item, name = None if step.single else lines.item, self._name_of(peer)
+            self._tell(
+                events.Printed(
+                    at=self.elapsed(now), activity=step.activity, item=item, worker=lines.worker, text=lines.text,
+                    peer=name, early=True,
+                )
+            )  # fmt: skip
+        return self._take_effects()
 
     def results(
         self,

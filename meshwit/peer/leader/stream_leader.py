@@ -244,6 +244,7 @@ class StreamLeader(Leader):
                 items = [self._queue.popleft() for _ in range(min(room, len(self._queue)))]
                 self._allow_for_size(items)
                 self._dispatcher.carry_out(self._step, self._step.append(items, now), now)
+                self._report_soon(now)
             if self._closed and not self._queue and not self.in_flight:
                 self._report(now)
                 self._end(JobState.COMPLETED, events.Completed(at=now - self._started))
@@ -265,6 +266,9 @@ class StreamLeader(Leader):
         self._dispatcher.carry_out(step, recorded.effects, now)
         if self._dispatcher.bar(step, recorded.barred, now):
             self._tell_left_out(now)
+        self._report_soon(now)
+
+    def _report_soon(self, now: float) -> None:
         if self._report_due is None:
             self._report_due = now + REPORT_INTERVAL_S
 

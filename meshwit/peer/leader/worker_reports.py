@@ -106,6 +106,9 @@ class WorkerReports:
             self._heard(peer)
             if peer != self._me:
                 self._told[peer] = now, message.told[:TOLD_MAX]
+            for lines in message.printed:
+                if (printer := self._steps.get(lines.step)) is not None:
+                    self._perform(printer, printer.leader.printed(peer, lines, now))
             return
         job = self._steps.get(message.step)
         if job is None:
@@ -170,8 +173,9 @@ class WorkerReports:
         job = self._steps.get(report.step)
         if job is None:
             return
+        outputs = {item: rest for item, text in report.outputs.items() if (rest := text[report.told.get(item, 0) :])}
         effects = job.leader.results(
-            report.step, peer, read.numbers, read.values, read.seconds, read.faults, report.outputs, report.worker,
+            report.step, peer, read.numbers, read.values, read.seconds, read.faults, outputs, report.worker,
             self._loop.time(),
         )  # fmt: skip
         received = WorkerReport(peer, report, buffers, read.unfit, read.values)

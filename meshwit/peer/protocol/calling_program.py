@@ -38,6 +38,7 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
         executor: id of the one that makes the calls.
         stored: hash and size of blobs that hold fields which are too long for a message, by their names.
         resets: pickled calls that undo `calls`, by setting, for steps of the program that lack it; may be empty.
+        tasks_max: calls after which a worker process is replaced; 0 for never.
     """
 
     tenant: str
@@ -54,6 +55,7 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
     executor: str = ""
     stored: dict[str, tuple[str, int]] = {}
     resets: bytes = b""
+    tasks_max: int = 0
 
     def elsewhere(self, *, same_person: bool) -> CallingProgram:
         """As other devices learn of it. Its variables, which may hold passwords, stay with its person."""

@@ -176,6 +176,7 @@ class TaskResults(msgspec.Struct, frozen=True, array_like=True, tag=14):
         outputs: printed texts, by item number.
         blobs: that the values refer to; the sender has them.
         number: counts these messages of a step from 1, if they are retained until `ResultsDurable`.
+        told: characters at the start of `outputs` that were sent as `PrintedLines`, by item number.
     """
 
     step: int
@@ -187,6 +188,7 @@ class TaskResults(msgspec.Struct, frozen=True, array_like=True, tag=14):
     outputs: dict[int, str] = {}
     blobs: list[BlobRef] = []
     number: int = 0
+    told: dict[int, int] = {}
 
 
 class ItemsReturned(msgspec.Struct, frozen=True, array_like=True, tag=15):
@@ -205,10 +207,20 @@ class ToldFraction(msgspec.Struct, frozen=True, array_like=True):
     fraction: float
 
 
+class PrintedLines(msgspec.Struct, frozen=True, array_like=True):
+    """Lines that the task of an item has printed, in a worker process where it still runs."""
+
+    step: int
+    item: int
+    worker: int
+    text: str
+
+
 class WorkerHeartbeat(msgspec.Struct, frozen=True, array_like=True, tag=16):
-    """The worker lives and works for the receiver. `told`: see `ToldFraction`."""
+    """The worker lives and works for the receiver. Its fields are of the tasks that run."""
 
     told: list[ToldFraction] = []
+    printed: list[PrintedLines] = []
 
 
 class WorkerProcessDied(msgspec.Struct, frozen=True, array_like=True, tag=17):

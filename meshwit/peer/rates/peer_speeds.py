@@ -27,6 +27,8 @@ SCORE_ERROR: Final = 0.5
 NOTHING_ERROR: Final = 1.0
 DRIFT: Final = 0.05
 """Standard deviation of the change of a device between two steps in which it is observed."""
+ANY_FUNCTION: Final = "Python."
+"""Begins the names of activities that call any function. One peer may have run quick ones and another slow ones."""
 
 
 class _Beliefs(NamedTuple):
@@ -57,7 +59,8 @@ class PeerSpeeds:
 
     def remember(self, seen: Mapping[str, ObservedPace]) -> None:
         """Add observations stored earlier; newer ones stay, and impossible ones are left out."""
-        self._seen = {**{key: each for key, each in seen.items() if _can_be(each)}, **self._seen}
+        stored = {key: each for key, each in seen.items() if _can_be(each) and f" {ANY_FUNCTION}" not in key}
+        self._seen = {**stored, **self._seen}
         self._beliefs.clear()
 
     def report(self, peer: PeerId, *, score: float = 0.0, benchmarks: Mapping[str, float] | None = None) -> None:
@@ -74,6 +77,8 @@ class PeerSpeeds:
         The length of its items is particular to the step, so only ratios between peers are learned; from a single peer,
         nothing.
         """
+        if activity.startswith(ANY_FUNCTION):
+            return
         found = {peer: each for peer, each in seen.items() if _can_be(each)}
         unit = self._unit(activity, found)
         for peer, each in found.items():

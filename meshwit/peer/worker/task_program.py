@@ -26,11 +26,13 @@ class TaskProgram(msgspec.Struct, frozen=True):
 
     Attributes:
         tenant: the Python program whose worker processes run it, see `exec.pool_dispatch`; may be empty.
+        tasks_max: of one of these processes; 0 for any number.
     """
 
     fields: dict[str, Any]
     activity: str
     tenant: str = ""
+    tasks_max: int = 0
 
 
 class TaskPrograms:
@@ -91,7 +93,8 @@ class TaskPrograms:
         calling = opened.calling if fields["pickles"] else None
         if calling is not None:
             fields["calling"] = msgspec.structs.asdict(calling if own else calling.elsewhere(same_person=same_person))
-        return TaskProgram(fields, activity, "" if calling is None else calling.tenant)
+            return TaskProgram(fields, activity, calling.tenant, calling.tasks_max)
+        return TaskProgram(fields, activity)
 
     def _rights(self, opened: OpenStep, *, own: bool, same_person: bool) -> dict[str, Any]:
         """What tasks may do here, by whose device leads them: the table in docs/mesh.md#persons.

@@ -21,6 +21,7 @@ from meshwit.peer.protocol.tasks import (
     CloseStep,
     JobMessage,
     OpenStep,
+    PrintedLines,
     ResultsDurable,
     ReturnItems,
     TaskResults,
@@ -31,6 +32,7 @@ from meshwit.peer.protocol.tasks import (
     span,
 )
 from meshwit.peer.worker import effects as do
+from meshwit.peer.worker.early_outputs import EarlyOutputs
 from meshwit.peer.worker.task_host import TaskHost
 from meshwit.peer.worker.task_program import StepRefusedError, TaskPrograms
 from meshwit.plugins.registry import Registry
@@ -40,8 +42,6 @@ Fetch = Callable[[Sequence[BlobRef], Sequence[PeerId]], Awaitable[str]]
 DISOWNED = "runs any code for its own person only, and belongs to yours no more: `meshwit mine` joins them again"
 BEGUN_AFTER_S = 0.002
 """Delay before a leader hears that a batch has begun. Results of short ones come first, and say so by themselves."""
-PRINTED_CHARS_MAX = 8000
-"""Limit for the text that a task prints; its end is sent with the results."""
 WARM_AFTER_S = 0.1
 """Delay before killed worker processes are replaced; they are gone by then."""
 
@@ -62,6 +62,7 @@ class TaskPool(Protocol):
         memory_max_bytes: int | None = None,
         once: bool = False,
         tenant: str = "",
+        tasks_max: int = 0,
         on_death: OnDeath | None = None,
     ) -> None: ...
     def release(self, step_id: int) -> None: ...
@@ -72,6 +73,7 @@ class TaskPool(Protocol):
     def wants_more(self) -> int: ...
     def warm(self) -> None: ...
     def lanes(self, activity_of: Callable[[int], str]) -> list[Lane]: ...
+    def printed_by(self, slot: int, start: int, size: int) -> bytes: ...
 
 
 class WorkerService:
@@ -112,6 +114,7 @@ class WorkerService:
         self._is_own = is_own
         self._pool = pool
         self._programs = TaskPrograms(codec, registry, software, functions, pickles, bytes_of, package_change)
+        self._early = EarlyOutputs(partial(pool.lanes, str), pool.printed_by)
         self._fetch = fetch
         self._send = send
         self._loop = asyncio.get_running_loop()
@@ -197,8 +200,12 @@ class WorkerService:
         """Send heartbeats to leaders, and share the slots out anew."""
         leaders = self.host.leaders()
         told = self._told_fractions() if leaders != [self._me] else {}
+        printed: dict[PeerId, list[PrintedLines]] = {}
+        for number, item, slot, text in self._early.news(self._loop.time()):
+            if (step := self.host.hosted(number)) is not None:
+                printed.setdefault(step.leader, []).append(PrintedLines(step.opened.step, item, slot, text))
         for leader in leaders:
-            self._send(leader, WorkerHeartbeat(told.get(leader, [])))
+            self._send(leader, WorkerHeartbeat(told.get(leader, []), printed.get(leader, [])))
         self._perform(self.host.tick(self._loop.time()))
         self.feed()
 
@@ -278,6 +285,7 @@ class WorkerService:
                 memory_max_bytes=opened.memory_max_bytes,
                 once=opened.once,
                 tenant=program.tenant,
+                tasks_max=program.tasks_max,
                 on_death=partial(self._process_died, effect.number),
             )
         except (StepRefusedError, CodecError, OSError) as reason:
@@ -349,6 +357,7 @@ class WorkerService:
             self._refuse(step, ": ".join(filter(None, [unstartable[0].message, cause])))
         elif results.numbers:
             header, buffers = results.encoded or (b"", [])
+            outputs, told = self._early.ended(self._step_of.get(results.batch_id, 0), results.worker, results.outputs)
             message = TaskResults(
                 0,
                 span(results.numbers),
@@ -356,8 +365,9 @@ class WorkerService:
                 array.array("f", results.seconds).tobytes(),
                 results.worker,
                 results.failures,
-                {number: _end_of(text) for number, text in results.outputs.items()},
+                outputs,
                 list(results.blobs),
+                told=told,
             )
             self._perform(self.host.batches.done(results.batch_id, message, buffers))
         self._count_ended(results.batch_id, len(results.numbers), over=results.finished)
@@ -403,12 +413,6 @@ class WorkerService:
                 back += taken
         self._perform(self.host.recalled(effect.step, back, self._loop.time()))
         self.feed()
-
-
-def _end_of(printed: str) -> str:
-    """What a task printed, without the beginning if it is long."""
-    cut = len(printed) - PRINTED_CHARS_MAX
-    return printed if cut <= 0 else f"[{cut:,} characters before this]\n{printed[cut:]}"
 
 
 def _release(pool: TaskPool, number: int) -> None:

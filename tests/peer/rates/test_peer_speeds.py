@@ -177,3 +177,13 @@ def test_what_was_kept_does_not_replace_what_is_known_better():
     speeds.remember({f"{A} {WORK}": ObservedPace(9.0, 9.0), f"{B} {WORK}": ObservedPace(4.0, 9.0)})
     assert speeds.seen[f"{A} {WORK}"].per_s == pytest.approx(2.0)
     assert speeds.seen[f"{B} {WORK}"] == ObservedPace(4.0, 9.0)
+
+
+def test_calls_of_any_function_teach_nothing():
+    """One peer ran the quick functions of a program, the other the slow ones."""
+    seen = {PeerId("a"): ObservedPace(7000.0, 100.0), PeerId("b"): ObservedPace(50.0, 100.0)}
+    speeds = PeerSpeeds({f"{peer} Python.CallPickled": each for peer, each in seen.items()})
+    for activity in ("Python.CallPickled", "Render.Frame"):
+        speeds.learn(activity, seen)
+    assert speeds.prior(PeerId("a"), "Python.CallPickled") == speeds.prior(PeerId("b"), "Python.CallPickled")
+    assert speeds.prior(PeerId("a"), "Render.Frame").per_s > 50 * speeds.prior(PeerId("b"), "Render.Frame").per_s

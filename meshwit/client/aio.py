@@ -1,0 +1,55 @@
+"""The mesh from asyncio and trio: `await meshwit.aio.peers()`.
+
+Each function is that of `meshwit` or `meshwit.control` with the same name, called on a thread. A job is awaited itself.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import AsyncIterator, Callable, Coroutine
+from typing import Any, ParamSpec, TypeVar
+
+import anyio.to_thread
+
+from meshwit.client import control, mesh
+from meshwit.peer.control.views import MeshEvent
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+def _on_a_thread(function: Callable[P, T]) -> Callable[P, Coroutine[Any, Any, T]]:
+    @functools.wraps(function)
+    async def called(*args: P.args, **kwargs: P.kwargs) -> T:
+        return await anyio.to_thread.run_sync(functools.partial(function, *args, **kwargs))
+
+    return called
+
+
+peers = _on_a_thread(mesh.peers)
+jobs = _on_a_thread(mesh.jobs)
+submit = _on_a_thread(mesh.submit)
+attach = _on_a_thread(mesh.attach)
+up = _on_a_thread(control.up)
+down = _on_a_thread(control.down)
+state = _on_a_thread(control.state)
+doctor = _on_a_thread(control.doctor)
+metrics = _on_a_thread(control.metrics)
+bench = _on_a_thread(control.bench)
+rest = _on_a_thread(control.rest)
+limit = _on_a_thread(control.limit)
+invite = _on_a_thread(control.invite)
+approve = _on_a_thread(control.approve)
+mine = _on_a_thread(control.mine)
+expel = _on_a_thread(control.expel)
+forget = _on_a_thread(control.forget)
+leave = _on_a_thread(control.leave)
+plan = _on_a_thread(control.plan)
+resume = _on_a_thread(control.resume)
+
+
+async def events() -> AsyncIterator[MeshEvent]:
+    """The events of the mesh from the first one that is asked for on; ends when the peer stops."""
+    found = await anyio.to_thread.run_sync(control.events)
+    while (event := await anyio.to_thread.run_sync(next, found, None, abandon_on_cancel=True)) is not None:
+        yield event

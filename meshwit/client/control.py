@@ -1,0 +1,114 @@
+"""The commands for this device and its mesh, from Python: `meshwit.control.rest(3600)`.
+
+Each function does what the command of its name does, by the running peer of this device, and asks no question. All
+raise `PeerError` if no peer runs here or it refuses. Texts that they return are for people.
+"""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+from meshwit.client import session, submitted_jobs
+from meshwit.client.mesh import MeshJob, attach, job_meant, running_peer
+from meshwit.lang.program import Program
+from meshwit.peer.control.api import PeerError
+from meshwit.peer.control.views import Finding, InviteKind, InviteView, MeshEvent, MeshView, PeerView
+
+
+def up(*options: str) -> MeshView:
+    """Start the peer of this device in the background, with options of the command: `up("--name", "desk")`."""
+    command = [sys.executable, "-m", "meshwit", "up", "--background", *options]
+    ended = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace")
+    if ended.returncode:
+        raise PeerError(ended.stderr.strip().removeprefix("error: "))
+    return state()
+
+
+def down() -> None:
+    """Stop the peer of this device; it stays a member."""
+    running_peer().down()
+
+
+def state() -> MeshView:
+    """The mesh as this device sees it, with the devices that wait to join."""
+    return running_peer().mesh()
+
+
+def events() -> Iterator[MeshEvent]:
+    """The events of the mesh from now on; ends when the peer stops."""
+    found = running_peer().events()
+    next(found, None)  # the first heartbeat: no event after it is missed
+    return (each for each in found if each is not None)
+
+
+def doctor() -> list[Finding]:
+    """Reasons that keep devices from seeing each other or from working."""
+    return running_peer().doctor()
+
+
+def metrics() -> str:
+    """Figures of the mesh and its jobs, in the text format of Prometheus."""
+    return running_peer().metrics()
+
+
+def bench() -> PeerView:
+    """Measure this device now."""
+    return running_peer().bench()
+
+
+def rest(seconds: float = 3600.0) -> str:
+    """Work for no other device for so long; 0 ends that."""
+    return running_peer().rest(seconds)
+
+
+def limit(slots: int) -> str:
+    """Run only so many tasks at the same time."""
+    return running_peer().limit(slots)
+
+
+def invite(kind: InviteKind = "code", hours: float = 24.0, *, mine: bool = False) -> InviteView:
+    """Make a code or a token by which a device joins; `mine` if it is for your own devices."""
+    return running_peer().invite(kind, hours, mine=mine)
+
+
+def approve(name: str, *, mine: bool = False) -> str:
+    """Admit a device that waits to join; `mine` if it is yours."""
+    return running_peer().approve(name, mine=mine)
+
+
+def mine(name: str = "", *, end: bool = False) -> str:
+    """Say that a member is yours, like this device; with `end` this device is nobody's."""
+    return running_peer().mine(name, end=end)
+
+
+def expel(name: str) -> str:
+    """Remove a member for good."""
+    return running_peer().expel(name)
+
+
+def forget(name: str) -> str:
+    """Remove a peer that is gone from the list."""
+    return running_peer().forget(name)
+
+
+def leave() -> str:
+    """Leave the mesh for good."""
+    return running_peer().leave()
+
+
+def plan(script: str | Path | Program, *args: object, job: str | None = None, **params: object) -> list[str]:
+    """How the peers would share a job, as `meshwit run --plan` tells it. Takes and raises what `submit` does."""
+    return submitted_jobs.plan(running_peer(), session.load_program(script), job, args, params)
+
+
+def resume(job: str, *, again: bool | None = None) -> MeshJob:
+    """Continue a job, by its id or name; of one that has ended, compute what failed.
+
+    Args:
+        again: items that may have run already run again, or with False count as failed.
+    """
+    peer = running_peer()
+    return attach(peer.resume_job(job_meant(job, peer), again))

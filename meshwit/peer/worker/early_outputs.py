@@ -1,0 +1,80 @@
+"""Lines that long tasks print, for their leaders while the tasks still run. Core.
+
+The results of a task still hold all that it printed, for its failure and for leaders of earlier releases. They say how
+much of it was told early.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from meshwit.events import Lane
+
+PRINTED_CHARS_MAX: Final = 8000
+"""Limit for the text of a task in one message."""
+EARLY_AFTER_S: Final = 1.0
+"""A shorter task has all of its lines in one piece, with its result."""
+EARLY_BYTES_MAX: Final = 64 * 1024
+"""As much as a worker process keeps of one task."""
+_FORGOTTEN_AFTER_S: Final = 10.0
+"""Since a task was last seen: it was cancelled, or its process has died."""
+
+
+@dataclass(slots=True)
+class _SeenTask:
+    first_at: float
+    last_at: float
+    told: bytes = b""
+
+
+class EarlyOutputs:
+    """See the module.
+
+    Args:
+        lanes: what the worker processes do now, with the numbers of steps as activities.
+        printed_by: takes a slot, a start and a size; gives these bytes of what the task there has printed.
+    """
+
+    def __init__(self, lanes: Callable[[], Sequence[Lane]], printed_by: Callable[[int, int, int], bytes]) -> None:
+        self._lanes = lanes
+        self._printed_by = printed_by
+        self._tasks: dict[tuple[int, int, int], _SeenTask] = {}
+
+    def news(self, now: float) -> list[tuple[int, int, int, str]]:
+        """Step, item, slot and the whole lines of each task that has printed since the last call."""
+        self._tasks = {key: task for key, task in self._tasks.items() if now - task.last_at < _FORGOTTEN_AFTER_S}
+        found = {}
+        for key in self._running():
+            task = self._tasks.setdefault(key, _SeenTask(now, now))
+            task.last_at = now
+            if now - task.first_at >= EARLY_AFTER_S:
+                size = min(PRINTED_CHARS_MAX, EARLY_BYTES_MAX - len(task.told))
+                data = self._printed_by(key[2], len(task.told), size)
+                if lines := data[: data.rfind(b"\n") + 1]:
+                    found[key] = lines
+        same = [key for key in self._running() if key in found] if found else []  # else the lines may be of the next
+        for key in same:
+            self._tasks[key].told += found[key]
+        return [(*key, found[key].decode("utf-8", "replace")) for key in same]
+
+    def ended(self, step: int, slot: int, outputs: dict[int, str]) -> tuple[dict[int, str], dict[int, int]]:
+        """For the results of items: the end of what each has printed, and how many of those characters were told."""
+        texts = {item: _end_of(text) for item, text in outputs.items()}
+        told = {}
+        for item, text in outputs.items() if self._tasks else ():
+            task = self._tasks.pop((step, item, slot), None)
+            if task is not None and task.told:
+                rest = text.removeprefix(task.told.decode("utf-8", "replace"))
+                told[item] = len(texts[item]) - len(rest) if len(rest) <= PRINTED_CHARS_MAX else 0
+        return texts, told
+
+    def _running(self) -> list[tuple[int, int, int]]:
+        return [(int(lane.activity), lane.item, lane.worker) for lane in self._lanes() if lane.item is not None]
+
+
+def _end_of(printed: str) -> str:
+    """What a task printed, without the beginning if it is long."""
+    cut = len(printed) - PRINTED_CHARS_MAX
+    return printed if cut <= 0 else f"[{cut:,} characters before this]\n{printed[cut:]}"

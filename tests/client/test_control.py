@@ -1,0 +1,75 @@
+"""The commands for a device from Python, against a real peer that they start and stop."""
+
+import asyncio
+import subprocess
+import sys
+
+import pytest
+
+from meshwit import aio, control
+from tests.mesh.devices import Device
+from tests.netlab import Netlab, missing
+
+PROGRAM = """
+import asyncio, pathlib, meshwit
+from meshwit import aio, control
+from meshwit.events import Completed
+
+assert control.up("--new", "--name", "desk", "--slots", "2").me.name == "desk"
+try:
+    assert control.invite("token", mine=True).text
+    control.limit(1)
+    control.rest(600)
+    control.rest(0)
+    assert "meshwit_" in control.metrics() and isinstance(control.doctor(), list)
+    try:
+        control.expel("nobody")
+    except meshwit.PeerError as error:
+        assert "nobody" in str(error)
+    else:
+        raise AssertionError("there is no such member")
+
+    script = 'Job:Main(Int:n) { StringCollection:t = Grid.ForEach(i in Int.Range(0, n)) => Files.ReadText("a"); }'
+    assert "desk" in "".join(control.plan(script, n=3))
+    job = meshwit.submit(script, n=1, keep_s=600, standbys=0)
+    assert job.result(60).state == "failed"
+    pathlib.Path("a").write_text("there")
+    assert control.resume(job.id).result(60).variables["t"] == ["there"]
+    told = list(meshwit.attach(job.id).events())
+    assert isinstance(told[-1], Completed), told
+    assert list(meshwit.attach(job.id).events(after=told[-1].number - 1)) == told[-1:]
+    assert not list(meshwit.attach(job.id).events(after=told[-1].number))
+
+    async def main():
+        assert [each.name for each in await aio.peers()] == ["desk"]
+        return await (await aio.submit("Job:Main() { Return(7); }"))
+
+    assert asyncio.run(main()).returned == [7]
+    events = control.events()
+finally:
+    control.down()
+list(events)
+print("all done")
+"""
+
+
+@pytest.mark.skipif(bool(missing()), reason=missing())
+def test_a_program_does_what_the_commands_do(tmp_path):
+    with Netlab(1) as lab:
+        device = Device(lab.host(0), tmp_path / "d0", "desk")
+        try:
+            process = device.host.popen(
+                [sys.executable, "-c", PROGRAM], env=device.environment, cwd=tmp_path, stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT, text=True,
+            )  # fmt: skip
+            said, _ = process.communicate(timeout=180)
+        finally:
+            device.run("down")
+    assert said.endswith("all done\n"), said
+
+
+def test_each_function_can_be_awaited():
+    names = {name for name, each in vars(control).items() if getattr(each, "__module__", "") == control.__name__}
+    assert "rest" in names
+    for name in {*names, "peers", "jobs", "submit", "attach"} - {"events"}:
+        assert asyncio.iscoroutinefunction(getattr(aio, name)), name
