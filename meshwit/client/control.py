@@ -18,18 +18,17 @@ from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import Finding, InviteKind, InviteView, MeshEvent, MeshView, PeerView
 
 
-def up(*options: str) -> MeshView:
-    """Start the peer of this device in the background, with options of the command: `up("--name", "desk")`."""
-    command = [sys.executable, "-m", "meshwit", "up", "--background", *options]
-    ended = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace")
-    if ended.returncode:
-        raise PeerError(ended.stderr.strip().removeprefix("error: "))
-    return state()
+def up(*options: str) -> str:
+    """Start the peer of this device in the background, with options of the command: `up("--name", "desk")`.
+
+    The peer may then still wait to be admitted, which the text says.
+    """
+    return _command("up", "--background", *options)
 
 
-def down() -> None:
-    """Stop the peer of this device; it stays a member."""
-    running_peer().down()
+def down() -> str:
+    """Stop the peer of this device, and wait until it is gone; it stays a member."""
+    return _command("down")
 
 
 def state() -> MeshView:
@@ -96,7 +95,7 @@ def forget(name: str) -> str:
 
 def leave() -> str:
     """Leave the mesh for good."""
-    return running_peer().leave()
+    return _command("leave", "--yes")
 
 
 def plan(script: str | Path | Program, *args: object, job: str | None = None, **params: object) -> list[str]:
@@ -112,3 +111,11 @@ def resume(job: str, *, again: bool | None = None) -> MeshJob:
     """
     peer = running_peer()
     return attach(peer.resume_job(job_meant(job, peer), again))
+
+
+def _command(*words: str) -> str:
+    command = [sys.executable, "-m", "meshwit", *words]
+    ended = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace")
+    if ended.returncode:
+        raise PeerError(ended.stderr.strip().removeprefix("error: "))
+    return (ended.stdout + ended.stderr).strip()

@@ -25,8 +25,8 @@ class JobNotes:
         """Log a note at once, and the incidents at the end of the job."""
         self._incidents.note(event)
         if isinstance(event, events.Printed):
-            self._printed += 1
-            if self._printed <= PRINTED_MAX:
+            self._printed += not event.early  # these are few in a second
+            if event.early or self._printed <= PRINTED_MAX:
                 item = "" if event.item is None else f", item {event.item}"
                 peer = f" at {harmless(event.peer)}" if event.peer else ""
                 _log.warning("%s%s%s: %s", event.activity, item, peer, harmless(event.text.rstrip()))

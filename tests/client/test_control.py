@@ -15,8 +15,9 @@ import asyncio, pathlib, meshwit
 from meshwit import aio, control
 from meshwit.events import Completed
 
-assert control.up("--new", "--name", "desk", "--slots", "2").me.name == "desk"
+control.up("--new", "--name", "desk", "--slots", "2")
 try:
+    assert control.state().me.name == "desk"
     assert control.invite("token", mine=True).text
     control.limit(1)
     control.rest(600)
@@ -49,6 +50,9 @@ try:
 finally:
     control.down()
 list(events)
+control.up()
+assert [each.name for each in meshwit.peers()] == ["desk"]
+control.leave()
 print("all done")
 """
 
@@ -71,5 +75,5 @@ def test_a_program_does_what_the_commands_do(tmp_path):
 def test_each_function_can_be_awaited():
     names = {name for name, each in vars(control).items() if getattr(each, "__module__", "") == control.__name__}
     assert "rest" in names
-    for name in {*names, "peers", "jobs", "submit", "attach"} - {"events"}:
+    for name in {*names, "peers", "jobs", "submit", "attach"} - {"events", "_command"}:
         assert asyncio.iscoroutinefunction(getattr(aio, name)), name

@@ -120,6 +120,7 @@ def test_a_wrong_pattern_says_where(desk: Desk, pattern: str, reason: str) -> No
         ("a1\nb2\n", r"(?m)\d$", False),
         ("a1\r\nb2\r\n", r"(?m)\d\r?$", False),
         ("a$1\r\nb2\r\n", r"(?m)^a\$", False),
+        ("a$1\r\nb2\r\n", r"(?m)^a[$]", False),
     ],
 )
 def test_ends_of_lines_that_a_pattern_misses_are_told(desk, capsys, text, pattern, is_told):

@@ -105,8 +105,7 @@ class PoolCore:
         if len(ledger.pending) >= QUEUE_MAX_PER_SLOT * self.size:
             raise PoolFullError(f"{len(ledger.pending)} batches wait already; submit when wants_more() says so")
         ledger.batches[batch_id] = BatchRecord(step_id, len(positions))
-        runs = [[each] for each in positions] if ledger.steps[step_id].tasks_max else [positions]
-        ledger.pending.extend(ledger.new_run(step_id, batch_id, each) for each in runs)
+        ledger.pending.append(ledger.new_run(step_id, batch_id, positions))
         effects: list[Effect] = []
         self._dispatch.dispatch(now, effects)
         return effects
@@ -218,6 +217,8 @@ class PoolCore:
             self._dispatch.next_run(slot, effects)
             slot.since = now
             self._ledger.put_back(run, run.rest(), effects)
+            if slot.is_spent and slot.is_idle:
+                self._kill(slot, now, effects, blameless=True)
             self._dispatch.dispatch(now, effects)
             if slot.is_idle:
                 self._dispatch.steal(slot, effects)
@@ -290,7 +291,7 @@ class PoolCore:
         slot.running = slot.queued = slot.verdict = None
         slot.blameless = False
         slot.prepared.clear()
-        slot.tenant, slot.runs = "", 0
+        slot.tenant, slot.tasks, slot.is_spent = "", 0, False
         effects: list[Effect] = []
         if queued is not None:
             self._ledger.put_back(queued, queued.rest(), effects)

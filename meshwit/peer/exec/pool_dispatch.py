@@ -5,11 +5,12 @@ that runs out of work takes that second run from another.
 
 A step of a Python program has a **tenant**: the program as it is now, with its folder, its environment and its modules.
 The first run of a tenant makes a worker process its own. From then on the process runs nothing else. It ends when
-another run needs its slot. A step with `tasks_max` has runs of one task, of which a process gets so many at most.
+another run needs its slot, or when it has run the `tasks_max` of its step.
 """
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Set as AbstractSet
 from typing import Final
 
@@ -39,12 +40,16 @@ class PoolDispatch:
         is_homeless = any(not any(self._may_serve(slot, run) for slot in self._slots) for run in pending)
         self._passed = self._passed + 1 if is_homeless else 0
         yields = is_homeless and self._passed >= PASSED_MAX
-        for run in list(pending) if not yields else ():
+        waiting = deque(pending if not yields else ())
+        while waiting:
+            run = waiting.popleft()
             idle = [slot for slot in self._slots if slot.is_idle]
             if not idle:
                 break
             slot = self._best(run, idle)
             if slot is not None:
+                run, *rest = self._cut_for(slot, run)
+                waiting.extendleft(rest)
                 slot.running = self._send(slot, run, effects)
                 self._ledger.began(run, effects)
         starting = sum(slot.state is SlotState.STARTING for slot in self._slots)
@@ -58,11 +63,9 @@ class PoolDispatch:
             if len(pending) <= starting:
                 break
             if slot.state is SlotState.READY and slot.running is not None and slot.queued is None:
-                ahead = next(
-                    (run for run in pending if slot.tenant == self._tenant(run) and self._fits(slot, run)), None
-                )
-                if ahead is not None:
-                    slot.queued = self._send(slot, ahead, effects)
+                ahead = next((run for run in pending if slot.tenant == self._tenant(run)), None)
+                if ahead is not None and not slot.is_spent:
+                    slot.queued = self._send(slot, self._cut_for(slot, ahead)[0], effects)
 
     def spawn(self, slot: Slot, now: float) -> Spawn:
         """Start a worker in an empty slot."""
@@ -111,10 +114,7 @@ class PoolDispatch:
 
     def _fits(self, slot: Slot, run: RunRecord) -> bool:
         """True if the process in a slot has no tenant, or that of the run and may go on for it."""
-        step = self._ledger.steps.get(run.step_id)
-        return not slot.tenant or (
-            step is not None and slot.tenant == step.tenant and not 0 < step.tasks_max <= slot.runs
-        )
+        return not slot.tenant or (slot.tenant == self._tenant(run) and not slot.is_spent)
 
     def _may_serve(self, slot: Slot, run: RunRecord) -> bool:
         """True if a slot has a process for the run, or will have a new one."""
@@ -124,10 +124,27 @@ class PoolDispatch:
         fitting = [slot for slot in idle if self._fits(slot, run)]
         return max(fitting, key=lambda slot: (run.step_id in slot.prepared, bool(slot.tenant)), default=None)
 
+    def _cut_for(self, slot: Slot, run: RunRecord) -> list[RunRecord]:
+        """A waiting run as the part that the process of a slot may still run, and the rest if there is any."""
+        ledger = self._ledger
+        step = ledger.steps.get(run.step_id)
+        if step is None or not step.tasks_max:
+            return [run]
+        count = min(len(run.positions), step.tasks_max - slot.tasks)
+        slot.tasks += count
+        slot.is_spent = slot.tasks >= step.tasks_max
+        if count == len(run.positions):
+            return [run]
+        cut = run.positions[:count], run.positions[count:]
+        parts = [ledger.new_run(run.step_id, run.batch_id, positions) for positions in cut]
+        at = ledger.pending.index(run)
+        ledger.pending[at] = parts[1]
+        ledger.pending.insert(at, parts[0])
+        return parts
+
     def _send(self, slot: Slot, run: RunRecord, effects: list[Effect]) -> RunRecord:
         self._ledger.pending.remove(run)
         slot.tenant = self._tenant(run)
-        slot.runs += bool(slot.tenant)
         if run.step_id not in slot.prepared:
             slot.prepared.add(run.step_id)
             effects.append(SendPrepare(slot.index, run.step_id))

@@ -129,7 +129,7 @@ class Slot:
         not_before: no new worker process before this time.
         prepared: steps whose program the worker process has.
         tenant: the Python program that the worker process serves, if any.
-        runs: that it was given for its tenant.
+        tasks: that it was given of steps with `tasks_max`; it `is_spent` when they are as many.
         blameless: the worker process is being killed, but no task is at fault.
         flushed: serial and position of the task for which a flush was last requested.
     """
@@ -140,7 +140,8 @@ class Slot:
     not_before: float = 0.0
     prepared: set[int] = field(default_factory=set)
     tenant: str = ""
-    runs: int = 0
+    tasks: int = 0
+    is_spent: bool = False
     running: RunRecord | None = None
     queued: RunRecord | None = None
     verdict: Verdict | None = None

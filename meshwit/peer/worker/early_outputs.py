@@ -18,8 +18,10 @@ EARLY_AFTER_S: Final = 1.0
 """A shorter task has all of its lines in one piece, with its result."""
 EARLY_BYTES_MAX: Final = 64 * 1024
 """As much as a worker process keeps of one task."""
+_IN_CHARACTER: Final = bytes(range(0x80, 0xC0))
+"""Bytes that follow the first of a character in UTF-8."""
 _FORGOTTEN_AFTER_S: Final = 10.0
-"""Since a task was last seen: it was cancelled, or its process has died."""
+"""Since a task was last seen: it was cancelled."""
 
 
 @dataclass(slots=True)
@@ -52,7 +54,10 @@ class EarlyOutputs:
             if now - task.first_at >= EARLY_AFTER_S:
                 size = min(PRINTED_CHARS_MAX, EARLY_BYTES_MAX - len(task.told))
                 data = self._printed_by(key[2], len(task.told), size)
-                if lines := data[: data.rfind(b"\n") + 1]:
+                lines = data[: data.rfind(b"\n") + 1]
+                if not lines and len(data) == PRINTED_CHARS_MAX:  # a longer line is cut between two characters
+                    lines = data.rstrip(_IN_CHARACTER)[:-1]
+                if lines:
                     found[key] = lines
         same = [key for key in self._running() if key in found] if found else []  # else the lines may be of the next
         for key in same:
@@ -69,6 +74,10 @@ class EarlyOutputs:
                 rest = text.removeprefix(task.told.decode("utf-8", "replace"))
                 told[item] = len(texts[item]) - len(rest) if len(rest) <= PRINTED_CHARS_MAX else 0
         return texts, told
+
+    def died(self, slot: int) -> None:
+        """Forget the task of a process that has died: its next attempt prints anew."""
+        self._tasks = {key: task for key, task in self._tasks.items() if key[2] != slot}
 
     def _running(self) -> list[tuple[int, int, int]]:
         return [(int(lane.activity), lane.item, lane.worker) for lane in self._lanes() if lane.item is not None]

@@ -315,6 +315,7 @@ class WorkerService:
         self._pool.warm()
 
     def _process_died(self, step: int, worker: int, cause: str) -> None:
+        self._early.died(worker)
         owner = self.host.step_of(step)
         if owner is not None:
             leader, number = owner

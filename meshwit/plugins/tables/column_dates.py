@@ -5,7 +5,7 @@ from __future__ import annotations
 import datetime
 import re
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final
@@ -58,21 +58,24 @@ def dates_of(column: Column, orders: set[str], *, is_told: bool) -> dict[str, An
     own = orders if YEAR_FIRST in orders and is_short else set(orders_of(column))
     if len(own) == len(ORDERS):
         return None
-    if is_told and own and own != orders:
-        _check_order(column, *own, *orders)
-    own = own or orders
-    if not is_told:
-        _tell_of_years(column, [found for found in parts.values() if found is not None])
-    if len(own) != 1:
+    if len(own or orders) != 1:
         text = min(texts)
         raise ValueError(
             f'{column.place(text)}: "{text}" may begin with the day or with the month: '
             'say which, `dates: "d/m/y"` or `dates: "m/d/y"`'
         )
-    try:
-        return {text: _year_last(found, *own) for text, found in parts.items() if found is not None}
-    except ValueError:
-        return None
+    written = [found for found in parts.values() if found is not None]
+    for order in (*(own or orders), *(orders if is_told else ())):
+        try:
+            dates = {found[0]: _year_last(found, order) for found in written}
+        except ValueError:
+            continue
+        if not is_told:
+            _tell_of_years(column, written, dates.values())
+        elif order not in orders:
+            _check_order(column, order, *orders)
+        return dates
+    return None
 
 
 def _check_order(column: Column, own: str, told: str) -> None:
@@ -87,8 +90,10 @@ def _check_order(column: Column, own: str, told: str) -> None:
         )
 
 
-def _tell_of_years(column: Column, dates: Sequence[re.Match[str]]) -> None:
+def _tell_of_years(column: Column, dates: Sequence[re.Match[str]], read: Iterable[datetime.datetime]) -> None:
     """Prints that `26/11/01`, `26/11/15` and `26/11/30` are more likely days of one year than one day of many."""
+    if dates[0][2] == "." or all((each + datetime.timedelta(1)).day == 1 for each in read):  # ends of months
+        return
     firsts, lasts = {each[1] for each in dates}, {int(each[4]) for each in dates}
     if len(firsts) < len(lasts) and min(map(int, firsts)) > 12 and max(lasts) <= 31:
         text = min(each[0] for each in dates)

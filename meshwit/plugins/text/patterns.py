@@ -12,7 +12,9 @@ from meshwit.lang.types import describe
 
 PATTERN_CHARS_MAX = 1000
 _REFERENCE = re.compile(r"\\(?:(\d{1,2})|g<(\w+)>|([\\nt])|)")
-_BARE_END = re.compile(r"(?<!\\)(?<!\\r)(?<!\\[rs][?*])\$")
+_LITERAL = re.compile(r"\\.|\[(?:\\.|[^\]])*\]")
+"""Parts of a pattern in which `$` is a character."""
+_SEES_RETURN = re.compile(r"\\r|\\s[?*]\$")
 _ESCAPED = {"\\": "\\", "n": "\n", "t": "\t"}
 
 
@@ -34,7 +36,8 @@ def compiled(pattern: str, ignore_case: bool) -> re.Pattern[str]:
 
 def tell_of_line_ends(text: str, pattern: re.Pattern[str]) -> None:
     """Print a note if `$` is meant for the ends of lines, and misses those of a text from Windows."""
-    if pattern.flags & re.MULTILINE and _BARE_END.search(pattern.pattern) and "\r\n" in text:
+    is_at_ends = pattern.flags & re.MULTILINE and "$" in _LITERAL.sub("", pattern.pattern)
+    if is_at_ends and not _SEES_RETURN.search(pattern.pattern) and "\r\n" in text:
         print(f'the text has line ends of Windows: in "{pattern.pattern}" write \\r?$ for $', file=sys.stderr)
 
 

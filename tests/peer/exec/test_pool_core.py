@@ -545,6 +545,19 @@ def test_a_process_serves_one_tenant_only():
     assert pool.ready(0) == [SendPrepare(0, 1), SendRun(0, 3, 3, 1, range(1))]
 
 
+def test_a_process_gets_no_more_tasks_than_its_step_allows_and_ends_after_them():
+    pool = Dialogue(1)
+    pool.core.prepare(2, tenant="a", tasks_max=2)
+    assert pool.submit(1, 3, step=2) == [Spawn(0)]
+    assert pool.ready(0) == [SendPrepare(0, 2), SendRun(0, 2, 1, 2, range(2))]
+    assert pool.results(0, 2, 0, 2, True) == [DeliverResults(1, range(2), 0, False), Kill(0)]
+    assert pool.exited(0, "killed") == [Spawn(0)]
+    assert pool.ready(0) == [SendPrepare(0, 2), SendRun(0, 3, 1, 2, range(2, 3))]
+    assert pool.results(0, 3, 0, 1, True) == [DeliverResults(1, range(2, 3), 0, True)]
+    assert pool.submit(2, 1, step=2) == [SendRun(0, 4, 2, 2, range(1))]
+    assert pool.results(0, 4, 0, 1, True) == [DeliverResults(2, range(1), 0, True), Kill(0)]
+
+
 def test_an_idle_process_stays_with_its_tenant_for_a_while():
     """The next call of a loop finds it."""
     pool = with_tenants(2)

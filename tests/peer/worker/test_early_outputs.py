@@ -1,0 +1,49 @@
+"""Lines of a long task are told once: early, or with its result."""
+
+import pytest
+
+from meshwit.events import Lane
+from meshwit.peer.worker.early_outputs import EarlyOutputs
+
+
+class Task:
+    """Item 5 of step 3 in slot 0, seen four times a second."""
+
+    def __init__(self):
+        self.printed, self.now = "", 0.0
+        self.early = EarlyOutputs(
+            lambda: [Lane(0, "running", "3", 5)], lambda _, start, size: self.printed.encode()[start : start + size]
+        )
+
+    def run(self, seconds):
+        told = []
+        for _ in range(int(4 * seconds)):
+            self.now += 0.25
+            told += [text for *_, text in self.early.news(self.now)]
+        return "".join(told)
+
+    def end(self):
+        texts, told = self.early.ended(3, 0, {5: self.printed})
+        return texts[5][told.get(5, 0) :]
+
+
+def test_a_short_task_has_its_lines_in_one_piece():
+    task = Task()
+    task.printed = "a\nb\n"
+    assert (task.run(0.75), task.end()) == ("", "a\nb\n")
+
+
+@pytest.mark.parametrize("printed", ["a\n", "ä" * 9001 + "\nb\n", "x" + "€" * 9000 + "\n", "line\n" * 5000])
+def test_all_is_told_once(printed):
+    task = Task()
+    task.printed = printed + "half"
+    assert task.run(5) == printed
+    task.printed += " a line\n"
+    assert task.end() == "half a line\n"
+
+
+def test_another_attempt_prints_anew():
+    task = Task()
+    for task.printed in ("first try\n", "the second attempt\n"):
+        assert task.run(2) == task.printed
+        task.early.died(0)
