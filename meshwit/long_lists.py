@@ -7,6 +7,7 @@ whichever thread it is made.
 from __future__ import annotations
 
 import heapq
+import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, TypeVar
 
@@ -40,6 +41,16 @@ def types_in(values: Sequence[Any]) -> set[type]:
     if len(values) <= PART_ITEMS:
         return set(map(type, values))
     return {kind for part in parts_of(values) for kind in set(map(type, part))}
+
+
+def free_in_parts(values: list[Any]) -> None:
+    """Empty the long lists among values to which nothing else refers; `values` must be of no use afterwards."""
+    values.append([])  # shows how many references Python counts for such a one
+    for at in range(len(values)):
+        is_long = type(values[at]) is list and len(values[at]) > PART_ITEMS
+        if is_long and sys.getrefcount(values[at]) == sys.getrefcount(values[-1]):
+            while values[at]:
+                del values[at][-PART_ITEMS // 4 :]
 
 
 def sorted_in_parts(values: Sequence[T], key: Callable[[T], Any], *, reverse: bool = False) -> list[T]:

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from meshwit.codec import Codec, CodecError, UnreadValue
-from meshwit.long_lists import PART_BYTES, PART_ITEMS, decoded_in_parts, sorted_in_parts
+from meshwit.long_lists import PART_BYTES, PART_ITEMS, decoded_in_parts, free_in_parts, sorted_in_parts
 
 codec = Codec()
 DAY = datetime.datetime(2026, 3, 1)
@@ -67,3 +67,11 @@ def test_long_lists_within_other_values_are_plain_messagepack(width):
     long = list(range(PART_ITEMS + 1))
     value = {str(key): [long, "a", {"deep": [[[long]]]}] for key in range(width)}
     assert Codec().encode(value)[0] == msgspec.msgpack.encode(value)
+
+
+def test_only_lists_that_nobody_else_has_are_emptied():
+    kept = list(range(PART_ITEMS + 1))
+    values = [kept, list(kept), [1], "text", *[list(kept)] * 2]
+    free_in_parts(values)
+    assert [len(each) for each in values[:6]] == [len(kept), 0, 1, 4, len(kept), len(kept)]
+    assert len(kept) == PART_ITEMS + 1

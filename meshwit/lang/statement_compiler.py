@@ -21,6 +21,7 @@ from meshwit.lang.quick_calls import are_few, may_be_quick
 from meshwit.lang.run_warnings import RunWarnings, Tell
 from meshwit.lang.shared_variables import lift, touched
 from meshwit.lang.wishes import CallWish, Exceeded, Leaving, called_in
+from meshwit.long_lists import free_in_parts
 
 STATEMENTS_AT_ONCE: Final = 50
 """Statements of a block that are compiled in one piece, which takes up to 10 ms."""
@@ -246,6 +247,7 @@ class StatementCompiler:
             if written is not None and frame.branch is not None:
                 claim_file(frame.branch, values[written], span, activity.name)
             result = yield CallWish((*frame.path, site), node, tuple(values), span)
+            free_in_parts(values)
             meter.made(result, span, parts=True)
             return result
 

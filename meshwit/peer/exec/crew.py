@@ -22,7 +22,7 @@ _LOOK_S: Final = 0.002
 _FAMILY_AFTER_S: Final = 0.1
 """For so long a task may run before its processes are searched for: that reads all processes of the device."""
 
-OnFrame: TypeAlias = Callable[[int, WorkerProcess, bytes, memoryview], None]
+OnFrame: TypeAlias = Callable[[int, WorkerProcess, memoryview, memoryview], None]
 OnExit: TypeAlias = Callable[[int, WorkerProcess, Progress], None]
 
 

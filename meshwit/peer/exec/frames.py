@@ -60,7 +60,7 @@ class FrameReader:
         self._pieces: list[bytes] = []
         self._missing = 0
 
-    def feed(self, data: bytes) -> list[tuple[bytes, memoryview]]:
+    def feed(self, data: bytes) -> list[tuple[memoryview, memoryview]]:
         """Return the frames that ``data`` completes: message and inline part. Raises FrameError."""
         if self._pieces:
             self._pieces.append(data)
@@ -69,7 +69,7 @@ class FrameReader:
                 return []
             data = b"".join(self._pieces)
             self._pieces = []
-        frames: list[tuple[bytes, memoryview]] = []
+        frames: list[tuple[memoryview, memoryview]] = []
         start, end = 0, len(data)
         while True:
             if end - start < PREFIX.size:
@@ -84,7 +84,7 @@ class FrameReader:
                 break
             body = start + PREFIX.size
             inline = memoryview(data[body + message_size : start + size]) if inline_size else _EMPTY
-            frames.append((data[body : body + message_size], inline))
+            frames.append((memoryview(data)[body : body + message_size], inline))
             start += size
         if start < end:
             self._pieces = [data[start:]]

@@ -319,7 +319,7 @@ class WorkerPool:
 
     # Messages of worker processes
 
-    def _frame(self, slot: int, worker: WorkerProcess, data: bytes, inline: memoryview) -> None:
+    def _frame(self, slot: int, worker: WorkerProcess, data: memoryview, inline: memoryview) -> None:
         try:
             message = read_from_worker(data)
             buffers = (

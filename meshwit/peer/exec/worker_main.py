@@ -165,7 +165,7 @@ class WorkerRuntime:
             for message, inline in reader.feed(data):
                 self._receive(message, inline)
 
-    def _receive(self, message: bytes, inline: memoryview) -> None:
+    def _receive(self, message: memoryview, inline: memoryview) -> None:
         match read_to_worker(message):
             case RunItems() as run:
                 state = self._runs[run.serial] = _RunState(run, inline)

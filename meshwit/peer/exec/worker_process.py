@@ -32,7 +32,7 @@ class WorkerProcess:
         config: dict[str, Any],
         directory: Path,
         name: str,
-        on_frame: Callable[[WorkerProcess, bytes, memoryview], None],
+        on_frame: Callable[[WorkerProcess, memoryview, memoryview], None],
         on_exit: Callable[[WorkerProcess], None],
         *,
         pipe_threads: bool | None = None,
