@@ -1,9 +1,9 @@
 """One TLS connection: frames in and out, with limits on both. Shell.
 
-Output: everything sent within one turn of the event loop leaves as one write. While the transport is full, frames wait
-in a queue of limited size. Input: frames are passed to the owner one by one. While the input is held, reading stops and
-TCP slows the sender. The owner (the handshake, then a link or a join stream) may change between two frames of one
-chunk.
+Output: a short frame on a quiet connection leaves at once; all others of one turn of the event loop leave as one write.
+While the transport is full, frames wait in a queue of limited size. Input: frames are passed to the owner one by one.
+While the input is held, reading stops and TCP slows the sender. The owner (the handshake, then a link or a join stream)
+may change between two frames of one chunk.
 """
 
 from __future__ import annotations
@@ -31,6 +31,9 @@ WRITE_BYTES: Final = 2 * 1024 * 1024
 """Bytes of one write, and bytes that the transport may hold before it gets the next."""
 _JOINED_BYTES: Final = 64 * 1024
 """Payloads are joined up to this size: each part of a write becomes a record of TLS or more."""
+_SHORT_BYTES: Final = 4096
+_QUIET_S: Final = 0.0005
+"""Time since the last write after which a short frame does not wait for others: its sender may have more to do."""
 _HANDLING_S: Final = 0.01
 """Time in the handlers of frames after which the rest of the loop gets a turn."""
 _BURST_S: Final = 1.0
@@ -102,6 +105,7 @@ class Connection(asyncio.BufferedProtocol):
         self._queue: deque[Payload] = deque()
         self._queued = 0
         self._written = 0
+        self._written_at = 0.0
         self._flushing = False
         self._paused = False
         self._finishing = False
@@ -186,7 +190,11 @@ class Connection(asyncio.BufferedProtocol):
             self._queue.append(rest)
         self._queued += HEADER_BYTES + size
         self.traffic.sent(HEADER_BYTES + size)
-        self._flush_soon()
+        is_quiet = not (self._flushing or self._delivering) and self._loop.time() - self._written_at > _QUIET_S
+        if is_quiet and self._queued <= _SHORT_BYTES:
+            self._flush()
+        else:
+            self._flush_soon()
         return True
 
     async def drain(self) -> None:
@@ -237,6 +245,7 @@ class Connection(asyncio.BufferedProtocol):
         if transport is None:
             return
         if self._queue and not self._paused:
+            self._written_at = self._loop.time()
             transport.writelines(self._next_write())
             if self._queue and not self._paused:
                 self._flush_soon()
