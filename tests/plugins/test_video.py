@@ -354,6 +354,13 @@ def test_empty_places_of_an_avi_keep_their_time(desk, tmp_path):
     assert (info.frames, info.duration_seconds) == (40, pytest.approx(1.6, abs=0.03))
 
 
+@pytest.mark.parametrize(("sound", "is_told"), [(1.6, False), (2.6, True)])
+def test_sound_behind_the_last_image_is_told(desk, tmp_path, capsys, sound, is_told):
+    film_of_others(tmp_path / "film.mp4", sound=sound)
+    desk("Video.Convert", desk("Video.FromBlob", desk.blobs.put_file(tmp_path / "film.mp4")))
+    assert ("1.0 s of sound after its last image" in capsys.readouterr().err) is is_told
+
+
 def test_a_converted_film_keeps_its_sound(desk, tmp_path):
     film_of_others(tmp_path / "film.mkv", "libx265", options={"x265-params": "log-level=none"}, sound=1.6)
     film = desk("Video.FromBlob", desk.blobs.put_file(tmp_path / "film.mkv"))

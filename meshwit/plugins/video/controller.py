@@ -118,7 +118,7 @@ class Videos(Controller):
 
     @activity(work=_bytes_of)
     def AddSound(self, context: Context, video: Video, sound: Blob) -> Video:
-        """The video with the sound of another video or of a sound file, from its beginning and as long as the images.
+        """The video with the sound of another video from its first image on, or of a sound file; as long as the images.
 
         It replaces the video's own sound. The images of an MP4 are copied without loss, unless it is trimmed; others
         are encoded again.

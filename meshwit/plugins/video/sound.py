@@ -37,6 +37,8 @@ _TOLERANCE = RATE // 20
 """Smaller differences between the times of neighbouring parts are roundings, and closing them would click."""
 _SILENT = 0.001
 """60 dB below the loudest."""
+_CUT_S_MIN = 0.15
+"""The tracks of most films differ by less."""
 _SOUND_FILES = f"{READABLE},wav,w64,aiff,caf,mp3,aac,flac"
 
 
@@ -93,6 +95,25 @@ class SoundTrack:
             frame.sample_rate, frame.pts, frame.time_base = RATE, self._coded, Fraction(1, RATE)
             self._container.mux(self._stream.encode(frame))
             self._coded += part.shape[1]
+
+
+class HeardTime:
+    """The time in which a film has sound that can be heard, in seconds since its first image."""
+
+    def __init__(self) -> None:
+        self._first = self._last = Fraction(0)
+
+    def add(self, samples: Samples, time: Fraction) -> None:
+        """Note samples that begin at that time."""
+        if np.abs(samples).max(initial=0) > _SILENT:
+            self._first, self._last = min(self._first, time), max(self._last, time)
+
+    def tell_of_cuts(self, source: Blob, length: Fraction) -> None:
+        """Print how much of it lies before or behind images that last so long."""
+        for seconds, where in ((-self._first, "before its first"), (self._last - length, "after its last")):
+            if seconds > _CUT_S_MIN:
+                what = f"{float(seconds):.1f} s of sound {where} image"
+                print(f"{label_of(source)} has {what}, which is left out", file=sys.stderr)
 
 
 class Resampler:
@@ -165,7 +186,7 @@ def _is_heard(source: Blob, track: int) -> bool:
 
 
 def _sound_of(source: Blob) -> Generator[tuple[Fraction, Samples]]:
-    """The sound of a film or a sound file from its beginning, by time. Raises ValueError."""
+    """The sound of a film from its first image on, or of a sound file, by time. Raises ValueError."""
     track = heard_track(source)
     if track is None:
         raise ValueError(f"{label_of(source)} has no sound")
@@ -175,6 +196,8 @@ def _sound_of(source: Blob) -> Generator[tuple[Fraction, Samples]]:
 
 def _samples(container: Any, track: int) -> Iterator[tuple[Fraction, Samples]]:
     resampler, begin = Resampler(), Fraction(container.start_time or 0, av.time_base)
+    if (images := next(iter(container.streams.video), None)) is not None and images.start_time and images.average_rate:
+        begin = images.start_time * images.time_base  # of a film, not of a cover
     frames = (frame for packet in packets(container, container.streams[track]) for frame in packet.decode())
     for frame in itertools.chain(frames, [None]):
         for time, samples in resampler.samples(frame):

@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING, Any
 
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
-from meshwit.plugins.image.coding import Picture
+from meshwit.plugins.image.coding import Picture, label_of
 from meshwit.plugins.video.decoding import first_frame, frame_rate, frame_times, opened_film
 from meshwit.plugins.video.display import Display
 from meshwit.plugins.video.encoding import MUXING, film_frame, film_size, film_stream
 from meshwit.plugins.video.metadata import lasting_metadata
-from meshwit.plugins.video.sound import Resampler, SoundTrack, heard_track
+from meshwit.plugins.video.sound import HeardTime, Resampler, SoundTrack, heard_track
 from meshwit.plugins.video.splices import packets
 
 if TYPE_CHECKING:
@@ -26,6 +26,8 @@ else:
 TICKS = 60_000
 """Per second: images at 24, 25, 30, 48, 50, 60 and 29.97 per second begin with one. MPEG-4 counts to 65,535."""
 _PACE_OFF_S = 0.01
+_SHAPE_OFF = 0.02
+"""Of width over height. A recording of a stream changes its size, and is scaled to that of its beginning."""
 
 
 def encode_again(
@@ -61,17 +63,24 @@ def encode_again(
                 target.mux(packet)
 
         for position, source in enumerate(sources):
-            end = begin
+            end, heard, own = begin, HeardTime(), None
             for time, lasts, part in _parts(source, tracks[position]):
                 if lasts is None:
                     if sound is not None:
                         sound.add(part, begin + time)
+                        heard.add(part, time)
                     continue
-                if part.size != first:
+                if own is not None and abs(part.width / part.height - own) > _SHAPE_OFF:
+                    raise ValueError(
+                        f"{label_of(source)} changes its shape after {float(time):.1f} s: from {first[0]} x {first[1]} "
+                        f"to {part.width} x {part.height} pixels"
+                    )
+                if own is None and part.size != first:
                     raise ValueError(
                         f"videos[{position}] has {part.width} x {part.height} pixels, the first has "
                         f"{first[0]} x {first[1]}: all images of a video must have the same size"
                     )
+                own = own or part.width / part.height
                 ticks = max(ticks + 1, round((begin + time) * TICKS))
                 frame = film_frame(part, size)
                 frame.pts, frame.time_base, durations[ticks] = ticks, Fraction(1, TICKS), round(lasts * TICKS)
@@ -81,6 +90,7 @@ def encode_again(
                     sound.encode(end)
             if sound is not None:
                 sound.finish_part(end)
+                heard.tell_of_cuts(source, end - begin)
             begin = end
         write(stream.encode(None))
         if sound is not None:
