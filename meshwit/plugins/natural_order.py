@@ -19,7 +19,8 @@ def by_number(text: str) -> Key:
     """The key of a text. Texts that differ only in leading zeros keep the order of their letters."""
     if _WHOLE.fullmatch(text):
         return _by_value(text)
-    return [(letters, int(digits or 0), digits) for letters, digits in _PARTS.findall(text)]
+    # Before digits a 0 is added, so that they have their usual place among other characters: `a.txt`, `a2.txt`.
+    return [(letters + "0" * bool(digits), int(digits or 0), digits) for letters, digits in _PARTS.findall(text)]
 
 
 def key_for(texts: Iterable[str]) -> Callable[[str], Key]:

@@ -367,6 +367,15 @@ def test_umlauts_of_two_systems_are_partners(desk):
     assert desk("Table.Join", left, right, "n", False) == [{"n": "M\u00fcller", "a": 1, "b": 2}]
 
 
+def test_a_date_before_1900_is_told(desk, capsys):
+    with xlsxwriter.Workbook(desk.root / "old.xlsx") as book:
+        sheet, day = book.add_worksheet(), book.add_format({"num_format": "yyyy-mm-dd"})
+        sheet.write(0, 0, "Founded")
+        sheet.write_column(1, 0, [17593, -243], day)
+    desk("Table.Read", "old.xlsx")
+    assert 'line 3, column "Founded": a date before 1900' in capsys.readouterr().out
+
+
 def test_formulas_that_nobody_computed_are_told(desk, capsys):
     book = xlsxwriter.Workbook(desk.root / "made.xlsx")
     sheet = book.add_worksheet()
@@ -481,6 +490,9 @@ def test_texts_among_the_dates_and_numbers_of_a_spreadsheet_are_read_and_told(de
         ("a\n15.12.24\n15.12.25\n", "", None, ""),
         ("a\n12.25.2024\n01.02.2024\n", "m/d/y", [datetime.datetime(2024, 12, 25), datetime.datetime(2024, 1, 2)], ""),
         ("a\n20-45-67\n40-47-84\n", "m/d/y", ["20-45-67", "40-47-84"], "counts as text"),
+        ("Name,2024,2025\n\nAnn,free,free\nBob,10,20\nCy,1,2\n", "", None, "line 1 is taken for a title"),
+        ("a,Phone\nAnn,ask Bob\nBob,none\n", "", ["Ann", "Bob"], ""),
+        ("a\nJo\nNA\nNone\n", "", ["Jo", "NA", "None"], ""),
         ("a\n03.04.2026\n", "m/d/y", [datetime.datetime(2026, 4, 3)], 'read as d/m/y, although `dates` is "m/d/y"'),
         ("a\tb\n1.250\tx\n980\ty\n", "", [1.25, 980], '`decimal: ","` makes thousands'),
         ("a\tb\n1.250\tx\n980.000\ty\n", "", [1.25, 980], ""),

@@ -14,7 +14,7 @@ from typing import Any
 
 from meshwit.plugins.tables.column import Column, Spelling
 from meshwit.plugins.tables.column_dates import dates_of, orders_of
-from meshwit.plugins.tables.column_notes import tell_of_keys, tell_of_strays
+from meshwit.plugins.tables.column_notes import tell_of_early_dates, tell_of_keys, tell_of_strays
 from meshwit.plugins.tables.column_numbers import numbers_of
 
 
@@ -26,6 +26,7 @@ def read_columns(columns: Sequence[Column], given: Spelling) -> list[Sequence[ob
 
 
 def _read(column: Column, given: Spelling, points: set[str], orders: set[str]) -> Sequence[object]:
+    tell_of_early_dates(column)
     if not column.texts or column.name in given.texts:
         return column.cells
     if column.kinds:

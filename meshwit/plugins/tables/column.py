@@ -75,9 +75,9 @@ class Column:
             return []
         return [point for point, pattern in NUMBERS.items() if written and all(map(pattern.fullmatch, written))]
 
-    def place(self, text: str) -> str:
-        """Where a text stands, for messages."""
-        return f'{self.what}, line {self.lines[self.cells.index(text)]}, column "{self.name}"'
+    def place(self, cell: object) -> str:
+        """Where a cell stands, for messages."""
+        return f'{self.what}, line {self.lines[self.cells.index(cell)]}, column "{self.name}"'
 
 
 class Spelling(NamedTuple):

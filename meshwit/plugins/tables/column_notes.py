@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import datetime
 import re
 from collections.abc import Callable
 from typing import Any
 
 from meshwit.plugins.tables.column import NUMBERS, Column, Spelling
 from meshwit.plugins.tables.column_dates import stray_date
+
+_NO_TIME = datetime.timedelta(0)
 
 
 def tell_of_keys(column: Column, numbers: dict[str, Any]) -> None:
@@ -20,6 +23,12 @@ def tell_of_keys(column: Column, numbers: dict[str, Any]) -> None:
         print(f'{column.place(text)}: "{text}" is read as {numbers[text]}: `texts: ["{column.name}"]` keeps it')
 
 
+def tell_of_early_dates(column: Column) -> None:
+    """Prints that a date of a spreadsheet is read as no time at all: it lies before the days that are counted."""
+    if datetime.datetime in column.kinds and datetime.timedelta in column.kinds and _NO_TIME in column.cells:
+        print(f"{column.place(_NO_TIME)}: a date before 1900 is read as 00:00:00: save it as a text")
+
+
 def tell_of_strays(column: Column, given: Spelling) -> None:
     """Prints why a column of numbers is one of texts: few cells are no numbers, or have another decimal point."""
     spellings = [pattern for point, pattern in NUMBERS.items() if given.decimal in ("", point)]
@@ -27,10 +36,11 @@ def tell_of_strays(column: Column, given: Spelling) -> None:
         ([text for text, each in column.written.items() if not one.fullmatch(each)] for one in spellings), key=len
     )
     are_numbers = all(any(map(_matches(each), NUMBERS.values())) for each in column.written.values())
+    few = min(len(column.written) - 1, max(len(column.texts) // 4, len(column.texts) > 2))
     if are_numbers and len(column.currencies) > 1:
         one, other, *_ = column.currencies.values()
         print(f'{column.place(one)}: "{one}" and "{other}" are of two currencies, so the whole column counts as text')
-    elif strays and (are_numbers or len(strays) <= max(len(column.texts) // 4, len(column.texts) > 2)):
+    elif strays and (are_numbers or len(strays) <= few):
         why = "has another decimal point" if are_numbers else "is no number"
         print(f'{column.place(strays[0])}: "{strays[0]}" {why}, so the whole column counts as text')
     elif stray := stray_date(column):

@@ -194,6 +194,8 @@ def _row_of_names(rows: Sequence[Row], first: int, what: str) -> int:
     if first == 1 and _has_values(rows[1].cells):
         first = 0  # the names, of which all but one are missing
     while _is_title(rows, first):
+        if len(rows[first].cells) >= len(rows[first + 1].cells):
+            print(f"{what}, line {rows[first].line} is taken for a title, since an empty line follows, and left out")
         first += 1
     later = next((at for at in range(first + 1, min(len(rows), _TITLE_ROWS_MAX)) if _are_names(rows, at)), None)
     if later is None:
@@ -228,7 +230,15 @@ def _are_names(rows: Sequence[Row], at: int) -> bool:
 def _heads_values(rows: Sequence[Row]) -> bool:
     """True if the first row has a text above numbers or dates only."""
     columns = zip_longest(*(row.cells for row in rows))
-    return any(_are_values(below) and not _are_values([name, *below]) for name, *below in columns if name is not None)
+    return any(
+        _are_values(below) and not _are_values([name, *below]) and not all(map(_says_nothing, below))
+        for name, *below in columns
+        if name is not None
+    )
+
+
+def _says_nothing(cell: object) -> bool:
+    return cell is None or (isinstance(cell, str) and NOTHING.fullmatch(cell) is not None)
 
 
 def _is_title(rows: Sequence[Row], at: int) -> bool:
