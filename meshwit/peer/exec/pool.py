@@ -348,7 +348,7 @@ class WorkerPool:
             return
         self._trim_if_idle()
         cause, run = exit_cause(worker.returncode), self._core.running(slot)
-        on_death = None if run is None else self._on_death.get(run.step_id)
+        on_death = None if run is None or self._core.is_dismissed(slot) else self._on_death.get(run.step_id)
         if on_death is not None:
             on_death(slot, cause)
         death = Death(cause, worker.printed(), at.serial, at.position, at.loading_step)

@@ -128,6 +128,10 @@ class PoolCore:
         """True if the worker process of a slot is ready and has no work."""
         return self._slots[slot_index].is_idle
 
+    def is_dismissed(self, slot_index: int) -> bool:
+        """True if the worker process of a slot is being killed because nobody needs its task."""
+        return self._slots[slot_index].blameless
+
     def warm(self, now: float) -> list[Effect]:
         """Start a worker process in every empty slot."""
         empty = [slot for slot in self._slots if slot.state is SlotState.EMPTY and slot.not_before <= now]

@@ -425,7 +425,8 @@ def test_dropped_items_do_not_run_and_a_long_one_is_killed(tmp_path):
     async def main():
         async with Driver(1) as driver:
             outcome = Outcome()
-            driver.pool.prepare(1, "log_then_forever")
+            deaths = []
+            driver.pool.prepare(1, "log_then_forever", on_death=lambda *death: deaths.append(death))
             batch, done = driver.start(1, [(n, str(log)) for n in (1, 3, 4, 5)], outcome, [1, 3, 4, 5])
             other, other_done = driver.start(1, [(6, str(log))], outcome, [6])
             await until(lambda: log.exists() and "3" in log.read_text())
@@ -436,6 +437,7 @@ def test_dropped_items_do_not_run_and_a_long_one_is_killed(tmp_path):
             assert log.read_text().split() == ["1", "3", "5"]
             assert outcome.started == [batch]
             assert driver.pool.running_count == 0
+            assert not deaths, "nobody needed its task: that is no crash"
             driver.pool.drop(batch, [5])
             driver.pool._core.check()
 
