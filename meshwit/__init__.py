@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from meshwit.version import __version__ as __version__
 
 if TYPE_CHECKING:
-    from meshwit.client import aio, control
+    from meshwit import aio, control
     from meshwit.client.executor import Executor, map
     from meshwit.client.mesh import MeshJob, attach, jobs, peers, submit
     from meshwit.client.session import Session, compile, run, run_async
@@ -86,7 +86,7 @@ def register_joblib() -> None:
 
 def __getattr__(name: str) -> Any:
     if name in ("aio", "control"):
-        return importlib.import_module(f"meshwit.client.{name}")
+        return importlib.import_module(f"meshwit.{name}")
     home = _HOMES.get(name)
     if home is None:
         raise AttributeError(f"module 'meshwit' has no attribute {name!r}")

@@ -11,7 +11,8 @@ from typing import Any, ParamSpec, TypeVar
 
 import anyio.to_thread
 
-from meshwit.client import control, mesh
+from meshwit import control
+from meshwit.client import mesh
 from meshwit.peer.control.views import MeshEvent
 
 P = ParamSpec("P")

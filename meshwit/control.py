@@ -59,12 +59,16 @@ def bench() -> PeerView:
 
 
 def rest(seconds: float = 3600.0) -> str:
-    """Work for no other device for so long; 0 ends that."""
+    """Work for no other device for so long; 0 ends that. Raises ValueError for less."""
+    if not seconds >= 0:
+        raise ValueError("seconds must not be negative")
     return running_peer().rest(seconds)
 
 
 def limit(slots: int) -> str:
-    """Run only so many tasks at the same time."""
+    """Run only so many tasks at the same time. Raises ValueError for less than 1."""
+    if slots < 1:
+        raise ValueError("slots must be at least 1; `rest` gives none to others")
     return running_peer().limit(slots)
 
 

@@ -29,7 +29,7 @@ from meshwit.lang.program import Block, CheckedJob, Program
 from meshwit.outcome import Outcome
 from meshwit.peer.control.api import JobView
 from meshwit.peer.control.client import ControlClient
-from meshwit.peer.control.job_names import UNFINISHED
+from meshwit.peer.control.job_names import UNFINISHED, check_kept
 from meshwit.peer.protocol.job_script import JobScript
 
 LED_WITHIN_S = 30.0
@@ -66,6 +66,7 @@ def _followed(
     with ExitStack() as stack:
         with watcher(options) as shown, Interrupts() as interrupts, peer_errors_reported():
             watching = Incidents(SinceThen(shown, view.elapsed_s))
+            check_kept(view)
             handle = attach_by_peer(client, view.id, options.only, watching, home)
             stack.callback(handle.close)
             script = read_script(handle.script or JobScript("", view.file, view.name))

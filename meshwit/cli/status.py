@@ -44,7 +44,8 @@ def _facts(job: JobView) -> Iterator[tuple[str, str]]:
     yield "state", f"{job.state}, {duration_text(job.elapsed_s)}, started {started}"
     yield "items", f"{job.done:,} of {job.total:,} of the present step" if job.total else ""
     if job.failed:
-        yield "failed", f"{job.failed:,} item{'s' * (job.failed != 1)}; see: meshwit logs {job.id}"
+        where = "the program has their errors" if job.program else f"see: meshwit logs {job.id}"
+        yield "failed", f"{job.failed:,} item{'s' * (job.failed != 1)}; {where}"
     yield "done by", peers_text(job.peers)
     yield "submitted on", job.submitter
     yield "leader", "nobody" if job.state == "interrupted" else job.leader

@@ -28,6 +28,7 @@ from meshwit.lang.task_packing import activities_in
 from meshwit.outcome import Outcome
 from meshwit.peer.control.api import JobView, PeerError, Submission
 from meshwit.peer.control.job_messages import OpenStream
+from meshwit.peer.control.job_names import OF_A_PROGRAM
 from meshwit.peer.control.job_outline import outline_of
 from meshwit.peer.control.job_results import ResultView
 from meshwit.peer.control.options import UpOptions
@@ -230,7 +231,7 @@ class JobRequests:
     async def attach(self, job: str, on_event: Callable[[JobEvent], None], after: int | None = None) -> FollowedJob:
         """Follow a job of the mesh."""
         if self.known_jobs.programs.has_ended(job):
-            raise PeerError("that was a Python program: what its tasks gave and printed went to the program itself")
+            raise PeerError(OF_A_PROGRAM)
         await asyncio.to_thread(self.engine.blobs.secure)
         ended = await self._ended_here(job)
         leader = self.known_jobs.leader(job)

@@ -50,7 +50,7 @@ class ProgramRun:
             done=sum(each.done for each in self.progress.values()),
             total=sum(each.total for each in self.progress.values()),
             failed=sum(each.failed for each in self.progress.values()),
-            leader=leader, submitter=leader, peers=dict(peers),
+            leader=leader, submitter=leader, peers=dict(peers), program=True,
         )  # fmt: skip
 
 

@@ -12,7 +12,7 @@ from tests.netlab import Netlab, missing
 
 PROGRAM = """
 import asyncio, pathlib, meshwit
-from meshwit import aio, control
+import meshwit.aio as aio, meshwit.control as control
 from meshwit.events import Completed
 
 control.up("--new", "--name", "desk", "--slots", "2")
@@ -70,6 +70,12 @@ def test_a_program_does_what_the_commands_do(tmp_path):
         finally:
             device.run("down")
     assert said.endswith("all done\n"), said
+
+
+@pytest.mark.parametrize(("command", "value"), [(control.limit, 0), (control.rest, -5)])
+def test_values_that_the_commands_refuse_are_refused(command, value):
+    with pytest.raises(ValueError, match="must"):
+        command(value)
 
 
 def test_each_function_can_be_awaited():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sys
 
 import pytest
 
@@ -127,3 +128,17 @@ def test_files_are_changed_a_second_time_only_on_demand(device, tmp_path, change
     assert (work / "list.txt").read_text() == "x"
     device.tell("resume", "Main", "--again")
     assert (work / "list.txt").read_text() == "xx"
+
+
+def test_another_device_says_why_a_program_has_left_no_log(tmp_path):
+    with Netlab(2) as lab:
+        here, there = (Device(lab.host(at), tmp_path / f"d{at}", f"d{at}") for at in range(2))
+        try:
+            open_mesh([here, there])
+            (tmp_path / "fit.py").write_text("import meshwit; meshwit.Executor().submit(abs, 1).result()")
+            assert not here.host.popen([sys.executable, str(tmp_path / "fit.py")], env=here.environment).wait(120)
+            for command in ("logs", "result", "attach"):
+                assert "went to the program itself" in there.run(command, "fit.py").stderr, command
+        finally:
+            here.stop()
+            there.stop()

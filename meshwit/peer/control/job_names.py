@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, Protocol
 
+from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import JobView, PeerView
 
 
@@ -18,6 +19,7 @@ class Lists(Protocol):
 
 RUNS: Final = ("running", "paused")
 UNFINISHED: Final = (*RUNS, "interrupted", "held")
+OF_A_PROGRAM: Final = "that was a Python program: what its tasks gave and printed went to the program itself"
 
 
 def jobs_for(name: str, peer: Lists) -> tuple[list[JobView], str]:
@@ -45,3 +47,9 @@ def jobs_meant(name: str, jobs: Sequence[JobView], me: str = "") -> list[JobView
         [one for one in jobs if wanted and one.id.casefold().startswith(wanted)],
     )
     return next((way for way in ways if way), [])
+
+
+def check_kept(job: JobView) -> None:
+    """Raises PeerError for a job of which no peer has events or an outcome, whichever device it ran on."""
+    if job.program and job.state not in UNFINISHED:
+        raise PeerError(OF_A_PROGRAM)

@@ -244,6 +244,7 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
         remaining_s: estimated seconds until the step ends; the truth is between the next two 9 times in 10.
         picture: the latest result of the step, if that is a file.
         older: number of jobs that ended earlier and are left out of the list, in the last of those that are in it.
+        program: it is the calls of a Python program, which has their results.
     """
 
     id: str = ""
@@ -266,3 +267,4 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
     remaining_low_s: float | None = None
     remaining_high_s: float | None = None
     picture: PictureView | None = None
+    program: bool = False
