@@ -59,8 +59,8 @@ class Executor(FuturesExecutor):
         requires, retries, cores, memory: see `options`.
 
     Raises:
-        ValueError: `max_workers` or `max_tasks_per_child` is not positive, `cores` or `retries` is negative, or
-            `memory` is not a size.
+        ValueError: `max_workers` or `max_tasks_per_child` is not positive, `cores` is negative, or `memory` is not
+            a size.
         TypeError: `initializer` is not callable.
     """
 
@@ -131,7 +131,7 @@ class Executor(FuturesExecutor):
             memory: that each task needs, `"2GB"` or a number of bytes. A device runs no more tasks than fit.
 
         Raises:
-            ValueError: `cores` or `retries` is negative, or `memory` is not a size.
+            ValueError: `cores` is negative, or `memory` is not a size.
         """
         given = {"requires": requires, "retries": retries, "cores": cores}
         if memory is not None:
@@ -178,8 +178,6 @@ class Executor(FuturesExecutor):
             chunksize: ignored: the number of tasks that are sent together depends on how long they take.
             progress: show how many calls have ended, and the time left, in terminals and notebooks.
         """
-        if chunksize < 1:
-            raise ValueError("chunksize must be >= 1")
         sizes = [len(each) for each in iterables if isinstance(each, Sized)]
         series = CallSeries(fn, self._needs)
 
@@ -245,8 +243,8 @@ class Executor(FuturesExecutor):
 
 
 def _checked(needs: StreamNeeds) -> StreamNeeds:
-    if needs.cores < 0 or needs.retries < 0:
-        raise ValueError("cores and retries must not be negative")
+    if needs.cores < 0:
+        raise ValueError("cores must not be negative")
     return needs
 
 

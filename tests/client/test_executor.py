@@ -61,11 +61,10 @@ def test_arguments_are_those_of_the_executors_of_the_standard_library(executor):
     context = multiprocessing.get_context("spawn")
     with meshwit.Executor(1, context, os.putenv, ("UNUSED", ""), thread_name_prefix="mine") as other:
         assert other.submit(abs, -1).result(PATIENCE_S) == 1
-    for wrong in ({"max_tasks_per_child": 0}, {"cores": -1}, {"retries": -1}):
+    for wrong in ({"max_tasks_per_child": 0}, {"cores": -1}):
         with pytest.raises(ValueError, match=next(iter(wrong))):
             meshwit.Executor(**wrong)
-    with pytest.raises(ValueError, match="chunksize"):
-        executor.map(abs, [1], chunksize=0)
+    assert list(executor.map(abs, [-1], chunksize=0)) == [1], "the first release took any, as threads do"
 
 
 def test_an_edit_before_the_first_call_is_told(tmp_path):
