@@ -487,6 +487,7 @@ def test_texts_among_the_dates_and_numbers_of_a_spreadsheet_are_read_and_told(de
         ("a\n26/11/01\n26/11/15\n26/11/30\n", "", None, '`dates: "y/m/d"` has it first'),
         ("a\n26-03-01\n26-03-02\n", "", None, '`dates: "y/m/d"` has it first'),
         ("a\n31/12/24\n31/12/25\n", "", None, ""),
+        ("a\n31/12/9999\n", "", [datetime.datetime(9999, 12, 31)], ""),
         ("a\n15.12.24\n15.12.25\n", "", None, ""),
         ("a\n12.25.2024\n01.02.2024\n", "m/d/y", [datetime.datetime(2024, 12, 25), datetime.datetime(2024, 1, 2)], ""),
         ("a\n20-45-67\n40-47-84\n", "m/d/y", ["20-45-67", "40-47-84"], "counts as text"),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime
 import re
+from calendar import monthrange
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
@@ -92,7 +93,7 @@ def _check_order(column: Column, own: str, told: str) -> None:
 
 def _tell_of_years(column: Column, dates: Sequence[re.Match[str]], read: Iterable[datetime.datetime]) -> None:
     """Prints that `26/11/01`, `26/11/15` and `26/11/30` are more likely days of one year than one day of many."""
-    if dates[0][2] == "." or all((each + datetime.timedelta(1)).day == 1 for each in read):  # ends of months
+    if dates[0][2] == "." or all(each.day == monthrange(each.year, each.month)[1] for each in read):  # ends of months
         return
     firsts, lasts = {each[1] for each in dates}, {int(each[4]) for each in dates}
     if len(firsts) < len(lasts) and min(map(int, firsts)) > 12 and max(lasts) <= 31:
