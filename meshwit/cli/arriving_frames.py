@@ -10,13 +10,11 @@ from meshwit import events
 from meshwit.blob import Blob
 from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.frame_making import Calls, Work
-from meshwit.client.mesh import MeshJob
+from meshwit.client.mesh import MeshJob, running_peer
 from meshwit.client.task_errors import TaskError
 from meshwit.lang.control import Failure
 from meshwit.outcome import JobState
 from meshwit.peer.blobs.store import BlobStore, user_folder
-from meshwit.peer.control.api import PeerError
-from meshwit.peer.control.client import ControlClient, first_peer
 from meshwit.plugins.blender.frame_files import ARCHIVE, taken_apart
 from meshwit.plugins.blender.scene_types import SceneFileValue
 
@@ -39,14 +37,6 @@ def arriving_frames(job: MeshJob, work: Work, numbers: Sequence[int]) -> Calls:
         said = outcome.error.message if outcome.error else f"the job was {outcome.state}"
         raise CommandError(said, code=ExitCode.FAILED)
     yield from frames.rest(outcome.variables["shots"])
-
-
-def running_peer() -> ControlClient:
-    """A peer of this device. Raises PeerError."""
-    peer = first_peer()
-    if peer is None:
-        raise PeerError("no peer runs on this device", "start it: meshwit up")
-    return peer
 
 
 class _Frames:

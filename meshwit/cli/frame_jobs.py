@@ -18,13 +18,13 @@ from typing import Any, Final
 import msgspec
 
 from meshwit import events
-from meshwit.cli.arriving_frames import arriving_frames, running_peer
+from meshwit.cli.arriving_frames import arriving_frames
 from meshwit.cli.awaited_frames import FOLDER
 from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.frame_making import Calls, FrameMaking, PlaceError, Work
 from meshwit.client import session
 from meshwit.client.executor import Executor
-from meshwit.client.mesh import MeshJob
+from meshwit.client.mesh import MeshJob, running_peer
 from meshwit.parameters import bind_parameters, named_job
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control import job_submission

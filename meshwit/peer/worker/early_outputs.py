@@ -11,13 +11,12 @@ from dataclasses import dataclass
 from typing import Final
 
 from meshwit.events import Lane
+from meshwit.peer.exec.output_capture import OUTPUT_BYTES_MAX
 
 PRINTED_CHARS_MAX: Final = 8000
 """Limit for the text of a task in one message."""
 EARLY_AFTER_S: Final = 1.0
 """A shorter task has all of its lines in one piece, with its result."""
-EARLY_BYTES_MAX: Final = 64 * 1024
-"""As much as a worker process keeps of one task."""
 _IN_CHARACTER: Final = bytes(range(0x80, 0xC0))
 """Bytes that follow the first of a character in UTF-8."""
 _FORGOTTEN_AFTER_S: Final = 10.0
@@ -52,7 +51,7 @@ class EarlyOutputs:
             task = self._tasks.setdefault(key, _SeenTask(now, now))
             task.last_at = now
             if now - task.first_at >= EARLY_AFTER_S:
-                size = min(PRINTED_CHARS_MAX, EARLY_BYTES_MAX - len(task.told))
+                size = min(PRINTED_CHARS_MAX, OUTPUT_BYTES_MAX - len(task.told))
                 data = self._printed_by(key[2], len(task.told), size)
                 lines = data[: data.rfind(b"\n") + 1]
                 if not lines and len(data) == PRINTED_CHARS_MAX:  # a longer line is cut between two characters

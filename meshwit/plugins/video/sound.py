@@ -105,7 +105,7 @@ class HeardTime:
 
     def add(self, samples: Samples, time: Fraction) -> None:
         """Note samples that begin at that time."""
-        if np.abs(samples).max(initial=0) > _SILENT:
+        if _is_audible(samples):
             self._first, self._last = min(self._first, time), max(self._last, time)
 
     def tell_of_cuts(self, source: Blob, length: Fraction) -> None:
@@ -182,7 +182,11 @@ def _is_heard(source: Blob, track: int) -> bool:
     with _opened(source) as container:
         if container.streams[track].codec_context is None:
             return False
-        return any(np.abs(samples).max(initial=0) > _SILENT for _, samples in _samples(container, track))
+        return any(_is_audible(samples) for _, samples in _samples(container, track))
+
+
+def _is_audible(samples: Samples) -> bool:
+    return bool(np.abs(samples).max(initial=0) > _SILENT)
 
 
 def _sound_of(source: Blob) -> Generator[tuple[Fraction, Samples]]:
