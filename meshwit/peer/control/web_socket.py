@@ -214,6 +214,7 @@ class WebSocket:
         head = struct.pack("!BB", 128 | code, 128 | size) if size < 126 else b""
         if not head:
             head = struct.pack("!BBH" if size < 65536 else "!BBQ", 128 | code, 254 if size < 65536 else 255, size)
+        head += bytes(4)
         with self._writing:
-            self._out.sendall(head + bytes(4))
-            self._out.sendall(data)
+            for part in [head + data] if size < _READ_BYTES else [head, data]:  # each part wakes the peer
+                self._out.sendall(part)
