@@ -47,6 +47,14 @@ forget = _on_a_thread(control.forget)
 leave = _on_a_thread(control.leave)
 plan = _on_a_thread(control.plan)
 resume = _on_a_thread(control.resume)
+install = _on_a_thread(control.install)
+service = _on_a_thread(control.service)
+dashboard = _on_a_thread(control.dashboard)
+render = _on_a_thread(control.render)
+blender = _on_a_thread(control.blender)
+new = _on_a_thread(control.new)
+activities = _on_a_thread(control.activities)
+fmt = _on_a_thread(control.fmt)
 
 
 async def events() -> AsyncIterator[MeshEvent]:

@@ -1,7 +1,7 @@
 """The commands for this device and its mesh, from Python: `meshwit.control.rest(3600)`.
 
-Each function does what the command of its name does, by the running peer of this device, and asks no question. All
-raise `PeerError` if no peer runs here or it refuses. Texts that they return are for people.
+Each function does what the command of its name does, and asks no question. They raise `PeerError` where the command
+ends with an error, as when it needs the peer of this device and none runs. Texts that they return are for people.
 """
 
 from __future__ import annotations
@@ -10,12 +10,16 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Literal
 
 from meshwit.client import session, submitted_jobs
 from meshwit.client.mesh import MeshJob, attach, job_meant, running_peer
+from meshwit.lang.formatter import format_source
+from meshwit.lang.offer import Activity
 from meshwit.lang.program import Program
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import Finding, InviteKind, InviteView, MeshEvent, MeshView, PeerView
+from meshwit.plugins.discovery import installed
 
 
 def up(*options: str) -> str:
@@ -117,9 +121,49 @@ def resume(job: str, *, again: bool | None = None) -> MeshJob:
     return attach(peer.resume_job(job_meant(job, peer), again))
 
 
+def install(package: str | Path) -> str:
+    """Put a package with controllers, a folder or a wheel, on this device and on all others that are yours."""
+    return _command("install", "--", str(package))
+
+
+def service(what: Literal["install", "remove", "status", "print"], *options: str) -> str:
+    """Manage the start of the peer at login; `install` and `print` take the options of `up`."""
+    return _command("service", what, *(("--", *options) if options else ()))
+
+
+def dashboard(*options: str) -> str:
+    """An address of the page that shows devices and jobs; with `"--share", "NAME"` a link for somebody else."""
+    return _command("dashboard", "--print", *options)
+
+
+def render(file: str | Path, *options: str) -> str:
+    """Render a Blender scene, with options of the command: `render("shot.blend", "--frames", "1-50")`."""
+    return _command("render", *options, "--", str(file))
+
+
+def blender() -> str:
+    """Put the add-on into each Blender of this device."""
+    return _command("blender", "install")
+
+
+def new(name: str, folder: str | Path = ".") -> Path:
+    """Create a package with a controller of this name; returns its folder."""
+    return Path(_command("new", "controller", "--folder", str(folder), "--", name).splitlines()[0])
+
+
+def activities() -> dict[str, Activity]:
+    """The activities that scripts can use here, by each of their names."""
+    return dict(installed().offer.activities)
+
+
+def fmt(text: str) -> str:
+    """The text of a script in the standard layout. Raises ScriptError."""
+    return format_source(text, "<script>")
+
+
 def _command(*words: str) -> str:
     command = [sys.executable, "-m", "meshwit", *words]
     ended = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace")
     if ended.returncode:
-        raise PeerError(ended.stderr.strip().removeprefix("error: "))
+        raise PeerError((ended.stderr or ended.stdout).strip().removeprefix("error: "))
     return (ended.stdout + ended.stderr).strip()

@@ -6,6 +6,7 @@ import sys
 
 import pytest
 
+import meshwit
 from meshwit import aio, control
 from tests.mesh.devices import Device
 from tests.netlab import Netlab, missing
@@ -19,6 +20,7 @@ control.up("--new", "--name", "desk", "--slots", "2")
 try:
     assert control.state().me.name == "desk"
     assert control.invite("token", mine=True).text
+    assert "http://127.0.0.1:" in control.dashboard()
     control.limit(1)
     control.rest(600)
     control.rest(0)
@@ -76,6 +78,17 @@ def test_a_program_does_what_the_commands_do(tmp_path):
 def test_values_that_the_commands_refuse_are_refused(command, value):
     with pytest.raises(ValueError, match="must"):
         command(value)
+
+
+def test_commands_that_need_no_peer(tmp_path):
+    assert control.fmt("Job:Main(){Trace(1);}") == "Job:Main()\n{\n    Trace(1);\n}\n"
+    assert control.activities()["Text.Lines"].forms
+    assert control.new("primes", tmp_path) == tmp_path / "meshwit-primes"
+    assert (tmp_path / "meshwit-primes" / "pyproject.toml").is_file()
+    assert "desk" in control.service("print", "--name", "desk")
+    for command in (control.install, control.render):
+        with pytest.raises(meshwit.PeerError, match="-nothing"):
+            command("-nothing")
 
 
 def test_each_function_can_be_awaited():
