@@ -48,9 +48,9 @@ from meshwit.plugins.package_versions import loaded_packages
 from meshwit.plugins.python import loaded
 
 NO_PICKLE: Final = (
-    "values of types that are not native to meshwit need pickle, which can run any code. Devices take it from "
-    "those of their person (`meshwit mine`), or with `meshwit up --allow-pickle`; meshwit.Executor(here=True) needs "
-    "none of them"
+    "functions of a program, and values of types that are not native to meshwit, need pickle, which can run any code. "
+    "Devices take it from those of their person (`meshwit mine`), or with `meshwit up --allow-pickle`; "
+    "meshwit.Executor(here=True) needs none of them"
 )
 NO_FUNCTION: Final = (
     "peers run functions only of packages that their owners allow, with `meshwit up --functions {package}`; "

@@ -1,5 +1,8 @@
-"""Notices edits of the program's own modules. New worker processes read the files as they are, so one that has the old
-code must not be used again."""
+"""Keeps the code of the program's own modules as it has loaded them, and notices edits of their files.
+
+Worker processes import the kept code. Modules that only tasks import are read as they are, so after an edit a process
+that may have their old code must not be used again.
+"""
 
 from __future__ import annotations
 
@@ -13,13 +16,31 @@ import threading
 from collections.abc import Iterator, Mapping
 from importlib.machinery import SourceFileLoader
 from itertools import islice
+from pathlib import Path
 from types import ModuleType
-from typing import Final
+from typing import Final, NamedTuple
+
+from meshwit.peer.exec.loaded_code import is_compiled
 
 ENTRIES_MAX: Final = 2_000
 """Of one package or of the program's folder, which may hold data too; further ones are not looked at."""
 AUTORELOAD: Final = "IPython.extensions.autoreload"
 _log = logging.getLogger("meshwit")
+
+
+class ModuleCode(NamedTuple):
+    """The code of a loaded module.
+
+    Attributes:
+        spec: by which it was loaded.
+        state: of its file when that held this code, see `file_state`; None if it was edited before it was first seen.
+        code: its source; with such an edit the compiled file that the import has left.
+    """
+
+    name: str
+    spec: object
+    state: tuple[int, int] | None
+    code: bytes
 
 
 class ModuleEdits:
@@ -28,40 +49,61 @@ class ModuleEdits:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._states: dict[str, tuple[int, int]] = {}
-        self._specs: Mapping[str, object] = {}
+        self._kept: dict[str, ModuleCode] = {}
+        self._told: set[tuple[str, bytes]] = set()
         self._version = 0
 
     def version(self, loaded: Mapping[str, ModuleType]) -> int:
         """A number that changes whenever such a file has; `loaded` are the program's own modules by name."""
-        specs = {str(module.__file__): module.__spec__ for module in loaded.values()}
-        states = {file: file_state(file) for file in {*specs, *_files_beside(loaded)}}
+        files = {str(module.__file__) for module in loaded.values()}
+        states = {file: file_state(file) for file in {*files, *_files_beside(loaded)}}
         with self._lock:
-            edited = [file for file, state in states.items() if self._states.get(file, state) != state]
-            unloaded = [file for file in edited if file in specs and self._specs.get(file) is specs[file]]
-            new = (file for file, spec in specs.items() if file not in self._states and _is_plain(spec))
-            unloaded += filter(_is_newer_than_compiled, new)
+            self._version += any(self._states.get(file, state) != state for file, state in states.items())
             self._states |= states
-            self._specs = specs
-            self._version += bool(edited)
-            version = self._version
-        if unloaded and AUTORELOAD not in sys.modules:
-            _log.warning("%s has changed: tasks run its new code, the program its old until it reloads it", unloaded[0])
-        return version
+            return self._version
+
+    def code(self, loaded: Mapping[str, ModuleType]) -> tuple[list[ModuleCode], list[ModuleCode]]:
+        """The code of the modules whose files still hold it, and of those that were edited since."""
+        same: list[ModuleCode] = []
+        edited: list[ModuleCode] = []
+        with self._lock:
+            for name, module in loaded.items():
+                if type(getattr(module.__spec__, "loader", None)) is SourceFileLoader:
+                    file = str(module.__file__)
+                    with contextlib.suppress(OSError):
+                        kept, is_same = self._code_of(name, module.__spec__, file)
+                        (same if is_same else edited).append(kept)
+        return same, edited
+
+    def _code_of(self, name: str, spec: object, file: str) -> tuple[ModuleCode, bool]:
+        kept, state = self._kept.get(name), file_state(file)
+        if kept is not None and kept.spec is spec and kept.state == state:
+            return kept, True
+        source = Path(file).read_bytes()
+        if AUTORELOAD in sys.modules:  # it changes modules in place as soon as their files change
+            kept = ModuleCode(name, spec, state, source)
+        elif kept is None or kept.spec is not spec:
+            compiled = _compiled_before_edit(file)
+            kept = ModuleCode(name, spec, None if compiled else state, compiled or source)
+        elif kept.code == source:
+            kept = kept._replace(state=state)
+        self._kept[name] = kept
+        if kept.state != state and (name, kept.code) not in self._told:
+            self._told.add((name, kept.code))
+            _log.warning("%s has changed: the program and its tasks run its old code until it is reloaded", file)
+        return kept, kept.state == state
 
 
-def _is_plain(spec: object) -> bool:
-    """True if a module was loaded in the usual way; other loaders keep compiled files of their own."""
-    return type(getattr(spec, "loader", None)) is SourceFileLoader
-
-
-def _is_newer_than_compiled(file: str) -> bool:
-    """True if a file was edited after its import, which has left its time and size in `__pycache__`."""
-    with contextlib.suppress(OSError, ValueError), open(importlib.util.cache_from_source(file), "rb") as compiled:
-        state = os.stat(file)
-        _, flags, time, size = struct.unpack("<4L", compiled.read(16).ljust(16))
-        is_written = not sys.dont_write_bytecode and os.access(os.path.dirname(compiled.name), os.W_OK)
-        return is_written and not flags and (time, size) != (int(state.st_mtime) % 2**32, state.st_size % 2**32)
-    return False
+def _compiled_before_edit(file: str) -> bytes:
+    """The compiled file that an import has left in `__pycache__`, if the source has another time or size now."""
+    with contextlib.suppress(OSError, ValueError):
+        place, state = Path(importlib.util.cache_from_source(file)), os.stat(file)
+        compiled = place.read_bytes()
+        _, flags, time, size = struct.unpack_from("<4L", compiled.ljust(16))
+        is_written = not sys.dont_write_bytecode and os.access(place.parent, os.W_OK) and is_compiled(compiled)
+        if is_written and not flags and (time, size) != (int(state.st_mtime) % 2**32, state.st_size % 2**32):
+            return compiled
+    return b""
 
 
 def _files_beside(loaded: Mapping[str, ModuleType]) -> Iterator[str]:

@@ -17,7 +17,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from meshwit.client.program_state import is_own_file, own_modules
+from meshwit.client.program_state import edited_modules, is_own_file, own_modules
+from meshwit.peer.exec.loaded_code import is_compiled
 
 PACKAGE_BYTES_MAX: Final = 32 * 1024 * 1024
 """Of a larger package only the modules that are loaded cross, and no data."""
@@ -35,16 +36,18 @@ class ModuleArchive:
         self._data = b""
 
     def current(self) -> bytes:
-        """The archive with the files as they are now; empty if the program has no modules of its own."""
+        """The loaded code, and other files as they are now; empty if the program has no modules of its own."""
         found: dict[str, tuple[Path, int, int]] = {}
         for name, file in sorted(_own_files().items()):
             with contextlib.suppress(OSError):
                 state = file.stat()
                 found[name] = file, state.st_size, state.st_mtime_ns
+        loaded = own_modules()
+        edited = {loaded[name]: code for name, code in edited_modules().items() if name in loaded}
         with self._lock:
-            if found != self._made_of:
-                self._data = _packed({name: file for name, (file, _, _) in found.items()}) if found else b""
-                self._made_of = found
+            if (found, edited) != self._made_of:
+                self._data = _packed({name: file for name, (file, _, _) in found.items()}, edited) if found else b""
+                self._made_of = found, edited
             return self._data
 
 
@@ -52,12 +55,14 @@ MODULES: Final = ModuleArchive()
 """Of this program."""
 
 
-def _packed(files: dict[str, Path]) -> bytes:
+def _packed(files: dict[str, Path], edited: dict[Path, bytes]) -> bytes:
     packed = io.BytesIO()
     with zipfile.ZipFile(packed, "w") as archive:
         for name, file in files.items():
             with contextlib.suppress(OSError):  # it cannot be imported here either
-                archive.writestr(zipfile.ZipInfo(name, _TIME), file.read_bytes(), zipfile.ZIP_DEFLATED, 1)
+                data = edited[file] if file in edited else file.read_bytes()
+                place = f"{name}c" if file in edited and is_compiled(data) else name
+                archive.writestr(zipfile.ZipInfo(place, _TIME), data, zipfile.ZIP_DEFLATED, 1)
     return packed.getvalue()
 
 

@@ -2,7 +2,8 @@
 
 Its own modules are all that lie outside of Python and its installed packages. They are imported from the same files. A
 module that the program has loaded again since (`importlib.reload`) makes it another tenant, whose functions run in new
-processes: never in one that has the old code. So does an edit of their files.
+processes: never in one that has the old code. So does an edit of their files, though tasks run the loaded
+code until then.
 """
 
 from __future__ import annotations
@@ -25,6 +26,8 @@ from meshwit.client.watched_names import WatchedNames
 from meshwit.peer.protocol.calling_program import CallingProgram
 from meshwit.plugins.by_value import dumps_by_value
 
+SOURCE_BYTES_MAX: Final = 1024 * 1024
+"""Of more code only edited modules go with each stream: a process that starts after a later edit reads the file."""
 _RUN: Final = uuid.uuid4().hex
 _INSTALLED: Final = tuple({
     os.path.join(sysconfig.get_path(name), "")
@@ -150,9 +153,12 @@ def current_program(
     path += sorted({_folder_of(module) for name, module in _code.modules().items() if "." not in name} - set(path))
     _, settings, values = SETTINGS.current(_code.modules())
     _, calls, resets = PROCESS_SETTINGS.current()
+    same, edited = _edits.code(_code.modules())
+    is_small = sum(len(each.code) for each in same) <= SOURCE_BYTES_MAX
+    sources = {each.name: each.code for each in [*(same if is_small else ()), *edited]}
     return CallingProgram(
         tenant, folder, path, dict(os.environ), prepared, list(modules), dict(packages or {}), settings,
-        calls, _name(), values, owner, resets=resets, tasks_max=tasks_max,
+        calls, _name(), values, owner, resets=resets, tasks_max=tasks_max, sources=sources,
     )  # fmt: skip
 
 
@@ -171,6 +177,11 @@ def _name() -> str:
 def program_for(activity: str) -> CallingProgram | None:
     """The program as it is now, if the activity calls functions; others do not notice where they are called from."""
     return current_program() if activity.casefold().startswith("python.") else None
+
+
+def edited_modules() -> dict[str, bytes]:
+    """The code that the program has loaded from files which were edited since, by the name of the module."""
+    return {each.name: each.code for each in _edits.code(_code.modules())[1]}
 
 
 def own_modules() -> dict[str, Path]:

@@ -7,6 +7,7 @@ Subclasses decide where the items go: to a peer in this process, or to the runni
 from __future__ import annotations
 
 import abc
+import re
 import threading
 import time
 from collections import deque
@@ -23,6 +24,8 @@ from meshwit.client.task_errors import StreamEndedError, task_error
 from meshwit.events import PeersLeftOut, StreamEvent
 from meshwit.outcome import TaskFault
 
+_OF_CALLS: Final = re.compile(r"`Python\.Call\w*`")
+"""The activities by which functions are called; a program does not know them."""
 LACKS: Final = "lacks python."
 """Part of the reason if peers allow no functions or pickles."""
 WAIT_SLICE_S: Final = 0.5
@@ -400,6 +403,7 @@ class Stream(abc.ABC):
             self._waiting.clear()
         reason = self._over
         if isinstance(reason, StreamEndedError) and self.hint and LACKS in str(reason):
-            reason = StreamEndedError(f"{reason}: {self.hint}")  # only now: it may end before its hint is set
+            why = _OF_CALLS.sub("this call", str(reason))
+            reason = StreamEndedError(f"{why}: {self.hint}")  # only now: it may end before its hint is set
         for entry in entries:
             entry.future.set_exception(reason)

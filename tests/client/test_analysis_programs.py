@@ -174,13 +174,18 @@ for value in (1, 222):
         assert list(executor.map(read, range(4))) == [value] * 4
 """
 EDITED = """
-import logging, pathlib, helpers
+import importlib, logging, pathlib, helpers
 told = []
 logging.getLogger("meshwit").addFilter(lambda record: told.append(record.getMessage()))
 assert list(meshwit.Executor().map(helpers.count, [[]], [0])) == [1]
 pathlib.Path("helpers.py").write_text("import time\\ndef count(*_): return time.sleep(0.05) or 22")
-assert set(meshwit.Executor().map(helpers.count, [[]] * 24, range(24))) == {22}
+assert set(meshwit.Executor().map(helpers.count, [[]] * 24, range(24))) == {1}
 assert len(told) == 1 and "helpers.py has changed" in told[0], told
+importlib.reload(helpers)
+with meshwit.Executor(max_tasks_per_child=1) as executor:
+    assert executor.submit(helpers.count).result() == 22
+    pathlib.Path("helpers.py").write_text("def count(*_): return 333")
+    assert executor.submit(helpers.count).result() == 22, "a process that starts after the edit"
 """
 HELPERS = """
 import os, types, numpy as np

@@ -81,6 +81,30 @@ def test_every_function_gives_what_it_gives_in_the_program(three, program):
     assert printed(three[0], program, "cases.py", "meshwit")[0] == expected
 
 
+@pytest.mark.parametrize("before", ["", "show(beside.version, 1)"], ids=["compiled file", "kept source"])
+def test_all_devices_run_the_code_that_the_program_has_loaded(three, program, before):
+    text = f"""
+sys.dont_write_bytecode = False
+Path("fresh.py").write_text("def value(): return 1")
+import fresh
+{before}
+Path("fresh.py").write_text("def value(): return 2222")
+show(lambda x: (fresh.value(), place()), 30)
+"""
+    found, messages = results(three[0], program, text)
+    assert {tuple(each) for each in found} == {(1, "d0"), (1, "d1")}
+    assert "fresh.py has changed" in messages
+
+
+def test_a_function_for_a_device_of_another_is_refused_with_what_its_owner_can_do(three, program):
+    text = """
+error = meshwit.Executor(requires='peer == "d2"').submit(lambda: 1).exception()
+print(json.dumps(str(error)))
+"""
+    message, _ = results(three[0], program, text)
+    assert "meshwit mine" in message and "CallPickled" not in message, message
+
+
 COPY = """
 def use(x):
     Path(f"copy{x}.txt").write_text(Path("note.txt").read_text())

@@ -22,8 +22,7 @@ class ImportWatch(importlib.abc.MetaPathFinder):
     ) -> importlib.machinery.ModuleSpec | None:
         if name not in self._names:
             return None
-        others = (each for each in sys.meta_path[sys.meta_path.index(self) + 1 :] if hasattr(each, "find_spec"))
-        spec = next(filter(None, (each.find_spec(name, path, target) for each in others)), None)
+        spec = found_after(self, name, path, target)
         if spec is not None and spec.loader is not None:
             load = spec.loader.exec_module
 
@@ -33,3 +32,11 @@ class ImportWatch(importlib.abc.MetaPathFinder):
 
             spec.loader.exec_module = exec_module  # type: ignore[method-assign]
         return spec
+
+
+def found_after(
+    finder: importlib.abc.MetaPathFinder, name: str, path: Sequence[str] | None, target: ModuleType | None
+) -> importlib.machinery.ModuleSpec | None:
+    """The module as the finders behind one in `sys.meta_path` find it."""
+    others = (each for each in sys.meta_path[sys.meta_path.index(finder) + 1 :] if hasattr(each, "find_spec"))
+    return next(filter(None, (each.find_spec(name, path, target) for each in others)), None)

@@ -23,6 +23,7 @@ from meshwit.codec import Codec, WireType
 from meshwit.lang.task_unpacking import load_task
 from meshwit.peer.blobs.store import BlobStore
 from meshwit.peer.exec.foreign_files import ForeignFiles
+from meshwit.peer.exec.loaded_code import LoadedCode
 from meshwit.peer.exec.messages import UnfitWorkerError
 from meshwit.peer.exec.program_settings import ProgramSettings
 from meshwit.peer.exec.progress_page import tell_progress
@@ -58,6 +59,7 @@ class Workshop(Codec):
         self._tenant = self._folder = ""
         self._path: list[str] = []
         self._calling: Mapping[str, Any] = {}
+        self._code = LoadedCode()
         self._settings = ProgramSettings()
         self._variables = dict(os.environ)
         self.foreign_files: ForeignFiles | None = None
@@ -73,6 +75,7 @@ class Workshop(Codec):
         calling = {**calling, **{name: self._blobs.view(hash) for name, (hash, _) in stored.items()}}
         self._use_environment(calling)
         self._use_folders(calling)
+        self._code.take(calling.get("sources", {}))
         self._settings.take(calling)
         if calling["initializer"] and not self._tenant:
             FUNCTIONS.initialize(calling["initializer"])

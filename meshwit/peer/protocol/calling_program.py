@@ -39,6 +39,7 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
         stored: hash and size of blobs that hold fields which are too long for a message, by their names.
         resets: pickled calls that undo `calls`, by setting, for steps of the program that lack it; may be empty.
         tasks_max: calls after which a worker process is replaced; 0 for never.
+        sources: code of its own modules as it has loaded them, by name; other devices have it in `modules`.
     """
 
     tenant: str
@@ -56,8 +57,9 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
     stored: dict[str, tuple[str, int]] = {}
     resets: bytes = b""
     tasks_max: int = 0
+    sources: dict[str, bytes] = {}
 
     def elsewhere(self, *, same_person: bool) -> CallingProgram:
         """As other devices learn of it. Its variables, which may hold passwords, stay with its person."""
         kept = {name: text for name, text in self.environment.items() if same_person and not _OF_DEVICE.match(name)}
-        return msgspec.structs.replace(self, folder="", path=[], environment=kept)
+        return msgspec.structs.replace(self, folder="", path=[], environment=kept, sources={})

@@ -1,0 +1,50 @@
+"""Has a worker process import its program's modules as the program has them, whatever their files hold by now."""
+
+from __future__ import annotations
+
+import importlib.abc
+import importlib.util
+import marshal
+import sys
+from collections.abc import Mapping, Sequence
+from importlib.machinery import ModuleSpec, SourceFileLoader
+from types import CodeType, ModuleType
+from typing import Final, cast
+
+from meshwit.peer.exec.import_watch import found_after
+
+_HEADER_BYTES: Final = 16
+
+
+def is_compiled(code: bytes) -> bool:
+    """True for the content of a `.pyc` file of this Python, False for source code."""
+    return code.startswith(importlib.util.MAGIC_NUMBER)
+
+
+class LoadedCode(importlib.abc.MetaPathFinder):
+    """Finds nothing itself, and replaces the code of files that have changed."""
+
+    def __init__(self) -> None:
+        self._sources: Mapping[str, bytes] = {}
+
+    def take(self, sources: Mapping[str, bytes]) -> None:
+        """Use this code for further imports, by the names of the modules."""
+        self._sources = sources
+        if sources and self not in sys.meta_path:
+            sys.meta_path.insert(0, self)
+
+    def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
+        code = self._sources.get(name)
+        if code is None:
+            return None
+        spec = found_after(self, name, path, target)
+        loader = None if spec is None else spec.loader
+        if type(loader) is SourceFileLoader and loader.get_data(loader.path) != code:
+            loader.get_code = lambda fullname: _compiled(code, loader)  # type: ignore[method-assign]
+        return spec
+
+
+def _compiled(code: bytes, loader: SourceFileLoader) -> CodeType:
+    if is_compiled(code):
+        return cast(CodeType, marshal.loads(code[_HEADER_BYTES:]))
+    return loader.source_to_code(code, loader.path)
