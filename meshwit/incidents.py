@@ -46,8 +46,9 @@ class JobIncidents:
 
     def note(self, event: events.JobEvent) -> None:
         """Take the next event."""
-        self._epoch = self._epoch or event.epoch
         match event:
+            case events.JobStarted() | events.StepStarted():  # lines of earlier leaders may come before
+                self._epoch = self._epoch or event.epoch
             case events.ItemFailed(failure=failure, retried=True):
                 count, _ = self.retried.get(failure.peer, (0, ""))
                 self.retried[failure.peer] = count + 1, failure.message

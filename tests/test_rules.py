@@ -70,6 +70,7 @@ CORES = (
 SHELLS = {
     "meshwit/peer/leader/leader_service.py",
     "meshwit/peer/leader/running_job.py",
+    "meshwit/peer/leader/job_feed.py",
     "meshwit/peer/leader/lanes_reporter.py",
     "meshwit/peer/leader/held_messages.py",
     "meshwit/peer/leader/long_work.py",

@@ -15,7 +15,6 @@ from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 from meshwit.cli.terminal import one_line
 from meshwit.incidents import earlier_run_text
 from meshwit.lang.control import Failure
-from meshwit.peer.control.job_names import check_kept
 from meshwit.peer.protocol.event_encoding import json_printable
 
 IDLE_S = 0.5
@@ -39,7 +38,6 @@ def logs(
     """
     with errors_reported(as_json), peer_for_jobs(home, on) as client:
         meant = find_job(job, client)
-        check_kept(meant)
         for event in client.job_events(meant.id, idle_s=None if follow else IDLE_S):
             if event is None:
                 continue
@@ -78,7 +76,7 @@ def lines(event: events.JobEvent) -> Iterator[str]:
         case events.EarlierRunFound(job=job):
             yield earlier_run_text(job)
         case events.LeaderChanged(leader=leader):
-            yield f"{one_line(leader, 60)} leads the job from now on, and has no lines of the time before"
+            yield f"{one_line(leader, 60)} leads the job from now on; the last lines before may be missing"
         case events.JobFailed(failure=failure):
             yield f"the job failed: {_failed(failure)}"
         case events.JobHeld(failure=failure):

@@ -49,7 +49,7 @@ class LocalStream(Stream):
         self._last_sent = False
         self._job: RunningJob = peer.open_stream(task, self._outcomes.put, needs=needs, calling=calling)
         self._window.slots = max(self.slots, cast(StreamLeader, self._job.leader).slots)
-        self._job.watch(self._seen)
+        self._job.feed.watch(self._seen)
         threading.Thread(target=self._hand_out, name="meshwit outcomes", daemon=True).start()
 
     async def lead(self) -> None:

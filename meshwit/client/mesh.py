@@ -30,7 +30,7 @@ from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control import job_submission
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.client import ControlClient, first_peer
-from meshwit.peer.control.job_names import check_kept, jobs_for, jobs_meant
+from meshwit.peer.control.job_names import jobs_for, jobs_meant
 from meshwit.peer.control.views import JobView, PeerView
 from meshwit.peer.control.watched_job import RunningPeers, WatchedJob
 from meshwit.plugins.discovery import installed
@@ -216,7 +216,6 @@ def job_meant(job: str, peer: ControlClient) -> str:
     if len(found) != 1:
         among = ", ".join(each.id for each in found[:10])
         raise PeerError(f"`{job}` may be any of these jobs: {among}" if found else f"there is no job `{job}`")
-    check_kept(found[0])
     return found[0].id
 
 

@@ -33,8 +33,9 @@ from meshwit.peer.exec.shared_directory import ProcessDirectory
 from meshwit.peer.job_device import JobDevice
 from meshwit.peer.job_mesh import JobMesh, NoMesh
 from meshwit.peer.job_services import JobServices
+from meshwit.peer.leader.job_feed import OnEvent
 from meshwit.peer.leader.leader_service import LeaderService
-from meshwit.peer.leader.running_job import OnEvent, OnOutcomes, RunningJob
+from meshwit.peer.leader.running_job import OnOutcomes, RunningJob
 from meshwit.peer.leader.step_settings import StepSettings, stream_settings
 from meshwit.peer.peer_blobs import PeerBlobs
 from meshwit.peer.peer_routes import PeerRoutes

@@ -38,6 +38,9 @@ class JobMesh(Protocol):
     def leader_changed(self, job: str, leader: PeerId, epoch: int) -> None:
         """Tells members that are not linked to it who leads a job now."""
 
+    def job_changed(self, job: str, name: str, what: str) -> None:
+        """Tells all members that a job has started or ended here; `what` is a key of `job_news.TEXTS`."""
+
 
 class NoMesh:
     """Mesh of a peer that is in none: it has no other members."""
@@ -68,4 +71,7 @@ class NoMesh:
         """Does nothing: all jobs are led here."""
 
     def leader_changed(self, job: str, leader: PeerId, epoch: int) -> None:
+        """Does nothing: there are no members to tell."""
+
+    def job_changed(self, job: str, name: str, what: str) -> None:
         """Does nothing: there are no members to tell."""

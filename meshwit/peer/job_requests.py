@@ -28,7 +28,6 @@ from meshwit.lang.task_packing import activities_in
 from meshwit.outcome import Outcome
 from meshwit.peer.control.api import JobView, PeerError, Submission
 from meshwit.peer.control.job_messages import OpenStream
-from meshwit.peer.control.job_names import OF_A_PROGRAM
 from meshwit.peer.control.job_outline import outline_of
 from meshwit.peer.control.job_results import ResultView
 from meshwit.peer.control.options import UpOptions
@@ -175,7 +174,7 @@ class JobRequests:
                 on_event(event)
 
         if asked.calling is not None:
-            job.watch(tell, after=0)  # the first ones came as it started
+            job.feed.watch(tell, after=0)  # the first ones came as it started
             self.known_jobs.programs.opened(job)
         return LedStream(self.engine.leader_service, job, job.leader)
 
@@ -230,8 +229,6 @@ class JobRequests:
 
     async def attach(self, job: str, on_event: Callable[[JobEvent], None], after: int | None = None) -> FollowedJob:
         """Follow a job of the mesh."""
-        if self.known_jobs.programs.has_ended(job):
-            raise PeerError(OF_A_PROGRAM)
         await asyncio.to_thread(self.engine.blobs.secure)
         ended = await self._ended_here(job)
         leader = self.known_jobs.leader(job)
@@ -287,7 +284,7 @@ class JobRequests:
 
     async def explain(self, job: str, item: int | None) -> list[str]:
         """Explain which peers ran a job, or one item of its Grid steps, and why."""
-        if self.known_jobs.programs.has_ended(job):
+        if self.known_jobs.programs.ended(job) is not None:
             raise PeerError(
                 "that was a Python program: its calls are explained only while it runs", "see: meshwit jobs"
             )

@@ -17,6 +17,7 @@ from meshwit.peer.job_mesh import JobMesh
 from meshwit.peer.job_pictures import JobPictures
 from meshwit.peer.known_jobs import KnownJobs
 from meshwit.peer.leader.leader_service import LeaderService
+from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.mailbox import Mailbox
 from meshwit.peer.message_router import MessageRouter
@@ -69,10 +70,12 @@ class JobServices:
             device.me, device.name, device.registry, device.codec, self.say, blobs.fetch, self.worker_service.lanes,
             blobs, blobs.stored, device.owners, device.wall,
         )  # fmt: skip
+        self.leader_service.on_change = self._job_changed
         self.replicated: ReplicatedJobs | None = None
         if device.open_store is not None:
             self.replicated = types.replicated(
-                device, self.leader_service, self._term_changed, self._job_over, self._make_replication
+                device, self.leader_service, self._term_changed, self._job_over, self._pause_at,
+                self._make_replication,
             )  # fmt: skip
         replication = self.replicated.replication if self.replicated is not None else None
         self._pictures = JobPictures(device.find_file, replication)
@@ -140,6 +143,13 @@ class JobServices:
     def received(self, peer: PeerId, message: PeerMessage, buffers: Sequence[Buffer]) -> None:
         """Take a message of another peer."""
         self.router.received(peer, message, buffers)
+
+    def _pause_at(self, leader: PeerId, job: str) -> None:
+        self.remote_jobs.pause_at(leader, job)
+
+    def _job_changed(self, job: RunningJob) -> None:
+        begun = "continued" if job.epoch > 1 else "started"
+        self._mesh.job_changed(job.id, job.name, begun if job.ended_at is None else job.leader.state.value)
 
     def _job_over(self, job: str) -> None:
         self.worker_service.job_over(job)

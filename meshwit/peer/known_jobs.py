@@ -14,6 +14,7 @@ from meshwit.ids import PeerId
 from meshwit.lang.lines import LineIndex
 from meshwit.outcome import JobError, JobState, Outcome
 from meshwit.peer.control.api import JobView, PeerError, PictureView
+from meshwit.peer.control.job_names import OF_A_PROGRAM
 from meshwit.peer.job_pictures import JobPictures
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.leader_service import LeaderService
@@ -130,6 +131,8 @@ class KnownJobs:
 
         Long after the end only the script, the state and a failure are left.
         """
+        if (run := self.programs.ended(job)) is not None:
+            return JobScript("", run.name, run.name), Outcome(JobState(run.state), {}, [], [OF_A_PROGRAM], None)
         if self._replicated is None:
             raise PeerError("this peer stores no jobs")
         try:
@@ -197,6 +200,8 @@ class KnownJobs:
 
     async def stored_events(self, job: str, after: int) -> list[JobEvent]:
         """The events with higher numbers that were kept with the end of a job; none if it is not stored here."""
+        if (run := self.programs.ended(job)) is not None:
+            return run.feed.log.after(after)
         if self._replicated is None:
             return []
         try:

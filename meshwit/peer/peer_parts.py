@@ -32,7 +32,7 @@ from meshwit.peer.control.options import UpOptions
 from meshwit.peer.device_events import DeviceEvents
 from meshwit.peer.device_watch import DeviceWatch, look_at_addresses
 from meshwit.peer.job_requests import JobRequests
-from meshwit.peer.mesh import benchmark_queue
+from meshwit.peer.mesh import benchmark_queue, job_news
 from meshwit.peer.mesh import profile as topics
 from meshwit.peer.mesh.address_book import AddressBookFile
 from meshwit.peer.mesh.admissions import Admissions
@@ -43,6 +43,7 @@ from meshwit.peer.mesh.discovery import Discovery
 from meshwit.peer.mesh.event_feed import EventFeed
 from meshwit.peer.mesh.gossip_service import GossipService, MemberEvent
 from meshwit.peer.mesh.interfaces import current_interfaces, networks
+from meshwit.peer.mesh.job_news import JobNews
 from meshwit.peer.mesh.member_contact import MemberContact
 from meshwit.peer.mesh.member_dialer import MemberDialer
 from meshwit.peer.mesh.membership_keeper import MembershipKeeper
@@ -51,8 +52,8 @@ from meshwit.peer.mesh.merge_decision import NEW_S
 from meshwit.peer.mesh.mesh_merger import MeshMerger
 from meshwit.peer.mesh.notices import Notices
 from meshwit.peer.mesh.own_member import OwnMember
+from meshwit.peer.mesh.pending_news import PendingNews
 from meshwit.peer.mesh.person_keeper import PersonKeeper
-from meshwit.peer.mesh.profile import PendingProfile
 from meshwit.peer.mesh.roster import Roster
 from meshwit.peer.mesh.saved_state import note_freed_name
 from meshwit.peer.mesh.sightings import Sighting, mesh_hash
@@ -71,8 +72,6 @@ from meshwit.plugins.discovery import installed
 
 _log = logging.getLogger(__name__)
 
-PENDING_AFTER_S: Final = 0.3
-"""Delay before the list of waiting devices is published. It limits the messages when strangers come and go quickly."""
 SAVE_EXPERIENCE_EVERY_S: Final = 60.0
 """Interval at which observed speeds and durations are written, if they have changed; they are also written at the
 end."""
@@ -152,7 +151,12 @@ class Parts:
         )  # fmt: skip
         self.is_own, self.knows_me = self.persons.is_own, self.persons.knows_me
         self.news = MembershipNews(keeper, links, self._approve_on_request, self.complaints.add)
-        self.admissions = Admissions(keeper, self._names_of, self.listening_at, self._on_waiting, self.persons.admitted)
+        self._job_news = JobNews(self.me, self.gossip_service.publish, event_feed.tell, self.name_of)
+        self.job_changed = self._job_news.changed
+        self._pending = PendingNews(lambda: self.admissions.pending(), self.gossip_service.publish, event_feed.tell)
+        self.admissions: Admissions = Admissions(
+            keeper, self._names_of, self.listening_at, self._pending.changed, self.persons.admitted
+        )
         self.benchmark_service = BenchmarkService(
             self.contact.publish, self.when, lambda: own.profile.capabilities
         )  # fmt: skip
@@ -163,10 +167,6 @@ class Parts:
         )  # fmt: skip
         self._memory = MemoryTrimmer(lambda: bool(self.jobs.engine.services.busy_jobs))
         self._expelled = frozenset(keeper.membership.expelled)
-        self._waiting: dict[PeerId, frozenset[str]] = {}
-        """Devices that wait to be admitted, by the member at which they wait."""
-        self._published_pending = b""
-        self._pending_due: asyncio.TimerHandle | None = None
 
     def _make_discovery(self, found: Callable[[Sighting], None]) -> Discovery:
         self.discovery = Discovery(found)
@@ -219,8 +219,8 @@ class Parts:
         self.mesh_merger.close()
         self.contact.close()
         self._memory.close()
-        if self._pending_due is not None:
-            self._pending_due.cancel()
+        self._pending.close()
+        self._job_news.close()
         for task in list(self._tasks):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -369,15 +369,9 @@ class Parts:
             if owner not in self.links.links and (addresses := self.contact.addresses_of(owner)):
                 self.directory.add_contact(owner, addresses[0])
         elif topic == topics.PENDING:
-            self._show_waiting(owner)
-
-    def _show_waiting(self, holder: PeerId) -> None:
-        waiting = [each for at, each in self.roster.pending() if at == holder]
-        before = self._waiting.get(holder, frozenset())
-        self._waiting[holder] = frozenset(each.id for each in waiting)
-        for each in waiting:
-            if each.id not in before:
-                self._event_feed.tell("pending", f"{each.name} waits to be let in: {each.words}", each.id)
+            self._pending.waiting_at(owner, [each for at, each in self.roster.pending() if at == owner])
+        elif topic == job_news.TOPIC:
+            self._job_news.record_changed(owner, payload)
 
     def _show(self, kind: str, peer: PeerId, text: str) -> None:
         """Show an event on the next turn of the loop: a new member's records, with its name, come after the news that
@@ -431,18 +425,3 @@ class Parts:
             self.admissions.approve(waiting)
         except PeerError as error:
             _log.info("%s asked to let %s in: %s", by, waiting, error)
-
-    def _on_waiting(self, kind: str, text: str) -> None:
-        """Publish the devices that wait here, soon: any member may approve them."""
-        if self._pending_due is None and not self._closed:
-            self._pending_due = self._loop.call_later(PENDING_AFTER_S, self._publish_pending)
-        if text:
-            self._event_feed.tell(kind, text)
-
-    def _publish_pending(self) -> None:
-        self._pending_due = None
-        waiting = tuple((each.id, each.name, each.words) for each in self.admissions.pending())
-        payload = topics.encode(PendingProfile(waiting)) if waiting else b""
-        if payload != self._published_pending:
-            self._published_pending = payload
-            self.gossip_service.publish(topics.PENDING, payload)

@@ -1,7 +1,7 @@
 """Runs of Python programs whose calls this peer leads or led lately, as jobs to list. Shell.
 
 A program opens a stream for each kind of call, and anew when its code changes. People see one job for all of them. It
-is kept in memory only: its results are with the program.
+is kept in memory only, with its events: its results are with the program.
 """
 
 from __future__ import annotations
@@ -10,9 +10,12 @@ import time
 from collections import Counter
 from typing import Final
 
+import msgspec
+
 from meshwit import events
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import JobView
+from meshwit.peer.leader.job_feed import JobFeed
 from meshwit.peer.leader.running_job import RunningJob
 
 KEPT_MAX: Final = 32
@@ -31,6 +34,35 @@ class ProgramRun:
         """True if calls were given up: the program was stopped."""
         self.open: dict[str, RunningJob] = {}
         self.progress: dict[str, events.Progressed] = {}
+        self.feed = JobFeed()
+        self.is_whole = True
+        """False once only the lasting events are kept: another program has begun since its end."""
+
+    def add(self, job: RunningJob) -> None:
+        """Add a stream; its events become those of the run."""
+        self.open[job.id] = job
+        self.is_whole = True
+        job.shown = self.feed
+        late_s = job.started - self.started
+
+        def tell(event: events.JobEvent) -> None:
+            match event:
+                case events.JobStarted() if job.id != self.id:
+                    return
+                case events.Progressed():
+                    self.progress[job.id] = event
+                case events.Completed() | events.JobFailed() | events.Cancelled():
+                    last = self.progress.get(job.id)
+                    is_short = last is not None and last.done < last.total
+                    self.is_cut |= is_short and not isinstance(event, events.Completed)
+                    self.open.pop(job.id, None)
+                    self.ended_at = time.time()
+                    if self.open:
+                        return
+                    event = (events.Cancelled if self.is_cut else events.Completed)(at=event.at)
+            self.feed.tell(msgspec.structs.replace(event, at=event.at + late_s))
+
+        job.feed.watch(tell, after=0)
 
     @property
     def state(self) -> str:
@@ -66,21 +98,11 @@ class ProgramRuns:
         program = job.calling.tenant.partition("-")[0]
         run = self._runs.get(program) or ProgramRun(job, job.calling.name or "program")
         self._runs[program] = run
-        run.open[job.id] = job
-
-        def tell(event: events.JobEvent) -> None:
-            match event:
-                case events.Progressed():
-                    run.progress[job.id] = event
-                case events.Completed() | events.JobFailed() | events.Cancelled():
-                    last = run.progress.get(job.id)
-                    run.is_cut |= (
-                        not isinstance(event, events.Completed) and last is not None and last.done < last.total
-                    )
-                    run.open.pop(job.id, None)
-                    run.ended_at = time.time()
-
-        job.watch(tell, after=0)
+        run.add(job)
+        for each in self._runs.values():
+            if not each.open and each.is_whole:
+                each.feed.log.shorten()
+                each.is_whole = False
         over = [key for key, each in self._runs.items() if not each.open]
         for key in over[: max(0, len(self._runs) - KEPT_MAX)]:
             del self._runs[key]
@@ -89,9 +111,9 @@ class ProgramRuns:
         """All that have made a call."""
         return [run.view(leader) for run in self._runs.values() if run.progress]
 
-    def has_ended(self, id: str) -> bool:
-        """True for a run that is over."""
-        return any(run.id == id and not run.open for run in self._runs.values())
+    def ended(self, id: str) -> ProgramRun | None:
+        """The run with this id, if it is over."""
+        return next((run for run in self._runs.values() if run.id == id and not run.open), None)
 
     def streams(self, id: str) -> list[str]:
         """All open streams of a run; the id itself if it is no run's."""

@@ -29,9 +29,10 @@ from meshwit.peer.job_device import JobDevice
 from meshwit.peer.job_resumer import JobResumer
 from meshwit.peer.leader.effects import RecordEffect, RecordIntent, WorkerReport
 from meshwit.peer.leader.explanations import account_of
+from meshwit.peer.leader.job_feed import OnEvent
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.leader_service import LeaderService, new_id
-from meshwit.peer.leader.running_job import OnEvent, RunningJob
+from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.software import installed, unlike, wanted_for
@@ -78,6 +79,7 @@ class ReplicatedJobs:
     Args:
         on_term: called with every new term of a job, and with True if its leader asks workers what they hold.
         on_end: called with jobs that ended here: this peer's worker can drop all that it holds of them.
+        pause_at: has another leader pause a job.
         replication: makes the service that replicates the jobs.
     """
 
@@ -87,6 +89,7 @@ class ReplicatedJobs:
         leader_service: LeaderService,
         on_term: Callable[[str, Term, bool], None],
         on_end: Callable[[str], None],
+        pause_at: Callable[[PeerId, str], None],
         replication: Callable[[TakeoverHandler], ReplicationService],
     ) -> None:
         self.replication = replication(self)
@@ -101,6 +104,7 @@ class ReplicatedJobs:
         self._defaults = device.defaults
         self._on_term = on_term
         self._on_end = on_end
+        self._pause_at = pause_at
         self._loop = asyncio.get_running_loop()
         self._jobs: dict[str, RunningJob] = {}
         self._prepared: dict[str, ir.Program | ScriptError] = {}
@@ -174,7 +178,7 @@ class ReplicatedJobs:
             spec, leader, roots, self.replication.begin(spec, buffers, [str(root) for root in roots])
         )
         if on_event is not None:
-            running.watch(on_event)
+            running.feed.watch(on_event)
         _log.info("leads the job %s, %s", spec.id, spec.name)
         for job in same_runs(self.replication.stored_jobs.specs.values(), spec):
             if not self.replication.is_over(job) and (job not in self._jobs or self._jobs[job].epoch > 1):
@@ -189,8 +193,9 @@ class ReplicatedJobs:
         running.started = spec.started_at
         running.submitter = spec.submitter
         running.epoch, running.rank = term.epoch, term.rank
-        assert leader.timeline is not None
-        self.replication.follow_timeline(spec.id, leader.timeline.news)
+        timeline, log = leader.timeline, running.feed.log
+        assert timeline is not None
+        self.replication.follow_news(spec.id, lambda: (timeline.news(), log.news()))
         return running
 
     async def resume(self, job: str, again: bool | None, items: Collection[int] | None = None) -> None:
@@ -259,6 +264,7 @@ class ReplicatedJobs:
         _log.info("leads the job %s on, %s of %s", spec.id, spec.name, spec.submitter_name)
         roots = tuple(Path(root) for root in taken.roots)
         running = self._add_job(spec, leader, roots, taken.term)
+        running.feed.log.resume(taken.replay.events)
         kept = self._resumer.take_kept(spec.id, taken.term)
         leader.keep(kept)
         running.failed_before = kept.failed
@@ -373,6 +379,8 @@ class ReplicatedJobs:
         """Stop leading a job: another peer leads it by `term`, or has led it to its end."""
         running = self._jobs.pop(job, None)
         if running is not None:
+            if running.leader.paused and not running.is_pause_shared and not over and term.leader != self._me:
+                self._pause_at(term.leader, job)
             self._leader_service.step_down(running, over=over)
 
     def replicated(self, job: str) -> None:
@@ -411,13 +419,16 @@ class ReplicatedJobs:
     def paused(self, running: RunningJob, paused: bool) -> None:
         """Record that a job was paused or resumed."""
         self.replication.paused(running.id, paused)
+        running.is_pause_shared = False
+        if paused and (tracked := self.replication.core.jobs.get(running.id)) is not None:
+            self.secured(running).add_done_callback(lambda _: setattr(running, "is_pause_shared", not tracked.parted))
 
     def ended(self, running: RunningJob) -> None:
         """Record the outcome of a job."""
         if self._jobs.pop(running.id, None) is not None:
             leader = running.leader
             assert isinstance(leader, JobLeader)
-            account = msgspec.structs.replace(account_of(leader), events=running.lasting_events())
+            account = msgspec.structs.replace(account_of(leader), events=running.feed.log.lasting())
             end = EndRecord(leader.state, running.ended_at or self._wall(), leader.failure, account)
             _log.info("the job %s, %s, is %s", running.id, running.name, end.state.value)
             self.replication.ended(running.id, end)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import subprocess
 import sys
 
 import pytest
@@ -130,15 +131,41 @@ def test_files_are_changed_a_second_time_only_on_demand(device, tmp_path, change
     assert (work / "list.txt").read_text() == "xx"
 
 
-def test_another_device_says_why_a_program_has_left_no_log(tmp_path):
+NEWS = """
+import itertools, meshwit
+events = meshwit.control.events()
+print("ready", flush=True)
+for event in itertools.islice((each for each in events if each.job), 2):
+    print(event.kind, event.job, event.text)
+"""
+
+
+def test_another_device_has_the_log_of_a_program_that_has_ended_and_the_news_of_jobs(tmp_path):
     with Netlab(2) as lab:
         here, there = (Device(lab.host(at), tmp_path / f"d{at}", f"d{at}") for at in range(2))
         try:
             open_mesh([here, there])
-            (tmp_path / "fit.py").write_text("import meshwit; meshwit.Executor().submit(abs, 1).result()")
+            (tmp_path / "fit.py").write_text(
+                "import meshwit; list(meshwit.map(print, ['first'])); list(meshwit.map(lambda x: print(x), ['second']))"
+            )
             assert not here.host.popen([sys.executable, str(tmp_path / "fit.py")], env=here.environment).wait(120)
-            for command in ("logs", "result", "attach"):
+            for command in ("result", "attach"):
                 assert "went to the program itself" in there.run(command, "fit.py").stderr, command
+            for device in (here, there):
+                told = [json.loads(line) for line in device.tell("logs", "fit.py", "--json").splitlines()]
+                assert [each["text"] for each in told if each["event"] == "output"] == ["first\n", "second\n"]
+                assert [each["number"] for each in told] == sorted({each["number"] for each in told})
+                assert told[-1]["event"] == "completed"
+
+            watching = there.host.popen([sys.executable, "-c", NEWS], env=there.environment, stdout=subprocess.PIPE)
+            assert watching.stdout.readline() == b"ready\n"
+            (tmp_path / "quick.wit").write_text("Job:Quick() { Trace(1); }")
+            job = json.loads(here.tell("run", str(tmp_path / "quick.wit"), "--json"))["id"]
+            said, _ = watching.communicate(timeout=60)
+            assert said.decode().splitlines() == [
+                f"job-started {job} d0 starts Quick, job {job}",
+                f"job-completed {job} d0 has completed Quick, job {job}",
+            ]
         finally:
             here.stop()
             there.stop()

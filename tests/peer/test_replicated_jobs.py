@@ -224,6 +224,53 @@ def test_a_paused_job_stays_paused_under_its_next_leader_and_ends_when_it_is_res
     asyncio.run(main())
 
 
+@pytest.mark.parametrize("command", ["cancel", "pause"])
+def test_a_command_holds_that_was_given_while_the_devices_were_apart(tmp_path: Path, command):
+    async def main() -> None:
+        async with small_mesh(2, tmp_path, kept=True) as mesh:
+            first, second = mesh.engines
+            for one, other in ((first, second), (second, first)):
+                one.replicated.replication.rank([other.me])
+            job = Watched(first, "Job:Main() { Pause(600000); }").job
+            known = first.replicated.replication.core.jobs[job.id]
+            await until(lambda: known.replicas.standbys and known.all_durable, "all is recorded at the other")
+            mesh.cut(first, second)
+            await until(lambda: second.leader_service.jobs, "it is taken over")
+            getattr(first.leader_service, command)(job)
+            await first.replicated.secured(job)
+            mesh.link(first, second)
+            wanted = {"cancel": "cancelled", "pause": "paused"}[command]
+            await until(lambda: second.services.known_jobs.views()[0].state == wanted, f"it is {wanted} there too")
+            assert not first.leader_service.jobs and len(second.leader_service.jobs) == (command == "pause")
+
+    asyncio.run(main())
+
+
+def test_the_next_leader_has_the_lines_of_the_one_before(tmp_path: Path):
+    script = r'Job:Main() { Grid.ForEach(x in ["a,b\nc,2\nTotal,2"]) => Table.Parse(x); Pause(1500); Trace("after"); }'
+
+    async def main() -> None:
+        async with small_mesh(2, tmp_path, kept=True) as mesh:
+            first, second = mesh.engines
+            for one, other in ((first, second), (second, first)):
+                one.replicated.replication.rank([other.me])
+            job = Watched(first, script)
+            known = first.replicated.replication.core.jobs[job.job.id]
+            await until(lambda: any(isinstance(each, events.Waited) for each in job.job.feed.log.after(0)), "it waits")
+            await first.replicated.secured(job.job)
+            await until(lambda: known.replicas.durable == known.versions[known.term.log] > 1, "all is recorded")
+            mesh.cut(first, second)
+            await until(lambda: second.leader_service.jobs, "it is taken over")
+            (taken,) = second.leader_service.jobs
+            await until(taken.ended.is_set, "it has ended")
+            told = taken.feed.log.after(0)
+            note, trace = (each for each in told if isinstance(each, events.Printed | events.Traced))
+            assert "Total" in note.text and (note.epoch, trace.epoch) == (1, 2)
+            assert [each.number for each in told] == sorted(each.number for each in told)
+
+    asyncio.run(main())
+
+
 def test_a_peer_that_stops_takes_nothing_over(tmp_path: Path):
     """Its links close before it stops, which looks like the death of all others."""
 
@@ -359,7 +406,7 @@ def test_a_completed_job_that_is_resumed_computes_skipped_items_and_what_follows
         await kept.resume(skipped, None, again)
         await until(lambda: engine.leader_service.jobs, "it is led on")
         told: list[events.JobEvent] = []
-        next(iter(engine.leader_service.jobs)).watch(told.append, 0)
+        next(iter(engine.leader_service.jobs)).feed.watch(told.append, 0)
         await until(lambda: not kept.replication._recorder.logs, "all of it is stored again")
         _, outcome = await kept.outcome(skipped)
         assert outcome.state is JobState.COMPLETED

@@ -56,7 +56,7 @@ class Desk:
             await self._engine.replicated.resume(self._job, again, items)
             await until(lambda: len(list(self._engine.leader_service.ended)) > before, "it has ended again")
             self.told.clear()
-            self._engine.services.known_jobs.running(self._job).watch(self.told.append, 0)
+            self._engine.services.known_jobs.running(self._job).feed.watch(self.told.append, 0)
             return await self._stored()
 
         return self._runner.run(resumes())

@@ -19,6 +19,7 @@ from meshwit.peer.control.guard import Receive, RequestRefused, Scope, Send, ans
 from meshwit.peer.protocol.event_encoding import json_printable
 
 _NAME: Final = re.compile(r"[A-Za-z0-9_-]+")
+_DIGITS_MAX: Final = 19
 QUERIES: Final = {"after": "integer", "beat": "integer"}
 BEAT: Final = b": beat\n\n"
 """A comment as a heartbeat, by which both ends notice a lost connection."""
@@ -69,8 +70,11 @@ class EventStream:
         """Send events until the client or the peer stops."""
         request = Request(scope)
         after = request.query_params.get("after") or request.headers.get("last-event-id") or ""
+        if after and not (after.isdecimal() and len(after) <= _DIGITS_MAX):
+            await answer_error(send, RequestRefused(400, "`after` is not the number of an event"))
+            return
         try:
-            events = await self.subscribe(request, int(after) if after.isdecimal() else None)
+            events = await self.subscribe(request, int(after) if after else None)
         except PeerError as reason:
             await answer_error(send, RequestRefused(409, reason.message, reason.hint))
             return

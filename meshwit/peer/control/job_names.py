@@ -19,7 +19,7 @@ class Lists(Protocol):
 
 RUNS: Final = ("running", "paused")
 UNFINISHED: Final = (*RUNS, "interrupted", "held")
-OF_A_PROGRAM: Final = "that was a Python program: what its tasks gave and printed went to the program itself"
+OF_A_PROGRAM: Final = "that was a Python program: what its tasks gave went to the program itself"
 
 
 def jobs_for(name: str, peer: Lists) -> tuple[list[JobView], str]:
@@ -50,6 +50,6 @@ def jobs_meant(name: str, jobs: Sequence[JobView], me: str = "") -> list[JobView
 
 
 def check_kept(job: JobView) -> None:
-    """Raises PeerError for a job of which no peer has events or an outcome, whichever device it ran on."""
+    """Raises PeerError for a job of which no peer has results, whichever device it ran on."""
     if job.program and job.state not in UNFINISHED:
-        raise PeerError(OF_A_PROGRAM)
+        raise PeerError(OF_A_PROGRAM, f"see what they printed: meshwit logs {job.id}")

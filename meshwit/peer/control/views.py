@@ -204,11 +204,13 @@ class MeshEvent(msgspec.Struct, frozen=True, kw_only=True):
     """An event in the mesh.
 
     Attributes:
-        kind: `joined`, `suspected`, `recovered`, `died`, `left`, `pending`, `admitted`, `expelled`, ...
+        kind: `joined`, `suspected`, `recovered`, `died`, `left`, `pending`, `admitted`, `expelled`, ...; of jobs
+            `job-started`, `job-continued`, `job-completed`, `job-failed`, `job-cancelled`, `job-held`.
         peer: id of the peer concerned; empty if there is none.
         text: the event for people.
         time: seconds since 1970.
         number: greater than those of all earlier events of this peer.
+        job: id of the job concerned; empty if there is none.
     """
 
     kind: str = ""
@@ -216,6 +218,7 @@ class MeshEvent(msgspec.Struct, frozen=True, kw_only=True):
     text: str = ""
     time: float = 0.0
     number: int = 0
+    job: str = ""
 
 
 class PictureView(msgspec.Struct, frozen=True):

@@ -6,13 +6,15 @@ kept, and nothing of the activity of worker processes.
 
 from __future__ import annotations
 
+from collections import deque
+from collections.abc import Iterable
 from typing import Final
 
 import msgspec
 
 from meshwit import events
 from meshwit.events import EPOCH_BITS
-from meshwit.peer.protocol.event_encoding import encode_printable
+from meshwit.peer.protocol.event_encoding import decode_event, encode_printable
 
 EVENTS_MAX: Final = 10_000
 TEXT_CHARS_MAX: Final = 4 * 1024 * 1024
@@ -30,21 +32,50 @@ class EventLog:
         self._kept: dict[object, events.JobEvent] = {}
         self._count = 0
         self._chars = 0
+        self._news: deque[events.JobEvent] = deque()
+        self._news_chars = 0
 
     def add(self, event: events.JobEvent, epoch: int) -> events.JobEvent:
         """Number an event and keep it."""
         self._count += 1
         number = (epoch << EPOCH_BITS) + self._count
         event = msgspec.structs.replace(event, number=number)
-        if isinstance(event, events.LanesChanged):
-            return event
-        key = ("progress", event.step) if isinstance(event, events.Progressed) else number
+        if not isinstance(event, events.LanesChanged):
+            self._keep(event)
+        if epoch and _is_for_successors(event):
+            self._news.append(event)
+            self._news_chars += _chars(event)
+            while len(self._news) > EVENTS_MAX or self._news_chars > TEXT_CHARS_MAX:
+                self._news_chars -= _chars(self._news.popleft())
+        return event
+
+    def news(self) -> list[bytes]:
+        """The latest events since the last call that no later leader would tell again, encoded, for the records."""
+        found = [encode_printable(event) for event in self._news]
+        self._news.clear()
+        self._news_chars = 0
+        return found
+
+    def resume(self, earlier: Iterable[bytes]) -> None:
+        """Begin with the news of earlier leaders."""
+        for event in map(decode_event, earlier):
+            if event is not None and _is_for_successors(event):
+                self._keep(event)
+
+    def shorten(self) -> None:
+        """Keep only the lasting events."""
+        lasting = self.lasting()
+        self._kept, self._chars = {}, 0
+        for event in filter(None, map(decode_event, lasting)):
+            self._keep(event)
+
+    def _keep(self, event: events.JobEvent) -> None:
+        key = ("progress", event.step) if isinstance(event, events.Progressed) else event.number
         self._kept.pop(key, None)
         self._kept[key] = event
         self._chars += _chars(event)
         while len(self._kept) > EVENTS_MAX or self._chars > TEXT_CHARS_MAX:
             self._chars -= _chars(self._kept.pop(next(iter(self._kept))))
-        return event
 
     def after(self, number: int) -> list[events.JobEvent]:
         """The kept events with higher numbers, in their order."""
@@ -62,6 +93,12 @@ class EventLog:
                     break
                 found.append(encoded)
         return found[::-1]
+
+
+def _is_for_successors(event: events.JobEvent) -> bool:
+    if isinstance(event, events.ItemFailed):
+        return event.retried
+    return isinstance(event, events.Printed | events.WorkerDied | events.LeaderChanged)
 
 
 def _chars(event: events.JobEvent) -> int:

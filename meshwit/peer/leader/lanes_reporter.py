@@ -39,7 +39,7 @@ class LanesReporter:
 
     def _report(self) -> None:
         self._timer = None
-        watched = [job for job in self._jobs if job.watched]
+        watched = [job for job in self._jobs if job.feed.watched]
         if not watched:
             return
         lanes = tuple(self._lanes())

@@ -41,11 +41,12 @@ from meshwit.peer.leader.effects import (
 from meshwit.peer.leader.ended_jobs import EndedJobs
 from meshwit.peer.leader.explanations import explain, outcome_of
 from meshwit.peer.leader.held_messages import HeldMessages
+from meshwit.peer.leader.job_feed import OnEvent
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.journal import Answer, Journal
 from meshwit.peer.leader.lanes_reporter import LanesReporter
 from meshwit.peer.leader.long_work import LongWork
-from meshwit.peer.leader.running_job import OnEvent, OnOutcomes, RunningJob
+from meshwit.peer.leader.running_job import OnOutcomes, RunningJob
 from meshwit.peer.leader.step_settings import StepSettings
 from meshwit.peer.leader.stream_leader import StreamLeader
 from meshwit.peer.leader.worker_messenger import BufferStore, WorkerMessenger
@@ -87,6 +88,7 @@ class LeaderService:
         lengths: learned durations of items.
         jobs: those that run.
         ended: those that ended lately.
+        on_change: called with a job of a script when it starts here, and when it ends.
     """
 
     def __init__(
@@ -110,6 +112,7 @@ class LeaderService:
         self.lengths = ItemDurations()
         self.jobs: list[RunningJob] = []
         self.ended = EndedJobs()
+        self.on_change: Callable[[RunningJob], None] = lambda _: None
         self.owners = owners
         self._registry = registry
         self._wall = wall
@@ -181,6 +184,7 @@ class LeaderService:
         """Start a job, which has run for `elapsed` seconds under other leaders."""
         assert isinstance(running.leader, JobLeader)
         self.jobs.append(running)
+        self.on_change(running)
         self.perform(running, running.leader.start(self._loop.time(), elapsed))
 
     def step_down(self, running: RunningJob, *, over: bool = False) -> None:
@@ -318,10 +322,12 @@ class LeaderService:
                     self._remove(job)
                     if job.recorder is not None:
                         job.recorder.ended(job)
+                    if isinstance(job.leader, JobLeader):
+                        self.on_change(job)
                 case _:
                     assert_never(effect)
         job.schedule(self._loop, self.perform)
-        if job.watched and job.leader.state is JobState.RUNNING:
+        if job.feed.watched and job.leader.state is JobState.RUNNING:
             self._lanes_reporter.start()
         return recorded
 

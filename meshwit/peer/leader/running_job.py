@@ -12,13 +12,12 @@ from meshwit import events
 from meshwit.ids import PeerId
 from meshwit.outcome import JobState, TaskFault
 from meshwit.peer.leader.effects import Effect, RecordEffect, WorkerReport
-from meshwit.peer.leader.event_log import EventLog
+from meshwit.peer.leader.job_feed import JobFeed, OnEvent
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.stream_leader import StreamLeader
 from meshwit.peer.protocol.calling_program import CallingProgram
 from meshwit.peer.protocol.job_script import JobScript
 
-OnEvent = Callable[[events.JobEvent], None]
 OnOutcomes = Callable[[list[tuple[int, Any | TaskFault]]], None]
 Perform = Callable[["RunningJob", list[Effect]], object]
 """Performs the effects of a job's leader."""
@@ -57,10 +56,13 @@ class RunningJob:
         recorder: records the job; None if it ends with its leader.
 
     Attributes:
+        feed: its events.
+        shown: the events for followers: the same, or for a stream of a program those of all its streams.
         latest_file: the latest result of a Grid step that is a file.
         epoch: of this leadership, with its `rank`; 0 if the job ends with its leader.
         submitter: the peer on which it was submitted.
         failed_before: wishes that failed before the job was resumed.
+        is_pause_shared: all peers that may lead it on know that it was paused.
         released: its values are dropped; the outcome is read from the records.
         limits: by log, the last `since` for which results computed for that leader still count.
     """
@@ -87,17 +89,15 @@ class RunningJob:
         self.started = time.time()
         self.ended_at: float | None = None
         self.ended = asyncio.Event()
-        self.progress: events.Progressed | None = None
         self.latest_file: events.ItemFile | None = None
         self.epoch = self.rank = 0
-        self.released = False
+        self.released = self.is_pause_shared = False
         self.submitter: PeerId | None = None
         self.failed_before: set[tuple[int, ...]] = set()
         self.limits: dict[tuple[int, PeerId], int] = {}
-        self._watchers: list[OnEvent] = [] if on_event is None else [on_event]
-        self._begun: events.JobStarted | None = None
-        self._steps: dict[int, events.StepStarted] = {}
-        self._log = EventLog()
+        self.feed = self.shown = JobFeed()
+        if on_event is not None:
+            self.feed.watch(on_event)
         self._timer: asyncio.TimerHandle | None = None
         self._turn_due = False
 
@@ -114,54 +114,18 @@ class RunningJob:
         folder = str(self.roots[0]) if self.roots else ""
         return JobScript(program.text, program.filename, self.name, parameters, folder)
 
-    # --- watchers ----------------------------------------------------------------------------------------------
+    # --- events ------------------------------------------------------------------------------------------------
 
     @property
-    def watched(self) -> bool:
-        """True if there are watchers."""
-        return bool(self._watchers)
-
-    def watch(self, on_event: OnEvent, after: int | None = None) -> None:
-        """Add a watcher; it gets the kept events `after` a number first, or those of the current state."""
-        self._watchers.append(on_event)
-        state = (self._begun, *self._steps.values(), self.progress)
-        for event in state if after is None else self._log.after(after):
-            if event is not None:
-                self._tell_one(on_event, event)
-
-    def unwatch(self, on_event: OnEvent) -> None:
-        """Remove a watcher."""
-        if on_event in self._watchers:
-            self._watchers.remove(on_event)
+    def progress(self) -> events.Progressed | None:
+        """The latest one."""
+        return self.feed.progress
 
     def tell(self, event: events.JobEvent) -> None:
-        """Hand an event to the watchers. One that raises is removed: its fault is not the job's."""
-        event = self._log.add(event, self.epoch)
-        match event:
-            case events.Progressed():
-                self.progress = event
-                if event.done >= event.total:
-                    self._steps.pop(event.step, None)
-            case events.FilesMade(files=files):
-                self.latest_file = files[-1]
-            case events.StepStarted():
-                self._steps[event.step] = event
-            case events.JobStarted():
-                self._begun = event
-        for on_event in list(self._watchers):
-            self._tell_one(on_event, event)
-
-    def _tell_one(self, on_event: OnEvent, event: events.JobEvent) -> None:
-        try:
-            on_event(event)
-        except Exception as reason:
-            self.unwatch(on_event)
-            context = {"message": "a watcher of a job failed, and gets no more events", "exception": reason}
-            asyncio.get_running_loop().call_exception_handler(context)
-
-    def lasting_events(self) -> list[bytes]:
-        """The latest events that say what befell the job, to be kept with its end."""
-        return self._log.lasting()
+        """Hand an event to the watchers."""
+        if isinstance(event, events.FilesMade):
+            self.latest_file = event.files[-1]
+        self.feed.tell(event, self.epoch)
 
     # --- time --------------------------------------------------------------------------------------------------
 

@@ -25,11 +25,11 @@ class EventFeed:
         self._kept: deque[MeshEvent] = deque(maxlen=KEPT_MAX)
         self._number = 0
 
-    def tell(self, kind: str, text: str, peer: str = "") -> None:
+    def tell(self, kind: str, text: str, peer: str = "", job: str = "") -> None:
         """Passes an event to all watchers."""
         now = time.time()
         self._number = max(self._number + 1, int(now * 1000))  # greater than those before a restart
-        event = MeshEvent(kind=kind, peer=peer, text=text, time=now, number=self._number)
+        event = MeshEvent(kind=kind, peer=peer, text=text, time=now, number=self._number, job=job)
         self._kept.append(event)
         for queue in list(self._queues):
             if queue.qsize() >= WAITING_MAX:

@@ -1,6 +1,7 @@
 """Payloads of the records in which a peer describes itself, one for each topic.
 
-`score` is in `meshwit.bench.scores`, `rates` in `meshwit.peer.rates.activity_rates`; the others are here.
+`score` is in `meshwit.bench.scores`, `rates` in `meshwit.peer.rates.activity_rates`, `jobs` in `job_news`; the
+others are here.
 
 Every payload is a MessagePack map, so older and newer peers read the fields that they know. Data of other peers is
 checked here once: texts are cut, numbers limited to their ranges.

@@ -126,7 +126,7 @@ class FollowedJob:
     def detach(self) -> None:
         """Stop following; the job goes on."""
         if self._running is not None and self._on_event is not None:
-            self._running.unwatch(self._on_event)
+            self._running.shown.unwatch(self._on_event)
         self._on_event = None
         self._stop_following()
         self._unwatch()
@@ -236,7 +236,7 @@ class FollowedJob:
             if self._running is None:
                 self._running = self._local.running(self.id)
                 if self._running is not None and self._on_event is not None:
-                    self._running.watch(self._on_event, self._after)
+                    self._running.shown.watch(self._on_event, self._after)
             if self._running is not None:
                 await self._follow_here(self._running)
                 if self._outcome.done():
@@ -265,7 +265,7 @@ class FollowedJob:
         await running.ended.wait()
         self._running = None
         if self._on_event is not None:
-            running.unwatch(self._on_event)
+            running.shown.unwatch(self._on_event)
         if running.leader.state is not JobState.RUNNING and not self._outcome.done():
             self._outcome.set_result(self._local.outcome(running))
 

@@ -112,7 +112,7 @@ class RemoteJobsServer:
         elif running.leader.state is not JobState.RUNNING:
             if message.after is not None:
                 earlier: list[bytes] = []
-                running.watch(lambda event: earlier.append(encode_printable(event)), message.after)
+                running.shown.watch(lambda event: earlier.append(encode_printable(event)), message.after)
                 self._send_events(peer, message.key, earlier)
             self._send_outcome(peer, message.key, running.script, self._local.outcome(running))
         elif len(self._watchers) >= WATCHERS_MAX:
@@ -192,11 +192,11 @@ class _Watcher:
         self._timer: asyncio.TimerHandle | None = None
         self._loop = asyncio.get_running_loop()
         self._ending = self._loop.create_task(self._end())
-        running.watch(self._on_event, after)
+        running.shown.watch(self._on_event, after)
 
     def close(self) -> None:
         """Send no more events."""
-        self._running.unwatch(self._on_event)
+        self._running.shown.unwatch(self._on_event)
         self._ending.cancel()
         if self._timer is not None:
             self._timer.cancel()
@@ -221,7 +221,7 @@ class _Watcher:
         if self._timer is not None:
             self._timer.cancel()
         self._flush()
-        self._running.unwatch(self._on_event)
+        self._running.shown.unwatch(self._on_event)
         self._on_close(self._running)
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.ids import PeerId
@@ -44,6 +44,8 @@ RECENT_BYTES_MAX: Final = 64 * 1024 * 1024
 """Limit for the records that stay in memory after they were written, since standbys are about to need them."""
 _LIST_OF_ONE: Final = b"\x91"
 """In MessagePack; the item follows."""
+LeaderNews: TypeAlias = tuple[bytes, list[bytes]]
+"""Timeline and events of a `ResultsRecord`."""
 
 
 class _Chunk:
@@ -58,8 +60,8 @@ class _Chunk:
         self.buffers: list[Buffer] = []
         self.bytes = 0
 
-    def record(self, timeline: bytes) -> LogRecord:
-        return LogRecord(ResultsRecord(self.path, self.since, self.parts, timeline), self.buffers)
+    def record(self, news: LeaderNews) -> LogRecord:
+        return LogRecord(ResultsRecord(self.path, self.since, self.parts, *news), self.buffers)
 
 
 class RecordBuilder:
@@ -71,7 +73,7 @@ class RecordBuilder:
         recent: the latest closed records, from number `recent_first` on.
         reports: step, peer and number of each `TaskResults` in a closed record, by the record's number.
         intents: effects that wait until their closed record is durable, by the record's number.
-        timeline: gives what the leader's timeline noted since the last call.
+        news: gives what the leader noted since the last call.
     """
 
     def __init__(self, log: LogId, codec: Codec) -> None:
@@ -81,7 +83,7 @@ class RecordBuilder:
         self.recent_first = 0
         self.reports: dict[int, list[tuple[int, PeerId, int]]] = {}
         self.intents: dict[int, RecordIntent] = {}
-        self.timeline: Callable[[], bytes] = bytes
+        self.news: Callable[[], LeaderNews] = lambda: (b"", [])
         self._codec = codec
         self._open: list[_Chunk | LogRecord] = []
         self._chunks: dict[Path, int] = {}
@@ -119,7 +121,7 @@ class RecordBuilder:
 
     def close(self) -> list[LogRecord]:
         """Close the new records and return them, to be written."""
-        records = [each.record(self.timeline()) if isinstance(each, _Chunk) else each for each in self._open]
+        records = [each.record(self.news()) if isinstance(each, _Chunk) else each for each in self._open]
         for place, reports in self._reports.items():
             self.reports[self.count + place] = reports
         for place, intent in self._intents.items():
@@ -203,6 +205,7 @@ def _size(record: LogRecord) -> int:
     size = 256 + sum(memoryview(each).nbytes for each in record.buffers)
     if isinstance(record.body, ResultsRecord):
         size += len(record.body.timeline) + sum(len(part.content.header) for part in record.body.parts)
+        size += sum(map(len, record.body.events))
     elif isinstance(record.body, AnswerRecord) and record.body.content is not None:
         size += len(record.body.content.header)
     return size

@@ -76,12 +76,14 @@ class ResultsRecord(msgspec.Struct, frozen=True, array_like=True, tag=3):
 
     Attributes:
         timeline: what the leader's timeline noted since the last such record, see `leader.timeline`.
+        events: what tasks printed in that time, and the like; see `leader.event_log`.
     """
 
     path: Path
     since: int
     parts: list[Part]
     timeline: bytes = b""
+    events: list[bytes] = []
 
 
 class StepEndRecord(msgspec.Struct, frozen=True, array_like=True, tag=4):

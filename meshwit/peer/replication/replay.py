@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, TypeVar
 
@@ -10,6 +11,7 @@ import msgspec
 from meshwit.codec import Buffer, Codec
 from meshwit.ids import PeerId
 from meshwit.lang.wishes import Path
+from meshwit.peer.leader.event_log import EVENTS_MAX
 from meshwit.peer.leader.journal import Answer, Journal
 from meshwit.peer.protocol.replication import LogId
 from meshwit.peer.replication.job_store import JobStorage, StoreError
@@ -54,6 +56,7 @@ class Replay(msgspec.Struct, frozen=True):
         whole: true if no record of the lineage is missing here.
         end: record of the job's end; None if there is none.
         timeline: news of the timelines of its leaders.
+        events: the latest news of their event logs.
     """
 
     journal: Journal
@@ -65,6 +68,7 @@ class Replay(msgspec.Struct, frozen=True):
     whole: bool
     end: EndRecord | None
     timeline: list[bytes] = []
+    events: Sequence[bytes] = ()
 
 
 def replay_of(store: JobStorage, job: str, codec: Codec) -> Replay:
@@ -92,6 +96,7 @@ def _replay_once(store: JobStorage, job: str, codec: Codec) -> Replay:
     elapsed = 0.0
     paused = False
     timeline: list[bytes] = []
+    events: deque[bytes] = deque(maxlen=EVENTS_MAX)
     for log, first, stop in history.view():
         for record in records_of(store, job, log, first, stop):
             match record.body:
@@ -99,8 +104,9 @@ def _replay_once(store: JobStorage, job: str, codec: Codec) -> Replay:
                     sleeps[path] = until
                 case AnswerRecord(path=path):
                     elapsed = max(elapsed, sleeps.pop(path, 0.0))
-                case ResultsRecord(timeline=news) if news:
-                    timeline.append(news)
+                case ResultsRecord(timeline=news):
+                    timeline += [news] if news else []
+                    events += record.body.events
                 case PauseRecord():
                     paused = record.body.paused
                 case EndRecord():
@@ -114,7 +120,8 @@ def _replay_once(store: JobStorage, job: str, codec: Codec) -> Replay:
                 # A failure is tried again, as where a person reopened the job.
                 case AnswerRecord(path=path, failure=None) if not journal.runs_again(path, 0):
                     answers.append((path, _decode_answer(record.body, record.buffers, codec)))
-    return Replay(journal, results, answers, elapsed, history.limits(), paused, not history.lacking(), end, timeline)
+    whole = not history.lacking()
+    return Replay(journal, results, answers, elapsed, history.limits(), paused, whole, end, timeline, events)
 
 
 def records_of(store: JobStorage, job: str, log: LogId, first: int, stop: int) -> Iterator[LogRecord]:

@@ -13,10 +13,10 @@ import meshwit
 from meshwit.client import remote_streams
 from meshwit.client.remote_streams import open_stream
 from meshwit.client.task_errors import StreamEndedError, TaskError
+from meshwit.events import Completed
 from meshwit.outcome import TaskFault
 from meshwit.peer.control import job_client, stream_socket
-from meshwit.peer.control.api import PeerError
-from meshwit.peer.control.job_messages import Accepted, Attach, CloseStream, Items, OpenStream, StreamEnded, encode
+from meshwit.peer.control.job_messages import Accepted, CloseStream, Items, OpenStream, StreamEnded, encode
 from meshwit.peer.control.web_socket import ClosedError
 from meshwit.plugins.discovery import installed
 from meshwit.plugins.registry import Registry
@@ -215,8 +215,9 @@ def test_a_program_is_listed_as_one_job(tmp_path, monkeypatch):
         (job,) = served.client.jobs()
         assert (job.name, job.state, job.done, job.total) == ("photos.py", "completed", 11, 11)
         assert sum(job.peers.values()) == 11
-        with pytest.raises(PeerError, match="went to the program itself"):
-            job_client.attach_job(served.client, Attach(job=job.id), CODEC)
+        attached = meshwit.attach(job.id)
+        assert "went to the program itself" in attached.result(PATIENCE_S).trace[0]
+        assert isinstance([*attached.events()][-1], Completed)
 
 
 def test_pickles_are_taken_where_the_owner_allows_them(tmp_path, monkeypatch):

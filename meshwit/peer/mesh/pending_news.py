@@ -1,0 +1,67 @@
+"""Devices that wait to be admitted, as news for all members: any of them may approve one. Shell."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from meshwit.ids import PeerId
+from meshwit.peer.control.api import PendingView
+from meshwit.peer.mesh import profile
+
+PUBLISH_AFTER_S: Final = 0.3
+"""Limits the messages when strangers come and go quickly."""
+
+
+class PendingNews:
+    """See the module.
+
+    Args:
+        waiting: gives the devices that wait at this peer.
+        publish: publishes a record of this peer: topic and payload.
+        tell: shows an event: kind, text and peer.
+    """
+
+    def __init__(
+        self,
+        waiting: Callable[[], Iterable[PendingView]],
+        publish: Callable[[str, bytes], object],
+        tell: Callable[[str, str, str], None],
+    ) -> None:
+        self._waiting = waiting
+        self._publish = publish
+        self._tell = tell
+        self._shown: dict[PeerId, frozenset[str]] = {}
+        """Devices that wait, by the member at which they do."""
+        self._published = b""
+        self._due: asyncio.TimerHandle | None = None
+        self._closed = False
+
+    def close(self) -> None:
+        """Publish nothing more."""
+        self._closed = True
+        if self._due is not None:
+            self._due.cancel()
+
+    def changed(self, kind: str, text: str) -> None:
+        """Publish the devices that wait here, soon, and show the event if it has a text."""
+        if self._due is None and not self._closed:
+            self._due = asyncio.get_running_loop().call_later(PUBLISH_AFTER_S, self._publish_own)
+        if text:
+            self._tell(kind, text, "")
+
+    def waiting_at(self, holder: PeerId, waiting: list[PendingView]) -> None:
+        """Show the new ones of the devices that wait at another member."""
+        before, self._shown[holder] = self._shown.get(holder, frozenset()), frozenset(each.id for each in waiting)
+        for each in waiting:
+            if each.id not in before:
+                self._tell("pending", f"{each.name} waits to be let in: {each.words}", each.id)
+
+    def _publish_own(self) -> None:
+        self._due = None
+        waiting = tuple((each.id, each.name, each.words) for each in self._waiting())
+        payload = profile.encode(profile.PendingProfile(waiting)) if waiting else b""
+        if payload != self._published:
+            self._published = payload
+            self._publish(profile.PENDING, payload)
