@@ -9,6 +9,7 @@ from __future__ import annotations
 import datetime
 import decimal
 import re
+from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
@@ -194,14 +195,34 @@ def _named(_: Any, map: Any, name: str, *__: Any) -> tuple[str, str] | None:
 
 def _join(joined: Any, left: Any, right: Any, column: str, *_: Any) -> tuple[str, str] | None:
     """What `Table.Join` missed: the number 1 in one table is the text "01" in the other."""
-    sides = [[row.get(column) for row in rows] for rows in (left, right)]
-    numbers, texts = sorted(sides, key=lambda side: any(isinstance(each, str) for each in side))
-    known = {str(each): each for each in numbers if isinstance(each, int | float)}
+    if left and not right and joined:
+        return (
+            "the right table has no rows, so the result has none of its columns",
+            'read them by `Map.Get(row, "…", 0)`',
+        )
+    one, other = ([row.get(column) for row in rows] for rows in (left, right))
+    return _unjoined(one, other, column) or _unjoined(other, one, column)
+
+
+def _unjoined(values: Sequence[Any], texts: Sequence[Any], column: str) -> tuple[str, str] | None:
+    known = {str(each): each for each in values if isinstance(each, int | float)}
+    numbers = set(known.values())
     for text in texts if known else ():
-        if isinstance(text, str) and text not in known and (number := _number(text)) in known.values():
+        if isinstance(text, str) and text not in known and (number := _number(text)) in numbers:
             help = f'read both as texts: `Table.Read(…, texts: ["{column}"])`'
             return f"the text {_shown(text)} is not joined with the number {number:g}", help
-    return _date_as_text(numbers, texts)
+    return _date_as_text(values, texts)
+
+
+def _lacking(_: Any, rows: Any, columns: Sequence[str]) -> tuple[str, str] | None:
+    """What `Table.Select` filled with NULL: one of the tables that were put together names a column otherwise."""
+    headers = Counter(tuple(row) for row in rows)
+    for name in columns:
+        without = {header: count for header, count in headers.items() if not known_name(dict.fromkeys(header), name)}
+        if without:
+            message = f'{sum(without.values()):,} of {len(rows):,} rows have no column "{name}", and get NULL'
+            return message, f"the first of them has {', '.join(next(iter(without)))}"
+    return None
 
 
 def _twice(keys: Sequence[Any], *_: Any) -> tuple[str, str] | None:
@@ -222,6 +243,7 @@ _SEARCHES: Final[dict[str, Callable[..., tuple[str, str] | None]]] = {
     "Transform.IndexOf": _search,
     "Transform.Distinct": _twice,
     "Table.Join": _join,
+    "Table.Select": _lacking,
     "Map.Get": _named,
     "Map.Contains": _named,
 }

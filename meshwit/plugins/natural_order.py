@@ -8,6 +8,7 @@ from decimal import Decimal
 from typing import Any, Final
 
 _PARTS: Final = re.compile(r"([^0-9]*)([0-9]*)")
+_DIGIT: Final = re.compile(r"[0-9]")
 _WHOLE: Final = re.compile(r"-[0-9]+")
 _NUMBER: Final = re.compile(r"-?[0-9]+(?:\.([0-9]+))?")
 _SHARE: Final = re.compile(r"[-+]?[0-9]+(?:[.,][0-9]+)?\s?%")
@@ -24,15 +25,21 @@ def by_number(text: str) -> Key:
 
 
 def key_for(texts: Iterable[str]) -> Callable[[str], Key]:
-    """The key by which all of these texts are put in order. If each is a number, with a fraction or without, that is
-    its value, as for percentages. Only versions have a zero at the end of a longer part: 1.10 comes after 1.9."""
-    texts = list(texts)
-    if all(_SHARE.fullmatch(text) for text in texts):
-        return lambda text: _by_value(text.removesuffix("%").strip().replace(",", "."))
+    """The key by which all of these texts are put in order. If each with a digit is a number, with a fraction or
+    without, that is its value, as for percentages; an empty text comes first then, and `n/a` last. Only versions have
+    a zero at the end of a longer part: 1.10 comes after 1.9."""
+    texts = list(filter(_DIGIT.search, texts))
     found = [_NUMBER.fullmatch(text) for text in texts]
     fractions = {each[1] or "" for each in found if each}
     are_versions = len({*map(len, fractions)}) > 1 and any(each[1:].endswith("0") for each in fractions)
-    return by_number if None in found or are_versions else _by_value
+    are_numbers = all(map(_SHARE.fullmatch, texts)) or not (None in found or are_versions)
+    return _as_number if texts and are_numbers else by_number
+
+
+def _as_number(text: str) -> Key:
+    if _DIGIT.search(text) is None:
+        return by_number(text) if text else []
+    return _by_value(text.removesuffix("%").strip().replace(",", "."))
 
 
 def _by_value(text: str) -> Key:

@@ -513,3 +513,17 @@ def test_exports_of_other_systems(desk: Desk, capsys, text: str, dates: str, val
     told = capsys.readouterr().out
     assert values is None or [row["a"] for row in rows] == values
     assert note in told if note else not told
+
+
+def test_keys_are_joined_where_both_tables_mix_numbers_and_texts(desk):
+    sales = [{"SKU": 1200}, {"SKU": "1200"}, {"SKU": "A-7"}, {"SKU": 5.0}, {"SKU": "01200"}]
+    products = [{"SKU": "1200", "Name": "cup"}, {"SKU": "A-7", "Name": "pot"}, {"SKU": 5, "Name": "lid"}]
+    joined = desk("Table.Join", sales, products, "SKU", all=True)
+    assert [row["Name"] for row in joined] == ["cup", "cup", "pot", "lid", None]
+
+
+def test_a_row_that_lacks_a_separator_is_told_and_so_is_an_empty_file(desk, capsys):
+    desk("Table.Parse", "Shop,Note,Amount\nA,new,10\nB,20\nC,,30\nD,old,")
+    assert "line 3: 2 values for 3 columns" in capsys.readouterr().out
+    desk("Table.Write", "none.csv", [])
+    assert '"none.csv" is empty' in capsys.readouterr().out

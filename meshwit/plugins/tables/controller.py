@@ -105,6 +105,8 @@ class Tables(Controller):
         kind = Path(path).suffix.lower()
         rows = rows if kind in (*_LINES, ".json") else named_alike(rows)
         names = columns_of(rows)
+        if not rows:
+            print(f'"{path}" is empty: a table without rows has no columns either')
         if kind == ".xlsx":
             refuse_several_sheets(inside(context, path), path)
             return write_file(context, path, lambda file: write_sheet(file, names, cells_of(names, rows)))
@@ -143,15 +145,17 @@ class Tables(Controller):
             if rows and not any(column in row for row in rows):
                 raise ValueError(f'the {side} table has no column "{column}": it has {", ".join(columns_of(rows))}')
         # "8010" in a column with "0101" is a text, in another table a number.
-        as_texts = any_text(left, column) != any_text(right, column)
+        keys = [key for rows in (left, right) for row in rows if (key := row.get(column)) is not None]
+        has_texts = any(isinstance(key, str) for key in keys)
+        of_texts = {text_of(key): key for key in keys if not isinstance(key, str)} if has_texts else {}
         partners: dict[Any, list[dict[str, Any]]] = {}
         for row in right:
             if row.get(column) is not None:
-                partners.setdefault(_key(row[column], as_texts), []).append(row)
+                partners.setdefault(_key(row[column], of_texts), []).append(row)
         names = columns_of(right)
         joined = []
         for row in left:
-            found = partners.get(_key(row.get(column), as_texts), [])
+            found = partners.get(_key(row.get(column), of_texts), [])
             joined += [row | partner for partner in found] or ([row | _nothing(names, row)] if all else [])
         return joined
 
@@ -161,16 +165,15 @@ def _nothing(names: Iterable[str], row: dict[str, Any]) -> dict[str, None]:
     return {name: None for name in names if name not in row}
 
 
-def any_text(rows: Rows, column: str) -> bool:
-    """True if a column has a text."""
-    return any(isinstance(row.get(column), str) for row in rows)
+def _key(value: object, of_texts: dict[str, object]) -> object:
+    """Equal for values that stand for the same, also for umlauts in the two ways in which systems store them.
 
-
-def _key(value: object, as_text: bool) -> object:
-    """Equal for values that stand for the same, also for umlauts in the two ways in which systems store them."""
-    if isinstance(value, str):
+    Args:
+        of_texts: the values of both tables that are no texts, by their texts.
+    """
+    if isinstance(value, str) and value not in of_texts:
         return unicodedata.normalize("NFC", value)
-    return text_of(value) if as_text and value is not None else identity(value)
+    return identity(of_texts[value] if isinstance(value, str) else value)
 
 
 def _spelling(decimal: str, dates: str, texts: Iterable[str] = ()) -> Spelling:

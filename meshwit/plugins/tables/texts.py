@@ -8,7 +8,7 @@ import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from itertools import islice, zip_longest
+from itertools import islice, pairwise, zip_longest
 from typing import Any, Final, NamedTuple
 
 from meshwit.lang.gc_pause import without_collecting
@@ -65,6 +65,7 @@ def read_text(text: str, what: str, spelling: Spelling, *, header: bool = True) 
     with without_collecting():  # a large table would take twice as long
         rows = list(_rows(lines, separator, what, skipped))
         _tell_of_quoted_rows(rows, separator, what)
+        _tell_of_short_rows(rows, what)
         return named_rows(rows, what, spelling._replace(plain=separator in ",\t"), header=header)
 
 
@@ -91,6 +92,17 @@ def _tell_of_quoted_rows(rows: Sequence[Row], separator: str, what: str) -> None
             if any(cell.count(separator) == cell.count("\n") * (len(row.cells) - 1) for cell in lines):
                 print(f"{what}, line {row.line}: quotation marks make one cell of several lines that look like rows")
                 return
+
+
+def _tell_of_short_rows(rows: Sequence[Row], what: str) -> None:
+    """Prints that a row with values has fewer separators than the one above and most others: its values may have
+    slipped."""
+    widths = Counter(len(cells) for _, cells in rows if cells)
+    width = max(widths, key=lambda each: (widths[each], each), default=0)
+    for above, row in pairwise(rows) if len(widths) > 1 else ():
+        if len(row.cells) < width == len(above.cells) and _has_values(row.cells) and any(above.cells):
+            print(f"{what}, line {row.line}: {len(row.cells)} values for {width} columns, so the last are empty")
+            return
 
 
 def _cell(text: str) -> str | None:
