@@ -71,13 +71,7 @@ class WrittenFiles:
         Raises:
             OSError: it cannot be renamed.
         """
-        if not self.is_own(path, blob):
-            return None
-        number = 1
-        while (other := path.with_name(f"{path.stem}.own{number}{path.suffix}")).exists():
-            number += 1
-        path.rename(other)
-        return other
+        return set_aside(path) if self.is_own(path, blob) else None
 
     def wrote(self, path: Path) -> None:
         """Note a file that was written just now."""
@@ -95,6 +89,14 @@ class WrittenFiles:
             return msgspec.json.decode(self._file.read_bytes(), type=dict[str, _State])
         except (OSError, msgspec.DecodeError, UnicodeDecodeError):
             return {}
+
+
+def set_aside(path: Path) -> Path:
+    """Give a file of the user's own a free name beside it, and return that. Raises OSError."""
+    number = 1
+    while (other := path.with_name(f"{path.stem}.own{number}{path.suffix}")).exists():
+        number += 1
+    return path.rename(other)
 
 
 def _state(path: Path) -> _State | None:

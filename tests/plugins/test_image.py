@@ -14,7 +14,7 @@ pytest.importorskip("PIL")
 
 from calling import Desk, photo_file
 from PIL import Image as Pillow
-from PIL import ImageCms
+from PIL import ImageCms, PngImagePlugin
 
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image import coding, fonts, load_image
@@ -421,6 +421,44 @@ def heic():
     buffer = io.BytesIO()
     heif.from_pillow(Pillow.new("RGB", (64, 32), (200, 10, 10))).save(buffer)
     return buffer.getvalue()
+
+
+@pytest.mark.parametrize(
+    ("primaries", "transfer", "pixel", "expected"),
+    [
+        (12, 13, (180, 110, 80), (192, 106, 72)),
+        (1, 13, (180, 110, 80), (180, 110, 80)),
+        (9, 18, (191,) * 3, (232,) * 3),
+    ],
+    ids=["Display P3", "sRGB", "white paper in HLG"],
+)
+def test_a_heic_may_name_its_colours_by_numbers(desk, primaries, transfer, pixel, expected):
+    buffer = io.BytesIO()
+    made = pytest.importorskip("pillow_heif").from_pillow(Pillow.new("RGB", (64, 32), pixel))
+    made.save(buffer, quality=100, color_primaries=primaries, transfer_characteristics=transfer)
+    photo = desk("Image.FromBlob", desk.blobs.put(buffer.getvalue()))
+    np.testing.assert_allclose(load_image(photo).getpixel((4, 4)), expected, atol=3)
+
+
+@pytest.mark.parametrize("written", ["2026:06:20 14:00:00", "2026-06-20T14:00:00Z", "Sat, 20 Jun 2026 14:00:00 +0200"])
+def test_the_date_of_a_png_counts_and_stays(desk, written):
+    texts, buffer = PngImagePlugin.PngInfo(), io.BytesIO()
+    texts.add_text("Creation Time", written)
+    Pillow.new("RGB", (8, 8)).save(buffer, "PNG", pnginfo=texts)
+    picture = desk("Image.FromBlob", desk.blobs.put(buffer.getvalue()))
+    for each in (picture, desk("Image.Thumbnail", picture, 4)):
+        assert desk("Image.Taken", each) == datetime.datetime(2026, 6, 20, 14)
+
+
+def test_a_saved_picture_destroys_no_other_photo_of_a_camera(desk, capsys):
+    original = photo_with_metadata("JPEG")
+    for name in ("a.jpg", "b.jpg"):
+        (desk.root / name).write_bytes(original)
+    desk("Image.Save", desk("Image.Thumbnail", desk("Image.Open", "a.jpg"), 4), "a.jpg")
+    for _ in range(2):
+        desk("Image.Save", desk("Image.Color", 3, 2, "#000000"), "b.jpg")
+    assert sorted(each.name for each in desk.root.iterdir()) == ["a.jpg", "b.jpg", "b.own1.jpg"]
+    assert (desk.root / "b.own1.jpg").read_bytes() == original and "b.own1.jpg" in capsys.readouterr().out
 
 
 def test_photos_of_phones_are_read(desk):

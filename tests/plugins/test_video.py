@@ -198,6 +198,7 @@ def test_what_is_no_video_is_refused(desk, film, tmp_path):
     for content, why in [
         (b"", "not a readable video"),
         (b"%PDF-1.7", "not a readable video"),
+        (b"GIF89a", "it is a GIF"),
         (playlist, "not a readable video"),
         (PHOTO.read_bytes(), "not a readable video"),
         (film.read()[:700], "not a readable video"),
@@ -359,6 +360,27 @@ def test_sound_behind_the_last_image_is_told(desk, tmp_path, capsys, sound, is_t
     film_of_others(tmp_path / "film.mp4", sound=sound)
     desk("Video.Convert", desk("Video.FromBlob", desk.blobs.put_file(tmp_path / "film.mp4")))
     assert ("1.0 s of sound after its last image" in capsys.readouterr().err) is is_told
+
+
+@pytest.mark.parametrize(("sound", "is_told"), [(0.8, True), (3.0, False)])
+def test_a_sound_that_ends_long_before_the_images_is_told(desk, tmp_path, capsys, sound, is_told):
+    film_of_others(tmp_path / "film.mp4", count=80)
+    film_of_others(tmp_path / "music.mp4", sound=sound)
+    film, music = (desk.blobs.put_file(tmp_path / name) for name in ("film.mp4", "music.mp4"))
+    desk("Video.AddSound", desk("Video.FromBlob", film), music)
+    assert ("of the 3.2 s of the video: the rest is silent" in capsys.readouterr().err) is is_told
+
+
+def test_a_film_whose_pace_shows_in_its_times_alone_keeps_its_length(desk, tmp_path):
+    with av.open(str(tmp_path / "film.mkv"), "w") as container:
+        stream = container.add_stream("libx264", rate=25, width=64, height=48)
+        for number, place in enumerate([*range(20), *range(20, 101, 10)]):
+            frame = av.VideoFrame.from_ndarray(numbered(number), "rgb24").reformat(format="yuv420p")
+            frame.pts, frame.time_base = place, Fraction(1, 25)
+            container.mux(stream.encode(frame))
+        container.mux(stream.encode(None))
+    converted = desk("Video.Convert", desk("Video.FromBlob", desk.blobs.put_file(tmp_path / "film.mkv")))
+    assert desk("Video.Probe", converted).duration_seconds == pytest.approx(101 / 25, abs=0.01)
 
 
 def test_a_converted_film_keeps_its_sound(desk, tmp_path):

@@ -24,7 +24,7 @@ from meshwit.lazy import lazy_module
 from meshwit.plugins.image import deep
 from meshwit.plugins.image.deep import DeepImage
 from meshwit.plugins.image.metadata import dots_per_inch, is_camera_raw, lasting_info, orientation_of, tiff_tags
-from meshwit.plugins.image.profiles import in_srgb, profile_of
+from meshwit.plugins.image.profiles import in_ordinary_colors, in_srgb, profile_of
 
 if TYPE_CHECKING:
     import numpy as np
@@ -143,7 +143,8 @@ def load_image(source: Blob | Path, scale_to: int | None = None) -> Picture:
         if image.mode == "CMYK":  # the profile tells what the inks look like
             pixels = _eight_bits(in_srgb(image, profile), label_of(source))
         else:
-            pixels = in_srgb(_eight_bits(image, label_of(source)), profile)
+            pixels = _eight_bits(image, label_of(source))
+            pixels = in_srgb(pixels, profile) if profile else in_ordinary_colors(pixels, image)
         turn = _ORIENTATIONS.get(orientation_of(image))
         pixels = pixels.copy() if turn is None else pixels.transpose(Image.Transpose[turn])
         pixels.info = dict(lasting_info(image))

@@ -40,9 +40,10 @@ from meshwit.plugins.image.deep import DeepImage
 from meshwit.plugins.image.filters import apply_filter, with_contrast
 from meshwit.plugins.image.making import joined, overlaid, picture_of
 from meshwit.plugins.image.metadata import taken_at, upright_size
+from meshwit.plugins.image.originals import spare_original
 from meshwit.plugins.image.sheet import contact_sheet, write_text
 from meshwit.plugins.image.types import IMAGE, Image, ImageCollection
-from meshwit.plugins.owned_files import existing_file, media_type_of, save
+from meshwit.plugins.owned_files import existing_file, inside, media_type_of, save
 from meshwit.plugins.variables.controller import ColorValue
 from meshwit.plugins.variables.simple import Color
 from meshwit.plugins.video.metadata import filmed_at
@@ -135,7 +136,8 @@ class Images(Controller):
     def taken_in_file(self, context: Context, path: String) -> DateTime:
         """When the photo or film in a file was taken, as `Image.Taken`, without reading all of it.
 
-        Films of Android phones, and of cameras that know their time zone, tell the time in UTC.
+        An `.xmp` file beside a photo is not read, here and elsewhere: have its program write into the photo. Films of
+        Android phones, and of cameras that know their time zone, tell the time in UTC.
         """
         return _taken(existing_file(context, path))
 
@@ -320,12 +322,20 @@ class Images(Controller):
 
     @activity(local=True, effect=True)
     def Save(self, context: Context, image: Image, path: String) -> None:
-        """Writes the image to a file on the leading device, in the format of the file name's ending."""
+        """Writes the image to a file on the leading device, in the format of the file name's ending.
+
+        A file of that name is replaced. If the image is encoded anew, and that file is another photo as a camera wrote
+        it, it gets the name `NAME.own1.jpg` first.
+        """
         kind = _FORMATS.get(PurePath(path).suffix.lower())
         if kind is None:
             raise ValueError(f'"{path}" does not end like an image file: {", ".join(_FORMATS)}')
-        same = image.media_type == MEDIA_TYPES[kind]
-        save(context, path, image if same else encode_image(_loaded_for(kind, image), kind))
+        if image.media_type == MEDIA_TYPES[kind]:
+            save(context, path, image)
+        else:
+            data = encode_image(_loaded_for(kind, image), kind)
+            spare_original(inside(context, path), path, image)
+            save(context, path, data)
 
 
 def _size(image: BlobHandle) -> tuple[int, int]:

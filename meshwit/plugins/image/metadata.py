@@ -16,8 +16,11 @@ from meshwit.lazy import lazy_module
 from meshwit.plugins.image.keywords import dates_in_xmp, lasting_xmp
 
 if TYPE_CHECKING:
+    from email import utils as mail
+
     from PIL import Image, TiffImagePlugin
 else:
+    mail = lazy_module("email.utils")
     Image = lazy_module("PIL.Image")
     TiffImagePlugin = lazy_module("PIL.TiffImagePlugin")
 
@@ -62,6 +65,8 @@ def lasting_exif(image: Image.Image) -> bytes:
             lasting[_ACROSS], lasting[_DOWN], lasting[_UNIT] = float(dots[0]), float(dots[1]), _INCH
         dropped = (_MAKER_NOTE, _WIDTH, _HEIGHT, _INTEROPERABILITY)
         details: dict[int, Any] = {tag: value for tag, value in found.get_ifd(_EXIF).items() if tag not in dropped}
+        if _TAKEN not in details and (created := _created_by_png(image)):
+            details[_TAKEN] = created
         if _COLOR_SPACE in details:
             details[_COLOR_SPACE] = _SRGB
         for tag, part in ((_EXIF, details), (_GPS, dict(found.get_ifd(_GPS)))):
@@ -115,7 +120,7 @@ def taken_at(image: Image.Image) -> datetime | None:
         found = image.getexif()
         details = found.get_ifd(_EXIF)
         exact = [f"{_text(details.get(tag))}.{_text(details.get(fraction))}" for tag, fraction in _FRACTIONS.items()]
-        texts = [*exact, *dates_in_xmp(image), found.get(_CHANGED)]
+        texts = [*exact, *dates_in_xmp(image), _created_by_png(image), found.get(_CHANGED)]
     except Exception:
         return None  # the image is usable even with damaged metadata
     for text in texts:
@@ -125,6 +130,24 @@ def taken_at(image: Image.Image) -> datetime | None:
             with suppress(ValueError):
                 return datetime(year, month, day, hour, minute, second, int(fraction[1:7].ljust(6, "0")))
     return None
+
+
+def _created_by_png(image: Image.Image) -> str:
+    """The `Creation Time` of a PNG as EXIF writes it; empty if there is none. Its standard has the dates of e-mails."""
+    text = _text(image.info.get("Creation Time", ""))
+    if written := _DATE.match(text):
+        return "{}:{:0>2}:{:0>2} {:0>2}:{:0>2}:{:0>2}".format(*written.groups("0"))
+    with suppress(ValueError):
+        return f"{mail.parsedate_to_datetime(text):%Y:%m:%d %H:%M:%S}" if text else ""
+    return ""
+
+
+def is_original(image: Image.Image) -> bool:
+    """True if a photo has what a camera writes, and no image that is made here keeps."""
+    try:
+        return not {_MAKER_NOTE, _WIDTH}.isdisjoint(image.getexif().get_ifd(_EXIF))
+    except Exception:
+        return False  # it is damaged
 
 
 def _text(value: object) -> str:

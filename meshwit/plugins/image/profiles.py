@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.metadata import is_adobe_rgb
+from meshwit.plugins.image.tone_mapping import color_table
 
 if TYPE_CHECKING:
     from PIL import Image, ImageCms
@@ -31,6 +32,13 @@ def profile_of(image: Image.Image) -> bytes | None:
     """The ICC profile of an opened image. Cameras that are set to Adobe RGB embed none, and say so in EXIF."""
     embedded: bytes | None = image.info.get("icc_profile")
     return embedded or (_adobe_rgb() if is_adobe_rgb(image) else None)
+
+
+def in_ordinary_colors(pixels: Image.Image, image: Image.Image) -> Image.Image:
+    """The pixels of an opened image without an ICC profile in sRGB; a HEIC may name its colours by numbers instead."""
+    named = image.info.get("nclx_profile") or {}
+    table = color_table(named.get("transfer_characteristics", 0), named.get("color_primaries", 0))
+    return pixels if table is None or pixels.mode == "L" else pixels.filter(table)
 
 
 def in_srgb(image: Image.Image, profile: bytes | None) -> Image.Image:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import Picture, checked_size
-from meshwit.plugins.image.fonts import font_for
+from meshwit.plugins.image.fonts import Font, font_for
 from meshwit.plugins.variables.simple import Color
 
 if TYPE_CHECKING:
@@ -56,6 +56,7 @@ def contact_sheet(
     line = letters + gap if captions else 0
     size = checked_size(columns * (cell + gap) + gap, rows * (cell + gap + line) + gap, "a contact sheet")
     sheet = Image.new("RGB", size, (ground.r, ground.g, ground.b))
+    font = font_for("".join(filter(None, captions)), letters)
     for position in range(count):
         left = gap + position % columns * (cell + gap)
         top = gap + position // columns * (cell + gap + line)
@@ -66,13 +67,12 @@ def contact_sheet(
             sheet.paste(one, place, one if one.mode == "RGBA" else None)
         if captions:
             middle = left + cell // 2, top + cell + line // 2
-            _caption(sheet, captions[position] or "", middle, cell, letters, ink_on(ground))
+            _caption(sheet, captions[position] or "", middle, cell, font, ink_on(ground))
     return sheet
 
 
-def _caption(sheet: Picture, text: str, middle: tuple[int, int], width: int, size: int, ink: Color) -> None:
+def _caption(sheet: Picture, text: str, middle: tuple[int, int], width: int, font: Font, ink: Color) -> None:
     text = " ".join(text.split())
-    font = font_for(text, size)
     shown, length = text, len(text)
     while length > 1 and font.getlength(shown) > width:
         length -= 1

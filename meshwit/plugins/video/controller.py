@@ -121,7 +121,7 @@ class Videos(Controller):
         """The video with the sound of another video from its first image on, or of a sound file; as long as the images.
 
         It replaces the video's own sound. The images of an MP4 are copied without loss, unless it is trimmed; others
-        are encoded again.
+        are encoded again. A longer sound is cut, a shorter one is not repeated.
         """
         with new_film(context) as path:
             images = video.path

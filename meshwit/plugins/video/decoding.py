@@ -58,7 +58,15 @@ def opened_film(source: Blob | Path) -> Iterator[tuple[Any, Any]]:
                 raise ValueError(f"{label_of(source)} has no images: its tracks are {_tracks(container)}")
             yield container, container.streams.video[0]
     except av.FFmpegError as reason:
-        raise ValueError(f"{label_of(source)} is not a readable video, or is broken: {reason.strerror}") from None
+        why = ": it is a GIF, of which `Image.Open` reads the first picture" if _is_gif(path) else ""
+        why = why or f", or is broken: {reason.strerror}"
+        raise ValueError(f"{label_of(source)} is not a readable video{why}") from None
+
+
+def _is_gif(path: Path) -> bool:
+    with contextlib.suppress(OSError), path.open("rb") as file:
+        return file.read(4) == b"GIF8"
+    return False
 
 
 def _tracks(container: Any) -> str:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import Picture, checked_size
-from meshwit.plugins.video.tone_mapping import color_table
+from meshwit.plugins.image.tone_mapping import color_table
 
 if TYPE_CHECKING:
     import av

@@ -39,6 +39,7 @@ _SILENT = 0.001
 """60 dB below the loudest."""
 _CUT_S_MIN = 0.15
 """The tracks of most films differ by less."""
+_SHORT_S_MIN = 1.0
 _SOUND_FILES = f"{READABLE},wav,w64,aiff,caf,mp3,aac,flac"
 
 
@@ -159,6 +160,9 @@ def add_sound(film: Path, sound: Blob, path: Path) -> None:
                 packet.pts, packet.dts = packet.pts - begin, packet.dts - begin
                 packet.stream = out
                 target.mux(packet)
+            if end - (heard := Fraction(track.end, RATE)) > _SHORT_S_MIN:
+                lasts = f"{float(heard):.1f} of the {float(end):.1f} s of the video"
+                print(f"{label_of(sound)} lasts for {lasts}: the rest is silent", file=sys.stderr)
             track.finish_part(end)
             track.close()
     except av.FFmpegError as reason:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterator, Sequence
 from fractions import Fraction
+from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -110,7 +111,9 @@ def _has_one_pace(sources: Sequence[Blob]) -> bool:
     seconds: set[Fraction] = set()
     for source in sources:
         with opened_film(source) as (_, stream):
-            seconds |= {lasts * stream.time_base for _, lasts in frame_times(source).shown if lasts}
+            times = frame_times(source)
+            gaps = [later[0] - one[0] for one, later in pairwise(times.shown)] if times.exact else []
+            seconds |= {each * stream.time_base for each in (*gaps, *(lasts for _, lasts in times.shown)) if each}
     return not seconds or max(seconds) - min(seconds) < _PACE_OFF_S
 
 

@@ -17,7 +17,7 @@ else:
     np = lazy_module("numpy")
     ImageFilter = lazy_module("PIL.ImageFilter")
 
-_PQ, _HLG = 16, 18
+_SRGB, _PQ, _HLG = 13, 16, 18
 _BT2020, _DISPLAY_P3 = 9, 12
 _TO_BT709: Final = {
     _BT2020: ((1.6605, -0.5876, -0.0728), (-0.1246, 1.1329, -0.0083), (-0.0182, -0.1006, 1.1187)),
@@ -28,23 +28,32 @@ _WHITE_NITS: Final = 203
 _KNEE: Final = 0.6
 """Light up to this share of white stays as it is; all above it shares the rest."""
 _GAMMA: Final = 2.4
+_SRGB_TOE: Final = 0.04045
+"""Up to this signal the curve of sRGB is straight."""
 _POINTS: Final = 52
 
 
 @cache
 def color_table(transfer: int, primaries: int) -> ImageFilter.Color3DLUT | None:
-    """The filter for images of a video; None if their colours are ordinary ones."""
+    """The filter for images of a video or a HEIC; None if their colours are ordinary ones."""
     is_hdr = transfer in (_PQ, _HLG)
     if not is_hdr and primaries not in _TO_BT709:
         return None
     signal = np.indices((_POINTS,) * 3)[::-1].reshape(3, -1).T / (_POINTS - 1)
-    light = _nits(signal, transfer) / _WHITE_NITS if is_hdr else signal**_GAMMA
+    offset, slope = (0.055, 12.92) if transfer == _SRGB else (0.0, 0.0)
+    light = _nits(signal, transfer) / _WHITE_NITS if is_hdr else ((signal + offset) / (1 + offset)) ** _GAMMA
+    if slope:
+        light = np.where(signal > _SRGB_TOE, light, signal / slope)
     light = light @ np.array(_TO_BT709.get(primaries, np.eye(3))).T
     if is_hdr:
         brightest = light.max(axis=1, keepdims=True).clip(_KNEE)
         above = brightest - _KNEE
         light *= (_KNEE + above / (1 + above / (1 - _KNEE))) / brightest
-    return ImageFilter.Color3DLUT(_POINTS, (light.clip(0, 1) ** (1 / _GAMMA)).astype(np.float32))
+    light = light.clip(0, 1)
+    shown = (1 + offset) * light ** (1 / _GAMMA) - offset
+    if slope:
+        shown = np.where(light * slope > _SRGB_TOE, shown, light * slope)
+    return ImageFilter.Color3DLUT(_POINTS, shown.astype(np.float32))
 
 
 def _nits(signal: Any, transfer: int) -> Any:

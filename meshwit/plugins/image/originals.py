@@ -1,0 +1,26 @@
+"""Keeps a picture that is saved from destroying another photo: `IMG_1.heic` and `IMG_1.jpg` may be two."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from meshwit.blob import Blob
+from meshwit.plugins.image.coding import opened_image
+from meshwit.plugins.image.metadata import is_original, taken_at
+from meshwit.written_files import set_aside
+
+
+def spare_original(file: Path, path: str, image: Blob) -> None:
+    """Give a file from a camera another name if it was taken at another time than the image that is to replace it.
+
+    Raises OSError if it cannot be renamed.
+    """
+    if not file.is_file():
+        return
+    try:
+        with opened_image(file) as there, opened_image(image) as new:
+            is_other = is_original(there) and taken_at(there) != taken_at(new)
+    except (ValueError, OSError):
+        return
+    if is_other:
+        print(f'"{path}" was another photo, as a camera wrote it: it is kept as "{set_aside(file).name}"')
