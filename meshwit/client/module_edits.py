@@ -17,14 +17,17 @@ from collections.abc import Iterator, Mapping
 from importlib.machinery import SourceFileLoader
 from itertools import islice
 from pathlib import Path
-from types import ModuleType
+from types import CodeType, FunctionType, ModuleType
 from typing import Final, NamedTuple
+
+import psutil
 
 from meshwit.peer.exec.loaded_code import is_compiled
 
 ENTRIES_MAX: Final = 2_000
 """Of one package or of the program's folder, which may hold data too; further ones are not looked at."""
 AUTORELOAD: Final = "IPython.extensions.autoreload"
+_STARTED_NS: Final = int(psutil.Process().create_time() - 1) * 10**9
 _log = logging.getLogger("meshwit")
 
 
@@ -68,14 +71,15 @@ class ModuleEdits:
         edited: list[ModuleCode] = []
         with self._lock:
             for name, module in loaded.items():
-                if type(getattr(module.__spec__, "loader", None)) is SourceFileLoader:
-                    file = str(module.__file__)
+                spec = module.__spec__
+                if spec is not None and spec.name == name and type(spec.loader) is SourceFileLoader:  # no alias
                     with contextlib.suppress(OSError):
-                        kept, is_same = self._code_of(name, module.__spec__, file)
+                        kept, is_same = self._code_of(name, module)
                         (same if is_same else edited).append(kept)
         return same, edited
 
-    def _code_of(self, name: str, spec: object, file: str) -> tuple[ModuleCode, bool]:
+    def _code_of(self, name: str, module: ModuleType) -> tuple[ModuleCode, bool]:
+        spec, file = module.__spec__, str(module.__file__)
         kept, state = self._kept.get(name), file_state(file)
         if kept is not None and kept.spec is spec and kept.state == state:
             return kept, True
@@ -85,6 +89,8 @@ class ModuleEdits:
         elif kept is None or kept.spec is not spec:
             compiled = _compiled_before_edit(file)
             kept = ModuleCode(name, spec, None if compiled else state, compiled or source)
+            if not compiled and state[1] > _STARTED_NS and _has_other_functions(module, source):
+                _log.warning("%s has changed: tasks run its new code, the program its old until it reloads it", file)
         elif kept.code == source:
             kept = kept._replace(state=state)
         self._kept[name] = kept
@@ -104,6 +110,19 @@ def _compiled_before_edit(file: str) -> bytes:
         if is_written and not flags and (time, size) != (int(state.st_mtime) % 2**32, state.st_size % 2**32):
             return compiled
     return b""
+
+
+def _has_other_functions(module: ModuleType, source: bytes) -> bool:
+    """True if a function of a module is not the one that its source gives. Without a compiled file only that shows an
+    edit before the first call."""
+    try:
+        whole = compile(source, str(module.__file__), "exec", dont_inherit=True)
+    except (SyntaxError, ValueError):
+        return True
+    codes = (each.__code__ for each in vars(module).values() if type(each) is FunctionType)
+    own = (each for each in codes if each.co_filename == whole.co_filename and each.co_qualname.isidentifier())
+    written = {each for each in whole.co_consts if isinstance(each, CodeType)}
+    return any(each not in written for each in own)
 
 
 def _files_beside(loaded: Mapping[str, ModuleType]) -> Iterator[str]:

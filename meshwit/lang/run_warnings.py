@@ -62,6 +62,11 @@ class RunWarnings:
             return self._watched(function, _by_letters, "WIT906", node)
         return function
 
+    def joining(self, node: ir.Operate, function: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+        """The function of any operator; it is watched if it puts a cell of a row into a text."""
+        has_cell = any(isinstance(each, ir.MemberOf) and each.type == "Object" for each in (node.left, node.right))
+        return self._watched(function, _null_as_text, "WIT906", node) if has_cell and node.symbol == "+" else function
+
     def call(self, node: ir.Invoke, function: Callable[..., Any]) -> Callable[..., Any]:
         """The function of an activity that compares values."""
         remark = _SEARCHES.get(node.activity.name)
@@ -155,6 +160,13 @@ def _by_letters(_: Any, left: Any, right: Any) -> tuple[str, str] | None:
         return None
     message = f"texts are compared letter by letter: {_shown(min(left, right))} is less than {_shown(max(left, right))}"
     return message, f"compare them as `{'TimeSpan' if ':' in left else 'Double'}(…)`"
+
+
+def _null_as_text(result: Any, left: Any, right: Any) -> tuple[str, str] | None:
+    """Why a label reads `Bowl NULL`: its cell is empty."""
+    if type(result) is not str or (left is not None and right is not None):
+        return None
+    return "an empty cell is written as `NULL` into a text", "ask for it first: `If(… != NULL)`"
 
 
 def _date_as_text(dates: Sequence[Any], texts: Sequence[Any]) -> tuple[str, str] | None:

@@ -280,7 +280,10 @@ class JobRequests:
         """Record a job that no peer leads as cancelled; False if a peer leads it. Raises PeerError."""
         if self.engine.replicated is None:
             raise PeerError("this peer stores no jobs")
-        return await self.engine.replicated.abandon(job)
+        is_ended = await self.engine.replicated.abandon(job)
+        for view in self.known_jobs.views(job) if is_ended else ():
+            self.engine.mesh.job_changed(view.id, view.name, view.state)
+        return is_ended
 
     async def explain(self, job: str, item: int | None) -> list[str]:
         """Explain which peers ran a job, or one item of its Grid steps, and why."""

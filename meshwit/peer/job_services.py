@@ -74,8 +74,7 @@ class JobServices:
         self.replicated: ReplicatedJobs | None = None
         if device.open_store is not None:
             self.replicated = types.replicated(
-                device, self.leader_service, self._term_changed, self._job_over, self._pause_at,
-                self._make_replication,
+                device, self.leader_service, self._term_changed, self._job_over, self._make_replication
             )  # fmt: skip
         replication = self.replicated.replication if self.replicated is not None else None
         self._pictures = JobPictures(device.find_file, replication)
@@ -143,9 +142,6 @@ class JobServices:
     def received(self, peer: PeerId, message: PeerMessage, buffers: Sequence[Buffer]) -> None:
         """Take a message of another peer."""
         self.router.received(peer, message, buffers)
-
-    def _pause_at(self, leader: PeerId, job: str) -> None:
-        self.remote_jobs.pause_at(leader, job)
 
     def _job_changed(self, job: RunningJob) -> None:
         begun = "continued" if job.epoch > 1 else "started"

@@ -20,6 +20,8 @@ from meshwit.peer.leader.running_job import RunningJob
 
 KEPT_MAX: Final = 32
 """Runs that are listed; the oldest that have ended go first."""
+WHOLE_MAX: Final = 8
+"""Runs that ended last, and keep all that an event log holds; the others keep its lasting events."""
 
 
 class ProgramRun:
@@ -36,13 +38,14 @@ class ProgramRun:
         self.progress: dict[str, events.Progressed] = {}
         self.feed = JobFeed()
         self.is_whole = True
-        """False once only the lasting events are kept: another program has begun since its end."""
+        """False once only the lasting events are kept: see `WHOLE_MAX`."""
 
     def add(self, job: RunningJob) -> None:
         """Add a stream; its events become those of the run."""
         self.open[job.id] = job
         self.is_whole = True
         job.shown = self.feed
+        self.feed.log.drop_end()
         late_s = job.started - self.started
 
         def tell(event: events.JobEvent) -> None:
@@ -57,6 +60,10 @@ class ProgramRun:
                     self.is_cut |= is_short and not isinstance(event, events.Completed)
                     self.open.pop(job.id, None)
                     self.ended_at = time.time()
+                    if isinstance(event, events.JobFailed):
+                        self.feed.tell(events.Printed(
+                            at=event.at + late_s, activity=job.name, item=None, worker=-1, text=event.failure.message
+                        ))  # fmt: skip
                     if self.open:
                         return
                     event = (events.Cancelled if self.is_cut else events.Completed)(at=event.at)
@@ -99,7 +106,7 @@ class ProgramRuns:
         run = self._runs.get(program) or ProgramRun(job, job.calling.name or "program")
         self._runs[program] = run
         run.add(job)
-        for each in self._runs.values():
+        for each in sorted(self._runs.values(), key=lambda each: each.ended_at)[:-WHOLE_MAX]:
             if not each.open and each.is_whole:
                 each.feed.log.shorten()
                 each.is_whole = False

@@ -79,7 +79,6 @@ class ReplicatedJobs:
     Args:
         on_term: called with every new term of a job, and with True if its leader asks workers what they hold.
         on_end: called with jobs that ended here: this peer's worker can drop all that it holds of them.
-        pause_at: has another leader pause a job.
         replication: makes the service that replicates the jobs.
     """
 
@@ -89,7 +88,6 @@ class ReplicatedJobs:
         leader_service: LeaderService,
         on_term: Callable[[str, Term, bool], None],
         on_end: Callable[[str], None],
-        pause_at: Callable[[PeerId, str], None],
         replication: Callable[[TakeoverHandler], ReplicationService],
     ) -> None:
         self.replication = replication(self)
@@ -104,7 +102,6 @@ class ReplicatedJobs:
         self._defaults = device.defaults
         self._on_term = on_term
         self._on_end = on_end
-        self._pause_at = pause_at
         self._loop = asyncio.get_running_loop()
         self._jobs: dict[str, RunningJob] = {}
         self._prepared: dict[str, ir.Program | ScriptError] = {}
@@ -284,13 +281,15 @@ class ReplicatedJobs:
         self._update_workers(running)
         assert running.leader.timeline is not None
         running.leader.timeline.resume(taken.replay.timeline)
-        if taken.replay.paused:
+        if taken.replay.paused or taken.replay.cancelled:
             running.leader.begin_paused(self._loop.time())
         self._leader_service.run(running, taken.elapsed + self._loop.time() - began)
         if taken.replay.paused:
             self._leader_service.pause(running)
         at = running.leader.elapsed(self._loop.time())
         running.tell(events.LeaderChanged(at=at, leader=self._name))
+        if taken.replay.cancelled:
+            self._leader_service.cancel(running)
 
     def _update_workers(self, running: RunningJob) -> None:
         """Give a leader the present workers: some may have come or gone since it was made."""
@@ -306,6 +305,13 @@ class ReplicatedJobs:
         running = self._jobs.get(job)
         if running is not None and isinstance(running.leader, JobLeader):
             self._learn(running, running.leader, replay)
+            if replay.cancelled and running in self._leader_service.jobs:
+                self._leader_service.cancel(running)
+
+    def paused_apart(self, job: str) -> None:
+        """Pause a job that is led here: a person did so at another leader while the two were apart."""
+        if (running := self._jobs.get(job)) in self._leader_service.jobs and running is not None:
+            self._leader_service.pause(running)
 
     def _learn(self, running: RunningJob, leader: JobLeader, replay: Replay) -> None:
         now = self._loop.time()
@@ -379,8 +385,6 @@ class ReplicatedJobs:
         """Stop leading a job: another peer leads it by `term`, or has led it to its end."""
         running = self._jobs.pop(job, None)
         if running is not None:
-            if running.leader.paused and not running.is_pause_shared and not over and term.leader != self._me:
-                self._pause_at(term.leader, job)
             self._leader_service.step_down(running, over=over)
 
     def replicated(self, job: str) -> None:
@@ -419,9 +423,6 @@ class ReplicatedJobs:
     def paused(self, running: RunningJob, paused: bool) -> None:
         """Record that a job was paused or resumed."""
         self.replication.paused(running.id, paused)
-        running.is_pause_shared = False
-        if paused and (tracked := self.replication.core.jobs.get(running.id)) is not None:
-            self.secured(running).add_done_callback(lambda _: setattr(running, "is_pause_shared", not tracked.parted))
 
     def ended(self, running: RunningJob) -> None:
         """Record the outcome of a job."""

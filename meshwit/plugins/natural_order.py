@@ -8,7 +8,7 @@ from decimal import Decimal
 from typing import Any, Final
 
 _PARTS: Final = re.compile(r"([^0-9]*)([0-9]*)")
-_DIGIT: Final = re.compile(r"[0-9]")
+_MISSING: Final = re.compile(r"[-\u2013?\s]*|#?n/?a|nan|null|none", re.IGNORECASE)
 _WHOLE: Final = re.compile(r"-[0-9]+")
 _NUMBER: Final = re.compile(r"-?[0-9]+(?:\.([0-9]+))?")
 _SHARE: Final = re.compile(r"[-+]?[0-9]+(?:[.,][0-9]+)?\s?%")
@@ -25,10 +25,10 @@ def by_number(text: str) -> Key:
 
 
 def key_for(texts: Iterable[str]) -> Callable[[str], Key]:
-    """The key by which all of these texts are put in order. If each with a digit is a number, with a fraction or
-    without, that is its value, as for percentages; an empty text comes first then, and `n/a` last. Only versions have
+    """The key by which all of these texts are put in order. If each is a number, with a fraction or without, that is
+    its value, as for percentages; an empty text among them comes first, and `n/a` last. Only versions have
     a zero at the end of a longer part: 1.10 comes after 1.9."""
-    texts = list(filter(_DIGIT.search, texts))
+    texts = [text for text in texts if not _MISSING.fullmatch(text)]
     found = [_NUMBER.fullmatch(text) for text in texts]
     fractions = {each[1] or "" for each in found if each}
     are_versions = len({*map(len, fractions)}) > 1 and any(each[1:].endswith("0") for each in fractions)
@@ -37,7 +37,7 @@ def key_for(texts: Iterable[str]) -> Callable[[str], Key]:
 
 
 def _as_number(text: str) -> Key:
-    if _DIGIT.search(text) is None:
+    if _MISSING.fullmatch(text):
         return by_number(text) if text else []
     return _by_value(text.removesuffix("%").strip().replace(",", "."))
 

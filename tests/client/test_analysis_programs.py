@@ -187,6 +187,15 @@ with meshwit.Executor(max_tasks_per_child=1) as executor:
     pathlib.Path("helpers.py").write_text("def count(*_): return 333")
     assert executor.submit(helpers.count).result() == 22, "a process that starts after the edit"
 """
+ALIASED = """
+import pathlib
+pathlib.Path("package").mkdir()
+pathlib.Path("package/__init__.py").write_text("THREE = 3")
+pathlib.Path("package/real.py").write_text("from . import THREE")
+pathlib.Path("shim.py").write_text("import sys; from package import real; sys.modules[__name__] = real")
+import shim
+assert meshwit.Executor().submit(lambda: __import__("shim").THREE).result() == 3
+"""
 HELPERS = """
 import os, types, numpy as np
 RUNS = [types.SimpleNamespace(size=1)]
@@ -210,6 +219,7 @@ PROGRAMS = {
     "moves": MOVES, "own class": OWN_CLASS, "style": STYLE, "query": QUERY, "submodule": SUBMODULE, "display": DISPLAY,
     "bound": BOUND, "reused": REUSED, "in place": IN_PLACE, "dispatch": DISPATCH, "deleted": DELETED,
     "on import": ON_IMPORT, "imported by tasks": IMPORTED_BY_TASKS, "edited": EDITED,
+    "aliased": ALIASED,
 }  # fmt: skip
 
 

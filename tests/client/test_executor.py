@@ -67,7 +67,8 @@ def test_arguments_are_those_of_the_executors_of_the_standard_library(executor):
     assert list(executor.map(abs, [-1], chunksize=0)) == [1], "the first release took any, as threads do"
 
 
-def test_an_edit_before_the_first_call_is_told_and_not_run(tmp_path):
+@pytest.mark.parametrize(("flags", "result"), [([], "1"), (["-B"], "2222")], ids=["compiled file", "none"])
+def test_an_edit_before_the_first_call_is_told(tmp_path, flags, result):
     (tmp_path / "edited.py").write_text("def value(): return 1")
     (tmp_path / "kept.py").write_text("def value(): return 1")
     program = (
@@ -76,10 +77,10 @@ def test_an_edit_before_the_first_call_is_told_and_not_run(tmp_path):
     )
     environment = {name: text for name, text in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
     done = subprocess.run(
-        [sys.executable, "-c", program], cwd=tmp_path, env=environment, capture_output=True, text=True
+        [sys.executable, *flags, "-c", program], cwd=tmp_path, env=environment, capture_output=True, text=True
     )
     assert "edited.py has changed" in done.stderr and "kept.py" not in done.stderr
-    assert done.stdout == "1\n"
+    assert done.stdout == f"{result}\n"
 
 
 def test_an_activity_is_called_by_its_name(executor):

@@ -242,6 +242,7 @@ def test_a_command_holds_that_was_given_while_the_devices_were_apart(tmp_path: P
             wanted = {"cancel": "cancelled", "pause": "paused"}[command]
             await until(lambda: second.services.known_jobs.views()[0].state == wanted, f"it is {wanted} there too")
             assert not first.leader_service.jobs and len(second.leader_service.jobs) == (command == "pause")
+            await until(lambda: command == "pause" or first.services.known_jobs.views()[0].state == wanted, "and here")
 
     asyncio.run(main())
 

@@ -461,6 +461,12 @@ def test_a_saved_picture_destroys_no_other_photo_of_a_camera(desk, capsys):
     assert (desk.root / "b.own1.jpg").read_bytes() == original and "b.own1.jpg" in capsys.readouterr().out
 
 
+def test_a_photo_on_a_card_with_a_text_keeps_its_date(desk):
+    card = desk("Image.Text", desk("Image.Color", 64, 64, "#ffffff"), "A", color="#000000")
+    made = desk("Image.Overlay", card, desk("Image.FromBlob", desk.blobs.put(photo_with_metadata("JPEG"))))
+    assert desk("Image.Taken", made) == datetime.datetime(2024, 5, 6, 7, 8, 9)
+
+
 def test_photos_of_phones_are_read(desk):
     (desk.root / "IMG_1.HEIC").write_bytes(heic())
     photo = desk("Image.Open", "IMG_1.HEIC")

@@ -21,6 +21,8 @@ TEXT_CHARS_MAX: Final = 4 * 1024 * 1024
 """For what tasks printed and the script traced; the oldest events go first."""
 LASTING_BYTES_MAX: Final = 128 * 1024
 """For events that outlive the leader."""
+RECORDED_BYTES_MAX: Final = 16 * 1024 * 1024
+"""For the events that one leader gives to the records; a successor lacks later ones."""
 PASSING: Final = (events.Progressed, events.StatementReached, events.FilesMade)
 """Events that say nothing more once the job has ended."""
 
@@ -34,6 +36,7 @@ class EventLog:
         self._chars = 0
         self._news: deque[events.JobEvent] = deque()
         self._news_chars = 0
+        self._recorded_bytes = 0
 
     def add(self, event: events.JobEvent, epoch: int) -> events.JobEvent:
         """Number an event and keep it."""
@@ -42,7 +45,7 @@ class EventLog:
         event = msgspec.structs.replace(event, number=number)
         if not isinstance(event, events.LanesChanged):
             self._keep(event)
-        if epoch and _is_for_successors(event):
+        if epoch and self._recorded_bytes < RECORDED_BYTES_MAX and _is_for_successors(event):
             self._news.append(event)
             self._news_chars += _chars(event)
             while len(self._news) > EVENTS_MAX or self._news_chars > TEXT_CHARS_MAX:
@@ -52,6 +55,7 @@ class EventLog:
     def news(self) -> list[bytes]:
         """The latest events since the last call that no later leader would tell again, encoded, for the records."""
         found = [encode_printable(event) for event in self._news]
+        self._recorded_bytes += sum(map(len, found))
         self._news.clear()
         self._news_chars = 0
         return found
@@ -61,6 +65,11 @@ class EventLog:
         for event in map(decode_event, earlier):
             if event is not None and _is_for_successors(event):
                 self._keep(event)
+
+    def drop_end(self) -> None:
+        """Forget the last event if it says that all is done: more is coming."""
+        if self._kept and isinstance(next(reversed(self._kept.values())), events.Completed | events.Cancelled):
+            self._kept.popitem()
 
     def shorten(self) -> None:
         """Keep only the lasting events."""

@@ -62,7 +62,6 @@ class RunningJob:
         epoch: of this leadership, with its `rank`; 0 if the job ends with its leader.
         submitter: the peer on which it was submitted.
         failed_before: wishes that failed before the job was resumed.
-        is_pause_shared: all peers that may lead it on know that it was paused.
         released: its values are dropped; the outcome is read from the records.
         limits: by log, the last `since` for which results computed for that leader still count.
     """
@@ -91,7 +90,7 @@ class RunningJob:
         self.ended = asyncio.Event()
         self.latest_file: events.ItemFile | None = None
         self.epoch = self.rank = 0
-        self.released = self.is_pause_shared = False
+        self.released = False
         self.submitter: PeerId | None = None
         self.failed_before: set[tuple[int, ...]] = set()
         self.limits: dict[tuple[int, PeerId], int] = {}

@@ -6,7 +6,6 @@ It receives all messages of this kind, and hands the questions of other peers to
 from __future__ import annotations
 
 import asyncio
-import logging
 import weakref
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from typing import Any
@@ -14,7 +13,7 @@ from typing import Any
 from meshwit import events
 from meshwit.codec import Buffer, Codec
 from meshwit.ids import PeerId
-from meshwit.peer.control.api import JobView, PeerError
+from meshwit.peer.control.api import JobView
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.protocol.remote_jobs import (
     ExplainQuery,
@@ -36,8 +35,6 @@ from meshwit.peer.remote_jobs.job_queries import JobQueries
 from meshwit.peer.remote_jobs.local_jobs import LocalJobs
 from meshwit.peer.remote_jobs.outcome_messages import Fetch, OutcomeReader
 from meshwit.peer.remote_jobs.server import RemoteJobsServer
-
-_log = logging.getLogger(__name__)
 
 
 class RemoteJobsClient:
@@ -102,17 +99,6 @@ class RemoteJobsClient:
     async def pictures(self, job: str) -> bytes:
         """What another peer kept of the pictures of a job; empty if none did."""
         return await self._queries.data(job, pictures=True)
-
-    def pause_at(self, leader: PeerId, job: str) -> None:
-        """Have a leader pause a job that a person paused here while the two were apart."""
-
-        async def pause() -> None:
-            try:
-                await self._queries.steer(leader, job, "pause")
-            except PeerError as reason:
-                _log.warning("the job %s was paused here, and goes on at another device: %s", job, reason.message)
-
-        self._spawn(pause())
 
     def follow(
         self,

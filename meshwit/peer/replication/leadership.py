@@ -340,7 +340,8 @@ class Leadership:
             self._effects.say(peer, job.notice(notice.job, self.me))
             return
         elif notice.term > job.term:
-            if job.stands_against(notice, self.me):
+            has_led = job.is_led_here or (job.is_over and job.term.leader == self.me)
+            if has_led and (notice.over is JobState.HELD or (notice.left and notice.over is None and job.is_led_here)):
                 self._lead_above(notice, job, now)
                 return
             self._overruled(notice, job, now)
@@ -406,8 +407,8 @@ class Leadership:
         job.cancelled = False
 
     def _lead_above(self, notice: LeaderNotice, job: TrackedJob, now: float) -> None:
-        """Lead on by a term above a higher one that does not count, see `TrackedJob.stands_against`. This peer has gone
-        on alone, so its own records come first."""
+        """Lead on by a term above a higher one that nobody leads by: its leader ended, restarted, or holds the job with
+        a question, which this peer can answer. It has gone on alone, so its own records come first."""
         self._effects.add(do.StepDown(notice.job, notice.term))
         standbys, cancelled = job.standbys, job.cancelled or job.outcome is JobState.CANCELLED
         written = {} if job.replicas.unwritable else dict(job.versions)
@@ -415,7 +416,7 @@ class Leadership:
         self._follow(notice, job, now, took_over=False)
         job.versions = job.versions | written  # what is on its way to the disk is there when it is read
         job.coming = dict(job.versions)
-        job.standbys, job.cancelled, job.has_insisted = standbys, cancelled, cancelled
+        job.standbys, job.cancelled = standbys, cancelled
         job.on(OwnEvent.RESUMED)
         self._lead_on(notice.job, job, job.standbys_wanted or len(standbys), now, without=later)
 

@@ -8,7 +8,16 @@ import msgspec
 
 from meshwit.codec import Buffer
 from meshwit.peer.protocol.replication import RECORDS_MAX, AppendRecords, LogId
-from meshwit.peer.replication.records import AnswerRecord, Body, LogRecord, ResultsRecord, decode_body, encode_body
+from meshwit.peer.replication.records import (
+    AnswerRecord,
+    Body,
+    EndRecord,
+    LogRecord,
+    PauseRecord,
+    ResultsRecord,
+    decode_body,
+    encode_body,
+)
 from meshwit.peer.replication.settings import APPEND_BYTES_MAX
 
 _encoder = msgspec.msgpack.Encoder()
@@ -68,3 +77,9 @@ def sizes_of(body: Body) -> list[int]:
         case ResultsRecord(parts=parts):
             return [size for part in parts for size in part.content.sizes]
     return []
+
+
+def ends_paused(records: Sequence[LogRecord]) -> bool:
+    """True if the job was paused in these records, and neither resumed nor ended."""
+    last = next((each.body for each in reversed(records) if isinstance(each.body, PauseRecord | EndRecord)), None)
+    return last == PauseRecord(True)

@@ -11,6 +11,7 @@ import msgspec
 from meshwit.codec import Buffer, Codec
 from meshwit.ids import PeerId
 from meshwit.lang.wishes import Path
+from meshwit.outcome import JobState
 from meshwit.peer.leader.event_log import EVENTS_MAX
 from meshwit.peer.leader.journal import Answer, Journal
 from meshwit.peer.protocol.replication import LogId
@@ -57,6 +58,7 @@ class Replay(msgspec.Struct, frozen=True):
         end: record of the job's end; None if there is none.
         timeline: news of the timelines of its leaders.
         events: the latest news of their event logs.
+        cancelled: a person has cancelled the job at one of its leaders, be it one whose records do not count.
     """
 
     journal: Journal
@@ -69,6 +71,7 @@ class Replay(msgspec.Struct, frozen=True):
     end: EndRecord | None
     timeline: list[bytes] = []
     events: Sequence[bytes] = ()
+    cancelled: bool = False
 
 
 def replay_of(store: JobStorage, job: str, codec: Codec) -> Replay:
@@ -121,7 +124,13 @@ def _replay_once(store: JobStorage, job: str, codec: Codec) -> Replay:
                 case AnswerRecord(path=path, failure=None) if not journal.runs_again(path, 0):
                     answers.append((path, _decode_answer(record.body, record.buffers, codec)))
     whole = not history.lacking()
-    return Replay(journal, results, answers, elapsed, history.limits(), paused, whole, end, timeline, events)
+    cancelled = any(_is_cancelled(store, job, log, history.count(log)) for log in history.ended_logs())
+    return Replay(journal, results, answers, elapsed, history.limits(), paused, whole, end, timeline, events, cancelled)
+
+
+def _is_cancelled(store: JobStorage, job: str, log: LogId, count: int) -> bool:
+    last = next(records_of(store, job, log, count - 1, count)).body
+    return isinstance(last, EndRecord) and last.state is JobState.CANCELLED
 
 
 def records_of(store: JobStorage, job: str, log: LogId, first: int, stop: int) -> Iterator[LogRecord]:

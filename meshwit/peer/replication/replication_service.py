@@ -40,7 +40,7 @@ from meshwit.peer.replication.leadership import Leadership
 from meshwit.peer.replication.log_recorder import LeaderLog, LogRecorder
 from meshwit.peer.replication.log_shipper import LogShipper
 from meshwit.peer.replication.past_jobs import PastJobs
-from meshwit.peer.replication.record_batches import records_of
+from meshwit.peer.replication.record_batches import ends_paused, records_of
 from meshwit.peer.replication.record_builder import LeaderNews, RecordBuilder
 from meshwit.peer.replication.records import DecisionRecord, EndRecord, JobSpec, LogRecord, PauseRecord, StartRecord
 from meshwit.peer.replication.remembered_jobs import RememberedJobs
@@ -422,9 +422,11 @@ class ReplicationService:
         spec = self.stored_jobs.specs.get(job)
         if over is not None and spec is not None and term is not None and term.log == log:  # else it is overruled
             self.remembered.ended(spec, over)
+        tracked = self.core.jobs.get(job)
+        if tracked is not None and ends_paused(records[max(0, tracked.versions.get(log, 0) - first) :]):
+            self._handler.paused_apart(job)
         state = over.state if over is not None else None
         self._perform(self.core.stored(job, log, first + len(records), state, self._loop.time()))
-        tracked = self.core.jobs.get(job)
         if tracked is not None and tracked.term.leader != peer:  # the sender waits for it, as the leader does
             self._say(peer, LogPositions(job, counts_of(tracked.versions)))
 

@@ -35,6 +35,9 @@ class TakeoverHandler(Protocol):
     def learn(self, job: str, replay: Replay) -> None:
         """Take records of other leaders for a job that is led here."""
 
+    def paused_apart(self, job: str) -> None:
+        """Pause a job if it is led here: a person did so at another leader while the two were apart."""
+
     def handover_received(
         self, job: str, peer: PeerId, message: HeldBatches | KeptResults, buffers: Sequence[Buffer]
     ) -> None:

@@ -92,13 +92,12 @@ class TrackedJob:
         outcome: its state at the end, or HELD; None while it goes on.
         rumoured_end: the outcome that a peer named; its record has not come.
         cancelled: its leader has reported it as cancelled, so that the next leader only ends it.
-        has_insisted: this peer has cancelled it anew above a higher term. It does so once: the other may do the same.
         parted: peers that stood by or led when the connection to them ended. They may lead on, or name another end.
     """
 
     __slots__ = (
-        "_story", "cancelled", "coming", "has_insisted", "lease", "origin", "outcome", "parted", "replicas",
-        "rumoured_end", "standbys", "standbys_wanted", "state", "term", "versions",
+        "_story", "cancelled", "coming", "lease", "origin", "outcome", "parted", "replicas", "rumoured_end", "standbys",
+        "standbys_wanted", "state", "term", "versions",
     )  # fmt: skip
 
     def __init__(self, event: JobEvent, term: Term, now: float) -> None:
@@ -113,7 +112,7 @@ class TrackedJob:
         self.replicas = Replicas()
         self.outcome: JobState | None = None
         self.rumoured_end: JobState | None = None
-        self.cancelled = self.has_insisted = False
+        self.cancelled = False
         self.parted = NOBODY
         self._story: tuple[JobEvent, ...] = (event,)
 
@@ -187,15 +186,6 @@ class TrackedJob:
         counts = [standby.has.get(own, 0) for standby in self.replicas.standbys.values()]
         counts += [] if self.replicas.unwritable else [self.replicas.stored]
         return min(min(counts, default=0), self.versions[own])
-
-    def stands_against(self, higher: LeaderNotice, me: PeerId) -> bool:
-        """True if the way that the job took here counts against a higher term: that leader holds it with a question, or
-        has restarted, or goes on although a person has cancelled the job here."""
-        if not (self.is_led_here or (self.is_over and self.term.leader == me)):
-            return False
-        if higher.over is not None:
-            return higher.over is JobState.HELD
-        return (higher.left and self.is_led_here) or (self.outcome is JobState.CANCELLED and not self.has_insisted)
 
     def notice(self, job: str, me: PeerId, *, took_over: bool = False) -> LeaderNotice:
         """Tells another peer who leads it, as far as this one knows."""

@@ -132,6 +132,10 @@ class History:
         """True if the log of the highest term has the job's outcome; outcomes in other logs are overruled."""
         return self.head is not None and self._logs[self.head].ended
 
+    def ended_logs(self) -> list[LogId]:
+        """Logs that have an outcome, also overruled ones."""
+        return [log for log, held in self._logs.items() if held.ended]
+
     def count(self, log: LogId) -> int:
         """Count of records held of a log."""
         held = self._logs.get(log)

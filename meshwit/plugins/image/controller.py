@@ -57,6 +57,7 @@ else:
     Pillow = lazy_module("PIL.Image")
     ImageEnhance = lazy_module("PIL.ImageEnhance")
 
+_PLAIN_COLORS_MAX = 4096
 _FORMATS = {
     ".png": "PNG",
     ".jpg": "JPEG",
@@ -249,7 +250,8 @@ class Images(Controller):
     ) -> Image:
         """The image with a text on it; x and y are the text's upper left corner, `size` its height in pixels.
 
-        `font` is a TrueType or OpenType file; without one, letters beyond ASCII are those of a font of the device.
+        `font` is a TrueType or OpenType file; without one, a text with letters beyond ASCII is written in a font of the
+        device, and so looks unlike others.
         """
         letters = b"" if font is None else font.read()
         return _changed(image, lambda pixels: write_text(pixels, text, x, y, size, color, letters))
@@ -261,12 +263,12 @@ class Images(Controller):
         """The image with another picture on it, such as a logo, in `width` pixels if given.
 
         x and y are the distance from the left and upper edge; negative ones, as in `x: -20, y: -20`, from the right and
-        lower one. `opacity` goes from 0, not to be seen, to 1. On a ground of one colour the picture keeps its
-        metadata.
+        lower one. `opacity` goes from 0, not to be seen, to 1. On a ground that is mostly of one colour the picture
+        keeps its metadata.
         """
         ground, front = load_image(image), load_image(picture)
         whole = overlaid(ground, front, x, y, width, opacity)
-        whole.info = ground.info if ground.info or not ground.getcolors(1) else front.info
+        whole.info = ground.info if ground.info or not _is_plain(ground) else front.info
         return whole
 
     @activity
@@ -324,18 +326,20 @@ class Images(Controller):
     def Save(self, context: Context, image: Image, path: String) -> None:
         """Writes the image to a file on the leading device, in the format of the file name's ending.
 
-        A file of that name is replaced. If the image is encoded anew, and that file is another photo as a camera wrote
-        it, it gets the name `NAME.own1.jpg` first.
+        A file of that name is replaced, also the image's own original. Another photo, as a camera wrote it, gets the
+        name `NAME.own1.jpg` first.
         """
         kind = _FORMATS.get(PurePath(path).suffix.lower())
         if kind is None:
             raise ValueError(f'"{path}" does not end like an image file: {", ".join(_FORMATS)}')
-        if image.media_type == MEDIA_TYPES[kind]:
-            save(context, path, image)
-        else:
-            data = encode_image(_loaded_for(kind, image), kind)
-            spare_original(inside(context, path), path, image)
-            save(context, path, data)
+        content = image if image.media_type == MEDIA_TYPES[kind] else encode_image(_loaded_for(kind, image), kind)
+        spare_original(inside(context, path), path, image)
+        save(context, path, content)
+
+
+def _is_plain(ground: Picture) -> bool:
+    """True if more than half of the pixels have one colour."""
+    return any(2 * count > ground.width * ground.height for count, _ in ground.getcolors(_PLAIN_COLORS_MAX) or ())
 
 
 def _size(image: BlobHandle) -> tuple[int, int]:

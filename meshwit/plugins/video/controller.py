@@ -144,7 +144,7 @@ class Videos(Controller):
 
     @activity(local=True, effect=True)
     def Save(self, context: Context, video: Video, path: String) -> None:
-        """Writes the video to a file on the leading device; the file name must have the ending of its format."""
+        """Writes the video to a file on the leading device, or replaces one; its name must end as its format does."""
         endings = _SUFFIXES.get(video.media_type, (video.suffix,))
         if PurePath(path).suffix.lower() not in endings:
             raise ValueError(f'"{path}" does not end like a file of type {video.media_type}: {", ".join(endings)}')
