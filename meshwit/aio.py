@@ -57,8 +57,8 @@ activities = _on_a_thread(control.activities)
 fmt = _on_a_thread(control.fmt)
 
 
-async def events() -> AsyncIterator[MeshEvent]:
-    """The events of the mesh from the first one that is asked for on; ends when the peer stops."""
-    found = await anyio.to_thread.run_sync(control.events)
+async def events(after: int | None = None) -> AsyncIterator[MeshEvent]:
+    """The events of the mesh from the first one that is asked for on, or `after` a number; ends when the peer stops."""
+    found = await anyio.to_thread.run_sync(control.events, after)
     while (event := await anyio.to_thread.run_sync(next, found, None, abandon_on_cancel=True)) is not None:
         yield event

@@ -40,9 +40,9 @@ def state() -> MeshView:
     return running_peer().mesh()
 
 
-def events() -> Iterator[MeshEvent]:
-    """The events of the mesh from now on; ends when the peer stops."""
-    found = running_peer().events()
+def events(after: int | None = None) -> Iterator[MeshEvent]:
+    """The events of the mesh from now on, or the kept ones `after` a number too; ends when the peer stops."""
+    found = running_peer().events(after)
     next(found, None)  # the first heartbeat: no event after it is missed
     return (each for each in found if each is not None)
 
@@ -87,7 +87,7 @@ def approve(name: str, *, mine: bool = False) -> str:
 
 
 def mine(name: str = "", *, end: bool = False) -> str:
-    """Say that a member is yours, like this device; with `end` this device is nobody's."""
+    """Say that a member is yours, like this device; with `end` it is nobody's, or without a name this one."""
     return running_peer().mine(name, end=end)
 
 
@@ -118,7 +118,7 @@ def resume(job: str, *, again: bool | None = None) -> MeshJob:
         again: items that may have run already run again, or with False count as failed.
     """
     peer = running_peer()
-    return attach(peer.resume_job(job_meant(job, peer), again))
+    return attach(peer.resume_job(job_meant(job, peer).id, again))
 
 
 def install(package: str | Path) -> str:

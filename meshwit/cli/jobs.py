@@ -61,7 +61,7 @@ def _cells(job: JobView) -> tuple[str, ...]:
     return (
         one_line(job.id, FILE_CHARS_MAX),
         shown(job.name),
-        one_line(job.state, 20) + (f", {job.failed:,} skipped" if job.failed and job.state == "completed" else ""),
+        _state(job),
         f"{job.done:,}/{job.total:,}" if job.total else "",
         duration_text(job.elapsed_s),
         time.strftime("%Y-%m-%d %H:%M", time.localtime(job.started)),
@@ -76,3 +76,8 @@ def peers_text(peers: dict[str, int]) -> str:
     ordered = sorted(peers.items(), key=lambda each: (-each[1], each[0]))
     texts = [f"{shown(name)} {count:,}" for name, count in ordered[:PEERS_SHOWN]]
     return ", ".join(texts + ([f"{len(ordered) - PEERS_SHOWN} more"] if len(ordered) > PEERS_SHOWN else []))
+
+
+def _state(job: JobView) -> str:
+    lacks = job.failed and job.state == "completed"
+    return one_line(job.state, 20) + (f", {job.failed:,} {'failed' if job.program else 'skipped'}" if lacks else "")

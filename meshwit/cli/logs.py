@@ -88,6 +88,7 @@ def lines(event: events.JobEvent) -> Iterator[str]:
 
 
 def _failed(failure: Failure) -> str:
-    item = "" if failure.item is None else f"item {failure.item} ({one_line(failure.item_text, 60)}) failed"
+    shown = f" ({one_line(failure.item_text, 60)})" if failure.item_text else ""
+    item = "" if failure.item is None else f"item {failure.item}{shown} failed"
     where = f" at {one_line(failure.peer, 60)}" if failure.peer else ""
     return f"{item}{where}: {one_line(failure.message, 400)}" if item else one_line(failure.message, 400)

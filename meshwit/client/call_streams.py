@@ -45,7 +45,7 @@ from meshwit.peer.protocol.calling_program import CallingProgram
 from meshwit.peer.protocol.stream_needs import StreamNeeds
 from meshwit.plugins.discovery import installed
 from meshwit.plugins.package_versions import loaded_packages
-from meshwit.plugins.python import loaded
+from meshwit.plugins.python import loaded, with_short_head
 
 NO_PICKLE: Final = (
     "functions of a program, and values of types that are not native to meshwit, need pickle, which can run any code. "
@@ -234,7 +234,8 @@ class CallStreams:
     def call_pickled(self, call: bytes, buffers: list[memoryview], needs: StreamNeeds) -> Future[Any]:
         """Run a call that is already pickled. Raises RuntimeError once closed."""
         stream = self._stream(PICKLED if b"cloudpickle" not in call else CODE_PICKLED, needs)
-        crossing = [*buffers]
+        call, buffers = with_short_head(call, buffers)
+        crossing: list[Any] = [*buffers]
         if stream.takes_blobs:
             self._arrays.share([crossing])
         return stream.submit((call, crossing))

@@ -16,7 +16,7 @@ from meshwit.blob import Blob
 from meshwit.peer.blobs.store import BlobStore
 from meshwit.plugins.by_value import dumps_by_value
 from meshwit.plugins.mapped_arrays import reducers
-from meshwit.plugins.python import pickled
+from meshwit.plugins.python import pickled, with_short_head
 
 INLINE_BYTES_MAX: Final = 64 * 1024
 """A larger function crosses once to each device, as a blob; a smaller one with each call."""
@@ -57,16 +57,16 @@ def pack_call(function: PackedFunction, arguments: tuple[Any, ...], named: dict[
     try:
         head, buffers = pickled(call, _dumps)
         if _MAIN not in head:
-            return head, _kept(buffers), *code
+            return *_kept(*with_short_head(head, buffers)), *code
     except Exception:  # an argument that only cloudpickle can write, or none can
         head = b""
     head, buffers = pickled(call, dumps_with_files)
-    return head, _kept(buffers), *code
+    return *_kept(*with_short_head(head, buffers)), *code
 
 
-def _kept(buffers: list[memoryview]) -> list[memoryview]:
-    """The buffers as they are now: the program may use an array again before the call is sent."""
-    return [memoryview(bytes(each)) if each.nbytes <= KEPT_BYTES_MAX else each for each in buffers]
+def _kept(head: bytes, buffers: list[memoryview]) -> tuple[bytes, list[memoryview]]:
+    """A pickle with its buffers as they are now: the program may use an array again before the call is sent."""
+    return head, [memoryview(bytes(each)) if each.nbytes <= KEPT_BYTES_MAX else each for each in buffers]
 
 
 def _dumps(value: object, protocol: int = 5, buffer_callback: Callable[[Any], object] | None = None) -> bytes:

@@ -44,16 +44,20 @@ KINDS: Final[dict[str, type[events.Event]]] = {str(kind.__struct_config__.tag): 
 class MeshJob:
     """A job that the mesh runs. In asyncio and trio: `outcome = await job`, `async for event in job`.
 
+    Args:
+        follow: begins to follow it, with a function for its events.
+        is_told: its notes and incidents are logged.
+
     Attributes:
         id: unique in the mesh; `meshwit attach` and `meshwit.attach` find the job by it.
     """
 
-    def __init__(self, follow: Callable[[Callable[[JobEvent], None]], WatchedJob]) -> None:
+    def __init__(self, follow: Callable[[Callable[[JobEvent], None]], WatchedJob], *, is_told: bool = True) -> None:
         self._changed = threading.Condition()
         self._events: deque[JobEvent] = deque(maxlen=EVENTS_MAX)
         self._count = 0
         self._outcome: Outcome | PeerError | None = None
-        self._notes = JobNotes()
+        self._notes = JobNotes() if is_told else lambda _: None
         self._job = follow(self._tell)
         self.id: str = self._job.id
         threading.Thread(target=self._follow, name="meshwit job", daemon=True).start()
@@ -205,18 +209,18 @@ def attach(job: str) -> MeshJob:
 
     def follow(tell: Callable[[JobEvent], None]) -> WatchedJob:
         onlooker = job_submission.Onlooker(RunningPeers(), _log.warning, tell)
-        return job_submission.attach(peer, meant, codec, onlooker, after=0)
+        return job_submission.attach(peer, meant.id, codec, onlooker, after=0)
 
-    return MeshJob(follow)
+    return MeshJob(follow, is_told=not meant.program)  # a program shows its own lines
 
 
-def job_meant(job: str, peer: ControlClient) -> str:
-    """The id of the one job with this id, start of an id, or name. Raises PeerError."""
+def job_meant(job: str, peer: ControlClient) -> JobView:
+    """The one job with this id, start of an id, or name. Raises PeerError."""
     found = jobs_meant(job, *jobs_for(job, peer))
     if len(found) != 1:
         among = ", ".join(each.id for each in found[:10])
         raise PeerError(f"`{job}` may be any of these jobs: {among}" if found else f"there is no job `{job}`")
-    return found[0].id
+    return found[0]
 
 
 def running_peer() -> ControlClient:

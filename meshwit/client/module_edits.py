@@ -100,6 +100,21 @@ class ModuleEdits:
         return kept, kept.state == state
 
 
+def tell_of_old_names(loaded: Mapping[str, ModuleType]) -> None:
+    """Warn of a module that took a function from another one before that was reloaded: tasks import both anew."""
+    for name, module in loaded.items():
+        for value in list(vars(module).values()):
+            if type(value) is FunctionType and value.__module__ != name and value.__module__ in loaded:
+                now = vars(loaded[value.__module__]).get(value.__qualname__)
+                is_same_place = type(now) is FunctionType and now.__code__.co_qualname == value.__code__.co_qualname
+                if is_same_place and now is not None and now.__code__ != value.__code__:
+                    _log.warning(
+                        "%s has the old %s.%s, and tasks get the new one: reload %s too",
+                        name, value.__module__, value.__qualname__, name,
+                    )  # fmt: skip
+                    return
+
+
 def _compiled_before_edit(file: str) -> bytes:
     """The compiled file that an import has left in `__pycache__`, if the source has another time or size now."""
     with contextlib.suppress(OSError, ValueError):
@@ -122,7 +137,8 @@ def _has_other_functions(module: ModuleType, source: bytes) -> bool:
     codes = (each.__code__ for each in vars(module).values() if type(each) is FunctionType)
     own = (each for each in codes if each.co_filename == whole.co_filename and each.co_qualname.isidentifier())
     written = {each for each in whole.co_consts if isinstance(each, CodeType)}
-    return any(each not in written for each in own)
+    names = {each.co_name for each in written}  # a reload leaves functions that the file has no more
+    return any(each not in written and each.co_name in names for each in own)
 
 
 def _files_beside(loaded: Mapping[str, ModuleType]) -> Iterator[str]:

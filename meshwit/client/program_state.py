@@ -19,7 +19,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Final
 
-from meshwit.client.module_edits import AUTORELOAD, ModuleEdits, file_state
+from meshwit.client.module_edits import AUTORELOAD, ModuleEdits, file_state, tell_of_old_names
 from meshwit.client.module_settings import SETTINGS
 from meshwit.client.process_settings import PROCESS_SETTINGS
 from meshwit.client.watched_names import WatchedNames
@@ -64,6 +64,8 @@ class _LoadedCode:
                 own = {name: module for name, module in list(known.items()) if _is_own(name, module)}
                 if is_new or own != self._modules:
                     self._note(own)
+                if is_new and AUTORELOAD not in known:
+                    tell_of_old_names(own)
             return self._version
 
     def modules(self) -> Mapping[str, ModuleType]:

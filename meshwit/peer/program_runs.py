@@ -52,6 +52,8 @@ class ProgramRun:
             match event:
                 case events.JobStarted() if job.id != self.id:
                     return
+                case events.JobStarted():
+                    event = msgspec.structs.replace(event, job=self.name)
                 case events.Progressed():
                     self.progress[job.id] = event
                 case events.Completed() | events.JobFailed() | events.Cancelled():

@@ -17,7 +17,7 @@ import mmap
 import pickle
 import traceback
 from collections.abc import Callable, Iterable, Sequence
-from functools import lru_cache
+from functools import lru_cache, partial
 from types import ModuleType, TracebackType
 from typing import Any, Final
 
@@ -67,7 +67,7 @@ class Python(Controller):
         if not isinstance(call, bytes):
             raise ValueError("a pickle is bytes")
         try:
-            head, results = _result_of(call, buffers or (), code)
+            head, results = with_short_head(*_result_of(call, buffers or (), code))
             # Copies: results leave after further calls, which may fill the same array anew.
             most = ALONE_BYTES_MAX if context.for_program else math.inf
             return True, head, [context.blobs.put(each) if each.nbytes > most else bytes(each) for each in results]
@@ -100,6 +100,22 @@ def pickled(value: object, dumps: Callable[..., bytes] = pickle.dumps) -> tuple[
     buffers: list[pickle.PickleBuffer] = []
     head = dumps(value, protocol=5, buffer_callback=buffers.append)
     return head, [each.raw() for each in buffers]
+
+
+def with_short_head(head: bytes, buffers: list[memoryview]) -> tuple[bytes, list[memoryview]]:
+    """The pickle itself, or for a very long one a pickle that has it as a buffer: only buffers can cross as blobs."""
+    return (head, buffers) if len(head) <= ALONE_BYTES_MAX else pickled(_Enclosed(head, buffers))
+
+
+class _Enclosed:
+    """A pickle within a pickle; reading it needs nothing but the standard library."""
+
+    def __init__(self, head: bytes, buffers: list[memoryview]) -> None:
+        self._load = partial(pickle.loads, buffers=[*map(pickle.PickleBuffer, buffers)])
+        self._head = pickle.PickleBuffer(head)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return self._load, (self._head,)
 
 
 def loaded(head: bytes, buffers: Iterable[Buffer | Blob]) -> Any:

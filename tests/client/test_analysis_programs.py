@@ -187,6 +187,18 @@ with meshwit.Executor(max_tasks_per_child=1) as executor:
     pathlib.Path("helpers.py").write_text("def count(*_): return 333")
     assert executor.submit(helpers.count).result() == 22, "a process that starts after the edit"
 """
+TAKEN_BEFORE = """
+import importlib, logging, pathlib
+told = []
+logging.getLogger("meshwit").addFilter(lambda record: told.append(record.getMessage()))
+pathlib.Path("top.py").write_text("from helpers import count")
+import helpers, top
+list(meshwit.map(abs, [1]))
+pathlib.Path("helpers.py").write_text("def count(*_): return 22")
+importlib.reload(helpers)
+list(meshwit.map(abs, [1]))
+assert told == ["top has the old helpers.count, and tasks get the new one: reload top too"], told
+"""
 ALIASED = """
 import pathlib
 pathlib.Path("package").mkdir()
@@ -219,7 +231,7 @@ PROGRAMS = {
     "moves": MOVES, "own class": OWN_CLASS, "style": STYLE, "query": QUERY, "submodule": SUBMODULE, "display": DISPLAY,
     "bound": BOUND, "reused": REUSED, "in place": IN_PLACE, "dispatch": DISPATCH, "deleted": DELETED,
     "on import": ON_IMPORT, "imported by tasks": IMPORTED_BY_TASKS, "edited": EDITED,
-    "aliased": ALIASED,
+    "aliased": ALIASED, "taken before a reload": TAKEN_BEFORE,
 }  # fmt: skip
 
 

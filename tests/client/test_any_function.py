@@ -537,3 +537,18 @@ def test_a_call_takes_no_more_steps_in_a_large_project_and_finds_its_changes(pro
         (program / f"part{number}.py").write_text(PART)
     done = run_program(program, MANY_MODULES)
     assert done.returncode == 0, done.stderr
+
+
+LARGE_BYTES = """
+import meshwit, numpy
+with meshwit.Executor() as executor:
+    given = bytes(260 << 20), numpy.arange(3.0)
+    data, array = executor.submit(lambda data, array: (data, array.__imul__(2)), *given).result()
+    assert not executor.here and data == given[0] and list(array) == [0, 2, 4] and array.flags.writeable
+"""
+
+
+def test_bytes_beyond_the_size_of_a_message_cross_through_the_peer(program: Path) -> None:
+    with ServedEngine(Path(os.environ["MESHWIT_HOME"]), installed()):
+        done = run_program(program, LARGE_BYTES)
+    assert done.returncode == 0, done.stderr

@@ -48,6 +48,8 @@ try:
         return await (await aio.submit("Job:Main() { Return(7); }"))
 
     assert asyncio.run(main()).returned == [7]
+    first = next(control.events(after=0))
+    assert next(control.events(after=first.number)).number > first.number
     events = control.events()
 finally:
     control.down()

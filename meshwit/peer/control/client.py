@@ -186,12 +186,12 @@ class ControlClient:
         """Who has a link to the page."""
         return self._get("shares", list[ShareView])
 
-    def events(self) -> Iterator[MeshEvent | None]:
+    def events(self, after: int | None = None) -> Iterator[MeshEvent | None]:
         """Events as they come, with None for each heartbeat between them; ends when the peer stops.
 
-        The first heartbeat comes at once: no event after it is missed.
+        The first heartbeat comes at once: no event after it is missed. The kept events `after` a number follow it.
         """
-        return self._events("events", MESH_EVENTS, LONG_TIMEOUT_S)
+        return self._events("events" if after is None else f"events?after={after}", MESH_EVENTS, LONG_TIMEOUT_S)
 
     def job_events(self, job: str, after: int = 0, idle_s: float | None = None) -> Iterator[job_event.JobEvent | None]:
         """Events of a job after the one with a number, with None for each heartbeat; ends with the job.

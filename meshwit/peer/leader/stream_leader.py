@@ -263,6 +263,10 @@ class StreamLeader(Leader):
     ) -> None:
         self._deliver([(item, step.values[item]) for item in recorded.fresh])
         self._deliver([(item, faults[item]) for item in recorded.final])
+        for item in recorded.final if self._for_program else ():
+            fault = faults[item]
+            failure = Failure(fault.message, item=item, peer=fault.peer, traceback=fault.traceback)
+            self._tell(events.ItemFailed(at=now - self._started, failure=failure, retried=False))
         self._dispatcher.carry_out(step, recorded.effects, now)
         if self._dispatcher.bar(step, recorded.barred, now):
             self._tell_left_out(now)

@@ -13,7 +13,7 @@ import meshwit
 from meshwit.client import remote_streams
 from meshwit.client.remote_streams import open_stream
 from meshwit.client.task_errors import StreamEndedError, TaskError
-from meshwit.events import Completed
+from meshwit.events import Completed, ItemFailed
 from meshwit.outcome import TaskFault
 from meshwit.peer.control import job_client, stream_socket
 from meshwit.peer.control.job_messages import Accepted, CloseStream, Items, OpenStream, StreamEnded, encode
@@ -215,9 +215,14 @@ def test_a_program_is_listed_as_one_job(tmp_path, monkeypatch):
         (job,) = served.client.jobs()
         assert (job.name, job.state, job.done, job.total) == ("photos.py", "completed", 11, 11)
         assert sum(job.peers.values()) == 11
+        with meshwit.Executor() as executor:
+            assert executor.submit(importable.broken, 5).exception(PATIENCE_S)
         attached = meshwit.attach(job.id)
         assert "went to the program itself" in attached.result(PATIENCE_S).trace[0]
-        assert isinstance([*attached.events()][-1], Completed)
+        first, *told, last = attached.events()
+        assert first.job == "photos.py" and isinstance(last, Completed)
+        (failed,) = (each for each in told if isinstance(each, ItemFailed | Completed))
+        assert "cannot divide 5" in failed.failure.message
 
 
 def test_pickles_are_taken_where_the_owner_allows_them(tmp_path, monkeypatch):
