@@ -12,7 +12,8 @@ silent peer.
   seeds of 100 lognormal tasks with sigma 1.5 the mean makespan was 1.25 of the bound with it and 1.21 without, over 200
   other seeds the same (1.26 and 1.27). Planning with all of the allowed waste, not four fifths, and moving from a gain
   of 1.1 on, was rejected too: over 600 seeds the mean fell from 1.23 to 1.21, but waste exceeded its limit in some
-  steps.
+  steps. So was moving by expected cost while items are pending (400 seeds: 1.23 to 1.29, against 1.23). The limit
+  itself makes the long tail: without it the mean is 1.16 and the worst 1.9, not 4.3, for a mean waste of 6 %.
 - **Waste** is the work of losing runs. The waste so far plus the possible waste, which is the lesser run of each pair,
   stays below 5 % of the step's estimated work. Before it would exceed that, the lesser run of a pair is dropped.
 - **Silence.** A peer that is silent for much longer than its tasks should take is believed frozen: its items are
