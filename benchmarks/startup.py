@@ -1,8 +1,8 @@
 """Start times, memory at rest, and time to compile: `python -m benchmarks.startup`.
 
 Whole processes are measured from start to end: `meshwit --help`, and `meshwit run` of a script with a Grid step, beside
-scripts that do the same with other tools. Then the memory of an idle peer, and the time to compile a script of 10,000
-lines and to prepare it to run. Bytecode is cached, as after an installation.
+scripts that do the same with other tools. Then the memory of an idle peer, the fastest run with a peer and without,
+and the time to compile a script of 10,000 lines and to prepare it to run. Bytecode is cached, as after an installation.
 """
 
 from __future__ import annotations
@@ -19,12 +19,15 @@ from collections.abc import Callable
 from pathlib import Path
 
 import meshwit
+from benchmarks.household import CONTROLLER
 from benchmarks.long_script import long_script
+from benchmarks.loopback import Peers
 from benchmarks.ratio import Verdict, at_most, main, measure, report, row_of
 from meshwit.lang.interpreter import Interpreter
 
 TINY = "Job:Main() { LongCollection:results = Grid.ForEach(item in [1, 2, 3]) => Long(item); }\n"
 LINES = 10_000
+RUNS = 10
 ARGUMENTS = {
     "python, does nothing": ["-c", "pass"],
     "meshwit --help": ["-m", "meshwit", "--help"],
@@ -77,6 +80,7 @@ def startup(options: argparse.Namespace) -> list[Verdict]:
         for name, source in SOURCES.items():
             (Path(folder) / name).write_text(source)
         verdicts = [*_processes(Path(folder), options.rounds), *_memory(Path(folder))]
+        verdicts += _fastest_runs(Path(folder))
     return [*verdicts, *_compiling(options.rounds)]
 
 
@@ -112,6 +116,25 @@ def _processes(folder: Path, rounds: int) -> list[Verdict]:
         assert row is not None
         verdicts.append(at_most(what, limit, row["median_s"], "s"))
     return verdicts
+
+
+def _fastest_runs(folder: Path) -> list[Verdict]:
+    def fastest(run: Callable[[], object]) -> float:
+        return min(_timed(run, 1)[1] for _ in range(RUNS))
+
+    alone = fastest(lambda: _run(folder, ARGUMENTS["meshwit run tiny.wit"]))
+    peers = Peers(folder, "Chores", CONTROLLER)
+    peers.environment.pop("PYTHONDONTWRITEBYTECODE", None)
+    peers.environment["PYTHONPYCACHEPREFIX"] = str(folder / "bytecode")
+    try:
+        peers.up("desk")
+        by_peer = fastest(lambda: peers.command("run", str(folder / "tiny.wit")))
+    finally:
+        peers.command("down", "--all")
+    return [
+        at_most(f"the fastest of {RUNS} runs without a peer", 0.6, alone, "s"),
+        at_most(f"the fastest of {RUNS} runs with one", 0.2, by_peer, "s"),
+    ]
 
 
 def _memory(folder: Path) -> list[Verdict]:

@@ -90,7 +90,7 @@ class ItemReports:
         if ledger.states[item] == ItemState.PENDING:
             self._forecast.pending.remove(item)
             return True
-        for number in (ledger.duplicates.get(item, -1), ledger.primary[item]):
+        for number in (ledger.duplicates.get(item, -1), ledger.primary_of(item)):
             batch = ledger.batches.get(number)
             if batch is not None:
                 effects.append(Drop(batch.owner.peer, [item]))

@@ -2,7 +2,7 @@
 
 An item is pending, held by a batch of one peer (its primary run, and at most one duplicate on another peer), finished,
 or set aside. A batch of a frozen peer is abandoned: its items are pending again, and if the peer wakes and finishes one
-first, that result counts. The ledger keeps one byte and two numbers per item, and one row of columns per batch; only
+first, that result counts. The ledger keeps one byte and one number per item, and one row of columns per batch; only
 batches in progress are objects.
 """
 
@@ -16,7 +16,6 @@ from typing import Final
 from meshwit.ids import PeerId
 from meshwit.peer.sched.rate_model import PeerRate
 
-ATTEMPTS_MAX: Final = 255
 _EVER: Final = float("-inf")
 
 
@@ -117,6 +116,7 @@ class StepLedger:
 
     Attributes:
         states: an `ItemState` per item.
+        primary: the batch of each item, up to the last one that was assigned: it takes a while to fill for millions.
         finished: number of finished items.
         unsettled: number of items neither finished nor set aside.
         batches: batches in progress, by number.
@@ -130,8 +130,7 @@ class StepLedger:
             if not 0 <= item < count:
                 raise ValueError(f"item {item} is said to be finished, of {count}")
             self.states[item] = ItemState.FINISHED
-        self.primary = array("i", [-1]) * count
-        self.attempts = bytearray(count)
+        self.primary = array("i")
         self.duplicates: dict[int, int] = {}
         self.abandoned: dict[int, Holder] = {}
         self.earlier: dict[int, list[int]] = {}
@@ -148,8 +147,6 @@ class StepLedger:
     def extend(self, count: int) -> None:
         """Add pending items."""
         self.states.extend(bytes(count))
-        self.primary.extend(array("i", [-1]) * count)
-        self.attempts.extend(bytes(count))
         self.unsettled += count
 
     def free(self) -> Iterator[int]:
@@ -181,21 +178,20 @@ class StepLedger:
             for item in items:
                 self.duplicates[item] = number
             return batch
-        states, primary, attempts = self.states, self.primary, self.attempts
+        states, primary = self.states, self.primary
+        last = max(items[0], items[-1]) if isinstance(items, range) else max(items)
+        primary.extend(array("i", [-1]) * (last + 1 - len(primary)))
         if isinstance(items, range) and items.step == 1:
             span, count = slice(items.start, items.stop), len(items)
             if primary[span] == array("i", [-1]) * count:
                 states[span] = bytes([ItemState.HELD]) * count
                 primary[span] = array("i", [number]) * count
-                attempts[span] = bytes([1]) * count
                 return batch
         for item in items:
             states[item] = ItemState.HELD
             if primary[item] >= 0:
                 self.earlier.setdefault(item, []).append(primary[item])
             primary[item] = number
-            if attempts[item] < ATTEMPTS_MAX:
-                attempts[item] += 1
         return batch
 
     def begun(self, batch: GivenBatch, now: float) -> None:
@@ -207,9 +203,13 @@ class StepLedger:
         owner.free_at = None
         batch.started_at = batch.since = self.batch_started[batch.number] = now
 
+    def primary_of(self, item: int) -> int:
+        """The batch of any item; -1 if it was never assigned."""
+        return self.primary[item] if item < len(self.primary) else -1
+
     def run_of(self, item: int, peer: PeerId) -> GivenBatch | None:
         """The batch of this peer that has the item."""
-        for number in (self.primary[item], self.duplicates.get(item, -1)):
+        for number in (self.primary_of(item), self.duplicates.get(item, -1)):
             batch = self.batches.get(number)
             if batch is not None and batch.owner.peer == peer:
                 return batch
@@ -247,7 +247,7 @@ class StepLedger:
 
     def given(self, item: int) -> list[int]:
         """The numbers of all batches that had the item, in order."""
-        numbers = {*self.earlier.get(item, ()), self.primary[item], self.duplicates.get(item, -1)}
+        numbers = {*self.earlier.get(item, ()), self.primary_of(item), self.duplicates.get(item, -1)}
         return sorted(numbers - {-1})
 
     def whole_run(self, items: Sequence[int], owner: Holder) -> GivenBatch | None:
