@@ -76,6 +76,8 @@ class _LoadedCode:
     def _note(self, modules: dict[str, ModuleType]) -> None:
         self._modules, self._names = modules, WatchedNames()
         for name, module in modules.items():
+            if name not in self._files:  # a notebook may begin to load by itself later
+                self._files[name] = file_state(str(module.__file__))
             self._names.add(sys.modules, name, module)
             self._names.add(vars(module), "__spec__", vars(module).get("__spec__"))
 

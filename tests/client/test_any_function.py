@@ -189,8 +189,24 @@ assert found == [(1, 1), (22, 22), (333, 333)], found
 """
 
 
-def test_tasks_have_the_code_that_a_notebook_loads_by_itself(program: Path) -> None:
-    done = run_program(program, NOTEBOOK)
+LATE_NOTEBOOK = """
+import os, time
+from pathlib import Path
+from IPython.core.interactiveshell import InteractiveShell
+
+Path("edited.py").write_text("def f(x): return x * 1\\n")
+shell = InteractiveShell.instance()
+shell.run_cell("import meshwit, edited; ex = meshwit.Executor(); ex.submit(edited.f, 1).result()").raise_error()
+shell.run_cell("%load_ext autoreload\\n%autoreload 2").raise_error()
+Path("edited.py").write_text("def f(x): return x * 22\\n")
+os.utime("edited.py", (time.time(), time.time() + 10))
+shell.run_cell("assert edited.f(1) == ex.submit(edited.f, 1).result() == 22").raise_error()
+"""
+
+
+@pytest.mark.parametrize("text", [NOTEBOOK, LATE_NOTEBOOK], ids=["from the start", "from later on"])
+def test_tasks_have_the_code_that_a_notebook_loads_by_itself(program: Path, text: str) -> None:
+    done = run_program(program, text)
     assert done.returncode == 0, done.stderr
 
 

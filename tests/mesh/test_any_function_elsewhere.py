@@ -105,6 +105,24 @@ print(json.dumps(str(error)))
     assert "meshwit mine" in message and "CallPickled" not in message, message
 
 
+def test_no_call_finds_what_one_has_left_that_was_cut_off_at_a_file(three, program):
+    text = """
+def draw(x):
+    vars(time).setdefault("figure", []).append(x)
+    where = place()
+    if x < 100:
+        Path("note.txt").read_text()
+    return len(vars(time).pop("figure")), where
+
+with meshwit.Executor() as executor:
+    list(executor.map(draw, range(12)))
+show(lambda x: draw(100), 30)
+"""
+    found, messages = results(three[0], program, text)
+    assert "d1 does not help" in messages
+    assert {tuple(each) for each in found} == {(1, "d0"), (1, "d1")}
+
+
 COPY = """
 def use(x):
     Path(f"copy{x}.txt").write_text(Path("note.txt").read_text())

@@ -2,7 +2,8 @@
 
 A function may ask whether a file exists, list a folder, delete, or start a program. None of that fails on the wrong
 device, and its results would be wrong in silence. So the whole call ends there, also if it catches the exception,
-and the device of the program makes it.
+and the device of the program makes it. The process makes no further call, and is replaced: the call may have left a
+figure half drawn, or a lock taken.
 
 Installed packages and temporary files stay in reach, hidden files for packages too, and drives of the network,
 which hold the same files everywhere. Of libraries that open files without Python, those in `native_files` are
@@ -54,6 +55,7 @@ _OF_PYTHON: Final = frozenset({
     "linecache", "tokenize", "inspect", "traceback", "warnings", "ctypes.util", "platform", "sysconfig", "pkgutil",
     "zipimport", "site", "threadpoolctl", "importlib._bootstrap", "importlib._bootstrap_external", "importlib.metadata",
     "_frozen_importlib", "_frozen_importlib_external", "meshwit.plugins.wheels", "matplotlib",
+    "matplotlib.font_manager",
 })  # fmt: skip
 """Modules that ask for files on their own account."""
 
@@ -106,7 +108,9 @@ class ForeignFiles:
         """The function, which fails if it uses a file of its program, or leaves one."""
 
         def call(item: Any) -> Any:
-            self._calls, self._refused, self._made_now = True, "", []
+            if self._refused:
+                raise ForeignFileError(self._refused)
+            self._calls, self._made_now = True, []
             self._written_now.clear()
             try:
                 value = function(item)

@@ -36,6 +36,10 @@ class Encoded(msgspec.Struct, frozen=True, array_like=True):
 FailureKind: TypeAlias = Literal["raised", "unencodable", "unloadable", "killed", "timeout", "memory", "unstartable"]
 
 
+CUT_OFF: Final = "ForeignFileError"
+"""Type of the failure of a call that `foreign_files` has ended."""
+
+
 class TaskFailure(msgspec.Struct, frozen=True, array_like=True):
     """The reason why an item has no value.
 

@@ -30,6 +30,7 @@ from meshwit.peer.exec.crew import WorkerCrew
 from meshwit.peer.exec.exit_causes import exit_cause
 from meshwit.peer.exec.frames import FrameError
 from meshwit.peer.exec.messages import (
+    CUT_OFF,
     Flush,
     Recalled,
     RecallItems,
@@ -331,6 +332,8 @@ class WorkerPool:
         now = self._loop.time()
         match message:
             case RunResults():
+                if message.failures and any(each.type.endswith(CUT_OFF) for each in message.failures.values()):
+                    self._core.spoiled(slot)
                 effects = self._core.results(slot, message.serial, message.first, message.count, message.finished, now)
                 self._perform(effects, (message, buffers))
             case Recalled():

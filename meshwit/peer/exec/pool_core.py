@@ -228,6 +228,10 @@ class PoolCore:
                 self._dispatch.steal(slot, effects)
         return effects
 
+    def spoiled(self, slot_index: int) -> None:
+        """A task was cut off in a worker process, which ends as soon as it has nothing to do."""
+        self._slots[slot_index].is_spent = True
+
     def recalled(self, slot_index: int, serial: int, first: int, now: float) -> list[Effect]:
         """Positions of a run from ``first`` on have not started and never will."""
         slot = self._slots[slot_index]

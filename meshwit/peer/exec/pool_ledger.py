@@ -129,7 +129,8 @@ class Slot:
         not_before: no new worker process before this time.
         prepared: steps whose program the worker process has.
         tenant: the Python program that the worker process serves, if any.
-        tasks: that it was given of steps with `tasks_max`; it `is_spent` when they are as many.
+        tasks: that it was given of steps with `tasks_max`; it `is_spent` when they are as many, or one
+            was cut off.
         blameless: the worker process is being killed, but no task is at fault.
         flushed: serial and position of the task for which a flush was last requested.
     """
