@@ -12,6 +12,7 @@ from meshwit.cli.columns import laid_out
 from meshwit.cli.command_line import Argument, CommandLine, Option
 from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported, reach
+from meshwit.cli.mine import is_mine
 from meshwit.cli.peer_names import pick, shown
 from meshwit.cli.terminal import duration_text
 from meshwit.peer.control.api import PendingView
@@ -41,6 +42,7 @@ def approve(
         if not waiting:
             raise CommandError("no device waits to join", "on that device: meshwit up")
         one = pick_waiting(name, waiting)
+        mine = mine or (not as_json and is_mine(shown(one.name)))
         answer = found.client.approve(one.id or one.name, mine=mine)
         if as_json:
             print(json.dumps({"approved": one.name, "id": one.id, "text": answer}))

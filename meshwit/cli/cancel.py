@@ -8,7 +8,7 @@ import sys
 from meshwit.cli.command_line import CommandLine
 from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.job_names import JobName, find_job
-from meshwit.cli.job_peer import peer_for_jobs
+from meshwit.cli.job_peer import peer_for_jobs, tell_if_cut_off
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 from meshwit.peer.control.job_names import UNFINISHED
 
@@ -23,6 +23,7 @@ def cancel(job: JobName, as_json: AsJson = False, on: On = "", home: Home = None
         if meant.state not in UNFINISHED:
             raise CommandError(f"{meant.name} has ended: it is {meant.state}", f"see: meshwit result {meant.id}")
         client.cancel_job(meant.id)
+        tell_if_cut_off(client, meant)
     if as_json:
         print(json.dumps({"cancelled": meant.name, "id": meant.id}))
     else:

@@ -10,6 +10,7 @@ import msgspec
 
 from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported, reach
+from meshwit.cli.mine import is_mine
 from meshwit.cli.peer_names import shown
 from meshwit.cli.terminal import duration_text, is_terminal, painted
 from meshwit.peer.control.api import InviteView
@@ -37,7 +38,9 @@ def invite(
     if hours is not None and not token:
         raise click.BadParameter("--hours needs --token; a code is always valid for ten minutes")
     with errors_reported(as_json):
-        made = reach(home, on).client.invite("token" if token else "code", hours or 24.0, mine=mine)
+        client = reach(home, on).client
+        mine = mine or (not (token or as_json) and is_mine("the new device"))
+        made = client.invite("token" if token else "code", hours or 24.0, mine=mine)
     if as_json:
         print(msgspec.json.encode(made).decode())
     elif token:

@@ -4,12 +4,14 @@ will do."""
 from __future__ import annotations
 
 import contextlib
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 from meshwit.cli.in_process_peer import ensure_peer, in_process_peer, to_stderr
 from meshwit.cli.local_peer import reach
 from meshwit.peer.control.client import ControlClient, find_all
+from meshwit.peer.control.views import JobView
 
 
 @contextlib.contextmanager
@@ -30,3 +32,10 @@ def peer_for_jobs(home: Path | None, on: str) -> Iterator[ControlClient]:
             return
         client = ensure_peer(to_stderr) if not running and not on and home is None else None
         yield client if client is not None else reach(home, on).client
+
+
+def tell_if_cut_off(client: ControlClient, job: JobView) -> None:
+    """Say that a command has reached no other device, where one may have taken the job over."""
+    others = [each for each in client.peers() if not each.me and each.state != "left"]
+    if others and not job.program and all(each.state != "alive" for each in others):
+        print("no other device is in reach: one that leads the job on learns it when you are back", file=sys.stderr)

@@ -15,6 +15,9 @@ from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 from meshwit.cli.terminal import one_line
 from meshwit.incidents import earlier_run_text
 from meshwit.lang.control import Failure
+from meshwit.peer.control.api import PeerError
+from meshwit.peer.control.client import ControlClient
+from meshwit.peer.control.job_names import RUNS
 from meshwit.peer.protocol.event_encoding import json_printable
 
 IDLE_S = 0.5
@@ -38,15 +41,28 @@ def logs(
     """
     with errors_reported(as_json), peer_for_jobs(home, on) as client:
         meant = find_job(job, client)
+        is_over = meant.state not in RUNS
         for event in client.job_events(meant.id, idle_s=None if follow else IDLE_S):
             if event is None:
                 continue
+            is_over = isinstance(event, events.Completed | events.JobFailed | events.Cancelled | events.JobHeld)
             if as_json:
                 print(json_printable(event).decode(), flush=True)
                 continue
             at = time.strftime("%H:%M:%S", time.localtime(meant.started + event.at))
             for line in lines(event):
                 print(at, line, flush=True)
+        if follow and not is_over and _goes_on(client, meant.id):
+            hint = f"it may go on elsewhere: meshwit logs {meant.id} --follow"
+            raise PeerError("the log ends before the job: the peer of this device has stopped, or lost the job", hint)
+
+
+def _goes_on(client: ControlClient, job: str) -> bool:
+    """False if the peer knows that a job has ended."""
+    try:
+        return all(each.state in (*RUNS, "interrupted") for each in client.jobs_like(job))
+    except PeerError:
+        return True
 
 
 def lines(event: events.JobEvent) -> Iterator[str]:

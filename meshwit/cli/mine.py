@@ -9,10 +9,13 @@ import json
 import sys
 from typing import Annotated
 
+import click
+
 from meshwit.cli.command_line import Argument, CommandLine, Option
 from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.local_peer import AsJson, Home, On, confirmed, errors_reported, reach
 from meshwit.cli.peer_names import pick, shown
+from meshwit.cli.terminal import is_terminal
 from meshwit.cli.up_table import offer_texts
 from meshwit.ids import short
 from meshwit.peer.control.api import OfferView, PeerView
@@ -52,3 +55,10 @@ def _asking(offers: list[OfferView]) -> OfferView | None:
     if len(offers) > 1 or (offers and not sys.stdin.isatty()):
         raise CommandError("say which device is yours, too", "\n".join(offer_texts(offers)))
     return offers[0] if offers else None
+
+
+def is_mine(device: str) -> bool:
+    """Ask whether a device that joins is the owner's; False where nobody sits at a terminal."""
+    if not all(map(is_terminal, (sys.stdin, sys.stdout, sys.stderr))):
+        return False
+    return click.confirm(f"is {device} yours? Each then runs any code of the other", err=True)

@@ -196,6 +196,8 @@ def _show_started(started: BackgroundPeer, options: UpOptions, *, as_json: bool)
     found = next((one for one in find_all(options.home)[0] if one.client.folder == started.folder), None)
     if found is not None:
         found = _settled(found)
+        if options.mine and not found.mesh.me.person:
+            print("this device is nobody's so far: say whose it is with `meshwit mine`", file=sys.stderr)
     if as_json:
         print(msgspec.json.encode(_as_json(started, found)).decode())
         return

@@ -19,10 +19,11 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from meshwit.bench.allowed_functions import capabilities_for, needed_for
+from meshwit.bench.allowed_functions import needed_for
 from meshwit.blob import Blob
 from meshwit.client import remote_streams, session
 from meshwit.client.call_groups import CallGroup
+from meshwit.client.calls_by_name import SharedFunctions, again
 from meshwit.client.direct_calls import DirectCalls
 from meshwit.client.function_calls import PackedFunction, pack_call, pack_function
 from meshwit.client.import_names import import_name
@@ -45,11 +46,11 @@ from meshwit.peer.protocol.calling_program import CallingProgram
 from meshwit.peer.protocol.stream_needs import StreamNeeds
 from meshwit.plugins.discovery import installed
 from meshwit.plugins.package_versions import loaded_packages
-from meshwit.plugins.python import loaded, with_short_head
+from meshwit.plugins.python import find_function, loaded, with_own_arrays, with_short_head
 
 NO_PICKLE: Final = (
     "functions of a program, and values of types that are not native to meshwit, need pickle, which can run any code. "
-    "Devices take it from those of their person (`meshwit mine`), or with `meshwit up --allow-pickle`; "
+    "Devices take it from those of their person (`meshwit mine`), or with `meshwit up --allow-pickle` on both; "
     "meshwit.Executor(here=True) needs none of them"
 )
 NO_FUNCTION: Final = (
@@ -80,6 +81,7 @@ class CallForm(NamedTuple):
     hint: str = ""
 
 
+BY_NAME: Final = "Python.Call"
 PICKLED: Final = CallForm("Python.CallPickled", 2, hint=NO_PICKLE)
 CODE_PICKLED: Final = CallForm("Python.CallPickled", 2, SAME_PYTHON, NO_PICKLE)
 BY_VALUE: Final = CallForm("Python.CallPickled", 3, SAME_PYTHON, NO_PICKLE)
@@ -148,8 +150,7 @@ class CallStreams:
         self._arrays = SharedArrays(self._blobs, here=self.here)
         self._functions = PackedFunctions(lambda function: pack_function(function, self._blobs))
         self._codec = installed().codec(self._blobs.wire_type())
-        self._allowed: set[str] | None = None
-        """Capabilities of other devices; None until they are needed."""
+        self._shared = SharedFunctions()
         self._broken = ""
         self._closed = False
         SETTINGS.look_anew()
@@ -175,8 +176,8 @@ class CallStreams:
         function = series.function
         if not callable(function):
             raise TypeError(f"{type(function).__name__} is not a function")
-        module = self._shared_module(function)
-        if module:
+        is_plain = self._initializer is None and self._tasks_max is None and not self._per_process
+        if self._peer is not None and is_plain and (module := self._shared.module_of(function, self._peer)):
             items = [(import_name(function), list(args), named or None) for args, named in calls]
             try:
                 self._codec.encode(items)
@@ -184,7 +185,7 @@ class CallStreams:
                 pass
             else:
                 hint = NO_FUNCTION.format(package=module.partition(".")[0])
-                form = CallForm("Python.Call", 3, needed_for(module), hint)
+                form = CallForm(BY_NAME, 3, needed_for(module), hint)
                 stream = self._stream(form, series.needs, series.moment)
                 return stream.submit_many(self._copied(items) if series.copies else items, places)
         self._check_open()
@@ -254,8 +255,9 @@ class CallStreams:
 
     def wait(self) -> None:
         """Wait for the end of all calls."""
-        for stream in self._all():
-            stream.wait()
+        for _ in range(2):  # calls of the first ones may go on in others
+            for stream in self._all():
+                stream.wait()
 
     # --- inside ------------------------------------------------------------------------------------------------------
 
@@ -285,19 +287,6 @@ class CallStreams:
     def _form_for(self, packed: PackedFunction) -> CallForm:
         """With a limit, all calls take one form: their stream counts the tasks."""
         return PICKLED if packed.code is None and self._tasks_max is None else BY_VALUE
-
-    def _shared_module(self, function: Callable[..., Any]) -> str:
-        """The module of a function that another device runs by its name; empty if none does."""
-        if self._peer is None or self._initializer is not None or self._tasks_max is not None or self._per_process:
-            return ""
-        if self._allowed is None:
-            others = [each.capabilities for each in self._peer.peers() if not each.me]
-            self._allowed = {name for each in others for name, value in each.items() if value is True}
-        try:
-            module = import_name(function).partition(":")[0] if self._allowed else ""
-        except TypeError:
-            return ""
-        return module if any(name in self._allowed for name in capabilities_for(module)) else ""
 
     def _packed(
         self, function: Callable[..., Any], packed: PackedFunction, call: Call, *, always_code: bool
@@ -349,7 +338,22 @@ class CallStreams:
             stream.fault = self._fault
             if not (needs.retries or self._per_process):
                 stream.shortcut = DirectCalls(stream, partial(self._lend, needs, moment))
+        elif form.activity == BY_NAME:
+            stream.convert = with_own_arrays
+            stream.instead = lambda entry: again(entry, partial(self._call_pickled_instead, entry.item, needs, moment))
         return stream
+
+    def _call_pickled_instead(self, item: Any, needs: StreamNeeds, moment: ProgramMoment) -> Future[Any]:
+        """Make a call by name once more, also if the executor is shut down by now."""
+        name, arguments, named = item
+        self._shared.need_pickle.add(name)
+        call = pack_call(PackedFunction(find_function(name, None)), tuple(arguments), named or {})
+        stream = self._open(PICKLED, needs, moment)
+        with self._lock:
+            self._former.append(stream)
+        future = stream.submit(call)
+        stream.close()
+        return future
 
     def _lend(self, needs: StreamNeeds, moment: ProgramMoment) -> Stream:
         """A stream to this device alone."""

@@ -79,6 +79,8 @@ class Stream(abc.ABC):
         """Makes the result of a future from the value that arrived, or raises the exception of the future."""
         self.fault: Callable[[TaskFault], Exception] = task_error
         """Makes the exception of a future whose task failed without one."""
+        self.instead: Callable[[Entry], None] | None = None
+        """Settles a call in another way whose result cannot cross."""
         self.hint = ""
         """Advice that is added to the error if the stream ends without all outcomes."""
         self.takes_blobs = True
@@ -348,6 +350,9 @@ class Stream(abc.ABC):
 
     def deliver(self, entry: Entry, outcome: Any | TaskFault) -> None:
         """Give a future its outcome."""
+        if self.instead is not None and isinstance(outcome, TaskFault) and outcome.kind == "unencodable":
+            self.instead(entry)
+            return
         try:
             if isinstance(outcome, TaskFault):
                 raise self.fault(outcome)

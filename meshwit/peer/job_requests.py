@@ -273,6 +273,8 @@ class JobRequests:
             _, _, replay = await self.engine.replicated.replication.replay(job)
         except (StoreError, LookupError, CodecError) as reason:
             raise PeerError(str(reason)) from None
+        if self.engine.me in replay.paused_at:  # others may have gone on without knowing that
+            return True
         # A job is held for its files only while it is not paused; the record that says so may not be here.
         return bool(replay.journal.undecided()) if self.known_jobs.is_held(job) else replay.paused
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import time
 from collections.abc import Callable
@@ -9,13 +10,15 @@ from typing import Any, Final
 
 import msgspec
 
-from meshwit.events import JobEvent, Progressed
+from meshwit.codec import CodecError
+from meshwit.events import Cancelled, JobEvent, Progressed
 from meshwit.ids import PeerId
 from meshwit.lang.lines import LineIndex
 from meshwit.outcome import JobError, JobState, Outcome
 from meshwit.peer.control.api import JobView, PeerError, PictureView
 from meshwit.peer.control.job_names import OF_A_PROGRAM
 from meshwit.peer.job_pictures import JobPictures
+from meshwit.peer.leader.event_log import EventLog
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.leader_service import LeaderService
 from meshwit.peer.leader.running_job import RunningJob
@@ -206,9 +209,10 @@ class KnownJobs:
             return []
         try:
             account = await self._replicated.replication.remembered.account(job)
-        except (LookupError, StoreError):
+            encoded = account.events or await self._recorded_events(job)
+        except (LookupError, StoreError, CodecError):
             return []
-        found = map(decode_event, account.events)
+        found = map(decode_event, encoded)
         return [event for event in found if event is not None and event.number > after]
 
     async def explain_stored(self, job: str, item: int | None) -> list[str]:
@@ -218,6 +222,18 @@ class KnownJobs:
         return (await self._replicated.replication.remembered.account(job)).explain(item)
 
     # --- inside ------------------------------------------------------------------------------------------------------
+
+    async def _recorded_events(self, job: str) -> list[bytes]:
+        """The events in the records of a job that was cancelled while nobody led it, and then that end."""
+        assert self._replicated is not None
+        spec, _, replay = await self._replicated.replication.replay(job)
+        term = self._replicated.replication.term(job)
+        if replay.end is None or replay.end.state is not JobState.CANCELLED or term is None:
+            return []
+        log = EventLog()
+        await asyncio.to_thread(log.resume, replay.events)
+        log.add(Cancelled(at=replay.end.ended_at - spec.started_at), term.epoch)
+        return log.lasting()
 
     def _is_job(self, job: RunningJob) -> bool:
         return isinstance(job.leader, JobLeader) and not self._goes_on(job)

@@ -190,9 +190,8 @@ class ReplicatedJobs:
         running.started = spec.started_at
         running.submitter = spec.submitter
         running.epoch, running.rank = term.epoch, term.rank
-        timeline, log = leader.timeline, running.feed.log
-        assert timeline is not None
-        self.replication.follow_news(spec.id, lambda: (timeline.news(), log.news()))
+        assert leader.timeline is not None
+        self.replication.follow_news(spec.id, leader.timeline.news, running.feed.log.news)
         return running
 
     async def resume(self, job: str, again: bool | None, items: Collection[int] | None = None) -> None:

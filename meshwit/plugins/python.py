@@ -54,6 +54,8 @@ class Python(Controller):
     ) -> Object:
         """Calls a function of a package that the device allows, `"numpy:hypot"`, with an array of arguments."""
         found = find_function(function, context.functions)
+        if context.for_program:
+            arguments, named = with_own_arrays((arguments, named))
         return found(*(arguments or ()), **(named or {}))
 
     @activity(requires="python.pickle")
@@ -76,6 +78,15 @@ class Python(Controller):
             if context.for_program and not parts and len(head) <= REASON_BYTES_MAX:
                 raise PickledError(reason.with_traceback(_inner(reason)), head) from None
             return False, head, parts
+
+
+def with_own_arrays(value: Any) -> Any:
+    """A plain value with writable copies of the arrays that have crossed in it."""
+    if type(value) in (list, tuple):
+        return type(value)(map(with_own_arrays, value))
+    if type(value) is dict:
+        return {name: with_own_arrays(each) for name, each in value.items()}
+    return value.copy() if hasattr(value, "__array_interface__") and not value.flags.writeable else value
 
 
 def answer_of(

@@ -415,3 +415,19 @@ def test_whose_a_device_is_gets_asked_at_a_terminal(ask, peer, tmp_path, answer,
     os.close(theirs)
     assert b"does `meshwit peer` on otter show ott4-bbbb, too?" in told
     assert peer.asked == asked
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="there is no pty")
+@pytest.mark.parametrize("words", [["invite"], ["approve", "attic"]], ids=lambda words: words[0])
+@pytest.mark.parametrize("answer", [b"y\n", b"\n"])
+def test_a_member_is_asked_whether_the_device_that_joins_is_its_owners(ask, peer, tmp_path, words, answer):
+    import pty  # noqa: PLC0415  there is none on Windows
+
+    ours, theirs = pty.openpty()
+    command = [sys.executable, "-m", "meshwit", *words, "--home", str(tmp_path / "home")]
+    os.write(ours, answer)
+    subprocess.run(command, env=environment(), stdin=theirs, stdout=theirs, stderr=theirs, timeout=60, check=True)
+    assert b" yours? Each then runs any code" in os.read(ours, 65536)
+    os.close(ours)
+    os.close(theirs)
+    assert [each.endswith(" mine") for each in peer.asked] == [answer == b"y\n"]

@@ -504,3 +504,27 @@ with meshwit.Executor(requires='peer == "d1"') as executor:
     print(executor.submit(late.one).result())
 """
     assert printed(three[0], program, "-c", START + text) == (["1"], "")
+
+
+BY_NAME = """
+import numpy as np
+def kinds(executor):
+    calls = [(np.ones, 3), (np.float32, 1.5), (np.linalg.svd, np.eye(2)), (np.fill_diagonal, np.eye(2), 3)]
+    return [executor.submit(*call) for call in calls]
+
+with meshwit.Executor() as executor:
+    futures = kinds(executor)
+there = meshwit.Executor(requires='peer == "d1"')
+futures += [there.submit(np.ones, 3), there.submit(np.float32, 1.5)]
+found = [each.result(60) for each in futures]
+assert found[0].flags.writeable and found[4].flags.writeable
+print(json.dumps([type(each).__name__ for each in found]))
+"""
+
+
+def test_values_keep_their_kinds_where_another_person_allows_the_function(tmp_path, program):
+    require_netlab()
+    with devices(2, tmp_path) as (_, made):
+        open_mesh(made, "--functions", "numpy")
+        found, _ = results(made[0], program, BY_NAME)
+    assert found == ["ndarray", "float32", "SVDResult", "NoneType", "ndarray", "float32"]

@@ -39,3 +39,41 @@ def test_run_waits_for_a_job_that_needs_the_files_of_this_device(tmp_path, monke
         finally:
             for each in made:
                 each.stop()
+
+
+def test_a_pause_without_the_network_outlasts_a_restart_and_the_log_says_when_it_breaks_off(tmp_path, monkeypatch):
+    (tmp_path / "work").mkdir()
+    monkeypatch.chdir(tmp_path / "work")
+    (tmp_path / "work" / "held.wit").write_text(
+        'Job:Held() { Loop(600) { Files.WriteText("held.txt", "there"); Pause(100); } }'
+    )
+    with Netlab(2) as lab:
+        made = [Device(lab.host(index), tmp_path / f"d{index}", f"d{index}") for index in range(2)]
+        desk, other = made
+        try:
+            open_mesh(made)
+            desk.tell("run", "held.wit", "--detach")
+            wait_for(lambda: "running" in other.tell("jobs"), "the job runs", *made)
+            log = desk.host.popen(
+                [sys.executable, "-m", "meshwit", "logs", "Held", "--follow", "--json"], env=desk.environment,
+                stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+            )  # fmt: skip
+            assert log.stdout.readline()
+            lab.cut(0)
+            wait_for(lambda: "held" in other.tell("jobs"), "the other device holds the job", *made)
+            wait_for(lambda: desk.alive() == {"d0"}, "the first is alone", *made)
+            assert "no other device is in reach" in desk.run("pause", "Held").stderr
+            desk.stop()
+            assert "the log ends before the job" in log.communicate(timeout=60)[0] and log.returncode
+            (tmp_path / "work" / "held.txt").unlink()
+            lab.heal(0)
+            desk.up("--open")
+            wait_for(lambda: "it waits for you" in desk.said() and len(desk.alive()) == 2, "it is offered", *made)
+            time.sleep(4)  # it would go on within this time
+            assert not (tmp_path / "work" / "held.txt").exists()
+            resume = "import meshwit; meshwit.control.resume('Held')"
+            assert not desk.host.popen([sys.executable, "-c", resume], env=desk.environment).wait(60)
+            wait_for((tmp_path / "work" / "held.txt").exists, "it goes on", *made)
+        finally:
+            for each in made:
+                each.stop()

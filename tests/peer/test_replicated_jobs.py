@@ -247,8 +247,24 @@ def test_a_command_holds_that_was_given_while_the_devices_were_apart(tmp_path: P
     asyncio.run(main())
 
 
+def test_a_job_that_was_cancelled_without_a_leader_keeps_its_lines(tmp_path: Path):
+    async def main() -> None:
+        async with small_mesh(1, tmp_path, kept=True) as mesh:
+            job = Watched(mesh.engines[0], 'Job:Main() { Trace("moved"); Pause(600000); }').job
+            await until(lambda: any(isinstance(each, events.Waited) for each in job.feed.log.after(0)), "it waits")
+        async with small_mesh(1, tmp_path, kept=True) as mesh:
+            (engine,) = mesh.engines
+            assert await engine.replicated.abandon(job.id)
+            await engine.replicated.replication.secured(job.id)
+            trace, end = await engine.services.known_jobs.stored_events(job.id, 0)
+            assert trace.text == "moved" and isinstance(end, events.Cancelled) and end.number > trace.number
+
+    asyncio.run(main())
+
+
 def test_the_next_leader_has_the_lines_of_the_one_before(tmp_path: Path):
-    script = r'Job:Main() { Grid.ForEach(x in ["a,b\nc,2\nTotal,2"]) => Table.Parse(x); Pause(1500); Trace("after"); }'
+    script = r'Job:Main() { Grid.ForEach(x in ["a,b\nc,2\nTotal,2"]) => Table.Parse(x); '
+    script += 'Loop(2) { Trace("tick"); Pause(1500); } }'
 
     async def main() -> None:
         async with small_mesh(2, tmp_path, kept=True) as mesh:
@@ -265,8 +281,8 @@ def test_the_next_leader_has_the_lines_of_the_one_before(tmp_path: Path):
             (taken,) = second.leader_service.jobs
             await until(taken.ended.is_set, "it has ended")
             told = taken.feed.log.after(0)
-            note, trace = (each for each in told if isinstance(each, events.Printed | events.Traced))
-            assert "Total" in note.text and (note.epoch, trace.epoch) == (1, 2)
+            note, *traces = (each for each in told if isinstance(each, events.Printed | events.Traced))
+            assert "Total" in note.text and [each.epoch for each in (note, *traces)] == [1, 1, 2]
             assert [each.number for each in told] == sorted(each.number for each in told)
 
     asyncio.run(main())

@@ -10,7 +10,6 @@ import msgspec
 from meshwit.events import ItemFailed, JobEvent, LanesChanged, Printed, Traced
 from meshwit.outcome import Outcome
 from meshwit.peer.control.api import JobRun, JobsApi
-from meshwit.peer.control.repeated_traces import WithoutRepeats
 
 
 async def job_events(jobs: JobsApi, job: str, after: int | None, search: str = "") -> AsyncIterator[JobEvent]:
@@ -30,7 +29,7 @@ async def job_events(jobs: JobsApi, job: str, after: int | None, search: str = "
         if found is not None and not isinstance(found, LanesChanged):
             queue.put_nowait(found)
 
-    run = await jobs.attach(job, WithoutRepeats(put), after or 0)
+    run = await jobs.attach(job, put, after or 0)
     ending = asyncio.ensure_future(run.outcome())
     ending.add_done_callback(lambda _: queue.put_nowait(None))
     return _until_the_end(run, ending, queue)

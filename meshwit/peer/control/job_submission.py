@@ -16,7 +16,6 @@ from meshwit.lang.program import Program
 from meshwit.peer.control import job_client
 from meshwit.peer.control.client import ControlClient
 from meshwit.peer.control.job_messages import Attach, Plan, Submit
-from meshwit.peer.control.repeated_traces import WithoutRepeats
 from meshwit.peer.control.watched_job import FindClient, WatchedJob
 
 
@@ -51,7 +50,6 @@ def submission(program: Program, job: str, arguments: Sequence[object], codec: C
 
 def start(client: ControlClient, asked: Submit, codec: Codec, onlooker: Onlooker) -> WatchedJob:
     """Submit the job to that peer and follow it wherever it goes. Raises what `start_job` raises."""
-    onlooker = _without_repeats(onlooker)
     started = job_client.start_job(client, asked, codec, onlooker.on_event, onlooker.on_not_done)
     return _followed(started, asked.only, codec, onlooker)
 
@@ -80,12 +78,7 @@ def attach(
     Args:
         after: see `Attach`.
     """
-    onlooker = _without_repeats(onlooker)
     return _followed(_attached(client, Attach(job=job, only=only, after=after), codec, onlooker), only, codec, onlooker)
-
-
-def _without_repeats(onlooker: Onlooker) -> Onlooker:
-    return msgspec.structs.replace(onlooker, on_event=onlooker.on_event and WithoutRepeats(onlooker.on_event))
 
 
 def _attached(client: ControlClient, asked: Attach, codec: Codec, onlooker: Onlooker) -> job_client.RemoteJob:

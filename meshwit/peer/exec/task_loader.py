@@ -201,7 +201,7 @@ class Workshop(Codec):
                 leave_scratch()
                 return inner(*values[:at], context, *values[at:])
 
-        if code.returns is None:
+        if code.returns is None or (context.for_program and activity == "Python.Call"):  # a program takes any value
             return function
         adopt, blobs = self.registry.offer.types[code.returns].adopt, self._blobs
         finished = function
@@ -279,7 +279,7 @@ def load(program: Mapping[str, Any]) -> Callable[[Any], Any]:
             pickles=program.get("pickles", False),
             own=program.get("own", False),
             led_on=program.get("led_on", False),
-            for_program=calling is not None,
+            for_program=calling is not None or program.get("for_program", False),
             cores=program.get("cores", 0),
         )
     function_of = partial(_workshop.function_of, context=context)

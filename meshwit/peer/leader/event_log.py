@@ -6,7 +6,7 @@ kept, and nothing of the activity of worker processes.
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Iterable
 from typing import Final
 
@@ -37,6 +37,14 @@ class EventLog:
         self._news: deque[events.JobEvent] = deque()
         self._news_chars = 0
         self._recorded_bytes = 0
+        self._traced: Counter[tuple[int, str]] = Counter()
+
+    def repeats(self, event: events.JobEvent) -> bool:
+        """True, once for each, for a trace of an earlier leader: the script runs again from its beginning."""
+        if not (self._traced and isinstance(event, events.Traced)) or not self._traced[event.line, event.text]:
+            return False
+        self._traced[event.line, event.text] -= 1
+        return True
 
     def add(self, event: events.JobEvent, epoch: int) -> events.JobEvent:
         """Number an event and keep it."""
@@ -53,7 +61,7 @@ class EventLog:
         return event
 
     def news(self) -> list[bytes]:
-        """The latest events since the last call that no later leader would tell again, encoded, for the records."""
+        """The latest events since the last call that later leaders keep as they are, encoded, for the records."""
         found = [encode_printable(event) for event in self._news]
         self._recorded_bytes += sum(map(len, found))
         self._news.clear()
@@ -65,6 +73,8 @@ class EventLog:
         for event in map(decode_event, earlier):
             if event is not None and _is_for_successors(event):
                 self._keep(event)
+                if isinstance(event, events.Traced):
+                    self._traced[event.line, event.text] += 1
 
     def drop_end(self) -> None:
         """Forget the last event if it says that all is done: more is coming."""
@@ -107,7 +117,7 @@ class EventLog:
 def _is_for_successors(event: events.JobEvent) -> bool:
     if isinstance(event, events.ItemFailed):
         return event.retried
-    return isinstance(event, events.Printed | events.WorkerDied | events.LeaderChanged)
+    return isinstance(event, events.Printed | events.Traced | events.WorkerDied | events.LeaderChanged)
 
 
 def _chars(event: events.JobEvent) -> int:

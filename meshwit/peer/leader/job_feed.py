@@ -46,6 +46,8 @@ class JobFeed:
 
     def tell(self, event: events.JobEvent, epoch: int = 0) -> None:
         """Hand an event to the watchers. One that raises is removed: its fault is not the job's."""
+        if self.log.repeats(event):
+            return
         event = self.log.add(event, epoch)
         match event:
             case events.Progressed():

@@ -9,7 +9,9 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
+
+import msgspec
 
 from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.ids import PeerId
@@ -36,6 +38,7 @@ from meshwit.peer.replication.records import (
     ResultsRecord,
     SleepRecord,
     StepEndRecord,
+    WithEvents,
 )
 
 CHUNK_BYTES_MAX: Final = 4 * 1024 * 1024
@@ -44,8 +47,6 @@ RECENT_BYTES_MAX: Final = 64 * 1024 * 1024
 """Limit for the records that stay in memory after they were written, since standbys are about to need them."""
 _LIST_OF_ONE: Final = b"\x91"
 """In MessagePack; the item follows."""
-LeaderNews: TypeAlias = tuple[bytes, list[bytes]]
-"""Timeline and events of a `ResultsRecord`."""
 
 
 class _Chunk:
@@ -60,8 +61,8 @@ class _Chunk:
         self.buffers: list[Buffer] = []
         self.bytes = 0
 
-    def record(self, news: LeaderNews) -> LogRecord:
-        return LogRecord(ResultsRecord(self.path, self.since, self.parts, *news), self.buffers)
+    def record(self, timeline: bytes) -> LogRecord:
+        return LogRecord(ResultsRecord(self.path, self.since, self.parts, timeline), self.buffers)
 
 
 class RecordBuilder:
@@ -73,7 +74,7 @@ class RecordBuilder:
         recent: the latest closed records, from number `recent_first` on.
         reports: step, peer and number of each `TaskResults` in a closed record, by the record's number.
         intents: effects that wait until their closed record is durable, by the record's number.
-        news: gives what the leader noted since the last call.
+        timeline, events: give what the leader's timeline and event log noted since the last call.
     """
 
     def __init__(self, log: LogId, codec: Codec) -> None:
@@ -83,7 +84,8 @@ class RecordBuilder:
         self.recent_first = 0
         self.reports: dict[int, list[tuple[int, PeerId, int]]] = {}
         self.intents: dict[int, RecordIntent] = {}
-        self.news: Callable[[], LeaderNews] = lambda: (b"", [])
+        self.timeline: Callable[[], bytes] = bytes
+        self.events: Callable[[], list[bytes]] = list
         self._codec = codec
         self._open: list[_Chunk | LogRecord] = []
         self._chunks: dict[Path, int] = {}
@@ -121,7 +123,11 @@ class RecordBuilder:
 
     def close(self) -> list[LogRecord]:
         """Close the new records and return them, to be written."""
-        records = [each.record(self.news()) if isinstance(each, _Chunk) else each for each in self._open]
+        records = [each.record(self.timeline()) if isinstance(each, _Chunk) else each for each in self._open]
+        for place in reversed(range(len(records))):
+            if isinstance(body := records[place].body, WithEvents):
+                records[place] = LogRecord(msgspec.structs.replace(body, events=self.events()), records[place].buffers)
+                break
         for place, reports in self._reports.items():
             self.reports[self.count + place] = reports
         for place, intent in self._intents.items():
@@ -203,9 +209,10 @@ def _as_reported(value: object, report: WorkerReport | None) -> tuple[Content, l
 
 def _size(record: LogRecord) -> int:
     size = 256 + sum(memoryview(each).nbytes for each in record.buffers)
+    if isinstance(record.body, WithEvents):
+        size += sum(map(len, record.body.events))
     if isinstance(record.body, ResultsRecord):
         size += len(record.body.timeline) + sum(len(part.content.header) for part in record.body.parts)
-        size += sum(map(len, record.body.events))
     elif isinstance(record.body, AnswerRecord) and record.body.content is not None:
         size += len(record.body.content.header)
     return size

@@ -63,12 +63,14 @@ class AnswerRecord(msgspec.Struct, frozen=True, array_like=True, tag=2):
 
     Attributes:
         since: count of answers in this log when the wish was made.
+        events: what was printed or traced since the last record that had such; see `leader.event_log`.
     """
 
     path: Path
     since: int
     content: Content | None = None
     failure: Failure | None = None
+    events: list[bytes] = []
 
 
 class ResultsRecord(msgspec.Struct, frozen=True, array_like=True, tag=3):
@@ -76,7 +78,7 @@ class ResultsRecord(msgspec.Struct, frozen=True, array_like=True, tag=3):
 
     Attributes:
         timeline: what the leader's timeline noted since the last such record, see `leader.timeline`.
-        events: what tasks printed in that time, and the like; see `leader.event_log`.
+        events: as of an `AnswerRecord`.
     """
 
     path: Path
@@ -104,11 +106,12 @@ class IntentRecord(msgspec.Struct, frozen=True, array_like=True, tag=5):
 
 
 class SleepRecord(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """Start of a wait that ends `until` seconds after the start of the job."""
+    """Start of a wait that ends `until` seconds after the start of the job; `events` as of an `AnswerRecord`."""
 
     path: Path
     since: int
     until: float
+    events: list[bytes] = []
 
 
 class DecisionRecord(msgspec.Struct, frozen=True, array_like=True, tag=7):
@@ -145,6 +148,7 @@ Body: TypeAlias = (
     | PauseRecord
     | EndRecord
 )
+WithEvents: TypeAlias = AnswerRecord | ResultsRecord | SleepRecord
 
 
 class LogRecord(msgspec.Struct, frozen=True):

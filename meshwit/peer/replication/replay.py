@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, TypeVar
 
@@ -12,7 +11,6 @@ from meshwit.codec import Buffer, Codec
 from meshwit.ids import PeerId
 from meshwit.lang.wishes import Path
 from meshwit.outcome import JobState
-from meshwit.peer.leader.event_log import EVENTS_MAX
 from meshwit.peer.leader.journal import Answer, Journal
 from meshwit.peer.protocol.replication import LogId
 from meshwit.peer.replication.job_store import JobStorage, StoreError
@@ -29,6 +27,7 @@ from meshwit.peer.replication.records import (
     ResultsRecord,
     SleepRecord,
     StepEndRecord,
+    WithEvents,
 )
 
 READ_BYTES_MAX: Final = 32 * 1024 * 1024
@@ -57,8 +56,9 @@ class Replay(msgspec.Struct, frozen=True):
         whole: true if no record of the lineage is missing here.
         end: record of the job's end; None if there is none.
         timeline: news of the timelines of its leaders.
-        events: the latest news of their event logs.
+        events: news of their event logs.
         cancelled: a person has cancelled the job at one of its leaders, be it one whose records do not count.
+        paused_at: leaders whose latest log says that a person has paused it, whether that counts or not.
     """
 
     journal: Journal
@@ -72,6 +72,7 @@ class Replay(msgspec.Struct, frozen=True):
     timeline: list[bytes] = []
     events: Sequence[bytes] = ()
     cancelled: bool = False
+    paused_at: frozenset[PeerId] = frozenset()
 
 
 def replay_of(store: JobStorage, job: str, codec: Codec) -> Replay:
@@ -99,7 +100,7 @@ def _replay_once(store: JobStorage, job: str, codec: Codec) -> Replay:
     elapsed = 0.0
     paused = False
     timeline: list[bytes] = []
-    events: deque[bytes] = deque(maxlen=EVENTS_MAX)
+    events: list[bytes] = []
     for log, first, stop in history.view():
         for record in records_of(store, job, log, first, stop):
             match record.body:
@@ -107,13 +108,14 @@ def _replay_once(store: JobStorage, job: str, codec: Codec) -> Replay:
                     sleeps[path] = until
                 case AnswerRecord(path=path):
                     elapsed = max(elapsed, sleeps.pop(path, 0.0))
-                case ResultsRecord(timeline=news):
-                    timeline += [news] if news else []
-                    events += record.body.events
+                case ResultsRecord(timeline=news) if news:
+                    timeline.append(news)
                 case PauseRecord():
                     paused = record.body.paused
                 case EndRecord():
                     end = record.body
+            if isinstance(record.body, WithEvents):
+                events += record.body.events
             _add_to_journal(journal, record, codec)
     for log, number in history.extras():
         for record in records_of(store, job, log, number, number + 1):
@@ -125,7 +127,10 @@ def _replay_once(store: JobStorage, job: str, codec: Codec) -> Replay:
                     answers.append((path, _decode_answer(record.body, record.buffers, codec)))
     whole = not history.lacking()
     cancelled = any(_is_cancelled(store, job, log, history.count(log)) for log in history.ended_logs())
-    return Replay(journal, results, answers, elapsed, history.limits(), paused, whole, end, timeline, events, cancelled)
+    return Replay(
+        journal, results, answers, elapsed, history.limits(), paused, whole, end, timeline, events, cancelled,
+        history.paused_at(),
+    )  # fmt: skip
 
 
 def _is_cancelled(store: JobStorage, job: str, log: LogId, count: int) -> bool:

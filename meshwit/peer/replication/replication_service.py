@@ -41,7 +41,7 @@ from meshwit.peer.replication.log_recorder import LeaderLog, LogRecorder
 from meshwit.peer.replication.log_shipper import LogShipper
 from meshwit.peer.replication.past_jobs import PastJobs
 from meshwit.peer.replication.record_batches import ends_paused, records_of
-from meshwit.peer.replication.record_builder import LeaderNews, RecordBuilder
+from meshwit.peer.replication.record_builder import RecordBuilder
 from meshwit.peer.replication.records import DecisionRecord, EndRecord, JobSpec, LogRecord, PauseRecord, StartRecord
 from meshwit.peer.replication.remembered_jobs import RememberedJobs
 from meshwit.peer.replication.replay import Replay
@@ -180,10 +180,10 @@ class ReplicationService:
         """A future that ends when all records of a job so far are durable, or cannot be made so."""
         return self._recorder.secured(job)
 
-    def follow_news(self, job: str, news: Callable[[], LeaderNews]) -> None:
-        """Record what a job's leader notes for people with the results."""
-        if job in self._recorder.logs:
-            self._recorder.logs[job].writer.news = news
+    def follow_news(self, job: str, timeline: Callable[[], bytes], events: Callable[[], list[bytes]]) -> None:
+        """Record what a job's leader notes for people."""
+        if (log := self._recorder.logs.get(job)) is not None:
+            log.writer.timeline, log.writer.events = timeline, events
 
     def nothing_new(self, job: str, step: int, peer: PeerId, number: int) -> None:
         """Confirm a report that brought nothing to record: its worker need not keep it."""

@@ -31,6 +31,7 @@ from meshwit.peer.replication.records import (
     Body,
     EndRecord,
     IntentRecord,
+    PauseRecord,
     ResultsRecord,
     SleepRecord,
     StartRecord,
@@ -50,16 +51,17 @@ class _Log:
         since: for each record, the count of answers in the log when its wish was made; -1 if it belongs to no wish.
         answers: numbers of the records that are answers, ascending.
         ended: true if the log has the job's outcome.
+        paused: true if its last pause was not ended.
     """
 
-    __slots__ = ("answers", "basis", "ended", "since", "term")
+    __slots__ = ("answers", "basis", "ended", "paused", "since", "term")
 
     def __init__(self, term: Term, basis: Versions) -> None:
         self.term = term
         self.basis = basis
         self.since: list[int] = []
         self.answers: list[int] = []
-        self.ended = False
+        self.ended = self.paused = False
 
     def answered(self, stop: int) -> int:
         """Count of answers among the records before `stop`."""
@@ -75,11 +77,15 @@ class _Log:
                 since = _NEVER
         self.since.append(since if 0 <= since <= len(self.answers) else _NEVER)
         self.ended |= isinstance(body, EndRecord)
+        if isinstance(body, PauseRecord):
+            self.paused = body.paused
         if isinstance(body, AnswerRecord | StepEndRecord):
             self.answers.append(len(self.since) - 1)
 
     def extend(self, other: _Log) -> None:
         have = len(self.since)
+        if len(other.since) > have:
+            self.paused = other.paused
         self.answers += other.answers[other.answered(have) :]
         self.since += other.since[have:]
         self.ended |= other.ended
@@ -135,6 +141,11 @@ class History:
     def ended_logs(self) -> list[LogId]:
         """Logs that have an outcome, also overruled ones."""
         return [log for log, held in self._logs.items() if held.ended]
+
+    def paused_at(self) -> frozenset[PeerId]:
+        """Leaders whose latest log ends in a pause."""
+        latest = {leader: held.paused for (_, leader), held in sorted(self._logs.items(), key=lambda each: each[0])}
+        return frozenset(leader for leader, paused in latest.items() if paused)
 
     def count(self, log: LogId) -> int:
         """Count of records held of a log."""

@@ -107,6 +107,7 @@ class TaskPrograms:
             "functions": None if any_function else self._functions,
             "pickles": any_function or self._pickles,
             "own": own or same_person,
+            "for_program": opened.any_function,
             "led_on": opened.epoch > 1 and not opened.failed_before,
         }
 

@@ -1,0 +1,57 @@
+"""Calls of functions by name, with plain values: the form in which devices of other people can help.
+
+A program must not notice that form. So its arrays are its own, and a call whose result is no plain value is made again
+as a pickled one, on the devices of the program's person.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from concurrent.futures import CancelledError, Future
+from typing import Any
+
+from meshwit.bench.allowed_functions import capabilities_for
+from meshwit.client.import_names import import_name
+from meshwit.client.streams import Entry
+from meshwit.peer.control.client import ControlClient
+
+
+class SharedFunctions:
+    """The functions that other devices run by their names.
+
+    Attributes:
+        need_pickle: names of those that have returned a value that is not plain.
+    """
+
+    def __init__(self) -> None:
+        self.need_pickle: set[str] = set()
+        self._allowed: set[str] | None = None
+        """Capabilities of other devices; None until they are needed."""
+
+    def module_of(self, function: Callable[..., Any], peer: ControlClient) -> str:
+        """The module of such a function; empty for any other."""
+        if self._allowed is None:
+            others = [each.capabilities for each in peer.peers() if not each.me]
+            self._allowed = {name for each in others for name, value in each.items() if value is True}
+        try:
+            name = import_name(function) if self._allowed else ""
+        except TypeError:
+            return ""
+        module = "" if name in self.need_pickle else name.partition(":")[0]
+        return module if any(each in self._allowed for each in capabilities_for(module)) else ""
+
+
+def again(entry: Entry, call: Callable[[], Future[Any]]) -> None:
+    """Give the future of an entry the outcome of another call."""
+
+    def settle(done: Future[Any]) -> None:
+        error = CancelledError() if done.cancelled() else done.exception()
+        if error is None:
+            entry.future.set_result(done.result())
+        else:
+            entry.future.set_exception(error)
+
+    try:
+        call().add_done_callback(settle)
+    except Exception as reason:  # of pickling, or of a peer that is gone
+        entry.future.set_exception(reason)
