@@ -159,7 +159,7 @@ class DirectCalls:
             if answer is not None and call is not None:
                 outcome, printed = pickle.loads(answer)
                 if printed:
-                    task_output.show(printed, None, "")
+                    task_output.show(printed, None, self._lent.device if self._lent is not None else "")
                 self._stream.settled(call, outcome)
                 self._served += 1
             if is_over:

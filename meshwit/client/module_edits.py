@@ -22,7 +22,7 @@ from typing import Final, NamedTuple
 
 import psutil
 
-from meshwit.peer.exec.loaded_code import is_compiled
+from meshwit.peer.exec.loaded_code import code_object, is_compiled
 
 ENTRIES_MAX: Final = 2_000
 """Of one package or of the program's folder, which may hold data too; further ones are not looked at."""
@@ -88,6 +88,8 @@ class ModuleEdits:
             kept = ModuleCode(name, spec, state, source)
         elif kept is None or kept.spec is not spec:
             compiled = _compiled_before_edit(file)
+            if compiled and _has_other_functions(module, compiled):  # the import could not write it
+                compiled = b""
             kept = ModuleCode(name, spec, None if compiled else state, compiled or source)
             if not compiled and state[1] > _STARTED_NS and _has_other_functions(module, source):
                 _log.warning("%s has changed: tasks run its new code, the program its old until it reloads it", file)
@@ -127,15 +129,14 @@ def _compiled_before_edit(file: str) -> bytes:
     return b""
 
 
-def _has_other_functions(module: ModuleType, source: bytes) -> bool:
-    """True if a function of a module is not the one that its source gives. Without a compiled file only that shows an
-    edit before the first call."""
+def _has_other_functions(module: ModuleType, code: bytes) -> bool:
+    """True if a function of a module is not the one that this source or compiled file gives."""
     try:
-        whole = compile(source, str(module.__file__), "exec", dont_inherit=True)
-    except (SyntaxError, ValueError):
+        whole = code_object(code, str(module.__file__))
+    except (SyntaxError, ValueError, EOFError):
         return True
     codes = (each.__code__ for each in vars(module).values() if type(each) is FunctionType)
-    own = (each for each in codes if each.co_filename == whole.co_filename and each.co_qualname.isidentifier())
+    own = (each for each in codes if each.co_filename == module.__file__ and each.co_qualname.isidentifier())
     written = {each for each in whole.co_consts if isinstance(each, CodeType)}
     names = {each.co_name for each in written}  # a reload leaves functions that the file has no more
     return any(each not in written and each.co_name in names for each in own)

@@ -53,7 +53,7 @@ def open_stream(client: ControlClient, asked: OpenStream, codec: Codec) -> Strea
         if not isinstance(answer, Accepted):
             raise job_client.refused(answer)
         stream = RemoteStream(connection, codec, answer.slots, answer.bytes_max)
-        stream.takes_blobs = answer.takes_blobs
+        stream.takes_blobs, stream.device = answer.takes_blobs, answer.device
         return stream
     except BaseException:
         connection.close()

@@ -81,6 +81,8 @@ class Stream(abc.ABC):
         """Makes the exception of a future whose task failed without one."""
         self.instead: Callable[[Entry], None] | None = None
         """Settles a call in another way whose result cannot cross."""
+        self.device = ""
+        """Name of this device in the marks of printed lines; empty if it is alone."""
         self.hint = ""
         """Advice that is added to the error if the stream ends without all outcomes."""
         self.takes_blobs = True

@@ -61,7 +61,7 @@ def show(text: str, place: int | None, peer: str) -> None:
     Args:
         text: that the task printed.
         place: of its item in its `map`; None for a single call.
-        peer: name of the device; empty for this one.
+        peer: name of the device; empty if there is no other.
     """
     if place is None and (lines := _OF_GROUP.findall(text)):
         for item, some in groupby(lines, key=lambda line: line[0]):

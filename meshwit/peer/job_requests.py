@@ -165,18 +165,18 @@ class JobRequests:
             calling=asked.calling,
         )
         assert isinstance(job.leader, StreamLeader)
-        here = self.engine.leader_service.name
+        stream = LedStream(self.engine.leader_service, job, job.leader)
 
         def tell(event: JobEvent) -> None:
-            if isinstance(event, Printed):
-                on_event(msgspec.structs.replace(event, peer="" if event.peer == here else event.peer))
-            elif isinstance(event, PeersLeftOut):
+            if isinstance(event, Printed) and event.peer == self.engine.leader_service.name:
+                on_event(msgspec.structs.replace(event, peer=stream.device))
+            elif isinstance(event, Printed | PeersLeftOut):
                 on_event(event)
 
         if asked.calling is not None:
             job.feed.watch(tell, after=0)  # the first ones came as it started
             self.known_jobs.programs.opened(job)
-        return LedStream(self.engine.leader_service, job, job.leader)
+        return stream
 
     async def check(self, asked: TypedScript) -> CheckedScript:
         """The faults of a script, its jobs and their parameters."""

@@ -24,6 +24,11 @@ class LedStream:
         """Slots of all peers that work for the stream."""
         return self._leader.slots
 
+    @property
+    def device(self) -> str:
+        """Name of this device in the marks of printed lines; empty if it is alone."""
+        return self._leader_service.name if len(self._leader_service.workers) > 1 else ""
+
     def append(self, items: list[Any]) -> None:
         """Add items to the stream."""
         self._leader_service.append(self._job, items)

@@ -457,7 +457,7 @@ print("ended")
 """
 PRINTED = [
     "['d0', 'd1']", "True", "[0, 5, 10, 15, 20, 25]", "[0, -1, -2, -3, -4, -5]", "[0, 2, 4, 6]\nTrue", "True",
-    "[1 2 3 4 5]", "[0] says 7\n[None]", "ValueError(1) raise ValueError(x)", "stays here", "ended",
+    "[1 2 3 4 5]", "[0 at d0] says 7\n[None]", "ValueError(1) raise ValueError(x)", "stays here", "ended",
 ]  # fmt: skip
 
 
@@ -473,7 +473,7 @@ NotebookClient(notebook, timeout=60, kernel_name="python3").execute()
 print(json.dumps(["".join(one.get("text", "") for one in cell.outputs).strip() for cell in notebook.cells]))
 """)
     (line,), _ = printed(three[0], program, "notebook.py")
-    assert [re.sub(r"\n+", "\n", each).replace("[0 at d1]", "[0]") for each in json.loads(line)] == PRINTED
+    assert [re.sub(r"\n+", "\n", each).replace("at d1]", "at d0]") for each in json.loads(line)] == PRINTED
 
 
 def test_a_file_that_stays_in_the_temporary_folder_of_another_device_is_named(three, program):

@@ -233,6 +233,10 @@ class StreamRun(Protocol):
     def slots(self) -> int:
         """Number of its tasks that may run at the same time."""
 
+    @property
+    def device(self) -> str:
+        """Name of this device in the marks of printed lines; empty if it is alone."""
+
     def append(self, items: list[Any]) -> None:
         """Add items; their numbers continue those before."""
 

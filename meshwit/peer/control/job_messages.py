@@ -150,7 +150,7 @@ ToPeer: TypeAlias = Submit | Attach | Plan | Pause | Resume | Cancel | OpenStrea
 class Accepted(msgspec.Struct, frozen=True, tag="accepted"):
     """The job is led. For a stream, `slots` is the number of its tasks that may run at the same time. `script` answers
     `Attach`, `outline` an unchecked `Submit`. `takes_blobs`: large buffers of pickled calls may be blobs.
-    `bytes_max`: for the items of a stream without an outcome."""
+    `bytes_max`: for the items of a stream without an outcome. `device`: see `StreamRun`."""
 
     job_id: str
     slots: int = 0
@@ -158,6 +158,7 @@ class Accepted(msgspec.Struct, frozen=True, tag="accepted"):
     takes_blobs: bool = False
     outline: JobOutline | None = None
     bytes_max: int = UNACKNOWLEDGED_BYTES_MAX
+    device: str = ""
 
 
 class NotDone(msgspec.Struct, frozen=True, tag="not_done"):

@@ -77,7 +77,7 @@ async def serve_stream(
     """Serve the stream to its end. Raises what `receive` and `send` raise, and StreamMisused."""
     held: dict[int, int] = {}
     bytes_max = max(UNACKNOWLEDGED_BYTES_MAX, int(MEMORY_SHARE_MAX * usable_memory_bytes()))
-    accepted = Accepted(stream.id, stream.slots, takes_blobs=True, bytes_max=bytes_max)
+    accepted = Accepted(stream.id, stream.slots, takes_blobs=True, bytes_max=bytes_max, device=stream.device)
     reading = asyncio.create_task(_read(stream, held, bytes_max, codec, receive))
     telling = asyncio.create_task(_tell(stream, accepted, outcomes, held, codec, send))
     try:

@@ -21,6 +21,13 @@ def is_compiled(code: bytes) -> bool:
     return code.startswith(importlib.util.MAGIC_NUMBER)
 
 
+def code_object(code: bytes, file: str) -> CodeType:
+    """The code of a module from either. Raises SyntaxError, ValueError and EOFError."""
+    if is_compiled(code):
+        return cast(CodeType, marshal.loads(code[_HEADER_BYTES:]))
+    return compile(code, file, "exec", dont_inherit=True)
+
+
 class LoadedCode(importlib.abc.MetaPathFinder):
     """Finds nothing itself, and replaces the code of files that have changed."""
 
@@ -40,11 +47,5 @@ class LoadedCode(importlib.abc.MetaPathFinder):
         spec = found_after(self, name, path, target)
         loader = None if spec is None else spec.loader
         if type(loader) is SourceFileLoader and loader.get_data(loader.path) != code:
-            loader.get_code = lambda fullname: _compiled(code, loader)  # type: ignore[method-assign]
+            loader.get_code = lambda fullname: code_object(code, loader.path)  # type: ignore[method-assign]
         return spec
-
-
-def _compiled(code: bytes, loader: SourceFileLoader) -> CodeType:
-    if is_compiled(code):
-        return cast(CodeType, marshal.loads(code[_HEADER_BYTES:]))
-    return loader.source_to_code(code, loader.path)
