@@ -46,9 +46,10 @@ class JobIncidents:
 
     def note(self, event: events.JobEvent) -> None:
         """Take the next event."""
-        match event:
-            case events.JobStarted() | events.StepStarted():  # lines of earlier leaders may come before
+        match event:  # lines and retries of earlier leaders may come first: they do not show since when it is followed
+            case events.JobStarted() | events.StepStarted() | events.ItemFailed(retried=False):
                 self._epoch = self._epoch or event.epoch
+        match event:
             case events.ItemFailed(failure=failure, retried=True):
                 count, _ = self.retried.get(failure.peer, (0, ""))
                 self.retried[failure.peer] = count + 1, failure.message

@@ -38,7 +38,7 @@ def test_only_devices_with_a_fitting_blender_render(tmp_path: Path) -> None:
         said = made[0].run("render", str(blend))
         assert said.returncode == 0, said.stderr
         frames = [blend.parent / "out" / name for name in ("0001.png", "0002.png")]
-        assert said.stdout.split() == [str(each) for each in frames]
+        assert sorted(said.stdout.split()) == [str(each) for each in frames], "each as it is finished"
         assert {each for _, each in Image.open(frames[0]).convert("RGB").getcolors()} == {
             COLOURS["red"],
             COLOURS["green"],

@@ -58,7 +58,7 @@ class Replay(msgspec.Struct, frozen=True):
         timeline: news of the timelines of its leaders.
         events: news of their event logs.
         cancelled: a person has cancelled the job at one of its leaders, be it one whose records do not count.
-        paused_at: leaders whose latest log says that a person has paused it, whether that counts or not.
+        paused_at: leaders at which a person has paused it, unknown to those that led it on.
     """
 
     journal: Journal

@@ -51,7 +51,7 @@ class _Log:
         since: for each record, the count of answers in the log when its wish was made; -1 if it belongs to no wish.
         answers: numbers of the records that are answers, ascending.
         ended: true if the log has the job's outcome.
-        paused: true if its last pause was not ended.
+        paused: number of its last pause; -1 if there is none, or it was ended.
     """
 
     __slots__ = ("answers", "basis", "ended", "paused", "since", "term")
@@ -61,7 +61,8 @@ class _Log:
         self.basis = basis
         self.since: list[int] = []
         self.answers: list[int] = []
-        self.ended = self.paused = False
+        self.ended = False
+        self.paused = _NEVER
 
     def answered(self, stop: int) -> int:
         """Count of answers among the records before `stop`."""
@@ -78,7 +79,7 @@ class _Log:
         self.since.append(since if 0 <= since <= len(self.answers) else _NEVER)
         self.ended |= isinstance(body, EndRecord)
         if isinstance(body, PauseRecord):
-            self.paused = body.paused
+            self.paused = len(self.since) - 1 if body.paused else _NEVER
         if isinstance(body, AnswerRecord | StepEndRecord):
             self.answers.append(len(self.since) - 1)
 
@@ -143,9 +144,9 @@ class History:
         return [log for log, held in self._logs.items() if held.ended]
 
     def paused_at(self) -> frozenset[PeerId]:
-        """Leaders whose latest log ends in a pause."""
-        latest = {leader: held.paused for (_, leader), held in sorted(self._logs.items(), key=lambda each: each[0])}
-        return frozenset(leader for leader, paused in latest.items() if paused)
+        """Leaders whose latest log ends in a pause that later leaders did not know of."""
+        cuts, latest = dict(self.lineage()), {log[1]: log for log in sorted(self._logs)}
+        return frozenset(leader for leader, log in latest.items() if self._logs[log].paused >= cuts.get(log, 0))
 
     def count(self, log: LogId) -> int:
         """Count of records held of a log."""
