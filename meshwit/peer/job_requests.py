@@ -269,8 +269,12 @@ class JobRequests:
         PeerError."""
         if self.engine.replicated is None:
             raise PeerError("this peer stores no jobs")
+        replication = self.engine.replicated.replication
         try:
-            _, _, replay = await self.engine.replicated.replication.replay(job)
+            _, _, replay = await replication.replay(job)
+            if replay.paused and self.known_jobs.is_held(job):  # the holder's records tell whether it knew that
+                await replication.gather(job)
+                _, _, replay = await replication.replay(job)
         except (StoreError, LookupError, CodecError) as reason:
             raise PeerError(str(reason)) from None
         if self.engine.me in replay.paused_at:  # others may have gone on without knowing that

@@ -153,13 +153,11 @@ class ReplicationService:
 
     def is_over(self, job: str) -> bool:
         """True if a job is known to have its outcome; a held job has none."""
-        tracked = self.core.jobs.get(job)
-        return tracked is not None and tracked.is_over
+        return (tracked := self.core.jobs.get(job)) is not None and tracked.is_over
 
     def term(self, job: str) -> Term | None:
         """The highest known term of a job."""
-        tracked = self.core.jobs.get(job)
-        return tracked.term if tracked is not None else None
+        return None if (tracked := self.core.jobs.get(job)) is None else tracked.term
 
     def begin(self, spec: JobSpec, arguments: Sequence[Buffer], roots: Sequence[str]) -> Term:
         """Replicate a new job that this peer leads."""
@@ -223,10 +221,7 @@ class ReplicationService:
         if not to_end:
             await self._handler.prepare(spec)
             self._handler.check_leadable(spec)
-        others = [peer for peer in self._linked() if peer != self.me]
-        self._perform(self.core.gather(job))
-        if others:
-            await asyncio.sleep(GATHER_S)
+        await self.gather(job)
         if job in self._recorder.logs or self.core.jobs.is_led(job):
             return False
         tracked = self.core.jobs.get(job)
@@ -253,6 +248,12 @@ class ReplicationService:
         self._perform(self.core.resume(job, replay.elapsed, spec.standbys, self._loop.time()))
         self._recorder.add(job, [PauseRecord(False), *decided])  # a person who resumes a paused job wants it to run
         return True
+
+    async def gather(self, job: str) -> None:
+        """Get the records that other peers have of a job without a leader."""
+        self._perform(self.core.gather(job))
+        if any(peer != self.me for peer in self._linked()):
+            await asyncio.sleep(GATHER_S)
 
     async def replay(self, job: str) -> tuple[JobSpec, Sequence[Buffer], Replay]:
         """All that is stored of a job. Raises LookupError, StoreError and CodecError."""
