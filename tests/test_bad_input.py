@@ -61,8 +61,11 @@ def step(activity: str, options: str = "", *, type: str = "IntCollection") -> st
 """
 
 
-def failure_of(outcome: meshwit.Outcome, *, item: int | None = 3, line: int = 4):
-    """The failure, which names line and item; what was done before is still there."""
+def failure_of(outcome: meshwit.Outcome, *, item: int | None = 3, line: int = 4, number_of=lambda value: value):
+    """The failure, which names line and item; what was done before is still there.
+
+    `number_of` tells from a result which item it was made of.
+    """
     assert outcome.state == "failed"
     error = outcome.error
     assert error is not None
@@ -72,7 +75,7 @@ def failure_of(outcome: meshwit.Outcome, *, item: int | None = 3, line: int = 4)
         assert outcome.variables == {"before": [2, 4], "ys": None}
         assert f"item {item}" in str(error)
     for done in outcome.partial.values():
-        assert all(value == number for number, value in done.items())
+        assert all(number_of(value) == number for number, value in done.items())
         assert item not in done
     return error.failure
 
@@ -202,10 +205,11 @@ def test_an_unreadable_image_is_named(session, root):
 def test_one_unreadable_image_among_many(session, root):
     pictures = pytest.importorskip("PIL.Image")
     for number in range(1, 6):
-        pictures.new("RGB", (4, 4)).save(root / f"{number}.png")
+        pictures.new("RGB", (4, 4), (number, 0, 0)).save(root / f"{number}.png")
     (root / "0.png").write_bytes(b"no picture")
-    failure = failure_of(run(session, step('Image.Open(x + ".png")', type="ImageCollection")), item=0)
-    assert failure.message
+    numbers = {(root / f"{number}.png").read_bytes(): number for number in range(6)}
+    outcome = run(session, step('Image.Open(x + ".png")', type="ImageCollection"))
+    assert "0.png" in failure_of(outcome, item=0, number_of=lambda picture: numbers[picture.read()]).message
 
 
 @pytest.mark.parametrize("call", ['String:s = Files.WriteText("big.txt", t);', "Blob:b = Blob(t);"])
