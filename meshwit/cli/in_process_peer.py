@@ -177,7 +177,7 @@ class InProcessPeer:
         if self._stopping:
             raise UpError("it was stopped while it started")
         # Not `open`: a peer that lives for one command should not admit anybody to the mesh.
-        peer: MeshPeer = node.MeshPeer(UpOptions(), NobodyAsks(), profile=self.folder.name)
+        peer: MeshPeer = node.MeshPeer(UpOptions(for_command=True), NobodyAsks(), profile=self.folder.name)
         up = asyncio.Event()
         self._run = asyncio.create_task(peer.run(lambda _: up.set()))
         self._peer = peer

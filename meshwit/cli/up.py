@@ -23,6 +23,7 @@ from meshwit.cli.up_join import PlainPrompt, TerminalPrompt
 from meshwit.cli.up_options import PORT_MAX, read_functions, read_host, read_properties
 from meshwit.cli.up_run import run_peer
 from meshwit.cli.up_screens import JsonScreen, LiveScreen, PlainScreen, Screen
+from meshwit.cli.up_waiting import wait_for_commands
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.client import RunningPeer, find_all
 from meshwit.peer.control.options import JoinPrompt, MakePeer, UpOptions
@@ -131,9 +132,11 @@ def up(
             mine=mine,
             port=port,
         )
+        if background and (plain or log):
+            raise CommandError("--background always writes a log: leave out --plain and --log")
+        if not (child or _is_another(options, find_all(home)[0])):
+            wait_for_commands(home)
         if background:
-            if plain or log:
-                raise CommandError("--background always writes a log: leave out --plain and --log")
             _warn_of_others(options)
             started = start_in_background(options, asks=_is_answered(as_json=as_json))
             _show_started(started, options, as_json=as_json)
@@ -181,8 +184,7 @@ def _warn_of_others(options: UpOptions) -> None:
     if running:
         names = ", ".join(shown(one.mesh.me.name) for one in running)
         verb = "run" if len(running) > 1 else "runs"
-        is_new = options.port or options.new or options.name not in ("", *(one.mesh.me.name for one in running))
-        if not is_new and sys.stdin.isatty() and sys.stderr.isatty():
+        if not _is_another(options, running) and sys.stdin.isatty() and sys.stderr.isatty():
             raise CommandError(
                 f"{names} {verb} on this device already",
                 "to see it: meshwit peers; to start it with other options: meshwit down first\n"
@@ -190,6 +192,11 @@ def _warn_of_others(options: UpOptions) -> None:
             )
         print(f"{names} {verb} on this device already: see `meshwit peers`, `meshwit down`", file=sys.stderr)
         print("starting another peer beside it", file=sys.stderr)
+
+
+def _is_another(options: UpOptions, running: list[RunningPeer]) -> bool:
+    """True if the options ask for a peer beside those that run."""
+    return bool(options.port or options.new or options.name not in ("", *(one.mesh.me.name for one in running)))
 
 
 def _show_started(started: BackgroundPeer, options: UpOptions, *, as_json: bool) -> None:

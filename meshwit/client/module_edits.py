@@ -26,6 +26,8 @@ from meshwit.peer.exec.loaded_code import code_object, is_compiled
 
 ENTRIES_MAX: Final = 2_000
 """Of one package or of the program's folder, which may hold data too; further ones are not looked at."""
+GONE: Final = (0, 0)
+"""State of a file that does not exist."""
 AUTORELOAD: Final = "IPython.extensions.autoreload"
 _STARTED_NS: Final = int(psutil.Process().create_time() - 1) * 10**9
 _log = logging.getLogger("meshwit")
@@ -66,7 +68,7 @@ class ModuleEdits:
             return self._version
 
     def code(self, loaded: Mapping[str, ModuleType]) -> tuple[list[ModuleCode], list[ModuleCode]]:
-        """The code of the modules whose files still hold it, and of those that were edited since."""
+        """The code of the modules whose files still hold it, and of those that were edited or removed since."""
         same: list[ModuleCode] = []
         edited: list[ModuleCode] = []
         with self._lock:
@@ -83,6 +85,8 @@ class ModuleEdits:
         kept, state = self._kept.get(name), file_state(file)
         if kept is not None and kept.spec is spec and kept.state == state:
             return kept, True
+        if state == GONE:
+            return self._code_of_removed(name, module), False
         source = Path(file).read_bytes()
         if AUTORELOAD in sys.modules:  # it changes modules in place as soon as their files change
             kept = ModuleCode(name, spec, state, source)
@@ -100,6 +104,16 @@ class ModuleEdits:
             self._told.add((name, kept.code))
             _log.warning("%s has changed: the program and its tasks run its old code until it is reloaded", file)
         return kept, kept.state == state
+
+    def _code_of_removed(self, name: str, module: ModuleType) -> ModuleCode:
+        """Raises OSError if neither its code was kept nor a compiled file is left."""
+        kept = self._kept.get(name)
+        if kept is None or kept.spec is not module.__spec__:
+            compiled = Path(importlib.util.cache_from_source(str(module.__file__))).read_bytes()
+            if not is_compiled(compiled) or _has_other_functions(module, compiled):
+                raise FileNotFoundError(module.__file__)
+            kept = self._kept[name] = ModuleCode(name, module.__spec__, None, compiled)
+        return kept
 
 
 def tell_of_old_names(loaded: Mapping[str, ModuleType]) -> None:
@@ -165,8 +179,8 @@ def _entries(folder: str, *, deep: bool) -> Iterator[os.DirEntry[str]]:
 
 
 def file_state(file: str) -> tuple[int, int]:
-    """Size and time of the last change; zeros if the file is gone."""
+    """Size and time of the last change; `GONE` if there is no such file."""
     with contextlib.suppress(OSError):
         state = os.stat(file)
         return state.st_size, state.st_mtime_ns
-    return 0, 0
+    return GONE

@@ -17,6 +17,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from meshwit.client.module_edits import file_state
 from meshwit.client.program_state import edited_modules, is_own_file, own_modules
 from meshwit.peer.exec.loaded_code import is_compiled
 
@@ -37,17 +38,14 @@ class ModuleArchive:
 
     def current(self) -> bytes:
         """The loaded code, and other files as they are now; empty if the program has no modules of its own."""
-        found: dict[str, tuple[Path, int, int]] = {}
-        for name, file in sorted(_own_files().items()):
-            with contextlib.suppress(OSError):
-                state = file.stat()
-                found[name] = file, state.st_size, state.st_mtime_ns
+        files = dict(sorted(_own_files().items()))
         loaded = own_modules()
         edited = {loaded[name]: code for name, code in edited_modules().items() if name in loaded}
+        made_of = files, [file_state(str(file)) for file in files.values()], edited
         with self._lock:
-            if (found, edited) != self._made_of:
-                self._data = _packed({name: file for name, (file, _, _) in found.items()}, edited) if found else b""
-                self._made_of = found, edited
+            if made_of != self._made_of:
+                self._data = _packed(files, edited) if files else b""
+                self._made_of = made_of
             return self._data
 
 

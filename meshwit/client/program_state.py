@@ -19,7 +19,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Final
 
-from meshwit.client.module_edits import AUTORELOAD, ModuleEdits, file_state, tell_of_old_names
+from meshwit.client.module_edits import AUTORELOAD, GONE, ModuleEdits, file_state, tell_of_old_names
 from meshwit.client.module_settings import SETTINGS
 from meshwit.client.process_settings import PROCESS_SETTINGS
 from meshwit.client.watched_names import WatchedNames
@@ -157,12 +157,15 @@ def current_program(
     path += sorted({_folder_of(module) for name, module in _code.modules().items() if "." not in name} - set(path))
     _, settings, values = SETTINGS.current(_code.modules())
     _, calls, resets = PROCESS_SETTINGS.current()
-    same, edited = _edits.code(_code.modules())
+    loaded = _code.modules()
+    same, edited = _edits.code(loaded)
+    files = {each.name: str(loaded[each.name].__file__) for each in edited}
+    removed = {name: file for name, file in files.items() if file_state(file) == GONE}
     is_small = sum(len(each.code) for each in same) <= SOURCE_BYTES_MAX
     sources = {each.name: each.code for each in [*(same if is_small else ()), *edited]}
     return CallingProgram(
         tenant, folder, path, dict(os.environ), prepared, list(modules), dict(packages or {}), settings,
-        calls, _name(), values, owner, resets=resets, tasks_max=tasks_max, sources=sources,
+        calls, _name(), values, owner, resets=resets, tasks_max=tasks_max, sources=sources, removed=removed,
     )  # fmt: skip
 
 
@@ -184,7 +187,7 @@ def program_for(activity: str) -> CallingProgram | None:
 
 
 def edited_modules() -> dict[str, bytes]:
-    """The code that the program has loaded from files which were edited since, by the name of the module."""
+    """The code that the program has loaded from files which were edited or removed since, by the name of the module."""
     return {each.name: each.code for each in _edits.code(_code.modules())[1]}
 
 

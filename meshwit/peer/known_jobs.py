@@ -21,6 +21,7 @@ from meshwit.peer.job_pictures import JobPictures
 from meshwit.peer.leader.event_log import EventLog
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.leader_service import LeaderService
+from meshwit.peer.leader.recorded_events import recorded_events
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.program_runs import ProgramRuns
 from meshwit.peer.protocol.event_encoding import decode_event
@@ -231,7 +232,7 @@ class KnownJobs:
         if replay.end is None or replay.end.state is not JobState.CANCELLED or term is None:
             return []
         log = EventLog()
-        await asyncio.to_thread(log.resume, replay.events)
+        await asyncio.to_thread(lambda: log.resume(recorded_events(replay.events)))
         log.add(Cancelled(at=replay.end.ended_at - spec.started_at), term.epoch)
         return log.lasting()
 

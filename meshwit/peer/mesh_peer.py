@@ -134,7 +134,7 @@ class MeshPeer:
                 self._merge,
             ) as parts:
                 self._parts = parts
-                if self._profile is None:  # else it runs for one command
+                if not self._options.for_command:
                     parts.spawn(self._interrupted_jobs(parts, profile.folder).run())
                     parts.spawn(self._follow_installs(parts))
                 if not self._is_ready:

@@ -191,7 +191,7 @@ class ReplicatedJobs:
         running.submitter = spec.submitter
         running.epoch, running.rank = term.epoch, term.rank
         assert leader.timeline is not None
-        self.replication.follow_news(spec.id, leader.timeline.news, running.feed.log.news)
+        self.replication.follow_news(spec.id, leader.timeline.news, running.feed.recorded.news)
         return running
 
     async def resume(self, job: str, again: bool | None, items: Collection[int] | None = None) -> None:
@@ -260,7 +260,7 @@ class ReplicatedJobs:
         _log.info("leads the job %s on, %s of %s", spec.id, spec.name, spec.submitter_name)
         roots = tuple(Path(root) for root in taken.roots)
         running = self._add_job(spec, leader, roots, taken.term)
-        running.feed.log.resume(taken.replay.events)
+        running.feed.resume(taken.replay.events)
         kept = self._resumer.take_kept(spec.id, taken.term)
         leader.keep(kept)
         running.failed_before = kept.failed

@@ -149,7 +149,7 @@ async def running_parts(
             f"this peer started{', after it had ended without notice, as in a power cut' if cut_off else ''}",
             time.strftime("%H:%M"),
         )
-        control = ControlServer(api, profile.folder, jobs=jobs)
+        control = ControlServer(api, profile.folder, jobs=jobs, for_command=options.for_command)
         await control.start()
         stack.push_async_callback(control.close)
         yield parts

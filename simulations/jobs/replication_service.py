@@ -9,8 +9,10 @@ from typing import Any, Final
 
 from meshwit.codec import Buffer
 from meshwit.ids import PeerId
-from meshwit.peer.protocol.replication import LogId, StandbyRefusal, StandbyRequest
+from meshwit.peer.protocol.replication import LogId, StandbyRequest, Versions
 from meshwit.peer.replication import effects as do
+from meshwit.peer.replication.incoming_records import IncomingRecords, RecordsRefusedError
+from meshwit.peer.replication.records import JobSpec
 from meshwit.peer.replication.replication_service import ReplicationService
 from simulations.jobs.clock import Clock
 from simulations.jobs.device import Device
@@ -28,6 +30,7 @@ class WatchedReplicationService(ReplicationService):
         self._watch = watch
         self._reported: dict[tuple[str, LogId], int] = {}
         super().__init__(*arguments)
+        self._incoming.specification = self._specification  # type: ignore[method-assign]
 
     def _perform(self, effects: Sequence[do.Effect]) -> None:
         for effect in effects:
@@ -36,11 +39,12 @@ class WatchedReplicationService(ReplicationService):
         super()._perform(effects)
         self._watch.check_core(self.me, self.core.check)
 
-    async def _stand_by(self, peer: PeerId, message: StandbyRequest, buffers: Sequence[Buffer]) -> None:
-        if self._device.willing:
-            await super()._stand_by(peer, message, buffers)
-        else:
-            self._say(peer, StandbyRefusal(message.job, "it does not want to"))
+    async def _specification(
+        self, peer: PeerId, message: StandbyRequest, buffers: Sequence[Buffer]
+    ) -> tuple[JobSpec, Versions]:
+        if not self._device.willing:
+            raise RecordsRefusedError("it does not want to")
+        return await IncomingRecords.specification(self._incoming, peer, message, buffers)
 
     def _durable(self, job: str, upto: int) -> None:
         log = self._recorder.logs.get(job)

@@ -310,6 +310,29 @@ def test_what_others_have_it_lead_is_waited_for(tmp_path, installed):
     assert ended(leading)[0] == 0
 
 
+@pytest.mark.parametrize("sooner", [False, True], ids=["after the job", "by down"])
+def test_up_takes_the_place_of_the_command_and_is_no_second_member(tmp_path, installed, work, sooner):
+    alone = Device(tmp_path / "alone", "alone", installed)
+    alone.up("--new")
+    alone.tell("down")
+    try:
+        running = alone.begin(*work.arguments, "--count", "1")
+        work.wait_for("alone")
+        starting = alone.begin("up", "--background")
+        assert "is the peer of this device while it runs" in starting.stderr.readline()
+        if sooner:
+            alone.tell("down")
+            starting.wait(PATIENCE_S)
+        work.gate.touch()
+        code, out, err = ended(running)
+        assert (code, out) == (0, "passed = [0]\n"), err
+        assert ended(starting)[0] == 0
+        assert alone.states() == {"alone": "alive"}
+        assert len(list(alone.profile.parent.iterdir())) == 1
+    finally:
+        alone.end()
+
+
 def test_a_device_in_no_mesh_is_unaffected(tmp_path, installed, work):
     stranger = Device(tmp_path / "stranger", "stranger", installed)
     work.gate.touch()

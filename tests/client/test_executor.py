@@ -8,6 +8,7 @@ import multiprocessing
 import os
 import platform
 import random
+import shutil
 import subprocess
 import sys
 import threading
@@ -81,6 +82,26 @@ def test_an_edit_before_the_first_call_is_told(tmp_path, flags, result):
     )
     assert "edited.py has changed" in done.stderr and "kept.py" not in done.stderr
     assert done.stdout == f"{result}\n"
+
+
+@pytest.mark.parametrize("before", ["", "meshwit.Executor(here=True).submit(abs, 1).result(); "], ids=["new", "kept"])
+def test_modules_whose_files_are_gone_run_as_the_program_has_them(tmp_path, before):
+    (tmp_path / "parts").mkdir()
+    (tmp_path / "parts" / "__init__.py").write_text("from .one import ONE")
+    (tmp_path / "parts" / "one.py").write_text("ONE = 1")
+    (tmp_path / "moved.py").write_text("import parts\ndef value(): return parts.ONE, __file__")
+    program = (
+        f"import moved, meshwit, pathlib; {before}"
+        "[each.unlink() for each in pathlib.Path().rglob('*.py')]; "
+        "print(meshwit.Executor(here=True).submit(moved.value).result() == moved.value()); "
+        "from meshwit.client.program_modules import MODULES; open('sent.zip', 'wb').write(MODULES.current())"
+    )
+    environment = {name: text for name, text in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
+    done = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, env=environment, capture_output=True)
+    assert done.stdout.strip() == b"True", done.stderr
+    shutil.unpack_archive(tmp_path / "sent.zip", tmp_path / "elsewhere")
+    check = [sys.executable, "-c", "import moved; assert moved.value()[0] == 1"]
+    subprocess.run(check, cwd=tmp_path / "elsewhere", check=True)
 
 
 def test_an_activity_is_called_by_its_name(executor):

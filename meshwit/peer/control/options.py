@@ -30,6 +30,7 @@ class UpOptions(msgspec.Struct, frozen=True, kw_only=True):
         new: create a new mesh even if others are near.
         mine: the device that lets this one in is of the same person.
         port: port for other peers; 0 for the previous one, or any.
+        for_command: it runs inside another command, and ends with it.
     """
 
     home: Path | None = None
@@ -45,6 +46,7 @@ class UpOptions(msgspec.Struct, frozen=True, kw_only=True):
     new: bool = False
     mine: bool = False
     port: int = 0
+    for_command: bool = False
 
 
 class JoinPrompt(Protocol):

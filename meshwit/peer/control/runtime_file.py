@@ -34,12 +34,13 @@ TELL_AFTER_S: Final = 1.0
 _FLAGS: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL | getattr(os, "O_BINARY", 0)
 
 
-class RuntimeFile(msgspec.Struct, frozen=True):
-    """The content of the file."""
+class RuntimeFile(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The content of the file; `for_command` is true for a peer that ends with the command in which it runs."""
 
     port: int
     token: str
     pid: int
+    for_command: bool = False
 
 
 def home_folder(home: Path | None = None) -> Path:

@@ -112,11 +112,19 @@ class ControlServer:
         folder: the profile folder, in which `control.json` is written.
         limits: limits for clients.
         jobs: the jobs of the peer; None if it offers none.
+        for_command: see `RuntimeFile`.
     """
 
     def __init__(
-        self, api: PeerApi, folder: Path, limits: ControlLimits | None = None, jobs: JobsApi | None = None
+        self,
+        api: PeerApi,
+        folder: Path,
+        limits: ControlLimits | None = None,
+        jobs: JobsApi | None = None,
+        *,
+        for_command: bool = False,
     ) -> None:
+        self._for_command = for_command
         self.api = api
         self.jobs = jobs
         self.folder = folder
@@ -136,7 +144,7 @@ class ControlServer:
             listener.bind(("127.0.0.1", 0))
             port: int = listener.getsockname()[1]
             self.port = port
-            content = runtime_file.RuntimeFile(port, runtime_file.new_token(), os.getpid())
+            content = runtime_file.RuntimeFile(port, runtime_file.new_token(), os.getpid(), self._for_command)
             access = Access(content.token)
             self._shared = SharedPage(self.folder, access, self.limits)
             application = self._application(access, self._shared)

@@ -29,14 +29,15 @@ def code_object(code: bytes, file: str) -> CodeType:
 
 
 class LoadedCode(importlib.abc.MetaPathFinder):
-    """Finds nothing itself, and replaces the code of files that have changed."""
+    """Replaces the code of files that have changed or are gone."""
 
     def __init__(self) -> None:
         self._sources: Mapping[str, bytes] = {}
+        self._removed: Mapping[str, str] = {}
 
-    def take(self, sources: Mapping[str, bytes]) -> None:
-        """Use this code for further imports, by the names of the modules."""
-        self._sources = sources
+    def take(self, sources: Mapping[str, bytes], removed: Mapping[str, str]) -> None:
+        """Use this code for further imports, and these places for files that are gone; both by the module's name."""
+        self._sources, self._removed = sources, removed
         if sources and self not in sys.meta_path:
             sys.meta_path.insert(0, self)
 
@@ -44,8 +45,12 @@ class LoadedCode(importlib.abc.MetaPathFinder):
         code = self._sources.get(name)
         if code is None:
             return None
-        spec = found_after(self, name, path, target)
+        is_removed = name in self._removed
+        if is_removed:
+            spec = importlib.util.spec_from_file_location(name, self._removed[name])
+        else:
+            spec = found_after(self, name, path, target)
         loader = None if spec is None else spec.loader
-        if type(loader) is SourceFileLoader and loader.get_data(loader.path) != code:
+        if type(loader) is SourceFileLoader and (is_removed or loader.get_data(loader.path) != code):
             loader.get_code = lambda fullname: code_object(code, loader.path)  # type: ignore[method-assign]
         return spec

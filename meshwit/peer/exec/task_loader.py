@@ -75,7 +75,7 @@ class Workshop(Codec):
         calling = {**calling, **{name: self._blobs.view(hash) for name, (hash, _) in stored.items()}}
         self._use_environment(calling)
         self._use_folders(calling)
-        self._code.take(calling.get("sources", {}))
+        self._code.take(calling.get("sources", {}), calling.get("removed", {}))
         self._settings.take(calling)
         if calling["initializer"] and not self._tenant:
             FUNCTIONS.initialize(calling["initializer"])

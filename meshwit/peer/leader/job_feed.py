@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from meshwit import events
 from meshwit.peer.leader.event_log import EventLog
+from meshwit.peer.leader.recorded_events import RecordedEvents, recorded_events
 
 OnEvent = Callable[[events.JobEvent], None]
 
@@ -16,11 +17,13 @@ class JobFeed:
 
     Attributes:
         log: the kept events.
+        recorded: those for later leaders.
         progress: the latest one.
     """
 
     def __init__(self) -> None:
         self.log = EventLog()
+        self.recorded = RecordedEvents()
         self.progress: events.Progressed | None = None
         self._watchers: list[OnEvent] = []
         self._begun: events.JobStarted | None = None
@@ -30,6 +33,12 @@ class JobFeed:
     def watched(self) -> bool:
         """True if there are watchers."""
         return bool(self._watchers)
+
+    def resume(self, news: Iterable[bytes]) -> None:
+        """Begin with the events that earlier leaders have recorded."""
+        earlier = recorded_events(news)
+        self.log.resume(earlier)
+        self.recorded.resume(earlier)
 
     def watch(self, on_event: OnEvent, after: int | None = None) -> None:
         """Add a watcher; it gets the kept events `after` a number first, or those of the current state."""
@@ -46,9 +55,11 @@ class JobFeed:
 
     def tell(self, event: events.JobEvent, epoch: int = 0) -> None:
         """Hand an event to the watchers. One that raises is removed: its fault is not the job's."""
-        if self.log.repeats(event):
+        if self.recorded.repeats(event):
             return
         event = self.log.add(event, epoch)
+        if epoch:  # else the job has no records
+            self.recorded.add(event)
         match event:
             case events.Progressed():
                 self.progress = event

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import time
 from collections import deque
 from collections.abc import Callable
@@ -12,6 +11,7 @@ import msgspec
 
 from meshwit.ids import PeerId
 from meshwit.peer.mesh import profile
+from meshwit.peer.system.delayed_call import DelayedCall
 
 TOPIC: Final = "jobs"
 LATEST_MAX: Final = 32
@@ -66,21 +66,17 @@ class JobNews:
         self._since = time.time()
         self._own: deque[JobChange] = deque(maxlen=LATEST_MAX)
         self._seen: dict[PeerId, tuple[JobChange, ...]] = {}
-        self._due: asyncio.TimerHandle | None = None
-        self._closed = False
+        self._publishing = DelayedCall(PUBLISH_AFTER_S, self._publish_own)
 
     def close(self) -> None:
         """Publish nothing more."""
-        self._closed = True
-        if self._due is not None:
-            self._due.cancel()
+        self._publishing.close()
 
     def changed(self, job: str, name: str, what: str) -> None:
         """Tell of a job that this peer leads; `what` is a key of `TEXTS`."""
         self._own.append(JobChange(job, profile.plain(name, 64), what, time.time()))
         self._show(self._me, self._own[-1])
-        if self._due is None and not self._closed:
-            self._due = asyncio.get_running_loop().call_later(PUBLISH_AFTER_S, self._publish_own)
+        self._publishing.request()
 
     def record_changed(self, owner: PeerId, payload: bytes) -> None:
         """Show what is new in the record of another peer, and not from before this one started."""
@@ -91,7 +87,6 @@ class JobNews:
                 self._show(owner, each)
 
     def _publish_own(self) -> None:
-        self._due = None
         self._publish(TOPIC, profile.encode(JobsProfile(tuple(self._own))))
 
     def _show(self, leader: PeerId, change: JobChange) -> None:

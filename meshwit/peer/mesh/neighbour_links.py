@@ -8,6 +8,7 @@ from typing import Final
 
 from meshwit.ids import PeerId
 from meshwit.peer.mesh.neighbour_selection import wanted_links
+from meshwit.peer.system.delayed_call import DelayedCall
 from meshwit.peer.wire.addresses import Address
 from meshwit.peer.wire.links import Links
 
@@ -39,13 +40,11 @@ class NeighbourLinks:
         self._loop = asyncio.get_running_loop()
         self._chosen: frozenset[PeerId] = frozenset()
         self._late: dict[PeerId, asyncio.TimerHandle] = {}
-        self._choosing: asyncio.TimerHandle | None = None
-        self._closed = False
+        self._choosing = DelayedCall(SETTLE_S, self._choose)
 
     def members_changed(self) -> None:
         """Handles a member that joined, left, died or came back."""
-        if self._choosing is None and not self._closed:
-            self._choosing = self._loop.call_later(SETTLE_S, self._choose)
+        self._choosing.request()
 
     def addresses_changed(self, peer: PeerId) -> None:
         """Handles new addresses of a peer."""
@@ -60,13 +59,11 @@ class NeighbourLinks:
 
     def close(self) -> None:
         """Stops."""
-        self._closed = True
-        for timer in (self._choosing, *self._late.values()):
-            if timer is not None:
-                timer.cancel()
+        self._choosing.close()
+        for timer in self._late.values():
+            timer.cancel()
 
     def _choose(self) -> None:
-        self._choosing = None
         wanted = wanted_links(self._me, self._alive())
         for peer in sorted(self._chosen - wanted):
             self._links.unkeep(peer)

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Iterable
 from typing import Final
 
 from meshwit.ids import PeerId
 from meshwit.peer.control.api import PendingView
 from meshwit.peer.mesh import profile
+from meshwit.peer.system.delayed_call import DelayedCall
 
 PUBLISH_AFTER_S: Final = 0.3
 """Limits the messages when strangers come and go quickly."""
@@ -35,19 +35,15 @@ class PendingNews:
         self._shown: dict[PeerId, frozenset[str]] = {}
         """Devices that wait, by the member at which they do."""
         self._published = b""
-        self._due: asyncio.TimerHandle | None = None
-        self._closed = False
+        self._publishing = DelayedCall(PUBLISH_AFTER_S, self._publish_own)
 
     def close(self) -> None:
         """Publish nothing more."""
-        self._closed = True
-        if self._due is not None:
-            self._due.cancel()
+        self._publishing.close()
 
     def changed(self, kind: str, text: str) -> None:
         """Publish the devices that wait here, soon, and show the event if it has a text."""
-        if self._due is None and not self._closed:
-            self._due = asyncio.get_running_loop().call_later(PUBLISH_AFTER_S, self._publish_own)
+        self._publishing.request()
         if text:
             self._tell(kind, text, "")
 
@@ -59,7 +55,6 @@ class PendingNews:
                 self._tell("pending", f"{each.name} waits to be let in: {each.words}", each.id)
 
     def _publish_own(self) -> None:
-        self._due = None
         waiting = tuple((each.id, each.name, each.words) for each in self._waiting())
         payload = profile.encode(profile.PendingProfile(waiting)) if waiting else b""
         if payload != self._published:

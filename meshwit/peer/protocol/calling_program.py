@@ -40,6 +40,7 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
         resets: pickled calls that undo `calls`, by setting, for steps of the program that lack it; may be empty.
         tasks_max: calls after which a worker process is replaced; 0 for never.
         sources: code of its own modules as it has loaded them, by name; other devices have it in `modules`.
+        removed: the files of such modules that are gone, by the module's name.
     """
 
     tenant: str
@@ -58,8 +59,9 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
     resets: bytes = b""
     tasks_max: int = 0
     sources: dict[str, bytes] = {}
+    removed: dict[str, str] = {}
 
     def elsewhere(self, *, same_person: bool) -> CallingProgram:
         """As other devices learn of it. Its variables, which may hold passwords, stay with its person."""
         kept = {name: text for name, text in self.environment.items() if same_person and not _OF_DEVICE.match(name)}
-        return msgspec.structs.replace(self, folder="", path=[], environment=kept, sources={})
+        return msgspec.structs.replace(self, folder="", path=[], environment=kept, sources={}, removed={})

@@ -63,7 +63,7 @@ class AnswerRecord(msgspec.Struct, frozen=True, array_like=True, tag=2):
 
     Attributes:
         since: count of answers in this log when the wish was made.
-        events: what was printed or traced since the last record that had such; see `leader.event_log`.
+        events: what was printed or traced since the last record that had such; see `leader.recorded_events`.
     """
 
     path: Path

@@ -1,16 +1,15 @@
 """Keeps jobs alive when their leader dies: performs what `Leadership` decides, for the jobs led here and for those that
 this peer stands by for. Shell.
 
-All effects are performed in `_perform`. Records of a job that other leaders send are taken in their order.
+All effects are performed in `_perform`.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.ids import PeerId
@@ -22,29 +21,27 @@ from meshwit.peer.protocol.replication import (
     LeaderNotice,
     LogId,
     LogPositions,
-    StandbyRefusal,
     StandbyRequest,
     SuccessionMessage,
     Term,
     Versions,
-    counts_of,
 )
 from meshwit.peer.protocol.sending import MessageSender
 from meshwit.peer.protocol.tasks import HandoverDone, HeldBatches, JobMessage, KeptResults, ResultsDurable
 from meshwit.peer.replication import effects as do
 from meshwit.peer.replication.blob_pins import PinnableBlobs
 from meshwit.peer.replication.failover_states import FailoverState
-from meshwit.peer.replication.incoming_records import Fetch, IncomingRecords, RecordsRefusedError
+from meshwit.peer.replication.incoming_records import Fetch, IncomingRecords
 from meshwit.peer.replication.job_store import JobStorage, StoreError
 from meshwit.peer.replication.leadership import Leadership
 from meshwit.peer.replication.log_recorder import LeaderLog, LogRecorder
 from meshwit.peer.replication.log_shipper import LogShipper
 from meshwit.peer.replication.past_jobs import PastJobs
-from meshwit.peer.replication.record_batches import ends_paused, records_of
 from meshwit.peer.replication.record_builder import RecordBuilder
-from meshwit.peer.replication.records import DecisionRecord, EndRecord, JobSpec, LogRecord, PauseRecord, StartRecord
+from meshwit.peer.replication.records import DecisionRecord, EndRecord, JobSpec, PauseRecord, StartRecord
 from meshwit.peer.replication.remembered_jobs import RememberedJobs
 from meshwit.peer.replication.replay import Replay
+from meshwit.peer.replication.standby_service import StandbyService
 from meshwit.peer.replication.store_thread import StoreThread
 from meshwit.peer.replication.stored_jobs import StoredJobs
 from meshwit.peer.replication.takeover_handler import TakeoverHandler
@@ -54,8 +51,6 @@ from meshwit.peer.replication.wake_up_timer import WakeUpTimer
 GATHER_S: Final = 0.6
 """Wait before a job without a leader is resumed, so that other peers can send records that are missing here."""
 EXPIRE_EVERY_S: Final = 600.0
-_log = logging.getLogger(__name__)
-T = TypeVar("T")
 
 
 class ReplicationService:
@@ -108,6 +103,9 @@ class ReplicationService:
         self._recorder = LogRecorder(self._disk, self)
         self._shipper = LogShipper(self._disk, self._recorder, say, self._spawn)
         self._incoming = IncomingRecords(self._disk, handler.prepare, handler.check_leadable, fetch, self._spawn)
+        self._standby = StandbyService(
+            self.core, self._incoming, self.stored_jobs, self.remembered, self._perform, say, handler.paused_apart
+        )
         self._takeovers = TakeoverService(
             codec, self._disk, self._recorder, self.stored_jobs, handler, linked, self._spawn, self.give_up
         )  # fmt: skip
@@ -289,21 +287,17 @@ class ReplicationService:
 
     def received(self, peer: PeerId, message: SuccessionMessage, buffers: Sequence[Buffer]) -> None:
         """Take a message about leadership or records."""
-        now = self._loop.time()
         match message:
             case StandbyRequest():
-                accepted, effects = self.core.may_stand_by(peer, message.job, message.term, now)
-                self._perform(effects)
-                if accepted:
-                    self._incoming.in_order(message.job, self._stand_by(peer, message, buffers))
+                self._standby.requested(peer, message, buffers)
             case AppendRecords():
-                self._append(peer, message, buffers)
+                self._standby.append(peer, message, buffers)
             case _:
                 if isinstance(message, LogPositions):
                     self._shipper.acknowledged(peer, message)
                 elif isinstance(message, LeaderNotice):
                     self._recorder.flush(message.job)  # it may end this leadership
-                self._perform(self.core.receive(peer, message, now))
+                self._perform(self.core.receive(peer, message, self._loop.time()))
 
     def handover_received(
         self, peer: PeerId, message: HeldBatches | KeptResults | HandoverDone, buffers: Sequence[Buffer]
@@ -385,51 +379,6 @@ class ReplicationService:
             replay = await self.stored_jobs.replay(job)
             if job in self._recorder.logs and job not in self._takeovers:
                 self._handler.learn(job, replay)
-
-    # --- standing by -------------------------------------------------------------------------------------------------
-
-    async def _stand_by(self, peer: PeerId, message: StandbyRequest, buffers: Sequence[Buffer]) -> None:
-        try:
-            spec, versions = await self._incoming.specification(peer, message, buffers)
-        except RecordsRefusedError as reason:
-            self._say(peer, StandbyRefusal(message.job, str(reason)[:400]))
-            return
-        self.stored_jobs.add(spec)
-        self._perform(self.core.standing_by(message.job, message.term, versions, self._loop.time()))
-
-    def _append(self, peer: PeerId, message: AppendRecords, buffers: Sequence[Buffer]) -> None:
-        log = (message.epoch, message.leader)
-        try:
-            records = records_of(message, buffers)
-        except ValueError as reason:
-            _log.warning("records of %s cannot be read: %s", message.job, reason)
-            return
-        accepted, effects = self.core.may_append(peer, message.job, log, message.first, len(records), self._loop.time())
-        self._perform(effects)
-        if accepted and records:
-            storing = self._store_records(peer, message.job, log, message.first, records)
-            self._incoming.in_order(message.job, storing)
-
-    async def _store_records(
-        self, peer: PeerId, job: str, log: LogId, first: int, records: Sequence[LogRecord]
-    ) -> None:
-        self.stored_jobs.pins.add(job, (name for record in records for name, _ in record.blobs))
-        try:
-            over = await self._incoming.records(peer, job, log, first, records)
-        except RecordsRefusedError as reason:
-            self._perform(self.core.not_stored(job, str(reason)))
-            return
-        term = self.term(job)
-        spec = self.stored_jobs.specs.get(job)
-        if over is not None and spec is not None and term is not None and term.log == log:  # else it is overruled
-            self.remembered.ended(spec, over)
-        tracked = self.core.jobs.get(job)
-        if tracked is not None and ends_paused(records[max(0, tracked.versions.get(log, 0) - first) :]):
-            self._handler.paused_apart(job)
-        state = over.state if over is not None else None
-        self._perform(self.core.stored(job, log, first + len(records), state, self._loop.time()))
-        if tracked is not None and tracked.term.leader != peer:  # the sender waits for it, as the leader does
-            self._say(peer, LogPositions(job, counts_of(tracked.versions)))
 
     # --- inside ------------------------------------------------------------------------------------------------------
 
