@@ -157,3 +157,10 @@ def test_a_converted_clip_of_a_phone_keeps_its_local_time(desk):
         container.mux([*stream.encode(av.VideoFrame.from_ndarray(TOP, "rgb24")), *stream.encode(None)])
     desk("Video.Save", desk("Video.Convert", desk("Video.Open", "a.mov")), "b.mp4")
     assert [desk("Files.Taken", name).isoformat() for name in ("a.mov", "b.mp4")] == ["2024-05-07T07:30:00"] * 2
+
+
+@pytest.mark.parametrize("first", [0, 50])
+def test_a_still_has_the_time_at_which_it_was_filmed(desk, clip, first):
+    film = clip(first=first)
+    desk("Image.Save", desk("Video.ExtractFrame", film, 10), "still.jpg")
+    assert desk("Files.Taken", "still.jpg").isoformat() == "2025-06-14T10:00:00.400000"

@@ -113,11 +113,18 @@ def test_a_photo_on_a_plain_ground_keeps_its_author_and_a_logo_gives_none(desk):
             return one.getexif().get(0x013B)
 
     assert author(desk("Image.Color", 20, 20, "#FFFFFF")) == "Studio"
+    assert author(desk("Image.Color", 2000, 2000, "#FFFFFF")) is None
     assert author(store_image(Pillow.linear_gradient("L"), desk.blobs)) is None
 
 
 def test_corners_of_a_turned_photo_may_be_transparent(desk):
     assert load_image(desk("Image.Rotate", photo(desk), 30.0, background="#00000000")).getpixel((0, 0))[3] == 0
+
+
+@pytest.mark.parametrize(("alpha", "corner"), [(100, (0, 0, 0, 0)), (255, (0, 0, 0, 255))])
+def test_corners_of_a_turned_cut_out_are_transparent(desk, alpha, corner):
+    picture = store_image(Pillow.new("RGBA", (20, 20), (200, 0, 0, alpha)), desk.blobs)
+    assert load_image(desk("Image.Rotate", picture, 30.0)).convert("RGBA").getpixel((0, 0)) == corner
 
 
 def test_a_scan_of_16_bits_with_0_for_white_is_no_negative_and_keeps_its_resolution(desk):

@@ -46,7 +46,7 @@ from meshwit.plugins.image.types import IMAGE, Image, ImageCollection
 from meshwit.plugins.owned_files import existing_file, inside, media_type_of, save
 from meshwit.plugins.variables.controller import ColorValue
 from meshwit.plugins.variables.simple import Color
-from meshwit.plugins.video.metadata import filmed_at
+from meshwit.plugins.video.decoding import filmed_at
 
 if TYPE_CHECKING:
     import numpy as np
@@ -173,14 +173,18 @@ class Images(Controller):
         return pixels.crop((x, y, x + width, y + height))
 
     @activity(work=_bytes_of)
-    def Rotate(self, image: Image, degrees: Double, expand: Bool = True, background: ColorValue = _BLACK) -> Image:
+    def Rotate(self, image: Image, degrees: Double, expand: Bool = True, background: ColorValue | None = None) -> Image:
         """The image turned counterclockwise.
 
-        With `expand` it grows to hold its corners, otherwise it keeps its size.
+        With `expand` it grows to hold its corners, otherwise it keeps its size. Without a `background` the new corners
+        are black, or transparent in an image that has transparent pixels.
         """
         if not math.isfinite(degrees):
             raise ValueError(f"degrees must be a finite number, got {degrees}")
         pixels = load_image(image)
+        if background is None:
+            is_cut_out = pixels.mode == "RGBA" and pixels.getchannel("A").getextrema() != (255, 255)
+            background = Color(0, 0, 0, 0) if is_cut_out else _BLACK
         parts = (background.r, background.g, background.b, background.a)
         if background.a < 255:
             pixels = pixels.convert("RGBA")
@@ -263,12 +267,14 @@ class Images(Controller):
         """The image with another picture on it, such as a logo, in `width` pixels if given.
 
         x and y are the distance from the left and upper edge; negative ones, as in `x: -20, y: -20`, from the right and
-        lower one. `opacity` goes from 0, not to be seen, to 1. On a ground that is mostly of one colour the picture
-        keeps its metadata.
+        lower one. `opacity` goes from 0, not to be seen, to 1. A picture that fills a tenth or more of a ground
+        without metadata, mostly of one colour, keeps its own.
         """
         ground, front = load_image(image), load_image(picture)
         whole = overlaid(ground, front, x, y, width, opacity)
-        whole.info = ground.info if ground.info or not _is_plain(ground) else front.info
+        area = (width or front.width) ** 2 * front.height / front.width
+        is_framed = not ground.info and 10 * area >= ground.width * ground.height and _is_plain(ground)
+        whole.info = front.info if is_framed else ground.info
         return whole
 
     @activity

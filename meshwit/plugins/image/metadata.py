@@ -78,6 +78,17 @@ def lasting_exif(image: Image.Image) -> bytes:
     return data if len(data) <= EXIF_BYTES_MAX else b""
 
 
+def new_exif(taken: datetime | None, artist: str, copyright: str) -> bytes:
+    """The metadata of a picture that had none; empty if nothing is known."""
+    made = Image.Exif()
+    texts = {_PNG_TEXTS["Author"]: artist, _PNG_TEXTS["Copyright"]: copyright}
+    made.update({tag: text.encode() for tag, text in texts.items() if text})
+    if taken is not None:
+        made[_EXIF] = {_TAKEN: f"{taken:%Y:%m:%d %H:%M:%S}", _FRACTIONS[_TAKEN]: f"{taken:%f}"[:3]}
+    data = made.tobytes() if len(made) else b""
+    return data if len(data) <= EXIF_BYTES_MAX else b""
+
+
 def _writable(tags: Mapping[int, Any]) -> dict[int, Any]:
     """Tags with the bytes of their texts: Pillow reads those as Latin-1, and would write a `?` for all beyond ASCII."""
     return {tag: _bytes_of(value) if isinstance(value, str) else value for tag, value in tags.items()}

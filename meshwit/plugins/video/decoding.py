@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import sys
 from collections.abc import Iterator
+from datetime import datetime
 from fractions import Fraction
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -20,6 +21,7 @@ from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import Picture, label_of
 from meshwit.plugins.video.display import Display
+from meshwit.plugins.video.metadata import started_at, still_metadata
 from meshwit.plugins.video.splices import packets
 from meshwit.plugins.video.types import VideoInfo
 
@@ -194,12 +196,22 @@ def frames(source: Blob, wanted: range, times: FrameTimes | None = None) -> Iter
                 continue
             if times.exact and frame.pts > time:
                 break
-            yield display.picture(frame)
+            picture = display.picture(frame)
+            seconds = (frame.time or 0.0) - float((stream.start_time or 0) * stream.time_base)
+            if exif := still_metadata(container, seconds):
+                picture.info["exif"] = exif
+            yield picture
             following = next(left, None)
             if following is None:
                 return
             number = following
     raise ValueError(f"{label_of(source)} is broken: frame {number} cannot be decoded")
+
+
+def filmed_at(file: Path) -> datetime | None:
+    """When a film was taken, as its camera wrote it; None if it does not tell. Raises ValueError for other files."""
+    with opened_film(file) as (container, _):
+        return started_at(container)
 
 
 def can_be_copied(source: Blob) -> bool:

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from datetime import datetime
-from pathlib import Path
+from datetime import datetime, timedelta
 from typing import Any, Final
 
-from meshwit.plugins.video.decoding import opened_film
+from meshwit.plugins.image.metadata import new_exif
 
 _NAMES: Final = {
     **{name: name for name in ("creation_time", "location", "title", "artist", "copyright", "comment", "date")},
@@ -25,10 +24,16 @@ def lasting_metadata(container: Any) -> dict[str, str]:
     return {kept: told[name] for name, kept in _NAMES.items() if name in told}
 
 
-def filmed_at(file: Path) -> datetime | None:
-    """When a film was taken, as its camera wrote it; None if it does not tell. Raises ValueError for other files."""
-    with opened_film(file) as (container, _):
-        told = _told(container)
+def still_metadata(container: Any, seconds: float) -> bytes:
+    """The EXIF of the frame that an opened film shows after `seconds`: date, author and copyright; may be empty."""
+    told, start = _told(container), started_at(container)
+    taken = None if start is None else start + timedelta(seconds=seconds)
+    return new_exif(taken, told.get("artist", ""), told.get("copyright", ""))
+
+
+def started_at(container: Any) -> datetime | None:
+    """When an opened film was taken, as its camera wrote it; None if it does not tell."""
+    told = _told(container)
     for name in _DATES:
         if ":" in told.get(name, ""):
             with suppress(ValueError):
