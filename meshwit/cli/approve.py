@@ -42,12 +42,14 @@ def approve(
         if not waiting:
             raise CommandError("no device waits to join", "on that device: meshwit up")
         one = pick_waiting(name, waiting)
-        mine = mine or (not as_json and is_mine(shown(one.name)))
+        mine = mine or (not (as_json or one.elsewhere) and is_mine(shown(one.name)))
         answer = found.client.approve(one.id or one.name, mine=mine)
         if as_json:
             print(json.dumps({"approved": one.name, "id": one.id, "text": answer}))
         else:
             print(answer, file=sys.stderr)
+            if one.elsewhere:
+                print(f"if it is yours: meshwit mine {shown(one.name)}, and there: meshwit mine", file=sys.stderr)
 
 
 def pick_waiting(name: str, waiting: list[PendingView]) -> PendingView:

@@ -35,12 +35,12 @@ from meshwit.client.program_state import code_version, current_program, environm
 from meshwit.client.shared_arrays import SharedArrays
 from meshwit.client.streams import Stream
 from meshwit.client.task_errors import exception_of, task_error
+from meshwit.client.working_alone import tell_of_working_alone
 from meshwit.codec import CodecError
 from meshwit.outcome import TaskFault
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control.client import first_peer
 from meshwit.peer.control.job_messages import OpenStream
-from meshwit.peer.control.waiting_peers import tell_of_waiting
 from meshwit.peer.exec.grouped_calls import FlatCalls
 from meshwit.peer.protocol.calling_program import CallingProgram
 from meshwit.peer.protocol.stream_needs import StreamNeeds
@@ -51,6 +51,7 @@ from meshwit.plugins.python import find_function, loaded, with_own_arrays, with_
 NO_PICKLE: Final = (
     "functions of a program, and values of types that are not native to meshwit, need pickle, which can run any code. "
     "Devices take it from those of their person (`meshwit mine`), or with `meshwit up --allow-pickle` on both; "
+    "`meshwit up --functions PACKAGE` allows a package's functions with numbers, texts, lists and arrays; "
     "meshwit.Executor(here=True) needs none of them"
 )
 NO_FUNCTION: Final = (
@@ -145,7 +146,7 @@ class CallStreams:
         self._former: list[Stream] = []
         self._peer = None if here or in_task() else first_peer()
         if self._peer is None and not (here or in_task()):
-            tell_of_waiting()
+            tell_of_working_alone()
         self._blobs = BlobStore(user_folder())
         self._arrays = SharedArrays(self._blobs, here=self.here)
         self._functions = PackedFunctions(lambda function: pack_function(function, self._blobs))
@@ -340,13 +341,14 @@ class CallStreams:
                 stream.shortcut = DirectCalls(stream, partial(self._lend, needs, moment))
         elif form.activity == BY_NAME:
             stream.convert = with_own_arrays
-            stream.instead = lambda entry: again(entry, partial(self._call_pickled_instead, entry.item, needs, moment))
+            stream.instead = partial(again, partial(self._call_pickled, needs, moment))
         return stream
 
-    def _call_pickled_instead(self, item: Any, needs: StreamNeeds, moment: ProgramMoment) -> Future[Any]:
+    def _call_pickled(self, needs: StreamNeeds, moment: ProgramMoment, item: Any, fault: TaskFault) -> Future[Any]:
         """Make a call by name once more, also if the executor is shut down by now."""
         name, arguments, named = item
-        self._shared.need_pickle.add(name)
+        if fault.kind == "unencodable":
+            self._shared.need_pickle.add(name)
         call = pack_call(PackedFunction(find_function(name, None)), tuple(arguments), named or {})
         stream = self._open(PICKLED, needs, moment)
         with self._lock:

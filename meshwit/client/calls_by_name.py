@@ -1,7 +1,7 @@
 """Calls of functions by name, with plain values: the form in which devices of other people can help.
 
-A program must not notice that form. So its arrays are its own, and a call whose result is no plain value is made again
-as a pickled one, on the devices of the program's person.
+A program must not notice that form. So its arrays are its own, and a call that raises an exception, or whose result
+is no plain value, is made again as a pickled one, on the devices of the program's person.
 """
 
 from __future__ import annotations
@@ -13,6 +13,8 @@ from typing import Any
 from meshwit.bench.allowed_functions import capabilities_for
 from meshwit.client.import_names import import_name
 from meshwit.client.streams import Entry
+from meshwit.client.task_errors import StreamEndedError, task_error
+from meshwit.outcome import TaskFault
 from meshwit.peer.control.client import ControlClient
 
 
@@ -41,17 +43,24 @@ class SharedFunctions:
         return module if any(each in self._allowed for each in capabilities_for(module)) else ""
 
 
-def again(entry: Entry, call: Callable[[], Future[Any]]) -> None:
-    """Give the future of an entry the outcome of another call."""
+def again(call: Callable[[Any, TaskFault], Future[Any]], entry: Entry, fault: TaskFault) -> None:
+    """Give the future of an entry the outcome of another call; its first fault if no device can make that call."""
+
+    def fail(error: BaseException) -> None:
+        if isinstance(error, StreamEndedError):
+            error = task_error(fault)
+        if entry.place is not None:
+            error.add_note(f"item {entry.place} of the map")
+        entry.future.set_exception(error)
 
     def settle(done: Future[Any]) -> None:
         error = CancelledError() if done.cancelled() else done.exception()
         if error is None:
             entry.future.set_result(done.result())
         else:
-            entry.future.set_exception(error)
+            fail(error)
 
     try:
-        call().add_done_callback(settle)
+        call(entry.item, fault).add_done_callback(settle)
     except Exception as reason:  # of pickling, or of a peer that is gone
-        entry.future.set_exception(reason)
+        fail(reason)

@@ -79,8 +79,8 @@ class Stream(abc.ABC):
         """Makes the result of a future from the value that arrived, or raises the exception of the future."""
         self.fault: Callable[[TaskFault], Exception] = task_error
         """Makes the exception of a future whose task failed without one."""
-        self.instead: Callable[[Entry], None] | None = None
-        """Settles a call in another way whose result cannot cross."""
+        self.instead: Callable[[Entry, TaskFault], None] | None = None
+        """Settles a call in another way that raised an exception, or whose result cannot cross."""
         self.device = ""
         """Name of this device in the marks of printed lines; empty if it is alone."""
         self.hint = ""
@@ -352,8 +352,8 @@ class Stream(abc.ABC):
 
     def deliver(self, entry: Entry, outcome: Any | TaskFault) -> None:
         """Give a future its outcome."""
-        if self.instead is not None and isinstance(outcome, TaskFault) and outcome.kind == "unencodable":
-            self.instead(entry)
+        if self.instead is not None and isinstance(outcome, TaskFault) and outcome.kind in ("raised", "unencodable"):
+            self.instead(entry, outcome)
             return
         try:
             if isinstance(outcome, TaskFault):

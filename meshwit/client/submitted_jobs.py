@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from meshwit.client.program_state import in_task
+from meshwit.client.working_alone import tell_of_working_alone
 from meshwit.codec import Codec
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.job_analysis import names_used
@@ -19,7 +20,6 @@ from meshwit.peer.control.client import ControlClient, NoAnswerError, OtherVersi
 from meshwit.peer.control.job_client import ArgumentsRefusedError, OnEvent
 from meshwit.peer.control.job_messages import Submit
 from meshwit.peer.control.peer_controllers import newer_than_peer
-from meshwit.peer.control.waiting_peers import tell_of_waiting
 from meshwit.peer.control.watched_job import RunningPeers, WatchedJob
 from meshwit.plugins.discovery import installed
 
@@ -53,7 +53,7 @@ def start(
         return None
     peer = first_peer()
     if peer is None:
-        tell_of_waiting()
+        tell_of_working_alone()
         return None
     asked, codec = _submission(program, job, args, params)
     try:

@@ -135,7 +135,9 @@ class RunWarnings:
 
 
 def _unlike(one: Any, other: Any) -> tuple[str, str] | None:
-    """Why two values that look equal are not: one of them is a text."""
+    """Why two values that look equal are not: one of them is a text, or only one is exact."""
+    if {type(one), type(other)} == {float, decimal.Decimal} and str(one) == str(other):
+        return f"the Decimal {one} never equals the Double {one}", "`Decimal(…)` makes a Decimal of the Double"
     if type(one) is type(other) or not (isinstance(one, str) or isinstance(other, str)):
         return None
     text, value = (one, other) if isinstance(one, str) else (other, one)
@@ -241,6 +243,10 @@ def _twice(keys: Sequence[Any], *_: Any) -> tuple[str, str] | None:
     """What counts as two keys: the number 8010 of one table, and the text "8010" of another; also in rows."""
     if keys and all(type(key) is dict for key in keys):
         return next(filter(None, (_twice([row.get(name) for row in keys]) for name in keys[0])), None)
+    exact = {str(key): key for key in keys if type(key) is decimal.Decimal}
+    for key in keys if exact else ():
+        if type(key) is float and exact.get(str(key), key) != key:
+            return _unlike(exact[str(key)], key)
     numbers = {str(key): key for key in keys if type(key) is int}
     text = next((key for key in keys if isinstance(key, str) and key in numbers), None)
     return _date_as_text(keys, keys) if text is None else _unlike(numbers[text], text)

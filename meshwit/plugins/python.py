@@ -86,7 +86,7 @@ def with_own_arrays(value: Any) -> Any:
         return type(value)(map(with_own_arrays, value))
     if type(value) is dict:
         return {name: with_own_arrays(each) for name, each in value.items()}
-    return value.copy() if hasattr(value, "__array_interface__") and not value.flags.writeable else value
+    return value.copy(order="K") if hasattr(value, "__array_interface__") and not value.flags.writeable else value
 
 
 def answer_of(

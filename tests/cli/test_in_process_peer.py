@@ -244,6 +244,15 @@ def test_a_peer_that_is_stopping_is_waited_for(pair, work):
     assert code == 0 and TAKES_PART in err, err
 
 
+def test_a_program_on_a_member_without_a_peer_says_that_it_works_alone(pair, tmp_path, installed):
+    lone = Device(tmp_path / "lone", "lone", installed)
+    lone.up("--new")
+    lone.tell("down")
+    command = [sys.executable, "-c", "import meshwit; [meshwit.Executor().submit(int).result() for _ in range(2)]"]
+    told = [subprocess.run(command, env=each.environment, capture_output=True, check=True) for each in (pair[1], lone)]
+    assert [each.stderr.count(b"the program works alone") for each in told] == [1, 0]
+
+
 def test_here_is_here(pair, work):
     _, birch = pair
     work.gate.touch()

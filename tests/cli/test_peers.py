@@ -431,3 +431,17 @@ def test_a_member_is_asked_whether_the_device_that_joins_is_its_owners(ask, peer
     os.close(ours)
     os.close(theirs)
     assert [each.endswith(" mine") for each in peer.asked] == [answer == b"y\n"]
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="there is no pty")
+def test_a_device_that_waits_at_another_member_is_let_in_without_that_question(ask, peer, tmp_path):
+    import pty  # noqa: PLC0415  there is none on Windows
+
+    peer.pending = [PendingView(id="a" * 32, name="attic", words="otter violin", elsewhere=True)]
+    ours, theirs = pty.openpty()
+    command = [sys.executable, "-m", "meshwit", "approve", "attic", "--home", str(tmp_path / "home")]
+    subprocess.run(command, env=environment(), stdin=theirs, stdout=theirs, stderr=theirs, timeout=60, check=True)
+    shown = os.read(ours, 65536)
+    os.close(ours)
+    os.close(theirs)
+    assert b"yours?" not in shown and b"if it is yours: meshwit mine attic" in shown

@@ -518,6 +518,10 @@ there = meshwit.Executor(requires='peer == "d1"')
 futures += [there.submit(np.ones, 3), there.submit(np.float32, 1.5)]
 found = [each.result(60) for each in futures]
 assert found[0].flags.writeable and found[4].flags.writeable
+by_columns = np.asfortranarray(np.arange(6.0).reshape(2, 3))
+assert there.submit(np.ravel, by_columns, "K").result(60).tolist() == [0, 3, 1, 4, 2, 5]
+assert np.isfortran(there.submit(np.asfortranarray, np.ones((2, 3))).result(60))
+found += [each.submit(np.linalg.inv, np.zeros((2, 2))).exception(60) for each in (meshwit.Executor(), there)]
 print(json.dumps([type(each).__name__ for each in found]))
 """
 
@@ -527,4 +531,4 @@ def test_values_keep_their_kinds_where_another_person_allows_the_function(tmp_pa
     with devices(2, tmp_path) as (_, made):
         open_mesh(made, "--functions", "numpy")
         found, _ = results(made[0], program, BY_NAME)
-    assert found == ["ndarray", "float32", "SVDResult", "NoneType", "ndarray", "float32"]
+    assert found == ["ndarray", "float32", "SVDResult", "NoneType", "ndarray", "float32", "LinAlgError", "TaskError"]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime
+import decimal
 import random
 import zipfile
 from pathlib import Path
@@ -527,3 +528,37 @@ def test_a_row_that_lacks_a_separator_is_told_and_so_is_an_empty_file(desk, caps
     assert "line 3: 2 values for 3 columns" in capsys.readouterr().out
     desk("Table.Write", "none.csv", [])
     assert '"none.csv" is empty' in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("text", "note"),
+    [
+        ("SKU;Qty\n1.2.10;1\n1.3.11;2\n", '"1.2.10" is read as 2010-02-01: `texts: ["SKU"]` keeps it'),
+        ("SKU;Qty\n10-12-14;1\n20-11-30;2\n", '"10-12-14" is read as 2014-12-10'),
+        ("Day;Qty\n01.02.10;1\n01.03.11;2\n", ""),
+        ("Sales;;\nProduct;;\nA;1;2\nB;3;4\n", "line 3: these values are taken for names of columns"),
+        ("SKU;Off\nA;5%\nB;7\nC;10%\n", '"7" has no percent sign, so the whole column counts as text'),
+    ],
+)
+def test_a_doubtful_reading_is_told(desk, capsys, text, note):
+    desk("Table.Parse", text)
+    told = capsys.readouterr().out
+    assert note in told and bool(told) == bool(note)
+
+
+def test_a_zero_among_percentages_needs_no_sign(desk):
+    assert [row["Off"] for row in desk("Table.Parse", "SKU;Off\nA;5%\nB;0\n")] == [0.05, 0]
+
+
+def test_a_decimal_is_joined_with_the_same_number_of_a_cell(desk):
+    exact = [{"K": decimal.Decimal(each)} for each in ("1.10", "2.5", "3")]
+    assert [row["P"] for row in desk("Table.Join", exact, desk("Table.Parse", "K,P\n1.1,1\n2.5,2\n3,3\n"), "K")] == [
+        1,
+        2,
+        3,
+    ]
+
+
+def test_json_lines_end_at_line_breaks_only(desk):
+    rows = [{"a": "x\u2028y\x85z"}, {"a": "b"}]
+    assert desk("Table.Read", desk("Table.Write", "u.jsonl", rows)) == rows

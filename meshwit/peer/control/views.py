@@ -92,6 +92,7 @@ class PendingView(msgspec.Struct, frozen=True, kw_only=True):
         id: id of the device key that it proved to have.
         words: the two words that it shows too.
         since_s: seconds since it asked.
+        elsewhere: it waits at another member, which alone can let it in as a device of the same person.
     """
 
     id: str = ""
@@ -99,6 +100,7 @@ class PendingView(msgspec.Struct, frozen=True, kw_only=True):
     words: str = ""
     address: str = ""
     since_s: float = 0.0
+    elsewhere: bool = False
 
 
 class Finding(msgspec.Struct, frozen=True, kw_only=True):

@@ -38,9 +38,11 @@ def no_eligible_worker(
     return f"no peer can run {named}: {reasons or 'there is no peer'}"
 
 
-def none_left(activity: str, last: str, reason: str) -> str:
-    """Say that the last worker of a step, of that name, has refused it."""
-    return f"no peer can run `{activity}`; {_shown(last or 'this device', _NAME_CHARS_MAX)} refuses it: {reason}"
+def none_left(activity: str, refusals: Mapping[str, str]) -> str:
+    """Say that all workers of a step have refused it, with their reasons by name; the last ones are named."""
+    last = list(refusals.items())[-PEERS_NAMED_MAX:]
+    each = (f"{_shown(name or 'this device', _NAME_CHARS_MAX)} refuses it: {reason}" for name, reason in last)
+    return f"no peer can run `{activity}`; {'; '.join(each)}"
 
 
 def no_capable_peer(

@@ -189,7 +189,8 @@ class JobSteps:
         if step.workers or step.away or step.ended:
             return None
         self.close(step, cancel=True)
-        return self._failed(step, none_left(step.activity, self._dispatcher.names.get(peer, ""), reason))
+        refusals = {self._dispatcher.names.get(each, ""): why for each, why in step.refused.items()}
+        return self._failed(step, none_left(step.activity, refusals))
 
     def _failed(self, step: StepRun, message: str) -> StepAnswer:
         return StepAnswer(step.path, Answer(failure=Failure(message, step.span, step.activity, peer=self._peer)))

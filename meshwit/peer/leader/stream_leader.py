@@ -172,7 +172,8 @@ class StreamLeader(Leader):
         if self._dispatcher.refused(step, peer, reason, now):
             self._tell_left_out(now)
             if not (self._step.workers or self._step.away):
-                self._fail(none_left(self._step.activity, self._name_of(peer), reason), now)
+                refusals = {self._name_of(each): why for each, why in self._step.refused.items()}
+                self._fail(none_left(self._step.activity, refusals), now)
         return self._after(now)
 
     def tick(self, now: float) -> list[Effect]:

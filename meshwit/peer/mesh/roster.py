@@ -87,7 +87,10 @@ class Roster:
         """Devices that wait for admission, each with the member at which it waits."""
         for peer, records in self._records.items():
             for each, name, words in records.pending.waiting:
-                yield peer, PendingView(id=each, name=name, words=words, address=f"at {self.name(peer)}")
+                yield (
+                    peer,
+                    PendingView(id=each, name=name, words=words, address=f"at {self.name(peer)}", elsewhere=True),
+                )
 
     def known_peer(
         self,

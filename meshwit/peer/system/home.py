@@ -18,6 +18,7 @@ else:
 HOME_VARIABLE: Final = "MESHWIT_HOME"
 MEMBERSHIP_FILE: Final = "membership.msgpack"
 PERSONS_FILE: Final = "persons.msgpack"
+ADDRESS_BOOK_FILE: Final = "address_book"
 JOBS_FILE: Final = "jobs.sqlite"
 """These are in a profile's folder while its peer is in a mesh. Files whose names begin with JOBS_FILE belong to it."""
 PROMISED_FOLDER: Final = "results"

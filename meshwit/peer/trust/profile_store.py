@@ -20,7 +20,14 @@ from typing import Final
 
 import msgspec
 
-from meshwit.peer.system.home import JOBS_FILE, MEMBERSHIP_FILE, PERSONS_FILE, PROMISED_FOLDER, default_folder
+from meshwit.peer.system.home import (
+    ADDRESS_BOOK_FILE,
+    JOBS_FILE,
+    MEMBERSHIP_FILE,
+    PERSONS_FILE,
+    PROMISED_FOLDER,
+    default_folder,
+)
 from meshwit.peer.trust.certificates import (
     DEPTH_MAX,
     CertificateKind,
@@ -75,7 +82,7 @@ class Profile:
     @property
     def address_book_file(self) -> Path:
         """The file of the address book."""
-        return self.folder / "address_book"
+        return self.folder / ADDRESS_BOOK_FILE
 
     def load_membership(self) -> Membership | None:
         """The membership; None if there is none. Raises TrustError if the file is damaged or has another key."""

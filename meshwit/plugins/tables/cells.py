@@ -14,7 +14,7 @@ from typing import Any
 
 from meshwit.plugins.tables.column import Column, Spelling
 from meshwit.plugins.tables.column_dates import dates_of, orders_of
-from meshwit.plugins.tables.column_notes import tell_of_early_dates, tell_of_keys, tell_of_strays
+from meshwit.plugins.tables.column_notes import tell_of_codes, tell_of_early_dates, tell_of_keys, tell_of_strays
 from meshwit.plugins.tables.column_numbers import numbers_of
 
 
@@ -43,6 +43,8 @@ def _read(column: Column, given: Spelling, points: set[str], orders: set[str]) -
     elif numbers and not given.typed:
         tell_of_keys(column, numbers)
     read = numbers or dates_of(column, orders, is_told=bool(given.dates))
+    if read and not numbers:
+        tell_of_codes(column, read, given)
     if read:
         return [read.get(text) for text in column.cells]
     tell_of_strays(column, given)
@@ -65,4 +67,6 @@ def _among_values(column: Column, given: Spelling, points: set[str], orders: set
         return [read.get(cell) if isinstance(cell, str) else cell for cell in column.cells]
     if column.kinds == {datetime.datetime}:
         print(f'{column.place(text)}: texts such as "{text}" stay texts among the dates of their column')
+    elif column.kinds <= {int, float} and column.points:
+        print(f'{column.place(text)}: texts such as "{text}" stay texts among numbers: `decimal` says how to read them')
     return column.cells

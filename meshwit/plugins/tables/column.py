@@ -59,8 +59,9 @@ class Column:
 
     @cached_property
     def is_percent(self) -> bool:
-        """True if all texts end with a percent sign."""
-        return all(text.endswith("%") or NOTHING.fullmatch(text) for text in self.texts)
+        """True if all texts end with a percent sign; a zero needs none beside them."""
+        others = {text for text in self.texts if not (text.endswith("%") or NOTHING.fullmatch(text))}
+        return not others or (others == {"0"} and any(text.endswith("%") for text in self.texts))
 
     @cached_property
     def currencies(self) -> dict[str, str]:

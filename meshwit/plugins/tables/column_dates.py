@@ -19,6 +19,7 @@ _YEAR_FIRST = re.compile(r"\d{4}[-/.]\d{1,2}[-/.]\d{1,2}(?:[ T].*)?")
 _YEAR_LAST = re.compile(rf"(\d{{1,2}})([-/.])(\d{{1,2}})\2(\d{{4}}|\d{{2}}){_TIME}")
 _MONTHS: Final = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
 _MONTH_NAME = re.compile(rf"(\d{{1,2}})[ -]({'|'.join(_MONTHS)})[a-z]*\.?[ -](\d{{4}}|\d{{2}})", re.IGNORECASE)
+_CODE = re.compile(r"(?:\d\.\d{1,2}\.|\d\d\.\d\.|\d{1,2}-\d{1,2}-)\d\d")
 _CENTURY: Final = 70
 """Years of two digits below it are of this century."""
 ORDERS: Final = ("d/m/y", "m/d/y")
@@ -99,6 +100,11 @@ def _tell_of_years(column: Column, dates: Sequence[re.Match[str]], read: Iterabl
     if len(firsts) < len(lasts) and min(map(int, firsts)) > 12 and max(lasts) <= 31:
         text = min(each[0] for each in dates)
         print(f'{column.place(text)}: "{text}" is read with the year last: `dates: "{YEAR_FIRST}"` has it first')
+
+
+def may_be_code(text: str) -> bool:
+    """True for a date in a form that spreadsheets hardly write, and numbers of articles and versions have."""
+    return _CODE.fullmatch(text) is not None
 
 
 def stray_date(column: Column) -> tuple[str, str] | None:

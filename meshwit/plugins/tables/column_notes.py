@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Any
 
 from meshwit.plugins.tables.column import NUMBERS, Column, Spelling
-from meshwit.plugins.tables.column_dates import stray_date
+from meshwit.plugins.tables.column_dates import may_be_code, stray_date
 
 _NO_TIME = datetime.timedelta(0)
 
@@ -21,6 +21,13 @@ def tell_of_keys(column: Column, numbers: dict[str, Any]) -> None:
     if keys:
         text = min(keys)
         print(f'{column.place(text)}: "{text}" is read as {numbers[text]}: `texts: ["{column.name}"]` keeps it')
+
+
+def tell_of_codes(column: Column, dates: dict[str, Any], given: Spelling) -> None:
+    """Prints that keys such as `1.2.10` or `10-12-14` are read as dates, unless somebody has named their order."""
+    text = min((text for text in dates if may_be_code(text)), default=None)
+    if text is not None and not given.dates:
+        print(f'{column.place(text)}: "{text}" is read as {dates[text]:%Y-%m-%d}: `texts: ["{column.name}"]` keeps it')
 
 
 def tell_of_early_dates(column: Column) -> None:
@@ -40,11 +47,21 @@ def tell_of_strays(column: Column, given: Spelling) -> None:
     if are_numbers and len(column.currencies) > 1:
         one, other, *_ = column.currencies.values()
         print(f'{column.place(one)}: "{one}" and "{other}" are of two currencies, so the whole column counts as text')
+    elif plain := _among_percentages(column):
+        print(f'{column.place(plain)}: "{plain}" has no percent sign, so the whole column counts as text')
     elif strays and (are_numbers or len(strays) <= few):
         why = "has another decimal point" if are_numbers else "is no number"
         print(f'{column.place(strays[0])}: "{strays[0]}" {why}, so the whole column counts as text')
     elif stray := stray_date(column):
         print(f"{column.place(stray[0])}: {stray[1]}, so the whole column counts as text")
+
+
+def _among_percentages(column: Column) -> str:
+    """A number without a percent sign in a column of numbers of which others have one; empty if there is none."""
+    bare = {text: each.rstrip("% \u00a0") for text, each in column.written.items()}
+    plain = {text for text in bare if not text.endswith("%")}
+    are_numbers = all(any(map(_matches(each), NUMBERS.values())) for each in bare.values())
+    return min(plain - {"0"}, default="") if are_numbers and len(plain) < len(bare) else ""
 
 
 def _matches(text: str) -> Callable[[re.Pattern[str]], object]:

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import io
 import json
+import math
 import unicodedata
 from collections.abc import Iterable
+from decimal import Decimal
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -69,7 +72,8 @@ class Tables(Controller):
             )
         text = decode_text(file.read_bytes(), encoding, path)
         if kind in _LINES:
-            return [_object(line, f"{path}, line {at}") for at, line in enumerate(text.splitlines(), 1) if line.strip()]
+            lines = io.StringIO(text, newline=None)  # `splitlines` would split at U+2028 in a text too
+            return [_object(line, f"{path}, line {at}") for at, line in enumerate(lines, 1) if line.strip()]
         if kind == ".json":
             return _objects(text, path)
         return read_text(text, path, spelling, header=header)
@@ -173,7 +177,9 @@ def _key(value: object, of_texts: dict[str, object]) -> object:
     """
     if isinstance(value, str) and value not in of_texts:
         return unicodedata.normalize("NFC", value)
-    return identity(of_texts[value] if isinstance(value, str) else value)
+    value = of_texts[value] if isinstance(value, str) else value
+    is_fraction = isinstance(value, float) and math.isfinite(value) and not value.is_integer()
+    return Decimal(repr(value)) if is_fraction else identity(value)  # 1.1 as written, as a Decimal has it
 
 
 def _spelling(decimal: str, dates: str, texts: Iterable[str] = ()) -> Spelling:

@@ -180,7 +180,7 @@ def named_rows(rows: Sequence[Row], what: str, spelling: Spelling, *, header: bo
     if first == 1 and filled[0].line + 1 == filled[1].line and not any(_has_values(row.cells) for row in body):
         print(f'{what}, line {filled[0].line}: "{filled[0].cells[0]}" is taken for a title, and left out')
     if header and body:
-        _tell_of_odd_rows(filled[first], body[-1], what)
+        _tell_of_odd_rows(filled[first], body[-1], what, has_title=first > 0)
     wide = next((row for row in body if len(row.cells) > len(names)), None)
     if wide is not None:
         raise ValueError(
@@ -192,9 +192,9 @@ def named_rows(rows: Sequence[Row], what: str, spelling: Spelling, *, header: bo
     return [dict(zip(names, row, strict=True)) for row in zip(*read_columns(read, spelling), strict=True)]
 
 
-def _tell_of_odd_rows(names: Row, last: Row, what: str) -> None:
+def _tell_of_odd_rows(names: Row, last: Row, what: str, *, has_title: bool) -> None:
     """Prints that the names look like values, or the last values like totals."""
-    if _has_values(names.cells[:1]) and _has_values(names.cells[1:]):
+    if (has_title or _has_values(names.cells[:1])) and _has_values(names.cells[1:]):
         print(f"{what}, line {names.line}: these values are taken for names of columns: `header: false` keeps them")
     label = next(cell for cell in last.cells if cell is not None)
     if isinstance(label, str) and _TOTAL.fullmatch(label):

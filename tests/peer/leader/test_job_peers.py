@@ -227,12 +227,14 @@ def test_a_peer_that_refused_is_asked_again_when_it_can_do_other_things():
     assert job.holds("den")
 
 
-def test_when_the_last_peer_refuses_the_job_fails_with_its_reason():
+def test_when_the_last_peer_refuses_the_job_fails_with_all_reasons():
     job = LedJob(grid(8), workers=TWO)
     job.refuses("den", "no room")
     job.refuses("here", "the disk is full")
     assert job.state == "failed"
-    assert job.leader.failure.message == "no peer can run `Lab.Double`; here refuses it: the disk is full"
+    assert job.leader.failure.message == (
+        "no peer can run `Lab.Double`; den refuses it: no room; here refuses it: the disk is full"
+    )
     assert kinds(job).count("PeersLeftOut") == 2
 
 

@@ -1,0 +1,22 @@
+"""Tells a program that works in its own process why the other devices of its mesh do not help."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+from functools import cache
+
+from meshwit.peer.control.runtime_file import home_folder, profile_folders
+from meshwit.peer.control.waiting_peers import tell_of_waiting
+from meshwit.peer.system.home import ADDRESS_BOOK_FILE
+
+
+@cache
+def tell_of_working_alone() -> None:
+    """Say so once in a process, if the device has met others or waits to."""
+    tell_of_waiting()
+    with contextlib.suppress(OSError, RuntimeError):  # RuntimeError: a user without a home
+        if any((folder / ADDRESS_BOOK_FILE).exists() for folder in profile_folders(home_folder())):
+            logging.getLogger("meshwit").warning(
+                "no peer runs on this device, so the program works alone: `meshwit up` brings the other devices in"
+            )
