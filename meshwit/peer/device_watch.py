@@ -68,9 +68,10 @@ class DeviceWatch:
     def rest(self, seconds: float) -> str:
         """Work for no other device for so long, from now on; 0 ends that. Returns a text for people."""
         self._rests_until = time.time() + seconds if seconds else 0.0
-        save_state(self._folder, msgspec.structs.replace(load_state(self._folder), rests_until=self._rests_until))
+        state = msgspec.structs.replace(load_state(self._folder), rests_until=self._rests_until)
+        lasts = "" if save_state(self._folder, state) else "; a restart forgets it, since its disk takes nothing more"
         self._look_at_load(probe_load())
-        return f"this device {self._own_rest() or 'works for others again'}"
+        return f"this device {self._own_rest() or 'works for others again'}{lasts}"
 
     def limit(self, slots: int) -> str:
         """Run only so many tasks at the same time, until the peer ends. Returns a text for people."""

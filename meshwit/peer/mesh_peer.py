@@ -328,7 +328,8 @@ class MeshPeer:
     async def leave(self) -> str:
         """Leave the mesh for good."""
         name = self.parts.keeper.membership.mesh_name
-        self.parts.persons.release(None)  # else it would still count as this person's after it is given away
+        if not self.parts.keeper.key_is_copied:  # a copy drops the key, and the other device keeps its person
+            self.parts.persons.release(None)  # else it would still count as this person's after it is given away
         self._leaving = True
         asyncio.get_running_loop().call_later(LEAVE_AFTER_S, self.end)
         return f"left {name}"

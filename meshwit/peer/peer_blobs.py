@@ -36,12 +36,15 @@ class PeerBlobs:
             for name, size in blobs:
                 try:
                     await self._exchange.fetch(name, size, sources)
-                except BlobError:
+                except BlobError as first:
                     # Its holder may have lost it; standbys, and peers that ran tasks with it, may have it.
                     others = [peer for peer in self._linked_peers() if peer not in sources]
                     if not others:
                         raise
-                    await self._exchange.fetch(name, size, others)
+                    try:
+                        await self._exchange.fetch(name, size, others)
+                    except BlobError:
+                        raise first from None  # it may name the full disk; that others lack the blob says nothing
         except BlobError as error:
             return str(error)
         return ""

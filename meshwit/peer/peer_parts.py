@@ -291,7 +291,8 @@ class Parts:
 
     def name_of(self, peer: PeerId) -> str:
         """Name of a peer for people."""
-        return self.roster.name(peer) or short(peer)
+        entry = self.book.peers.get(peer)  # of a member that is away
+        return self.roster.name(peer) or (entry.name if entry else "") or short(peer)
 
     def misbehaved(self, peer: PeerId, why: str) -> None:
         """Note a complaint about a peer that broke the rules."""
@@ -379,9 +380,7 @@ class Parts:
         self._loop.call_soon(self._show_now, kind, peer, text)
 
     def _show_now(self, kind: str, peer: PeerId, text: str) -> None:
-        entry = self.book.peers.get(peer)
-        name = self.roster.name(peer) or (entry.name if entry else "") or short(peer)
-        self._event_feed.tell(kind, f"{name} {text}", peer)
+        self._event_feed.tell(kind, f"{self.name_of(peer)} {text}", peer)
 
     # --- regular work ------------------------------------------------------------------------------------------------
 

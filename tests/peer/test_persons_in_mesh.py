@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import shutil
 from pathlib import Path
 
 import pytest
@@ -336,5 +337,62 @@ def test_a_device_that_left_is_nobodys_when_it_comes_back(tmp_path):
         await old.peer.leave()
         await lab.until(lambda: not den.peer.parts.is_own(old.id), "it is given away")
         await old.ended()
+
+    in_a_lab(tmp_path, test)
+
+
+def test_a_copy_that_leaves_takes_nothing_from_the_device_that_it_was_copied_from(tmp_path):
+    async def test(lab):
+        den = await founded(lab, "den", open=True)
+        attic = await lab.device("attic").up(den, open=True)
+        await lab.until_all_know(den, attic)
+        await den.peer.mine("attic", False)
+        await lab.until(lambda: attic.peer.mesh().offers, "it is asked")
+        await attic.peer.mine("den", False)
+        await lab.until(lambda: runs_all_functions(den, attic), "they are one person's")
+        await attic.down()
+        shutil.copytree(attic.home, tmp_path / "copy")
+        copy = await lab.device("attic", tmp_path / "copy").up(den, open=True)
+        await lab.until(lambda: runs_all_functions(den, copy), "it passes for the other")
+        copy.peer.parts.notices.doubled(copy.id)  # as when both run
+        await copy.peer.leave()
+        await copy.ended()
+        await attic.up(den, open=True)
+        await lab.until(lambda: runs_all_functions(den, attic), "it is still that person's")
+
+    in_a_lab(tmp_path, test)
+
+
+def test_a_member_that_refuses_another_does_not_take_itself_for_refused(tmp_path):
+    async def test(lab):
+        den = await founded(lab, "den", open=True)
+        attic = await lab.device("attic").up(den, open=True)
+        await lab.until_all_know(den, attic)
+        await attic.down()
+        lap = await lab.device("lap").up(den, open=True)
+        await lab.until_all_know(den, lap)
+        await lap.down()
+        await attic.up(den)
+        founder = den.id
+        await den.down()
+        attic.peer.parts.keeper.expel(founder, {})
+        await lap.up()
+        attic.peer.parts.links.keep(lap.id, [("127.0.0.1", lap.port)])
+        lap.peer.parts.links.keep(attic.id, [("127.0.0.1", attic.port)])
+        await lab.until(lambda: lap.happened("refused"), "it reads why")
+        await asyncio.sleep(0.5)
+        assert not attic.happened("refused")
+
+    in_a_lab(tmp_path, test)
+
+
+def test_a_rest_that_cannot_be_saved_says_so(tmp_path):
+    async def test(lab):
+        den = await founded(lab, "den")
+        assert "a restart forgets it" not in await den.peer.rest(60)
+        state = den.peer.parts.keeper.folder / "peer.json"
+        state.unlink()
+        state.mkdir()
+        assert "a restart forgets it" in await den.peer.rest(60)
 
     in_a_lab(tmp_path, test)

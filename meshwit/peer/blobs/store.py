@@ -131,10 +131,12 @@ class BlobStore:
         """Undo one `pin`; has no effect without one."""
         with self._pins_lock:
             self._pins[hash] -= 1
-            if self._pins[hash] > 0:
-                return
-            del self._pins[hash]
-        if self.promised is not None:
+            is_needed = self._pins[hash] > 0
+            if not is_needed:
+                del self._pins[hash]
+        if is_needed:
+            self._secure(hash)  # the pin of a fetch ends when its file is there
+        elif self.promised is not None:
             with contextlib.suppress(OSError):
                 self.place_in(self.promised, hash).unlink(missing_ok=True)
 

@@ -126,6 +126,11 @@ class MembershipKeeper:
         """True if an expelled peer may know the newest secret."""
         return secret_is_stale(self.membership)
 
+    @property
+    def key_is_copied(self) -> bool:
+        """True after `renew_key_when_leaving`, also of an earlier run."""
+        return self._profile.is_copied
+
     def renew_key_when_leaving(self) -> None:
         """Have this device come back with another key once it has left the mesh: another device has the present one."""
         self._profile.mark_copied()

@@ -75,7 +75,7 @@ class Notices:
             if peer == self._me
             else f"identity: two devices run with the files of {self._name_of(peer)}",
             "a home folder or a whole disk was copied; the mesh works with only one of the two",
-            "on the copy, run: meshwit leave, then meshwit up",
+            f"on the copy, run: meshwit leave, then meshwit up; this notice ends {STANDS_S / 60:g} min later",
         )
 
     def standing(self) -> list[Finding]:

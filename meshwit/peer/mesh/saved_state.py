@@ -95,10 +95,13 @@ def rest_of_device(folder: Path) -> float:
     return max([state.rests_until, *(load_state(each).rests_until for each in others)])
 
 
-def save_state(folder: Path, state: SavedState) -> None:
-    """Saves the state; a full disk is no reason to fail."""
-    with contextlib.suppress(OSError, TrustError):
+def save_state(folder: Path, state: SavedState) -> bool:
+    """Saves the state; False if that is not possible: a full disk is no reason to fail."""
+    try:
         write_private(folder / FILE, msgspec.json.encode(state))
+    except (OSError, TrustError):
+        return False
+    return True
 
 
 def note_freed_name(folder: Path, name: str, payload: bytes) -> None:

@@ -114,6 +114,11 @@ class Profile:
         for path in (self.key_file, self.certificate_file, self.folder / COPIED_FILE):
             path.unlink(missing_ok=True)
 
+    @property
+    def is_copied(self) -> bool:
+        """True if another device was seen to have the same key."""
+        return (self.folder / COPIED_FILE).exists()
+
     def mark_copied(self) -> None:
         """Records that another device has the same key. A full disk is no reason to fail."""
         with contextlib.suppress(OSError):
@@ -127,7 +132,7 @@ class Profile:
         membership = self.load_membership()
         if membership is None:
             return None
-        copied = (self.folder / COPIED_FILE).exists()
+        copied = self.is_copied
         if expelled_in(membership.chain, membership.expelled) is None and not copied:
             self.forget_membership()
         else:

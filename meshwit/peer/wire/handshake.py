@@ -174,7 +174,8 @@ class _HandshakeSide:
         self.state = HandshakeState.FAILED
         low, high = self._protocols
         refusal = Refusal(kind, message, low, high, self._info.name)
-        return [*([] if over else [SendPayload(_ENCODER.encode(refusal))]), HandshakeFailed(kind, message, hint)]
+        failed = HandshakeFailed(kind, message, hint, local=True)
+        return [*([] if over else [SendPayload(_ENCODER.encode(refusal))]), failed]
 
     def _not_admitted(self, why: str) -> list[Effect]:
         kind: ErrorKind = "expelled" if "expelled" in why else "unreachable" if why == CHECKING else "identity"

@@ -10,11 +10,12 @@ from meshwit.peer.wire.peer_info import printable
 
 
 class HandshakeFailed(msgspec.Struct, frozen=True):
-    """The handshake failed: close the connection once everything queued is sent."""
+    """The handshake failed: close the connection once everything queued is sent. `local`: this side has refused."""
 
     kind: ErrorKind
     message: str
     hint: str = ""
+    local: bool = False
 
 
 def refused_by_peer(refusal: Refusal, protocols: tuple[int, int]) -> HandshakeFailed:

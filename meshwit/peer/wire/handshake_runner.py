@@ -79,8 +79,8 @@ class HandshakeRunner:
                     self._finish()
                     self.connection.id = self.handshake.connection_id
                     self._proved(self, effect)
-                case HandshakeFailed(kind, message, hint):
-                    self._fail(LinkError(kind, message, hint))  # first, since closing may report the end
+                case HandshakeFailed(kind, message, hint, local):
+                    self._fail(LinkError(kind, message, hint, local=local))  # first: closing may report the end
                     self.connection.finish()
                 case _ as never:
                     assert_never(never)

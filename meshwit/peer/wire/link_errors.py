@@ -27,13 +27,15 @@ CHECKING: Final = "its earlier connection may still be in use: it can come back 
 
 
 class LinkError(Exception):
-    """A link that did not come up, with the reason; `hint` is the remedy, if there is one."""
+    """A link that did not come up, with the reason; `hint` is the remedy, if there is one. `local`: this side
+    has refused the other."""
 
-    def __init__(self, kind: ErrorKind, message: str, hint: str = "") -> None:
+    def __init__(self, kind: ErrorKind, message: str, hint: str = "", *, local: bool = False) -> None:
         super().__init__(f"{message} ({hint})" if hint else message)
         self.kind: ErrorKind = kind
         self.message = message
         self.hint = hint
+        self.local = local
 
 
 class LinkEnd(msgspec.Struct, frozen=True):

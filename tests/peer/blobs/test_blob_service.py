@@ -15,6 +15,7 @@ from meshwit.peer.blobs import BlobStore
 from meshwit.peer.blobs.effects import KeepOutcome
 from meshwit.peer.blobs.partial_file import PartialFile, manifest_of_file
 from meshwit.peer.blobs.service import BlobError, BlobService
+from meshwit.peer.peer_blobs import PeerBlobs
 
 CHUNK = 256 * 1024
 
@@ -92,6 +93,18 @@ def test_blobs_of_all_sizes(tmp_path, size):
         blob = net.add(0).store.put(DATA[:size])
         path = await net.add(1).fetch(blob.hash, size, [peer(0)])
         assert path.read_bytes() == DATA[:size]
+
+    play(tmp_path, story)
+
+
+def test_a_disk_that_takes_nothing_is_named_also_if_further_peers_lack_the_blob(tmp_path):
+    async def story(net):
+        blob = net.add(0).store.put(DATA)
+        net.add(2)
+        full = net.add(1)
+        (full.store.folder / blob.hash[:2]).touch()  # in the place of the blob's folder
+        blobs = PeerBlobs(peer(1), full, lambda: [peer(0), peer(2)])
+        assert "disk did not accept" in await blobs.fetch([(blob.hash, blob.size)], [peer(0)])
 
     play(tmp_path, story)
 

@@ -34,3 +34,15 @@ def test_files_of_jobs_that_are_gone_do_not_stay(tmp_path):
     after_a_crash.hold()
     after_a_crash.let_go()
     assert not [each for each in (tmp_path / "results").rglob("*") if each.is_file()]
+
+
+def test_a_file_that_is_fetched_after_it_was_pinned_is_safe_when_the_fetch_ends(tmp_path):
+    store = BlobStore(tmp_path / "cache", promised=tmp_path / "results")
+    blob = store.handle(b"a result")
+    store.pin(blob.hash)  # by its job
+    store.pin(blob.hash)  # by the fetch
+    store.put(b"a result")
+    store.unpin(blob.hash)
+    shutil.rmtree(tmp_path / "cache")
+    store.secure()
+    assert store.path(blob).read_bytes() == b"a result"
