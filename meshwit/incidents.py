@@ -27,7 +27,7 @@ class JobIncidents:
         skipped: failures of items that have no result.
         skipped_count: number of them, those beyond `KEPT_MAX` included.
         retried: number of failures after which an item was tried again, by peer, with the latest error.
-        rewritten: how often a call of the script wrote the same file, by path; `rewritten_count` is the number of all.
+        rewritten: how often the script wrote the same file, by path; `rewritten_count` is the number of all.
         earlier_runs: ids of interrupted jobs with the same script and parameters that had not ended.
         warnings: what the values of the run showed, by place in the script.
         left_out: peers that did no work for an activity, or stopped to, with the reason.

@@ -54,13 +54,14 @@ class WrittenFiles:
 
     def is_own(self, path: Path, blob: Blob) -> bool:
         """True if there is a file of the user's own with other bytes than a blob."""
-        state = _state(path)
-        if state is None or state == tuple(self._known.get(str(path.absolute()), ())):
-            return False
-        try:
-            return state[0] != blob.size or not filecmp.cmp(path, blob.path, shallow=False)
-        except OSError:  # it cannot even be read
-            return True
+        return self._is_unknown(path) and not _holds(path, blob)
+
+    def is_own_copy(self, path: Path, blob: Blob) -> bool:
+        """True if there is a file of the user's own with the bytes of a blob. It must not be noted as written."""
+        return self._is_unknown(path) and _holds(path, blob)
+
+    def _is_unknown(self, path: Path) -> bool:
+        return _state(path) not in (None, tuple(self._known.get(str(path.absolute()), ())))
 
     def make_room(self, path: Path, blob: Blob) -> Path | None:
         """Give a file of the user's own another name, if it lies where the bytes of a blob are about to be written.
@@ -97,6 +98,13 @@ def set_aside(path: Path) -> Path:
     while (other := path.with_name(f"{path.stem}.own{number}{path.suffix}")).exists():
         number += 1
     return path.rename(other)
+
+
+def _holds(path: Path, blob: Blob) -> bool:
+    try:
+        return path.stat().st_size == blob.size and filecmp.cmp(path, blob.path, shallow=False)
+    except OSError:  # it cannot even be read
+        return False
 
 
 def _state(path: Path) -> _State | None:

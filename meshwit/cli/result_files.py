@@ -84,6 +84,7 @@ def _is_own(folder: Path) -> bool:
 
 def _write(folder: Path | None, named: dict[Path, Blob]) -> Written:
     files: dict[Blob, Path] = {}
+    fresh: dict[Blob, Path] = {}  # without the user's own files, which get no second names
     moved: dict[Path, Path] = {}
     failed: dict[str, list[Path]] = {}
     count = 0
@@ -91,15 +92,16 @@ def _write(folder: Path | None, named: dict[Path, Blob]) -> Written:
         for path, blob in named.items():
             try:
                 path.parent.mkdir(parents=True, exist_ok=True)
-                own = record.make_room(path, blob)
-                if own is not None:
-                    moved[path] = own
-                if blob not in files or not _linked(files[blob], path):
-                    write_blob(blob, path)
+                if not record.is_own_copy(path, blob):
+                    if (own := record.make_room(path, blob)) is not None:
+                        moved[path] = own
+                    if blob not in fresh or not _linked(fresh[blob], path):
+                        write_blob(blob, path)
+                    record.wrote(path)
+                    fresh.setdefault(blob, path)
             except OSError as reason:
                 failed.setdefault(reason.strerror or str(reason), []).append(path)
             else:
-                record.wrote(path)
                 files.setdefault(blob, path)
                 count += 1
     return Written(files, folder, count, list(_errors(failed, len(named))), _older(folder, named), moved)

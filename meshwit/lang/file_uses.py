@@ -12,7 +12,6 @@ from typing import Final, TypeAlias
 from meshwit.lang import program as ir
 from meshwit.lang.file_claims import written_path
 from meshwit.lang.task_packing import activities_in
-from meshwit.lang.tree import Span
 from meshwit.lang.wishes import CallWish, StepWish
 
 
@@ -28,7 +27,7 @@ class FileAccess(enum.Enum):
 FileUse: TypeAlias = tuple[FileAccess, str]
 NOTED_MAX: Final = 100_000
 """Written files that are remembered for one job."""
-_READ_WHOLE: Final = ("Files.Read", "Files.ReadText", "Table.Read")
+_READ_WHOLE: Final = ("Files.Read", "Files.ReadText", "Files.Copy", "Table.Read", "Image.Open", "Video.Open")
 _BY_NAME: Final = {
     "Files.Move": FileAccess.REMOVE,
     "Files.Delete": FileAccess.REMOVE,
@@ -91,14 +90,14 @@ def changed_inputs(uses: Iterable[FileUse]) -> list[str]:
 
 
 class RewrittenFiles:
-    """Counts how often each call of a script writes the same file: only what it writes last stays.
+    """Counts how often a script writes the same file: only what it writes last stays.
 
     That may be meant, as with a file that tells how far a job is. It may also be the end of a photo. Nothing is lost of
     a file that is read in between, such as a log.
     """
 
     def __init__(self) -> None:
-        self._written: Counter[tuple[Span, str]] = Counter()
+        self._written: Counter[str] = Counter()
         self._unread: set[str] = set()
 
     def called(self, wish: CallWish) -> None:
@@ -107,10 +106,10 @@ class RewrittenFiles:
             if access is FileAccess.REMOVE or wish.call.activity.name in _READ_WHOLE:
                 self._unread.discard(path)
             elif access is FileAccess.WRITE and len(self._written) < NOTED_MAX:
-                if path in self._unread or (wish.span, path) not in self._written:
-                    self._written[wish.span, path] += 1
+                if path in self._unread or path not in self._written:
+                    self._written[path] += 1
                 self._unread.add(path)
 
     def found(self) -> dict[str, int]:
-        """The files that one call wrote more than once, and how often."""
-        return {path: count for (_, path), count in self._written.items() if count > 1}
+        """The files that were written more than once, and how often."""
+        return {path: count for path, count in self._written.items() if count > 1}

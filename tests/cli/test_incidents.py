@@ -62,7 +62,7 @@ Job:Main()
     {
         Files.WriteText("small/" + Files.Name(path), path);
     }
-    Files.WriteText("small/other.jpg", "on purpose, by another line");
+    Files.WriteText("small/other.jpg", "on purpose: " + Files.ReadText("small/other.jpg"));
 }
 """
 
@@ -156,3 +156,10 @@ def test_a_file_that_is_read_before_each_write_has_lost_nothing(cli, script, tmp
     text = f'Job:Main() {{ Loop(3) {{ Files.WriteText("log.txt", {look}("log.txt") + "x"); }} }}'
     ended = cli("run", script(text), "--here", "--root", ".")
     assert ended.returncode == 0 and ("more than once" in ended.stderr) is is_named
+
+
+@pytest.mark.parametrize("loop", ["ForEach", "Grid.ForEach"])
+def test_files_that_two_loops_write_are_named(cli, script, loop):
+    one = f'{loop}(x in NUMBERS) => Files.WriteText(x + ".txt", "");'
+    text = f"Job:Main() {{ {one.replace('NUMBERS', '[1, 2]')} {one.replace('NUMBERS', '[2, 3]')} }}"
+    assert json.loads(cli("run", script(text), "--here", "--root", ".", "--json").stdout)["rewritten"] == {"2.txt": 2}

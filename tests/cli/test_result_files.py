@@ -218,6 +218,16 @@ def test_a_file_of_the_users_own_is_not_replaced(tmp_path, monkeypatch):
     }
 
 
+def test_a_file_that_a_result_only_repeats_stays_the_users_own(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    blobs = BlobStore(tmp_path / "blobs")
+    own = tmp_path / "notes.txt"
+    own.write_text("mine")
+    assert list(write_result("notes", blobs.put(b"mine", "text/plain"), tmp_path).files.values()) == [own]
+    assert write_result("notes", blobs.put(b"changed", "text/plain"), tmp_path).kept == own
+    assert own.read_text() == "mine"
+
+
 def test_a_script_reads_the_same_file_each_time(cli, script, tmp_path):
     (tmp_path / "note.txt").write_text("a")
     path = script('Job:Main() { Blob:note = Blob(Files.ReadText("note.txt") + "b"); }')

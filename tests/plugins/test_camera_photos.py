@@ -145,3 +145,10 @@ def test_author_and_copyright_of_a_png_stay(desk):
     with Pillow.open(desk("Image.Convert", photo(desk, kind="PNG", pnginfo=texts), "JPEG").path) as made:
         exif = made.getexif()
     assert (exif[0x013B].encode("latin-1").decode(), exif[0x8298]) == ("Städtisches Museum", "CC BY")
+
+
+@pytest.mark.parametrize(("cell", "is_told"), [(96, True), (1200, False)])
+def test_captions_that_look_alike_when_shortened_are_told(desk, capsys, cell, is_told):
+    captions = [f"2026-06-20_{camera}_14-00-00.jpg" for camera in "AB"]
+    desk("Image.ContactSheet", [photo(desk)] * 2, 2, cell, captions)
+    assert ("a larger `cell`" in capsys.readouterr().out) is is_told

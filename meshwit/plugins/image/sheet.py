@@ -57,6 +57,8 @@ def contact_sheet(
     size = checked_size(columns * (cell + gap) + gap, rows * (cell + gap + line) + gap, "a contact sheet")
     sheet = Image.new("RGB", size, (ground.r, ground.g, ground.b))
     font = font_for("".join(filter(None, captions)), letters)
+    ink = ink_on(ground)
+    shown = _shortened(captions, cell, font)
     for position in range(count):
         left = gap + position % columns * (cell + gap)
         top = gap + position // columns * (cell + gap + line)
@@ -67,17 +69,28 @@ def contact_sheet(
             sheet.paste(one, place, one if one.mode == "RGBA" else None)
         if captions:
             middle = left + cell // 2, top + cell + line // 2
-            _caption(sheet, captions[position] or "", middle, cell, font, ink_on(ground))
+            ImageDraw.Draw(sheet).text(middle, shown[position], (ink.r, ink.g, ink.b), font, anchor="mm")
     return sheet
 
 
-def _caption(sheet: Picture, text: str, middle: tuple[int, int], width: int, font: Font, ink: Color) -> None:
-    text = " ".join(text.split())
+def _shortened(captions: Sequence[str | None], width: int, font: Font) -> list[str]:
+    """The captions as they fit into their cells. Prints that different ones look alike then."""
+    whole = [" ".join((each or "").split()) for each in captions]
+    short = {text: _fitted(text, width, font) for text in whole}
+    firsts: dict[str, str] = {}
+    for text, shown in short.items():
+        if firsts.setdefault(shown, text) != text:
+            print(f'the captions "{firsts[shown]}" and "{text}" both read "{shown}": a larger `cell` shows more')
+            break
+    return [short[text] for text in whole]
+
+
+def _fitted(text: str, width: int, font: Font) -> str:
     shown, length = text, len(text)
     while length > 1 and font.getlength(shown) > width:
         length -= 1
         shown = f"{text[: length // 2].rstrip()}…{text[length // 2 - length :].lstrip()}"  # numbers stand at the end
-    ImageDraw.Draw(sheet).text(middle, shown, (ink.r, ink.g, ink.b), font, anchor="mm")
+    return shown
 
 
 def ink_on(ground: Color) -> Color:
