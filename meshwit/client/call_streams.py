@@ -35,6 +35,7 @@ from meshwit.client.program_state import code_version, current_program, environm
 from meshwit.client.shared_arrays import SharedArrays
 from meshwit.client.streams import Stream
 from meshwit.client.task_errors import exception_of, task_error
+from meshwit.client.task_limit import TaskLimit
 from meshwit.client.working_alone import tell_of_working_alone
 from meshwit.codec import CodecError
 from meshwit.outcome import TaskFault
@@ -137,6 +138,7 @@ class CallStreams:
     ) -> None:
         self._per_process = per_process
         self._tasks_max = tasks_max
+        self._limit = None if tasks_max is None else TaskLimit(tasks_max)
         self._initializer = initializer
         self.id = uuid.uuid4().hex
         """Worker processes empty the caches of functions for each new one."""
@@ -178,7 +180,8 @@ class CallStreams:
         if not callable(function):
             raise TypeError(f"{type(function).__name__} is not a function")
         is_plain = self._initializer is None and self._tasks_max is None and not self._per_process
-        if self._peer is not None and is_plain and (module := self._shared.module_of(function, self._peer)):
+        peer = self._peer if is_plain else None
+        if peer is not None and (module := self._shared.module_of(function, peer, series.needs)):
             items = [(import_name(function), list(args), named or None) for args, named in calls]
             try:
                 self._codec.encode(items)
@@ -333,7 +336,7 @@ class CallStreams:
     def _open(self, form: CallForm, needs: StreamNeeds, moment: ProgramMoment) -> Stream:
         stream = self._opened(form, needs, moment)
         stream.hint = form.hint
-        stream.tasks_max = self._tasks_max or stream.tasks_max
+        stream.tasks_max, stream.limit = self._tasks_max or stream.tasks_max, self._limit
         if form.activity == PICKLED.activity:
             stream.convert = _unpickled
             stream.fault = self._fault

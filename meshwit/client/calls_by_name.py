@@ -1,7 +1,8 @@
 """Calls of functions by name, with plain values: the form in which devices of other people can help.
 
 A program must not notice that form. So its arrays are its own, and a call that raises an exception, or whose result
-is no plain value, is made again as a pickled one, on the devices of the program's person.
+is no plain value, is made again as a pickled one, on the devices of the program's person. Settings cross as pickles
+too: a call whose outcome they may change stays there, unless the program has chosen the devices.
 """
 
 from __future__ import annotations
@@ -12,10 +13,12 @@ from typing import Any
 
 from meshwit.bench.allowed_functions import capabilities_for
 from meshwit.client.import_names import import_name
+from meshwit.client.process_settings import PROCESS_SETTINGS
 from meshwit.client.streams import Entry
 from meshwit.client.task_errors import StreamEndedError, task_error
 from meshwit.outcome import TaskFault
 from meshwit.peer.control.client import ControlClient
+from meshwit.peer.protocol.stream_needs import StreamNeeds
 
 
 class SharedFunctions:
@@ -30,7 +33,7 @@ class SharedFunctions:
         self._allowed: set[str] | None = None
         """Capabilities of other devices; None until they are needed."""
 
-    def module_of(self, function: Callable[..., Any], peer: ControlClient) -> str:
+    def module_of(self, function: Callable[..., Any], peer: ControlClient, needs: StreamNeeds) -> str:
         """The module of such a function; empty for any other."""
         if self._allowed is None:
             others = [each.capabilities for each in peer.peers() if not each.me]
@@ -40,7 +43,9 @@ class SharedFunctions:
         except TypeError:
             return ""
         module = "" if name in self.need_pickle else name.partition(":")[0]
-        return module if any(each in self._allowed for each in capabilities_for(module)) else ""
+        if not any(each in self._allowed for each in capabilities_for(module)):
+            return ""
+        return module if needs.requires or not PROCESS_SETTINGS.change_results(module.partition(".")[0]) else ""
 
 
 def again(call: Callable[[Any, TaskFault], Future[Any]], entry: Entry, fault: TaskFault) -> None:

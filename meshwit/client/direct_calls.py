@@ -66,10 +66,11 @@ class DirectCalls:
 
     def submit(self, item: Item) -> Future[Any] | None:
         """Run a call directly; None if the stream shall run it."""
-        now = time.monotonic()
+        now, limit = time.monotonic(), self._stream.limit
         with self._lock:
             line, is_free = self._line, self._call is None
-            follows = is_free and now - self._last < PAUSE_S and self._stream.is_idle and _is_small(item)
+            may_leave = self._stream.is_idle and (limit is None or limit.has_room)
+            follows = is_free and now - self._last < PAUSE_S and may_leave and _is_small(item)
             self._last = now
             self._row = self._row + 1 if follows else 0
             if self._row < self._enough or (line is None and self._has_thread):
@@ -80,6 +81,8 @@ class DirectCalls:
             future: Future[Any] = Future()
             future.set_running_or_notify_cancel()
             self._stream.leave()
+            if limit is not None:
+                limit.follow(future)
             self._call = Entry(future, item, now)
             if line is None:
                 self._has_thread = True

@@ -61,7 +61,7 @@ class ModuleEdits:
     def version(self, loaded: Mapping[str, ModuleType]) -> int:
         """A number that changes whenever such a file has; `loaded` are the program's own modules by name."""
         files = {str(module.__file__) for module in loaded.values()}
-        states = {file: file_state(file) for file in {*files, *_files_beside(loaded)}}
+        states = {file: file_state(file) for file in {*files, *_files_beside(loaded), *self._states}}
         with self._lock:
             self._version += any(self._states.get(file, state) != state for file, state in states.items())
             self._states |= states

@@ -214,6 +214,13 @@ class ProcessSettings:
                 self._pack()
             return self._calls
 
+    def change_results(self, package: str) -> bool:
+        """True if a function of a package may end otherwise without the settings that `current` has found."""
+        with self._lock:
+            own = (each for module in (package, "numpy", "decimal") for each in self._found.get(module, ()))
+            actions = {action for each in self._found.get("warnings", ()) for action, *_ in each.value}
+            return "error" in actions or any(each.value != each.default for each in own)
+
     def _pack(self) -> None:
         changed = [each for found in self._found.values() for each in found if each.value != each.default]
         if changed != self._changed:

@@ -21,6 +21,7 @@ from weakref import WeakSet
 from meshwit.client import task_output
 from meshwit.client.stream_window import WINDOW_MAX, StreamWindow
 from meshwit.client.task_errors import StreamEndedError, task_error
+from meshwit.client.task_limit import TaskLimit
 from meshwit.events import PeersLeftOut, StreamEvent
 from meshwit.outcome import TaskFault
 
@@ -89,6 +90,8 @@ class Stream(abc.ABC):
         """Large buffers of pickled calls may be blobs; False at a running peer of the first release."""
         self.tasks_max = WINDOW_MAX
         """Limit for the items that have left and have no outcome."""
+        self.limit: TaskLimit | None = None
+        """The same together with other streams."""
         self.successor: Callable[[], Stream] | None = None
         """Opens the stream that goes on with the calls if the peer that leads this one is gone."""
         self.repeatable = True
@@ -304,14 +307,21 @@ class Stream(abc.ABC):
     def _take(self, count_max: int = WINDOW_MAX) -> list[Entry]:
         """Items that may leave now; they cannot be cancelled any more."""
         found: list[Entry] = []
+        admitted: list[Future[Any]] = []
         with self._lock:
             self._woken = False
             room = min(count_max, min(self._window.size, self.tasks_max) - len(self._flying) - self._taken)
             while self._waiting and len(found) < room:
+                if self.limit is not None and not self.limit.admits(self._waiting[0].future, self._want):
+                    break
                 entry = self._waiting.popleft()
+                admitted.append(entry.future)
                 if entry.future.running() or entry.future.set_running_or_notify_cancel():
                     found.append(entry)
             self._taken += len(found)
+        if self.limit is not None:
+            for future in admitted:
+                self.limit.follow(future)
         return found
 
     def _launch(self, entries: Sequence[Entry]) -> int:

@@ -23,6 +23,7 @@ import pytest
 import threadpoolctl
 
 import meshwit
+from meshwit.bench.memory import usable_memory_bytes
 from meshwit.client import session as client
 from meshwit.client.executor import AHEAD_MAX, import_name
 from meshwit.client.task_errors import StreamEndedError, TaskError
@@ -102,6 +103,46 @@ def test_modules_whose_files_are_gone_run_as_the_program_has_them(tmp_path, befo
     shutil.unpack_archive(tmp_path / "sent.zip", tmp_path / "elsewhere")
     check = [sys.executable, "-c", "import moved; assert moved.value()[0] == 1"]
     subprocess.run(check, cwd=tmp_path / "elsewhere", check=True)
+
+
+def stay(seconds):
+    began = time.time()
+    time.sleep(seconds)
+    return began, time.time()
+
+
+def overlap(futures):
+    spans = sorted(each.result(PATIENCE_S) for each in futures)
+    return any(later[0] < first[1] for first, later in itertools.pairwise(spans))
+
+
+def test_max_workers_counts_for_all_options_together():
+    with meshwit.Executor(1) as executor:
+        assert not overlap([executor.options(retries=x % 2).submit(stay, 0.3) for x in range(4)])
+
+
+def test_memory_counts_for_all_executors_together():
+    most = usable_memory_bytes() * 6 // 10
+    with meshwit.Executor(memory=most) as one, meshwit.Executor(memory=most - 1) as other:
+        assert not overlap([each.submit(stay, 1.5) for each in (one, other)])
+
+
+def test_this_device_runs_no_function_whose_requirement_it_lacks(executor):
+    assert "lacks nothing.like.this" in str(
+        executor.options(requires="nothing.like.this").submit(int).exception(PATIENCE_S)
+    )
+    assert executor.options(requires="os and not nothing.like.this").submit(lambda: 1).result(PATIENCE_S) == 1
+
+
+def test_a_removed_module_that_only_tasks_import_is_gone_for_the_next_executor(tmp_path):
+    (tmp_path / "helper.py").write_text("VALUE = 1")
+    program = (
+        "import meshwit, os; read = lambda: __import__('helper').VALUE; "
+        "print(meshwit.Executor(here=True).submit(read).result()); os.remove('helper.py'); "
+        "print(type(meshwit.Executor(here=True).submit(read).exception()).__name__)"
+    )
+    done = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, capture_output=True, text=True)
+    assert done.stdout.split() == ["1", "ModuleNotFoundError"], done.stderr
 
 
 def test_an_activity_is_called_by_its_name(executor):

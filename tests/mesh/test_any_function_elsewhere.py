@@ -526,6 +526,29 @@ print(json.dumps([type(each).__name__ for each in found]))
 """
 
 
+AS_AT_HOME = """
+import numpy as np
+Path("own.txt").write_text("7 8")
+with meshwit.Executor() as executor:
+    assert {tuple(each) for each in executor.map(np.loadtxt, ["own.txt"] * 40)} == {(7, 8)}
+    list(executor.map(np.save, [f"saved-{x}.npy" for x in range(40)], [np.ones(2)] * 40))
+    assert len(list(Path().glob("saved-*.npy"))) == 40
+    with np.errstate(divide="raise"):
+        raised = [executor.submit(np.log, 0.0) for _ in range(20)]
+    raised += [executor.options(requires='peer == "d1"').submit(np.save, "lost.npy", np.ones(2))]
+    raised += [executor.options(requires="gpu.cuda and site == 'nowhere'").submit(lambda: 1)]
+print(json.dumps(sorted({type(each.exception(60)).__name__ for each in raised})))
+"""
+
+
+def test_files_settings_and_requirements_count_where_another_person_allows_the_function(tmp_path, program):
+    require_netlab()
+    with devices(2, tmp_path) as (_, made):
+        open_mesh(made, "--functions", "numpy")
+        found, _ = results(made[0], program, AS_AT_HOME)
+    assert found == ["FloatingPointError", "StreamEndedError", "TaskError"]
+
+
 def test_values_keep_their_kinds_where_another_person_allows_the_function(tmp_path, program):
     require_netlab()
     with devices(2, tmp_path) as (_, made):

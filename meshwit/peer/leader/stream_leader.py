@@ -46,6 +46,8 @@ FOREIGN: Final = (
 """Why a device of somebody else gets no pickled calls, and what the owners can do."""
 FOREIGN_TOLD_MAX: Final = 3
 _NOWHERE: Final = (0, 0)
+_OF_PYTHON_ONLY: Final = re.compile(r"(?:python(?:\.(?:functions|pickle)[\w.]*+| == [\d.]++)|and|or|[() ])*+")
+"""A requirement that has nothing but what the form of the calls adds."""
 _NAMES_PEER: Final = re.compile(r"\bpeer *[!=]=")
 
 
@@ -61,10 +63,10 @@ class StreamLeader(Leader):
         peer: name of this peer, for messages.
         owners: the controller of each activity here.
         estimates: of the size of items.
-        for_program: a Python program on this device calls its own functions. So this device runs them whatever they
-            require, unless they name a `peer`, and the others of its person run any function. Results are pickles then,
-            which can run any code in the program. So other people's devices get such calls only if this one takes
-            pickles of all members.
+        for_program: a Python program on this device calls its own functions. So this device and the others of its
+            person run any function, if they meet what the program itself requires. Results are pickles then, which
+            can run any code in the program. So other people's devices get such calls only if this one takes pickles
+            of all members.
     """
 
     def __init__(
@@ -217,7 +219,7 @@ class StreamLeader(Leader):
         if not self._for_program or worker.capabilities is None:
             return worker
         capabilities: dict[str, object] | None = dict(worker.capabilities)
-        if worker.home and not _NAMES_PEER.search(self._requires):
+        if worker.home and _OF_PYTHON_ONLY.fullmatch(self._requires):
             capabilities = None
         elif worker.own or worker.home:
             capabilities = with_any_function(worker.capabilities, self._requires)

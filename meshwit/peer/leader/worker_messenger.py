@@ -13,6 +13,7 @@ from typing import Final, Protocol, TypeAlias
 
 import msgspec
 
+from meshwit.bench.allowed_functions import PICKLE
 from meshwit.blob import Blob
 from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.ids import PeerId
@@ -134,6 +135,8 @@ class WorkerMessenger:
         settings, own = effect.settings, effect.peer == self._me
         blobs, calling = encoded.blobs, job.calling
         if calling is not None:
+            if not (own or same_person or PICKLE in str(settings.requires)):
+                calling = calling.by_name_only()
             blobs = blobs if own else [*blobs, *calling.modules, *calling.stored.values()]
             calling = calling if own else calling.elsewhere(same_person=same_person)
         opened = OpenStep(

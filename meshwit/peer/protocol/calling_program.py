@@ -18,6 +18,8 @@ _OF_DEVICE: Final = re.compile(
     r"|(__|LC_|XDG_|DBUS_|SSH_|GPG_|LD_|DYLD_|PYTHON|VIRTUAL_ENV|CONDA|TERM|COLORTERM|WAYLAND|DESKTOP|GNOME|KDE|QT_|GTK_"
     r"|WSL|MESHWIT_|CUDA_VISIBLE|OMP_|OPENBLAS_|MKL_)"
 )
+_FOREIGN: Final = "foreign-"
+"""Before the tenant that another person names, who must not get into the process of a program of this one."""
 
 
 class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
@@ -60,6 +62,10 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
     tasks_max: int = 0
     sources: dict[str, bytes] = {}
     removed: dict[str, str] = {}
+
+    def by_name_only(self) -> CallingProgram:
+        """For a device that runs nothing of it but allowed functions: it learns only that the files are not its own."""
+        return CallingProgram(self.tenant if self.tenant.startswith(_FOREIGN) else _FOREIGN + self.tenant)
 
     def elsewhere(self, *, same_person: bool) -> CallingProgram:
         """As other devices learn of it. Its variables, which may hold passwords, stay with its person."""

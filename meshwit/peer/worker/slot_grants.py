@@ -80,6 +80,7 @@ class SlotGrants:
         busy = frozenset[str]().union(*(step.exclusive for step in steps if step.running))
         exact = self.slots < self._slots_max or any(step.cores > 1 or step.memory_bytes for step in steps if step.busy)
         cores = self.slots - sum(len(step.running) * step.cores for step in steps) if exact else 1
+        memory = self.memory_bytes - sum(len(step.running) * step.memory_bytes for step in steps) if exact else 0
         ready = [
             step
             for step in steps
@@ -88,7 +89,7 @@ class SlotGrants:
             and any(not each.missing for each in step.queue)
             and not (step.exclusive & busy)
             and not (step.opened.one_at_a_time and step.running)
-            and not (exact and (step.cores > cores or len(step.running) >= step.granted))
+            and not (exact and (step.cores > cores or step.memory_bytes > memory or len(step.running) >= step.granted))
         ]
         return min(
             ready, key=lambda step: (-step.opened.priority, len(step.running) / max(0.5, step.granted)), default=None

@@ -90,8 +90,9 @@ class TaskPrograms:
             "cores": max(0, opened.cores),
             **self._rights(opened, own=own, same_person=same_person),
         }
-        calling = opened.calling if fields["pickles"] else None
+        calling = opened.calling
         if calling is not None:
+            calling = calling if fields["pickles"] else calling.by_name_only()
             fields["calling"] = msgspec.structs.asdict(calling if own else calling.elsewhere(same_person=same_person))
             return TaskProgram(fields, activity, calling.tenant, calling.tasks_max)
         return TaskProgram(fields, activity)
