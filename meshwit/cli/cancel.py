@@ -10,6 +10,7 @@ from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.job_names import JobName, find_job
 from meshwit.cli.job_peer import peer_for_jobs, tell_if_cut_off
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
+from meshwit.cli.peer_names import shown
 from meshwit.peer.control.job_names import UNFINISHED
 
 app = CommandLine()
@@ -24,6 +25,9 @@ def cancel(job: JobName, as_json: AsJson = False, on: On = "", home: Home = None
             raise CommandError(f"{meant.name} has ended: it is {meant.state}", f"see: meshwit result {meant.id}")
         client.cancel_job(meant.id)
         tell_if_cut_off(client, meant)
+        if any(each.name == meant.submitter and each.state == "dead" for each in client.peers()):
+            alone = "may have gone on alone: its work on files stays, and is missing in the result"
+            print(f"{shown(meant.submitter)} is out of reach, and {alone}", file=sys.stderr)
     if as_json:
         print(json.dumps({"cancelled": meant.name, "id": meant.id}))
     else:

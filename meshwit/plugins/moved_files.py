@@ -6,6 +6,7 @@ A job that goes on after an interruption may make its last calls again. So what 
 from __future__ import annotations
 
 import errno
+import filecmp
 import os
 import shutil
 from collections.abc import Iterator
@@ -21,7 +22,7 @@ def copy(context: Context, path: str, target: str) -> str:
     """Copy a file with its times, and return the path of the copy. Raises what `move` raises."""
     source = existing_file(context, path)
     there = _place(context, source.name, target)
-    if context.led_on and there.is_file() and _stamp(there) == _stamp(source):
+    if context.led_on and there.is_file() and filecmp.cmp(there, source, shallow=False):
         return shown_path(context, there)
     with _new_file(context, source, target) as file:
         _fill(source, file)
@@ -40,6 +41,7 @@ def move(context: Context, path: str, target: str) -> str:
     """
     there = _place(context, PurePath(path).name, target)
     if context.led_on and there.is_file() and not inside(context, path).exists():
+        print(f'there is no "{path}", but "{shown_path(context, there)}": taken as moved before the interruption')
         return shown_path(context, there)
     source = _own_entry(context, path)
     if there.exists() and there.samefile(source):
@@ -81,12 +83,6 @@ def _place(context: Context, name: str, target: str) -> Path:
     """The path of a file of that name at a target, which may be a folder."""
     place = inside(context, target)
     return place / name if target.endswith(("/", os.sep)) or place.is_dir() else place
-
-
-def _stamp(file: Path) -> tuple[int, int]:
-    """What a copy has in common with its file."""
-    found = file.stat()
-    return found.st_size, found.st_mtime_ns
 
 
 @contextmanager

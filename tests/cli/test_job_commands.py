@@ -21,7 +21,7 @@ from meshwit.lang.control import Failure
 from meshwit.outcome import JobError, JobState, Outcome
 from meshwit.peer.blobs import store
 from meshwit.peer.blobs.store import BlobStore
-from meshwit.peer.control.api import JobView, PeerError
+from meshwit.peer.control.api import JobView, PeerError, PeerView
 from meshwit.peer.protocol.job_script import JobScript
 from tests.fake_jobs import FakeJob, FakeJobs, ServedJobs
 
@@ -259,6 +259,14 @@ def test_a_job_that_nobody_leads_can_be_cancelled(served, jobs, state):
     cancel("Main")
 
     assert (jobs.abandoned, jobs.attached) == (["a1b2c3"], [])
+
+
+@pytest.mark.parametrize("state", ["dead", "alive"])
+def test_a_cancel_tells_of_a_submitter_that_may_have_gone_on(served, jobs, capsys, state):
+    served.peer.known += [PeerView(id="l" * 32, name="laptop", state=state)]
+    jobs.known = [JobView(id="a1b2c3", name="Main", state="held", submitter="laptop")]
+    cancel("Main")
+    assert ("laptop is out of reach, and may have gone on alone" in capsys.readouterr().err) is (state == "dead")
 
 
 def test_what_has_ended_cannot_be_paused_resumed_or_cancelled(served, jobs):

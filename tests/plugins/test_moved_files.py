@@ -47,6 +47,16 @@ def test_files_are_copied_and_moved(desk: Desk, target: str, place: str) -> None
     assert names(desk) == sorted(["photos/b.jpg", place])
 
 
+def test_after_an_interruption_another_file_does_not_pass_for_a_copy_nor_silently_for_one_that_was_moved(desk, capsys):
+    desk.context.led_on = True
+    (desk.root / "b.jpg").write_text("other")
+    shutil.copystat(desk.root / "a.jpg", desk.root / "b.jpg")
+    with pytest.raises(FileExistsError):
+        desk("Files.Copy", "a.jpg", "b.jpg")
+    desk("Files.Move", "never.jpg", "b.jpg")
+    assert 'there is no "never.jpg", but "b.jpg"' in capsys.readouterr().out
+
+
 @pytest.mark.parametrize("left", ["nothing", "an empty file", "all"])
 def test_a_job_that_was_interrupted_makes_its_last_call_again(desk: Desk, left: str) -> None:
     """Whatever the call had done before."""
