@@ -23,7 +23,7 @@ from meshwit.bench.allowed_functions import needed_for
 from meshwit.blob import Blob
 from meshwit.client import remote_streams, session
 from meshwit.client.call_groups import CallGroup
-from meshwit.client.calls_by_name import SharedFunctions, again
+from meshwit.client.calls_by_name import RepeatedCalls, SharedFunctions
 from meshwit.client.direct_calls import DirectCalls
 from meshwit.client.function_calls import PackedFunction, pack_call, pack_function
 from meshwit.client.import_names import import_name
@@ -47,7 +47,7 @@ from meshwit.peer.protocol.calling_program import CallingProgram
 from meshwit.peer.protocol.stream_needs import StreamNeeds
 from meshwit.plugins.discovery import installed
 from meshwit.plugins.package_versions import loaded_packages
-from meshwit.plugins.python import find_function, loaded, with_own_arrays, with_short_head
+from meshwit.plugins.python import loaded, with_own_arrays, with_short_head
 
 NO_PICKLE: Final = (
     "functions of a program, and values of types that are not native to meshwit, need pickle, which can run any code. "
@@ -344,21 +344,15 @@ class CallStreams:
                 stream.shortcut = DirectCalls(stream, partial(self._lend, needs, moment))
         elif form.activity == BY_NAME:
             stream.convert = with_own_arrays
-            stream.instead = partial(again, partial(self._call_pickled, needs, moment))
+            stream.instead = RepeatedCalls(self._shared, partial(self._open_for_repeats, needs, moment)).again
         return stream
 
-    def _call_pickled(self, needs: StreamNeeds, moment: ProgramMoment, item: Any, fault: TaskFault) -> Future[Any]:
-        """Make a call by name once more, also if the executor is shut down by now."""
-        name, arguments, named = item
-        if fault.kind == "unencodable":
-            self._shared.need_pickle.add(name)
-        call = pack_call(PackedFunction(find_function(name, None)), tuple(arguments), named or {})
+    def _open_for_repeats(self, needs: StreamNeeds, moment: ProgramMoment) -> Stream:
+        """A stream of pickled calls, also if the executor is shut down by now."""
         stream = self._open(PICKLED, needs, moment)
         with self._lock:
-            self._former.append(stream)
-        future = stream.submit(call)
-        stream.close()
-        return future
+            self._former = [*(each for each in self._former if not each.wait(0)), stream]
+        return stream
 
     def _lend(self, needs: StreamNeeds, moment: ProgramMoment) -> Stream:
         """A stream to this device alone."""

@@ -7,18 +7,22 @@ too: a call whose outcome they may change stays there, unless the program has ch
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable
 from concurrent.futures import CancelledError, Future
+from functools import partial
 from typing import Any
 
 from meshwit.bench.allowed_functions import capabilities_for
+from meshwit.client.function_calls import PackedFunction, pack_call
 from meshwit.client.import_names import import_name
 from meshwit.client.process_settings import PROCESS_SETTINGS
-from meshwit.client.streams import Entry
+from meshwit.client.streams import Entry, Stream
 from meshwit.client.task_errors import StreamEndedError, task_error
 from meshwit.outcome import TaskFault
 from meshwit.peer.control.client import ControlClient
 from meshwit.peer.protocol.stream_needs import StreamNeeds
+from meshwit.plugins.python import find_function
 
 
 class SharedFunctions:
@@ -48,24 +52,55 @@ class SharedFunctions:
         return module if needs.requires or not PROCESS_SETTINGS.change_results(module.partition(".")[0]) else ""
 
 
-def again(call: Callable[[Any, TaskFault], Future[Any]], entry: Entry, fault: TaskFault) -> None:
-    """Give the future of an entry the outcome of another call; its first fault if no device can make that call."""
+class RepeatedCalls:
+    """Calls by name that are made once more as pickled ones. They share a stream for as long as any of them runs.
 
-    def fail(error: BaseException) -> None:
+    Args:
+        open: opens that stream. Raises any error.
+    """
+
+    def __init__(self, shared: SharedFunctions, open: Callable[[], Stream]) -> None:
+        self._shared = shared
+        self._open = open
+        self._lock = threading.RLock()
+        self._stream: Stream | None = None
+        self._running = 0
+
+    def again(self, entry: Entry, fault: TaskFault) -> None:
+        """Give the future of an entry the outcome of the second call; its first fault if no device can make that."""
+        name, arguments, named = entry.item
+        if fault.kind == "unencodable":
+            self._shared.need_pickle.add(name)
+        with self._lock:
+            self._running += 1
+            try:
+                call = pack_call(PackedFunction(find_function(name, None)), tuple(arguments), named or {})
+                future = self._submit(call)
+            except Exception:  # of pickling, or of a peer that is gone
+                future = Future()
+                future.set_exception(StreamEndedError())
+        future.add_done_callback(partial(self._settle, entry, fault))
+
+    def _submit(self, call: object) -> Future[Any]:
+        while True:
+            self._stream = self._stream or self._open()
+            try:
+                return self._stream.submit(call)
+            except RuntimeError:  # the executor's shutdown has closed it
+                self._stream = None
+
+    def _settle(self, entry: Entry, fault: TaskFault, done: Future[Any]) -> None:
+        with self._lock:
+            self._running -= 1
+            if not self._running and self._stream is not None:
+                self._stream.close()
+                self._stream = None
+        error = CancelledError() if done.cancelled() else done.exception()
+        if error is None:
+            entry.future.set_result(done.result())
+            return
         if isinstance(error, StreamEndedError):
             error = task_error(fault)
         if entry.place is not None:
             error.add_note(f"item {entry.place} of the map")
         entry.future.set_exception(error)
-
-    def settle(done: Future[Any]) -> None:
-        error = CancelledError() if done.cancelled() else done.exception()
-        if error is None:
-            entry.future.set_result(done.result())
-        else:
-            fail(error)
-
-    try:
-        call(entry.item, fault).add_done_callback(settle)
-    except Exception as reason:  # of pickling, or of a peer that is gone
-        fail(reason)

@@ -69,7 +69,7 @@ class DirectCalls:
         now, limit = time.monotonic(), self._stream.limit
         with self._lock:
             line, is_free = self._line, self._call is None
-            may_leave = self._stream.is_idle and (limit is None or limit.has_room)
+            may_leave = self._stream.is_idle and (limit is None or limit.room > 0)
             follows = is_free and now - self._last < PAUSE_S and may_leave and _is_small(item)
             self._last = now
             self._row = self._row + 1 if follows else 0

@@ -243,9 +243,12 @@ class Executor(FuturesExecutor):
 
 
 def _checked(needs: StreamNeeds) -> StreamNeeds:
-    if needs.cores < 0:
-        raise ValueError("cores must not be negative")
-    return needs
+    """The needs with plain integers, also for `2e9` and numpy's numbers. Raises ValueError."""
+    if needs.cores < 0 or needs.cores != int(needs.cores):
+        raise ValueError("cores must be a whole number, and not negative")
+    if needs.memory_bytes < 0:
+        raise ValueError("memory must not be negative")
+    return StreamNeeds(needs.requires, int(needs.retries), int(needs.cores), int(needs.memory_bytes))
 
 
 _open_executors: set[Executor] = set()

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from concurrent.futures import Future
+from functools import partial
 from typing import Any
 
 from joblib import register_parallel_backend
@@ -32,7 +33,7 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
 
     Args:
         here: use a peer in this process even if one runs on this device.
-        requires: a requirement for the peers: `"memory >= 8GiB"`.
+        requires, cores, memory: of each call, see `Executor.options`.
         nesting_level: depth of this backend inside others, as joblib counts it.
         more: options of joblib.
     """
@@ -43,11 +44,18 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
     default_n_jobs = -1
 
     def __init__(
-        self, *, here: bool = False, requires: str = "", nesting_level: int | None = None, **more: Any
+        self,
+        *,
+        here: bool = False,
+        requires: str = "",
+        cores: int = 0,
+        memory: int | str = 0,
+        nesting_level: int | None = None,
+        **more: Any,
     ) -> None:
         super().__init__(nesting_level=nesting_level, **more)
-        self._here = here
-        self._requires = requires
+        self._open = partial(Executor, here=here, requires=requires, cores=cores, memory=memory)
+        self._tasks_max: int | None = None
         self._executor: Executor | None = None
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -55,7 +63,7 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
         return SequentialBackend, ()
 
     def effective_n_jobs(self, n_jobs: int | None) -> int:
-        """Number of calls that joblib keeps ready: the number asked for, or for -1 the number of slots of all peers."""
+        """Number of calls at a time: the number asked for, or for -1 the number of slots of all peers."""
         if n_jobs == 0:
             raise ValueError("n_jobs == 0 in Parallel has no meaning")
         if n_jobs is not None and n_jobs > 0:
@@ -67,6 +75,10 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
         if in_task():
             raise FallbackToBackend(self.get_nested_backend()[0])
         self.parallel = parallel
+        tasks_max = n_jobs if n_jobs is not None and n_jobs > 0 else None
+        if tasks_max != self._tasks_max:
+            self.terminate()
+            self._tasks_max = tasks_max
         self._started()
         return self.effective_n_jobs(n_jobs)
 
@@ -101,7 +113,7 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
 
     def _started(self) -> Executor:
         if self._executor is None:
-            self._executor = Executor(here=self._here, requires=self._requires)._with_warm_caches()
+            self._executor = self._open(self._tasks_max)._with_warm_caches()
         return self._executor
 
 

@@ -140,6 +140,11 @@ def _of_numpy(numpy: ModuleType) -> Iterator[Setting]:
             yield Setting(name, values[name], default, f"numpy.{setter}", None)
 
 
+def _of_special_functions(special: ModuleType) -> Iterator[Setting]:
+    for name, value in special.geterr().items():
+        yield Setting(name, value, "raise" if name == "memory" else "ignore", "scipy.special.seterr", None)
+
+
 def _of_pandas(_: ModuleType) -> Iterator[Setting]:
     options = getattr(sys.modules.get("pandas._config.config"), "_registered_options", {})
     for name, option in options.items():
@@ -175,6 +180,7 @@ _READERS: Final[dict[str, tuple[Callable[[ModuleType], Iterator[Setting]], Calla
     "warnings": (_of_warnings, lambda: warnings.filters),
     "locale": (_of_locale, lambda: locale.setlocale(locale.LC_ALL)),
     "numpy": (_of_numpy, lambda: (sys.modules["numpy"].geterr(), sys.modules["numpy"].get_printoptions())),
+    "scipy.special": (_of_special_functions, lambda: sys.modules["scipy.special"].geterr()),
     "pandas": (_of_pandas, _pandas_options),
     "matplotlib": (_of_matplotlib, lambda: repr([*dict.values(sys.modules["matplotlib"].rcParams)])),
     "sklearn": (_of_sklearn, lambda: sys.modules["sklearn"].get_config()),
@@ -182,7 +188,7 @@ _READERS: Final[dict[str, tuple[Callable[[ModuleType], Iterator[Setting]], Calla
 """For each module: its settings, and something that differs whenever one of them has changed, in microseconds."""
 
 
-_OF_THREADS: Final = {"decimal", "numpy", "sklearn", "warnings"}
+_OF_THREADS: Final = {"decimal", "numpy", "scipy.special", "sklearn", "warnings"}
 """Threads have their own settings there, or change them for moments. The main thread counts: libraries make calls from
 others too."""
 
@@ -216,8 +222,10 @@ class ProcessSettings:
 
     def change_results(self, package: str) -> bool:
         """True if a function of a package may end otherwise without the settings that `current` has found."""
+        packages = package, "numpy", "decimal"
         with self._lock:
-            own = (each for module in (package, "numpy", "decimal") for each in self._found.get(module, ()))
+            modules = [module for module in self._found if module.partition(".")[0] in packages]
+            own = (each for module in modules for each in self._found[module])
             actions = {action for each in self._found.get("warnings", ()) for action, *_ in each.value}
             return "error" in actions or any(each.value != each.default for each in own)
 

@@ -267,7 +267,8 @@ class Stream(abc.ABC):
         """Cancel the items that have not left yet, except those that were about to leave for a free slot."""
         if self._heir is not None:
             self._heir.cancel_waiting()
-        self._cancel_behind(max(0, min(self.slots, self.tasks_max) - len(self._flying)))
+        free = max(0, min(self.slots, self.tasks_max) - len(self._flying))
+        self._cancel_behind(free if self.limit is None else min(free, self.limit.room))
 
     def _cancel_behind(self, count: int) -> None:
         with self._lock:
@@ -362,6 +363,8 @@ class Stream(abc.ABC):
 
     def deliver(self, entry: Entry, outcome: Any | TaskFault) -> None:
         """Give a future its outcome."""
+        if self.limit is not None:
+            self.limit.release(entry.future)
         if self.instead is not None and isinstance(outcome, TaskFault) and outcome.kind in ("raised", "unencodable"):
             self.instead(entry, outcome)
             return

@@ -18,15 +18,15 @@ class TaskLimit:
         self._waiting: dict[Callable[[], None], None] = {}
 
     @property
-    def has_room(self) -> bool:
-        """True if another call may leave."""
+    def room(self) -> int:
+        """Number of further calls that may leave."""
         with self._lock:
-            return self._has_room()
+            return max(0, self._tasks_max - len(self._running))
 
     def admits(self, future: Future[Any], wake: Callable[[], None]) -> bool:
         """Count a call if it may leave; `follow` it then. Else `wake` is called when another one is done."""
         with self._lock:
-            if future in self._running or self._has_room():
+            if future in self._running or len(self._running) < self._tasks_max:
                 self._running.add(future)
                 return True
             self._waiting[wake] = None
@@ -36,14 +36,10 @@ class TaskLimit:
         """Count a call until it is done. That may be now: the caller must hold no lock that `wake` takes."""
         with self._lock:
             self._running.add(future)
-        future.add_done_callback(self._done)
+        future.add_done_callback(self.release)
 
-    def _has_room(self) -> bool:
-        if len(self._running) >= self._tasks_max:  # a program gets a result before callbacks do
-            self._running = {each for each in self._running if not each.done()}
-        return len(self._running) < self._tasks_max
-
-    def _done(self, future: Future[Any]) -> None:
+    def release(self, future: Future[Any]) -> None:
+        """Count a call no more. Called before its future is done, no call waits for the program's callbacks."""
         with self._lock:
             self._running.discard(future)
             waiting, self._waiting = self._waiting, {}

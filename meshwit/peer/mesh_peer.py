@@ -328,11 +328,13 @@ class MeshPeer:
     async def leave(self) -> str:
         """Leave the mesh for good."""
         name = self.parts.keeper.membership.mesh_name
-        if not self.parts.keeper.key_is_copied:  # a copy drops the key, and the other device keeps its person
+        is_copied = self.parts.keeper.key_is_copied  # then this one drops the key, and the other one is the device
+        if not is_copied:
             self.parts.persons.release(None)  # else it would still count as this person's after it is given away
         self._leaving = True
         asyncio.get_running_loop().call_later(LEAVE_AFTER_S, self.end)
-        return f"left {name}"
+        other = "; another device with the same files stays a member and its person's, until it is expelled"
+        return f"left {name}{other if is_copied else ''}"
 
     async def down(self) -> None:
         """Stop this peer; it stays a member."""

@@ -63,7 +63,7 @@ def test_arguments_are_those_of_the_executors_of_the_standard_library(executor):
     context = multiprocessing.get_context("spawn")
     with meshwit.Executor(1, context, os.putenv, ("UNUSED", ""), thread_name_prefix="mine") as other:
         assert other.submit(abs, -1).result(PATIENCE_S) == 1
-    for wrong in ({"max_tasks_per_child": 0}, {"cores": -1}):
+    for wrong in ({"max_tasks_per_child": 0}, {"cores": -1}, {"cores": 1.5}, {"memory": -1}):
         with pytest.raises(ValueError, match=next(iter(wrong))):
             meshwit.Executor(**wrong)
     assert list(executor.map(abs, [-1], chunksize=0)) == [1], "the first release took any, as threads do"
@@ -116,9 +116,41 @@ def overlap(futures):
     return any(later[0] < first[1] for first, later in itertools.pairwise(spans))
 
 
+def test_needs_may_be_numbers_of_any_type(executor):
+    needs = executor.options(cores=numpy.int64(1), memory=2e6)._needs
+    assert (type(needs.cores), type(needs.memory_bytes)) == (int, int)
+
+
+def test_the_error_state_of_special_functions_reaches_tasks(executor):
+    special = pytest.importorskip("scipy.special")
+    with special.errstate(all="raise"):
+        assert isinstance(executor.submit(special.gammaln, 0.0).exception(PATIENCE_S), special.SpecialFunctionError)
+    assert executor.submit(special.gammaln, 0.0).result(PATIENCE_S) == numpy.inf
+
+
 def test_max_workers_counts_for_all_options_together():
     with meshwit.Executor(1) as executor:
         assert not overlap([executor.options(retries=x % 2).submit(stay, 0.3) for x in range(4)])
+
+
+def test_the_next_call_does_not_wait_for_callbacks():
+    with meshwit.Executor(1) as executor:
+        got = []
+        executor.submit(time.sleep, 0.3)
+        first = executor.submit(int)
+        first.add_done_callback(lambda _: got.append(executor._streams._limit.room))
+        first.result(PATIENCE_S)
+    assert got == [1], "its place is free before the callback runs"
+
+
+def test_calls_that_wait_behind_those_with_other_options_can_be_cancelled():
+    executor = meshwit.Executor(1)
+    first = executor.submit(time.sleep, 1)
+    while not first.running() and not first.done():
+        time.sleep(0.01)
+    waiting = executor.options(retries=1).submit(int)
+    executor.shutdown(cancel_futures=True)
+    assert waiting.cancelled()
 
 
 def test_memory_counts_for_all_executors_together():
@@ -131,6 +163,7 @@ def test_this_device_runs_no_function_whose_requirement_it_lacks(executor):
     assert "lacks nothing.like.this" in str(
         executor.options(requires="nothing.like.this").submit(int).exception(PATIENCE_S)
     )
+    assert "python" in str(executor.options(requires="python == 2.7").submit(int).exception(PATIENCE_S))
     assert executor.options(requires="os and not nothing.like.this").submit(lambda: 1).result(PATIENCE_S) == 1
 
 

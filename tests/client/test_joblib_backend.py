@@ -6,6 +6,7 @@ import os
 import re
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -65,6 +66,21 @@ def test_calls_write_to_a_mapped_array(tmp_path):
     with joblib.parallel_config("meshwit", n_jobs=2):
         joblib.Parallel()(joblib.delayed(numpy.put)(out, place, place + 1) for place in range(8))
     assert out.tolist() == [1, 2, 3, 4, 5, 6, 7, 8]
+
+
+def test_n_jobs_is_a_limit_and_calls_get_the_cores_that_they_ask_for(monkeypatch):
+    def stay():
+        began = time.time()
+        time.sleep(0.3)
+        return began, time.time()
+
+    with meshwit.Session(workers=4) as four:
+        monkeypatch.setattr(client, "_shared", four)
+        with joblib.parallel_config("meshwit"):
+            spans = joblib.Parallel(n_jobs=2)(joblib.delayed(stay)() for _ in range(12))
+        assert max(sum(began <= at < ended for began, ended in spans) for at, _ in spans) <= 2
+        with joblib.parallel_config("meshwit", cores=3):
+            assert joblib.Parallel(n_jobs=-1)([joblib.delayed(os.getenv)("OMP_NUM_THREADS")]) == ["3"]
 
 
 def test_there_are_as_many_jobs_as_slots():

@@ -521,6 +521,10 @@ assert found[0].flags.writeable and found[4].flags.writeable
 by_columns = np.asfortranarray(np.arange(6.0).reshape(2, 3))
 assert there.submit(np.ravel, by_columns, "K").result(60).tolist() == [0, 3, 1, 4, 2, 5]
 assert np.isfortran(there.submit(np.asfortranarray, np.ones((2, 3))).result(60))
+with meshwit.Executor() as executor:
+    wrong = [executor.submit(np.ones, -1) for _ in range(100)]
+    executor.submit(lambda: __import__("time").sleep(2))
+assert all(type(each.exception(0)) is ValueError for each in wrong), {repr(each.exception(0)) for each in wrong}
 found += [each.submit(np.linalg.inv, np.zeros((2, 2))).exception(60) for each in (meshwit.Executor(), there)]
 print(json.dumps([type(each).__name__ for each in found]))
 """
@@ -533,6 +537,10 @@ with meshwit.Executor() as executor:
     assert {tuple(each) for each in executor.map(np.loadtxt, ["own.txt"] * 40)} == {(7, 8)}
     list(executor.map(np.save, [f"saved-{x}.npy" for x in range(40)], [np.ones(2)] * 40))
     assert len(list(Path().glob("saved-*.npy"))) == 40
+    import scipy.io
+    os.makedirs("out", exist_ok=True)
+    there = executor.options(requires='peer == "d1"')
+    assert "uses the file out/m.mtx" in str(there.submit(scipy.io.mmwrite, "out/m.mtx", np.eye(2)).exception(60))
     with np.errstate(divide="raise"):
         raised = [executor.submit(np.log, 0.0) for _ in range(20)]
     raised += [executor.options(requires='peer == "d1"').submit(np.save, "lost.npy", np.ones(2))]
@@ -544,7 +552,7 @@ print(json.dumps(sorted({type(each.exception(60)).__name__ for each in raised}))
 def test_files_settings_and_requirements_count_where_another_person_allows_the_function(tmp_path, program):
     require_netlab()
     with devices(2, tmp_path) as (_, made):
-        open_mesh(made, "--functions", "numpy")
+        open_mesh(made, "--functions", "numpy,scipy")
         found, _ = results(made[0], program, AS_AT_HOME)
     assert found == ["FloatingPointError", "StreamEndedError", "TaskError"]
 

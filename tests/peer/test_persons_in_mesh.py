@@ -355,7 +355,7 @@ def test_a_copy_that_leaves_takes_nothing_from_the_device_that_it_was_copied_fro
         copy = await lab.device("attic", tmp_path / "copy").up(den, open=True)
         await lab.until(lambda: runs_all_functions(den, copy), "it passes for the other")
         copy.peer.parts.notices.doubled(copy.id)  # as when both run
-        await copy.peer.leave()
+        assert "another device with the same files stays" in await copy.peer.leave()
         await copy.ended()
         await attic.up(den, open=True)
         await lab.until(lambda: runs_all_functions(den, attic), "it is still that person's")

@@ -29,6 +29,7 @@ class ControlLimits(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         connections_max: further connections are closed at once. Too low: a few open event streams lock the command line
             out.
+        sockets_max: connections of these that follow a job or make calls; further ones are told why they are closed.
         request_timeout_s: from the start of a connection, or the end of an answer, until a whole request header has
             arrived. Too low: a busy device refuses its owner.
         body_timeout_s: for the body after that.
@@ -45,7 +46,8 @@ class ControlLimits(msgspec.Struct, frozen=True, kw_only=True):
         shared_host: the address of this device at which others see the page; empty for all of them.
     """
 
-    connections_max: int = 32
+    connections_max: int = 132
+    sockets_max: int = 100
     request_timeout_s: float = 5.0
     body_timeout_s: float = 5.0
     body_bytes_max: int = 64 * 1024

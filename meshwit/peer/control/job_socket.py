@@ -60,6 +60,10 @@ class SocketLimits(Protocol):
     """Limits for one client; see `ControlLimits`."""
 
     @property
+    def sockets_max(self) -> int:
+        """For all clients together."""
+
+    @property
     def message_timeout_s(self) -> float:
         """For the first message."""
 
@@ -112,12 +116,17 @@ class JobSocket:
         self.jobs = jobs
         self.limits = limits
         self.cut = cut
+        self._open = 0
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one client until it disconnects or its job has ended."""
         await receive()  # the opening, which the guard has checked
         await send({"type": "websocket.accept"})
+        self._open += 1
         try:
+            if self._open > self.limits.sockets_max:
+                await asyncio.wait_for(receive(), self.limits.message_timeout_s)  # the client reads after it has sent
+                raise _Wrong(NOT_NOW, f"{self.limits.sockets_max} jobs and executors are open here already")
             await self._serve(receive, send)
             await _close(send, ENDED, "")
         except (_Wrong, ReaderTooSlow, _Gone, OSError) as ended:
@@ -128,6 +137,8 @@ class JobSocket:
                     await _close(send, ended.code, ended.why)
                 case ReaderTooSlow() | TimeoutError():
                     self.cut(scope)
+        finally:
+            self._open -= 1
 
     async def _serve(self, receive: Receive, send: Send) -> None:
         try:

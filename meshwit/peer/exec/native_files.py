@@ -37,6 +37,7 @@ OPENERS: Final[Mapping[str, tuple[str, ...]]] = {
     "pyarrow.parquet": ("ParquetDataset", "ParquetFile", "ParquetWriter", "read_table", "write_table"),
     "pymupdf": ("open",),
     "rasterio": ("open",),
+    "scipy.io": ("mminfo", "mmread", "mmwrite"),
     "SimpleITK": ("ReadImage", "WriteImage"),
     "soundfile": ("SoundFile", "read", "write"),
 }
@@ -67,7 +68,11 @@ def _watch(module: ModuleType) -> None:
             except TypeError:  # a class written in C
                 pass
         if found is not None:
-            setattr(module, name, _telling(found))
+            telling = _telling(found)
+            setattr(module, name, telling)
+            home = sys.modules.get(getattr(found, "__module__", None) or "")  # where a pickle looks for it
+            if getattr(home, name, None) is found:
+                setattr(home, name, telling)
 
 
 def _telling(function: Callable[..., Any]) -> Callable[..., Any]:

@@ -46,8 +46,6 @@ FOREIGN: Final = (
 """Why a device of somebody else gets no pickled calls, and what the owners can do."""
 FOREIGN_TOLD_MAX: Final = 3
 _NOWHERE: Final = (0, 0)
-_OF_PYTHON_ONLY: Final = re.compile(r"(?:python(?:\.(?:functions|pickle)[\w.]*+| == [\d.]++)|and|or|[() ])*+")
-"""A requirement that has nothing but what the form of the calls adds."""
 _NAMES_PEER: Final = re.compile(r"\bpeer *[!=]=")
 
 
@@ -218,10 +216,8 @@ class StreamLeader(Leader):
         """The worker, with what it does for a program of its person."""
         if not self._for_program or worker.capabilities is None:
             return worker
-        capabilities: dict[str, object] | None = dict(worker.capabilities)
-        if worker.home and _OF_PYTHON_ONLY.fullmatch(self._requires):
-            capabilities = None
-        elif worker.own or worker.home:
+        capabilities = dict(worker.capabilities)
+        if worker.own or worker.home:
             capabilities = with_any_function(worker.capabilities, self._requires)
         elif not self._trusts(worker):
             capabilities = {name: value for name, value in worker.capabilities.items() if name != PICKLE}

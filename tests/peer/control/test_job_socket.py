@@ -492,6 +492,15 @@ def test_open_jobs_count_as_connections(jobs, tmp_path):
         second.close()
 
 
+def test_too_many_open_jobs_are_told_and_commands_go_on(jobs, tmp_path):
+    with ServedJobs(tmp_path, jobs, ControlLimits(close_timeout_s=1, sockets_max=1)) as served:
+        with start_job(served.client, asked(jobs), jobs.codec):
+            with pytest.raises(PeerError, match="1 jobs and executors are open here already"):
+                start_job(served.client, asked(jobs), jobs.codec)
+            assert served.client.mesh().name
+        assert len(jobs.led) == 1
+
+
 def test_a_client_that_takes_nothing_is_cut_off_and_its_job_goes_on(jobs, tmp_path):
     limits = ControlLimits(close_timeout_s=1, send_timeout_s=0.2)
     with ServedJobs(tmp_path, jobs, limits) as served:

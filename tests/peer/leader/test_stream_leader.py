@@ -209,7 +209,7 @@ def test_a_stream_that_nobody_can_run_fails_and_says_why():
     assert led.leader.failure is not None and "Lab.Heavy" in led.leader.failure.message
 
 
-def test_this_device_runs_an_for_program_stream_whatever_it_requires():
+def test_this_device_runs_any_function_of_its_program():
     led = Led(peer("here", capabilities={}), peer("there", capabilities={}), requires="python.pickle",
               for_program=True)  # fmt: skip
     led.appends(*range(20))
