@@ -10,8 +10,8 @@ from typing import Any, Final
 _PARTS: Final = re.compile(r"([^0-9]*)([0-9]*)")
 _MISSING: Final = re.compile(r"[-\u2013?\s]*|#?n/?a|nan|null|none", re.IGNORECASE)
 _WHOLE: Final = re.compile(r"-[0-9]+")
-_NUMBER: Final = re.compile(r"-?[0-9]+(?:\.([0-9]+))?")
-_SHARE: Final = re.compile(r"[-+]?[0-9]+(?:[.,][0-9]+)?\s?%")
+_NUMBER: Final = re.compile(r"-?[0-9]+(?:\.(?P<fraction>[0-9]+))?(?P<unit>)")
+_AMOUNT: Final = re.compile(r"([-+]?[0-9]+(?:[.,](?P<fraction>[0-9]+))?)\s?(?P<unit>[^\d\s.,_-][^\d.]{0,7})")
 
 Key = list[tuple[str, Any, str]]
 
@@ -26,20 +26,22 @@ def by_number(text: str) -> Key:
 
 def key_for(texts: Iterable[str]) -> Callable[[str], Key]:
     """The key by which all of these texts are put in order. If each is a number, with a fraction or without, that is
-    its value, as for percentages; an empty text among them comes first, and `n/a` last. Only versions have
+    its value, as for amounts of one unit; an empty text among them comes first, and `n/a` last. Only versions have
     a zero at the end of a longer part: 1.10 comes after 1.9."""
-    texts = [text for text in texts if not _MISSING.fullmatch(text)]
-    found = [_NUMBER.fullmatch(text) for text in texts]
-    fractions = {each[1] or "" for each in found if each}
+    found = [_NUMBER.fullmatch(text) or _AMOUNT.fullmatch(text) for text in texts if not _MISSING.fullmatch(text)]
+    units = {each["unit"] if each else None for each in found}
+    if len(units) != 1 or None in units:
+        return by_number
+    fractions = {each["fraction"] or "" for each in found if each}
     are_versions = len({*map(len, fractions)}) > 1 and any(each[1:].endswith("0") for each in fractions)
-    are_numbers = all(map(_SHARE.fullmatch, texts)) or not (None in found or are_versions)
-    return _as_number if texts and are_numbers else by_number
+    return by_number if are_versions and units != {"%"} else _as_number
 
 
 def _as_number(text: str) -> Key:
     if _MISSING.fullmatch(text):
         return by_number(text) if text else []
-    return _by_value(text.removesuffix("%").strip().replace(",", "."))
+    amount = _AMOUNT.fullmatch(text)
+    return _by_value(amount[1].replace(",", ".") if amount else text)
 
 
 def _by_value(text: str) -> Key:

@@ -562,3 +562,17 @@ def test_a_decimal_is_joined_with_the_same_number_of_a_cell(desk):
 def test_json_lines_end_at_line_breaks_only(desk):
     rows = [{"a": "x\u2028y\x85z"}, {"a": "b"}]
     assert desk("Table.Read", desk("Table.Write", "u.jsonl", rows)) == rows
+
+
+@pytest.mark.parametrize(
+    ("cells", "values"),
+    [("+05.2 -02.5 00.0", [5.2, -2.5, 0]), ("-.7 -1.5 .3", [-0.7, -1.5, 0.3]), ("01.1 02.5", ["01.1", "02.5"])],
+)
+def test_numbers_as_instruments_write_them(desk, cells, values):
+    rows = desk("Table.Parse", "Day,Temp\n" + "".join(f"1,{each}\n" for each in cells.split()))
+    assert [row["Temp"] for row in rows] == values
+
+
+def test_two_marks_for_gaps_among_three_numbers_are_told(desk, capsys):
+    desk("Table.Parse", "Day,Temp\n1,-1.5\n2,---\n3,9.5\n4,M\n5,10.5\n")
+    assert "is no number" in capsys.readouterr().out

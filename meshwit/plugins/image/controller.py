@@ -306,7 +306,7 @@ class Images(Controller):
         low: Double | None = None,
         high: Double | None = None,
     ) -> Image:
-        """An image with a pixel for each number in rows: `[[0, 1], [1, 0]]`.
+        """An image with a pixel for each number in rows: `[[0, 1], [1, 0]]`. NULL looks like the smallest.
 
         The smallest number, or `low`, has the first colour, the largest, or `high`, the last; others lie between them.
         """

@@ -22,6 +22,10 @@ def _number_pattern(point: str, group: str) -> re.Pattern[str]:
 NUMBERS: Final = {".": _number_pattern(".", ","), ",": _number_pattern(",", ".")}
 _MEASURED = re.compile(r"-\d|\+?\d+[.,eE][+-]?\d")
 """Negative numbers and fractions: beside them a plus is a sign, not the beginning of a telephone number."""
+_SIGNED_FRACTION = re.compile(r"[-+]\d+[.,]\d")
+"""Beside `-02.5` leading zeros fill a width; else they belong to a key."""
+_ZEROS = re.compile(r"^([-+]?)0+(?=\d)")
+_BARE_POINT = re.compile(r"^([-+]?)(?=[.,]\d)")
 _PLUS = re.compile(r"^\+(?=\d)")
 NOTHING = re.compile(r"-|\u2013|n/a|na|nan|null|none|#n/[a-z]!?|#nv|#[¡¿]?\w+(?:/0)?[!?]", re.IGNORECASE)
 """Texts that say, among numbers or dates, that there is none; also errors of spreadsheets, in their languages."""
@@ -53,6 +57,8 @@ class Column:
         """The texts as numbers are written, with a minus in front and nothing else; without those that say "none"."""
         behind = "% \u00a0" if self.is_percent else ""
         found = {text: _without_dress(text.rstrip(behind)) for text in self.texts if not NOTHING.fullmatch(text)}
+        if any(map(_SIGNED_FRACTION.match, self.texts)):
+            found = {text: _ZEROS.sub(r"\1", each) for text, each in found.items()}
         if any(text[:1] == "+" for text in self.texts) and any(map(_MEASURED.match, self.texts)):
             return {text: _PLUS.sub("", each) for text, each in found.items()}
         return found
@@ -100,10 +106,12 @@ class Spelling(NamedTuple):
 
 
 def _without_dress(text: str) -> str:
-    """A number without currency, with plain digits, and with a minus for brackets or one behind it."""
+    """A number without currency, with plain digits, a zero before its point, and with a minus for brackets or one behind it."""
     if not text.isascii():
         text = unicodedata.normalize("NFKC", text).replace("\u2212", "-")
     text = text.strip(_MONEY)
+    if "." in text[:2] or "," in text[:2]:
+        text = _BARE_POINT.sub(r"\g<1>0", text)
     if text.startswith("(") and text.endswith(")"):
         return f"-{text[1:-1].strip(_MONEY)}"
     if text.startswith("-"):

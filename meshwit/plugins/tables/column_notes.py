@@ -43,7 +43,7 @@ def tell_of_strays(column: Column, given: Spelling) -> None:
         ([text for text, each in column.written.items() if not one.fullmatch(each)] for one in spellings), key=len
     )
     are_numbers = all(any(map(_matches(each), NUMBERS.values())) for each in column.written.values())
-    few = min(len(column.written) - 1, len(column.texts) // 3)
+    few = min(len(column.written) - 1, max(len(column.texts) // 3, (len(column.texts) - 1) // 2))
     if are_numbers and len(column.currencies) > 1:
         one, other, *_ = column.currencies.values()
         print(f'{column.place(one)}: "{one}" and "{other}" are of two currencies, so the whole column counts as text')
