@@ -106,7 +106,7 @@ class Spelling(NamedTuple):
 
 
 def _without_dress(text: str) -> str:
-    """A number without currency, with plain digits, a zero before its point, and with a minus for brackets or one behind it."""
+    """A number without currency, with plain digits, one before its point, and a minus for brackets or one behind."""
     if not text.isascii():
         text = unicodedata.normalize("NFKC", text).replace("\u2212", "-")
     text = text.strip(_MONEY)
