@@ -63,19 +63,19 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
         return SequentialBackend, ()
 
     def effective_n_jobs(self, n_jobs: int | None) -> int:
-        """Number of calls at a time: the number asked for, or for -1 the number of slots of all peers."""
+        """Number of calls at a time: the number asked for, or for -1 the slots of all peers, for -2 one less."""
         if n_jobs == 0:
             raise ValueError("n_jobs == 0 in Parallel has no meaning")
         if n_jobs is not None and n_jobs > 0:
             return n_jobs
-        return 1 if n_jobs is None else max(1, self._started().slots)
+        return 1 if n_jobs is None else max(1, self._started().slots + 1 + n_jobs)
 
     def configure(self, n_jobs: int = 1, parallel: Any = None, **_: Any) -> int:
         """Prepare for one `Parallel`."""
         if in_task():
             raise FallbackToBackend(self.get_nested_backend()[0])
         self.parallel = parallel
-        tasks_max = n_jobs if n_jobs is not None and n_jobs > 0 else None
+        tasks_max = None if n_jobs == -1 else self.effective_n_jobs(n_jobs)
         if tasks_max != self._tasks_max:
             self.terminate()
             self._tasks_max = tasks_max

@@ -409,11 +409,16 @@ def stream(
 async def run_async(script: str | Path | Program, *args: object, job: str | None = None, **params: object) -> Outcome:
     """As `run`, for asyncio and trio; cancelling it cancels the job."""
     program = load_program(script)
-    handle = await anyio.to_thread.run_sync(_started, program, job, args, params)
+    started: Future[Handle] = Future()
+
+    def run_job() -> Outcome:
+        started.set_result(_started(program, job, args, params))
+        return _finished(started.result())
+
     try:
-        return await anyio.to_thread.run_sync(_finished, handle, abandon_on_cancel=True)
+        return await anyio.to_thread.run_sync(run_job, abandon_on_cancel=True)
     except BaseException:
-        handle.cancel()
+        started.add_done_callback(lambda done: done.result().cancel())  # it may be starting just now
         raise
 
 

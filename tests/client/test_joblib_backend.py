@@ -79,6 +79,8 @@ def test_n_jobs_is_a_limit_and_calls_get_the_cores_that_they_ask_for(monkeypatch
         with joblib.parallel_config("meshwit"):
             spans = joblib.Parallel(n_jobs=2)(joblib.delayed(stay)() for _ in range(12))
         assert max(sum(began <= at < ended for began, ended in spans) for at, _ in spans) <= 2
+        with joblib.parallel_config("meshwit"):
+            assert [joblib.effective_n_jobs(each) for each in (-1, -2, -9)] == [4, 3, 1]
         with joblib.parallel_config("meshwit", cores=3):
             assert joblib.Parallel(n_jobs=-1)([joblib.delayed(os.getenv)("OMP_NUM_THREADS")]) == ["3"]
 

@@ -211,6 +211,23 @@ def test_cancelling_run_async_cancels_the_job(backend):
     assert jobs == []
 
 
+def test_run_async_that_is_cancelled_while_its_job_starts_leaves_none():
+    jobs = client._shared_session()._ready.result().leader_service.jobs
+
+    async def main() -> None:
+        for wait_s in (0, 0.0002, 0.0005, 0.001, 0.003):
+            task = asyncio.create_task(meshwit.run_async("Job:Main() { Pause(600000); }"))
+            await asyncio.sleep(wait_s)
+            task.cancel()
+        await asyncio.sleep(0.5)
+        async with asyncio.timeout(10):
+            while jobs:
+                await asyncio.sleep(0.01)
+
+    asyncio.run(main())
+    assert jobs == []
+
+
 # --- events ------------------------------------------------------------------------------------------------------
 
 

@@ -372,7 +372,7 @@ def test_a_member_that_refuses_another_does_not_take_itself_for_refused(tmp_path
         lap = await lab.device("lap").up(den, open=True)
         await lab.until_all_know(den, lap)
         await lap.down()
-        await attic.up(den)
+        await attic.up(den, open=True)
         founder = den.id
         await den.down()
         attic.peer.parts.keeper.expel(founder, {})
@@ -382,6 +382,11 @@ def test_a_member_that_refuses_another_does_not_take_itself_for_refused(tmp_path
         await lab.until(lambda: lap.happened("refused"), "it reads why")
         await asyncio.sleep(0.5)
         assert not attic.happened("refused")
+        refused = lap.id
+        await lap.peer.leave()
+        await lap.ended()
+        await lap.up(attic, open=True)
+        assert lap.id != refused, "one leave is enough to come back"
 
     in_a_lab(tmp_path, test)
 
@@ -394,5 +399,27 @@ def test_a_rest_that_cannot_be_saved_says_so(tmp_path):
         state.unlink()
         state.mkdir()
         assert "a restart forgets it" in await den.peer.rest(60)
+
+    in_a_lab(tmp_path, test)
+
+
+@pytest.mark.parametrize("by_invitation", [True, False])
+def test_a_person_gets_new_devices_after_its_first_one_was_expelled(tmp_path, by_invitation):
+    async def test(lab):
+        den = await founded(lab, "den")
+        lap = await lab.device("lap").up(den, invite=(await den.peer.invite("token", 1.0, True)).text, mine=True)
+        await lab.until(lambda: runs_all_functions(den, lap) and runs_all_functions(lap, den), "they are one person's")
+        await den.down()
+        await lap.peer.expel("den")
+        person = lap.peer.parts.persons._book.own.person
+        token = (await lap.peer.invite("token", 1.0, by_invitation)).text
+        new = await lab.device("new").up(lap, invite=token, mine=by_invitation)
+        if not by_invitation:
+            await lab.until(lambda: "new" in lap.alive(), "it is there")
+            await lap.peer.mine("new", False)
+            await lab.until(lambda: new.peer.mesh().offers, "it is asked")
+            await new.peer.mine("lap", False)
+        await lab.until(lambda: runs_all_functions(lap, new) and runs_all_functions(new, lap), "it is that person's")
+        assert new.peer.parts.persons._book.own.person == person
 
     in_a_lab(tmp_path, test)

@@ -16,4 +16,5 @@ from meshwit.plugins.natural_order import key_for
     ],
 )
 def test_amounts_of_one_unit_sort_by_their_value_and_others_by_their_parts(texts):
-    assert sorted(texts[::-1], key=key_for(texts)) == texts
+    backwards = texts[::-1]
+    assert sorted(backwards, key=key_for(texts)) == texts

@@ -257,7 +257,7 @@ class MemberContact:
 
     def dial_failed(self, peer: PeerId, error: LinkError) -> None:
         """Handles a failed dial, a hint that the peer is gone."""
-        if error.kind == "expelled" and not error.local:
+        if error.shuts_out:
             self._tell("refused", error.message)
         self.gossip_service.dial_failed(peer, error)
 

@@ -153,7 +153,7 @@ class MemberFinder:
             await self._links.connect(peer, addresses)
         except LinkError as error:
             _log.info("no member of the mesh at %s: %s", ", ".join(map(address_text, addresses)), error)
-            if error.kind == "expelled":
+            if error.shuts_out:
                 self._tell("refused", error.message)
 
     async def _try_host(self, address: Address) -> None:

@@ -131,6 +131,10 @@ class MembershipKeeper:
         """True after `renew_key_when_leaving`, also of an earlier run."""
         return self._profile.is_copied
 
+    def note_refusal(self) -> None:
+        """Have this device come back with another key once it has left the mesh: a member refuses the present one."""
+        self._profile.mark_refused()
+
     def renew_key_when_leaving(self) -> None:
         """Have this device come back with another key once it has left the mesh: another device has the present one."""
         self._profile.mark_copied()

@@ -110,7 +110,7 @@ class PersonKeeper:
     def take(self, device: PeerId | None) -> str:
         """Say that a member and this device are one person's; None for this device alone. Raises PeerError."""
         book = self._book
-        if not book.own.person and (device is None or not book.claim_of(device).person):
+        if not book.own.person and (device is None or not book.stated_by(device).person):
             book.found(account_name(), os.urandom, time.time())
         if device is not None and not book.is_own(device):
             try:

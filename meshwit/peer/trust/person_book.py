@@ -4,7 +4,7 @@ A claim counts if its signatures hold and no device that vouched in it is expell
 vouchers for ever, and date them back. So those that it signed count only for devices that were known here before its
 expulsion, or came through one that was: innocent devices stay, and it can vouch for no more. The same holds for devices
 that the person gave up, until one of its others vouches for them again. A new device of a person takes over what the
-one that vouched for it knows.
+one that vouched for it knows. It cannot tell who was innocent before its time: its owner's word on a device counts.
 
 A member whose clock is wrong, or who lies, can date an expulsion back, which parts devices of a person. Nobody can join
 them by that. Pure; `now` is seconds since 1970.
@@ -99,6 +99,12 @@ class PersonBook:
         claim = self._claims.get(peer, NOBODY)
         return claim if self._counts(peer, claim) else NOBODY
 
+    def stated_by(self, peer: PeerId) -> PersonClaim:
+        """The claim of a member, also one of another person's that came through an expelled device."""
+        claim = self._claims.get(peer, NOBODY)
+        is_other = claim.person != self._own.person and peer not in self._expelled
+        return claim if is_other else self.claim_of(peer)
+
     def is_own(self, peer: PeerId) -> bool:
         """True if a device is of the same person as this one."""
         return peer == self.me or bool(self._own.person and self.claim_of(peer).person == self._own.person)
@@ -191,8 +197,9 @@ class PersonBook:
         """
         self._own = self.own  # without offers that were taken up
         persons = {self.claim_of(each).person for each in self._own.offers}
-        for claim in self._offers().values():
-            is_meant = claim.person in persons or not self._own.offers.keys().isdisjoint(claim.devices)
+        for peer, claim in self._offers().items():
+            is_alike = claim.person in persons or not self._own.offers.keys().isdisjoint(claim.devices)
+            is_meant = peer in self._own.offers or (is_alike and self._counts(peer, claim))
             follows = claim.person and is_meant and _weight(self._own) < _weight(claim)
             if follows and not self.accept(claim, claim.offers[self.me], now):
                 return
@@ -214,7 +221,7 @@ class PersonBook:
         self._note(now)
 
     def _offers(self) -> dict[PeerId, PersonClaim]:
-        claims = {peer: self.claim_of(peer) for peer in self._claims if not self.is_own(peer)}
+        claims = {peer: self.stated_by(peer) for peer in self._claims if not self.is_own(peer)}
         return {peer: claim for peer, claim in claims.items() if self.me in claim.offers}
 
     def _note(self, now: float) -> None:

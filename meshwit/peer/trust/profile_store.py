@@ -44,6 +44,7 @@ from meshwit.peer.trust.membership import Membership
 from meshwit.peer.trust.private_files import private_folder, read_private, write_private
 
 PROFILES_MAX: Final = 64
+REFUSED_FILE: Final = "refused"
 COPIED_FILE: Final = "copied"
 _MAGIC: Final = b"meshwit membership 1\n"
 _DIGEST_BYTES: Final = 32
@@ -111,7 +112,7 @@ class Profile:
     def forget_key(self) -> None:
         """Removes the key too: the peer becomes a new device. An expelled one needs that before it can join again."""
         self.forget_membership()
-        for path in (self.key_file, self.certificate_file, self.folder / COPIED_FILE):
+        for path in (self.key_file, self.certificate_file, self.folder / COPIED_FILE, self.folder / REFUSED_FILE):
             path.unlink(missing_ok=True)
 
     @property
@@ -124,6 +125,11 @@ class Profile:
         with contextlib.suppress(OSError):
             (self.folder / COPIED_FILE).touch()
 
+    def mark_refused(self) -> None:
+        """Records that a member takes this device for expelled: one that was off then has no record of that."""
+        with contextlib.suppress(OSError):
+            (self.folder / REFUSED_FILE).touch()
+
     def leave(self) -> Membership | None:
         """Ends the membership and returns it.
 
@@ -132,8 +138,8 @@ class Profile:
         membership = self.load_membership()
         if membership is None:
             return None
-        copied = self.is_copied
-        if expelled_in(membership.chain, membership.expelled) is None and not copied:
+        is_spent = self.is_copied or (self.folder / REFUSED_FILE).exists()
+        if expelled_in(membership.chain, membership.expelled) is None and not is_spent:
             self.forget_membership()
         else:
             self.forget_key()

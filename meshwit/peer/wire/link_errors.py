@@ -37,6 +37,11 @@ class LinkError(Exception):
         self.hint = hint
         self.local = local
 
+    @property
+    def shuts_out(self) -> bool:
+        """True if the other side takes this device for expelled."""
+        return self.kind == "expelled" and not self.local
+
 
 class LinkEnd(msgspec.Struct, frozen=True):
     """The end of a link.

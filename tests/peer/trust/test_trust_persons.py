@@ -340,6 +340,19 @@ def test_attack_an_expelled_device_vouches_through_one_that_nobody_knows():
     assert mesh.own("lap") == {"lap", "attic"}
 
 
+def test_attack_a_puppet_of_an_expelled_device_poses_as_the_person_that_a_new_device_asks_for():
+    """The owner of the new device has named lap, which has not answered yet."""
+    mesh = family("puppet", "new")
+    thief = mesh.books["den"]
+    mesh.expel("den")
+    thief.offer(id_of("puppet"), mesh.now)
+    mesh.books["puppet"].accept(thief.own, thief.own.offers[id_of("puppet")], mesh.now)
+    mesh.books["new"].offer(id_of("lap"), mesh.now)
+    mesh.books["puppet"].offer(id_of("new"), mesh.now)
+    mesh.talk()
+    assert mesh.own("new") == {"new"}
+
+
 def test_attack_an_expelled_device_finds_one_that_does_not_know_of_it_yet():
     """Attic is away while den is expelled, and meets den's thief first. It learns better with the expulsion."""
     mesh = family()
