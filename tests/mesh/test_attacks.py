@@ -351,7 +351,7 @@ def test_attack_strangers_at_the_door_make_the_mesh_talk(loopback):
                 await wire.hear_out()
         watching.cancel()
         await asyncio.gather(watching, return_exceptions=True)
-        await until(lambda: ada.parts._pending._due is None, "what the mesh is to be told was told")
+        await until(lambda: ada.parts._pending._publishing._due is None, "what the mesh is to be told was told")
         assert ada.parts.gossip.own_records.get(profile.PENDING) == before
         assert 0 < events.count("refused") <= 25
 

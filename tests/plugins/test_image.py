@@ -463,7 +463,7 @@ def test_a_saved_picture_destroys_no_other_photo_of_a_camera(desk, capsys):
 
 def test_a_photo_on_a_card_with_a_text_keeps_its_date(desk):
     card = desk("Image.Text", desk("Image.Color", 64, 64, "#ffffff"), "A", color="#000000")
-    made = desk("Image.Overlay", card, desk("Image.FromBlob", desk.blobs.put(photo_with_metadata("JPEG"))))
+    made = desk("Image.Overlay", card, desk("Image.FromBlob", desk.blobs.put(photo_with_metadata("JPEG"))), width=40)
     assert desk("Image.Taken", made) == datetime.datetime(2024, 5, 6, 7, 8, 9)
 
 
