@@ -49,7 +49,8 @@ def approve(
         else:
             print(answer, file=sys.stderr)
             if one.elsewhere:
-                print(f"if it is yours: meshwit mine {shown(one.name)}, and there: meshwit mine", file=sys.stderr)
+                there = f"and there: meshwit mine {shown(found.mesh.me.name)}"
+                print(f"if it is yours: meshwit mine {shown(one.name)}, {there}", file=sys.stderr)
 
 
 def pick_waiting(name: str, waiting: list[PendingView]) -> PendingView:

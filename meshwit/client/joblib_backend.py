@@ -55,6 +55,7 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
     ) -> None:
         super().__init__(nesting_level=nesting_level, **more)
         self._open = partial(Executor, here=here, requires=requires, cores=cores, memory=memory)
+        self._requires = requires
         self._tasks_max: int | None = None
         self._executor: Executor | None = None
 
@@ -63,6 +64,10 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
         return SequentialBackend, ()
 
     def effective_n_jobs(self, n_jobs: int | None) -> int:
+        """As `_at_a_time`; with a requirement at least 2, since joblib makes the calls itself otherwise."""
+        return max(self._at_a_time(n_jobs), 2 if self._requires else 1)
+
+    def _at_a_time(self, n_jobs: int | None) -> int:
         """Number of calls at a time: the number asked for, or for -1 the slots of all peers, for -2 one less."""
         if n_jobs == 0:
             raise ValueError("n_jobs == 0 in Parallel has no meaning")
@@ -75,7 +80,7 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
         if in_task():
             raise FallbackToBackend(self.get_nested_backend()[0])
         self.parallel = parallel
-        tasks_max = None if n_jobs == -1 else self.effective_n_jobs(n_jobs)
+        tasks_max = None if n_jobs == -1 else self._at_a_time(n_jobs)
         if tasks_max != self._tasks_max:
             self.terminate()
             self._tasks_max = tasks_max

@@ -85,6 +85,14 @@ def test_n_jobs_is_a_limit_and_calls_get_the_cores_that_they_ask_for(monkeypatch
             assert joblib.Parallel(n_jobs=-1)([joblib.delayed(os.getenv)("OMP_NUM_THREADS")]) == ["3"]
 
 
+def test_a_requirement_counts_for_one_job_too():
+    with (
+        joblib.parallel_config("meshwit", requires="nothing.like.this"),
+        pytest.raises(Exception, match="lacks nothing"),
+    ):
+        joblib.Parallel(n_jobs=1)([joblib.delayed(int)()])
+
+
 def test_there_are_as_many_jobs_as_slots():
     with joblib.parallel_config("meshwit"):
         assert joblib.effective_n_jobs(-1) == 2
