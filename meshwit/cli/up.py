@@ -23,7 +23,7 @@ from meshwit.cli.up_join import PlainPrompt, TerminalPrompt
 from meshwit.cli.up_options import PORT_MAX, read_functions, read_host, read_properties
 from meshwit.cli.up_run import run_peer
 from meshwit.cli.up_screens import JsonScreen, LiveScreen, PlainScreen, Screen
-from meshwit.cli.up_waiting import wait_for_commands
+from meshwit.cli.up_waiting import commands_as_peers, wait_for_commands
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.client import RunningPeer, find_all
 from meshwit.peer.control.options import JoinPrompt, MakePeer, UpOptions
@@ -134,8 +134,9 @@ def up(
         )
         if background and (plain or log):
             raise CommandError("--background always writes a log: leave out --plain and --log")
-        if not (child or _is_another(options, find_all(home)[0])):
-            wait_for_commands(home)
+        commands = {} if child else commands_as_peers(home)
+        if commands and not _is_another(options, find_all(home)[0]):
+            wait_for_commands(commands)
         if background:
             _warn_of_others(options)
             started = start_in_background(options, asks=_is_answered(as_json=as_json))

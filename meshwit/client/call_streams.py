@@ -314,7 +314,7 @@ class CallStreams:
             else:
                 if stream is not None:  # its functions may be older than the program now
                     stream.close()
-                    self._former = [*(each for each in self._former if not each.wait(0)), stream]
+                    self._add_former(stream)
                 former, stream = stream, self._open(form, needs, moment)
                 if former is not None and former.pending and self._tasks_max is not None:
                     stream.begin_after(former)
@@ -351,8 +351,12 @@ class CallStreams:
         """A stream of pickled calls, also if the executor is shut down by now."""
         stream = self._open(PICKLED, needs, moment)
         with self._lock:
-            self._former = [*(each for each in self._former if not each.wait(0)), stream]
+            self._add_former(stream)
         return stream
+
+    def _add_former(self, stream: Stream) -> None:
+        """Keep a stream for `wait` and `cancel`, and drop those that have ended. The caller holds the lock."""
+        self._former = [*(each for each in self._former if not each.wait(0)), stream]
 
     def _lend(self, needs: StreamNeeds, moment: ProgramMoment) -> Stream:
         """A stream to this device alone."""

@@ -72,10 +72,9 @@ def lasting_exif(image: Image.Image) -> bytes:
         for tag, part in ((_EXIF, details), (_GPS, dict(found.get_ifd(_GPS)))):
             if part:
                 lasting[tag] = _writable(part)
-        data = lasting.tobytes() if len(lasting) else b""
+        return _encoded(lasting)
     except Exception:
         return b""  # the image is usable even with damaged metadata
-    return data if len(data) <= EXIF_BYTES_MAX else b""
 
 
 def new_exif(taken: datetime | None, artist: str, copyright: str) -> bytes:
@@ -85,7 +84,12 @@ def new_exif(taken: datetime | None, artist: str, copyright: str) -> bytes:
     made.update({tag: text.encode() for tag, text in texts.items() if text})
     if taken is not None:
         made[_EXIF] = {_TAKEN: f"{taken:%Y:%m:%d %H:%M:%S}", _FRACTIONS[_TAKEN]: f"{taken:%f}"[:3]}
-    data = made.tobytes() if len(made) else b""
+    return _encoded(made)
+
+
+def _encoded(exif: Image.Exif) -> bytes:
+    """Empty for metadata without tags, or too long for a JPEG."""
+    data = exif.tobytes() if len(exif) else b""
     return data if len(data) <= EXIF_BYTES_MAX else b""
 
 

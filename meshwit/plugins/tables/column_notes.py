@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import datetime
-import re
-from collections.abc import Callable
+from collections.abc import Iterable
 from typing import Any
 
 from meshwit.plugins.tables.column import NUMBERS, Column, Spelling
@@ -42,7 +41,7 @@ def tell_of_strays(column: Column, given: Spelling) -> None:
     strays = min(
         ([text for text, each in column.written.items() if not one.fullmatch(each)] for one in spellings), key=len
     )
-    are_numbers = all(any(map(_matches(each), NUMBERS.values())) for each in column.written.values())
+    are_numbers = _are_numbers(column.written.values())
     few = min(len(column.written) - 1, max(len(column.texts) // 3, (len(column.texts) - 1) // 2))
     if are_numbers and len(column.currencies) > 1:
         one, other, *_ = column.currencies.values()
@@ -58,11 +57,13 @@ def tell_of_strays(column: Column, given: Spelling) -> None:
 
 def _among_percentages(column: Column) -> str:
     """A number without a percent sign in a column of numbers of which others have one; empty if there is none."""
-    bare = {text: each.rstrip("% \u00a0") for text, each in column.written.items()}
-    plain = {text for text in bare if not text.endswith("%")}
-    are_numbers = all(any(map(_matches(each), NUMBERS.values())) for each in bare.values())
-    return min(plain - {"0"}, default="") if are_numbers and len(plain) < len(bare) else ""
+    if not any(text.endswith("%") for text in column.written):
+        return ""
+    if not _are_numbers(each.rstrip("% \u00a0") for each in column.written.values()):
+        return ""
+    return min((text for text in column.written if not text.endswith("%") and text != "0"), default="")
 
 
-def _matches(text: str) -> Callable[[re.Pattern[str]], object]:
-    return lambda pattern: pattern.fullmatch(text)
+def _are_numbers(texts: Iterable[str]) -> bool:
+    """True if each text is a number, with either decimal point."""
+    return all(any(pattern.fullmatch(text) for pattern in NUMBERS.values()) for text in texts)
