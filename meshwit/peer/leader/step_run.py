@@ -93,7 +93,7 @@ class StepRun:
         self.remaining = TimeLeft()
         self.values: list[Any] = []
         self._total = 0
-        self._settled = bytearray(len(items))
+        self._settled = bytearray()
         self.failed = 0
         self.fault: tuple[int, TaskFault] | None = None
         self.workers: dict[PeerId, int] = {}
@@ -117,7 +117,6 @@ class StepRun:
     def append(self, items: Sequence[Any], now: float) -> list[Effect]:
         """Add items to a step that is not complete; return the scheduler's effects."""
         self.items += items
-        self._settled.extend(bytes(len(items)))
         return self.scheduler.append(len(items), None, now)
 
     def forget(self, numbers: Iterable[int]) -> None:
@@ -156,7 +155,7 @@ class StepRun:
 
     def settled(self, number: int) -> bool:
         """True if an item has its outcome."""
-        return bool(self._settled[number])
+        return number < len(self._settled) and bool(self._settled[number])
 
     def pending(self, number: int) -> bool:
         """True if the item exists, no peer has it, and it has no outcome."""
@@ -180,7 +179,7 @@ class StepRun:
         else:
             first = {number: place for place, number in reversed(list(enumerate(numbers)))}  # one may be named twice
             places = sorted(
-                place for number, place in first.items() if 0 <= number < len(self.items) and not self._settled[number]
+                place for number, place in first.items() if 0 <= number < len(self.items) and not self.settled(number)
             )
             fresh = [numbers[place] for place in places]
             for place in places:
@@ -203,6 +202,7 @@ class StepRun:
     def _make_room(self, count: int) -> None:
         """Places for values are made as they are needed: millions at once would hold the loop."""
         self.values += [None] * (count - len(self.values))
+        self._settled += bytes(max(0, count - len(self._settled)))
 
     def _done_on(self, peer: PeerId, count: int) -> None:
         self.done_by[peer] = self.done_by.get(peer, 0) + count
@@ -268,7 +268,7 @@ class StepRun:
         """Record results that did not come from a worker's report; return the newly settled items and the effects."""
         fresh = []
         for number, value in zip(numbers, values, strict=False):
-            if 0 <= number < len(self.items) and not self._settled[number]:
+            if 0 <= number < len(self.items) and not self.settled(number):
                 self._settle(number, value)
                 fresh.append(number)
         self.done += len(fresh)
@@ -276,7 +276,7 @@ class StepRun:
 
     def fail(self, numbers: Sequence[int], fault: TaskFault, now: float) -> list[Effect]:
         """Count items without a result as failed, so that they do not run; return the effects."""
-        unsettled = [number for number in numbers if 0 <= number < len(self.items) and not self._settled[number]]
+        unsettled = [number for number in numbers if 0 <= number < len(self.items) and not self.settled(number)]
         effects = self.scheduler.set_aside(unsettled, now)
         self._give_up(unsettled, dict.fromkeys(unsettled, fault))
         return effects
@@ -286,7 +286,7 @@ class StepRun:
         faults: dict[int, TaskFault] = {}
         effects: list[Effect] = []
         for item in lost.items:
-            if not self._settled[item]:
+            if not self.settled(item):
                 fault = self._retries.lost(item, lost.peer, name, final=lost.final)
                 if fault is not None:
                     faults[item] = fault
