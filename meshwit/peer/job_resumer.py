@@ -26,7 +26,7 @@ from meshwit.peer.replication.records import DecisionRecord, JobSpec
 from meshwit.peer.replication.replay import Replay
 from meshwit.peer.replication.replication_service import ReplicationService
 from meshwit.peer.replication.takeover_handler import CannotLeadError
-from meshwit.plugins import files
+from meshwit.plugins import file_patterns
 from meshwit.plugins.context import Context
 
 REPEATED_NAMED_MAX: Final = 3
@@ -111,7 +111,7 @@ def _changed_at(folder: str, name: str) -> float:
 
 def _matching(folder: str, pattern: str) -> list[str]:
     try:
-        return files.matching_files(Context(BlobStore(user_folder()), [Path(folder)], Path(folder)), pattern)
+        return file_patterns.matching_files(Context(BlobStore(user_folder()), [Path(folder)], Path(folder)), pattern)
     except (OSError, ValueError):  # its folder is gone
         return []
 

@@ -178,10 +178,12 @@ def _defined(name: str, compute: Callable[..., float], *values: float) -> float:
 
 
 def _rounded(value: float | decimal.Decimal, digits: int) -> decimal.Decimal:
-    """The number as people round its written form, so 2.675 becomes 2.68."""
+    """The number as people round its written form, so 2.675 becomes 2.68; 15 digits of it decide about a half."""
     if not 0 <= digits <= 15:
         raise ValueError(f"a number is rounded to 0 to 15 digits after the point, not to {digits}")
     written = value if isinstance(value, decimal.Decimal) else decimal.Decimal(repr(value))
+    if isinstance(value, float) and (shown := decimal.Decimal(f"{value:.15g}")).as_tuple().exponent == -digits - 1:
+        written = shown  # 33.5 * 1.19 is a trace below 39.865
     return written.quantize(decimal.Decimal(1).scaleb(-digits), decimal.ROUND_HALF_UP, _EXACT)
 
 

@@ -13,7 +13,7 @@ import pytest
 from calling import Desk
 
 from meshwit.blob import Blob
-from meshwit.plugins import files
+from meshwit.plugins import file_patterns, files
 from meshwit.plugins.context import Context
 from meshwit.plugins.files import Files, media_type_of
 from meshwit.plugins.text import Text
@@ -94,10 +94,10 @@ def test_patterns_stay_below_the_first_folder(desk: Desk, pattern: str) -> None:
 
 
 def test_too_many_files_are_refused(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(files, "FOUND_MAX", 1)
+    monkeypatch.setattr(file_patterns, "FOUND_MAX", 1)
     with pytest.raises(ValueError, match="matches more than 1 files"):
         desk("Files.Glob", "*")
-    monkeypatch.setattr(files, "LOOKED_AT_MAX", 3)
+    monkeypatch.setattr(file_patterns, "LOOKED_AT_MAX", 3)
     with pytest.raises(ValueError, match="examines more than 3 names"):
         desk("Files.Glob", "**/nothing")
 
@@ -388,4 +388,15 @@ def test_links_that_a_pattern_leaves_out_are_named(
     assert capsys.readouterr().out.splitlines() == [
         '"**/*.txt" leaves out out.txt: it links to a place outside of the allowed folders',
         '"**/*.txt" leaves out day2: `**` follows no links to folders',
+    ]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems have no such names")
+def test_files_that_no_pattern_lists_are_named(desk: Desk, capsys: pytest.CaptureFixture[str]) -> None:
+    for name in (b".own.JPG", b"._cat.JPG", b"M\xfcller.JPG"):
+        (desk.root / "photos" / os.fsdecode(name)).write_bytes(b"")
+    assert desk("Files.Glob", "photos/*.JPG") == ["photos/cat.JPG"]
+    assert sorted(line.split(": ")[0] for line in capsys.readouterr().out.splitlines()) == [
+        '"photos/*.JPG" leaves out photos/.own.JPG',
+        '"photos/*.JPG" leaves out photos/M\\xfcller.JPG',
     ]

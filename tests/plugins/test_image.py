@@ -648,3 +648,37 @@ def test_fields_of_iptc_stay_unless_xmp_has_them(desk):
     assert '<dc:rights><rdf:Alt><rdf:li xml:lang="x-default">© A&amp;B<' in text
     assert ">cake<" in text
     assert ">old<" not in text
+
+
+def test_a_photo_of_another_camera_in_the_same_second_is_kept(desk):
+    with Pillow.open(io.BytesIO(photo_with_metadata("JPEG"))) as photo:
+        exif = photo.getexif()
+        for name in ("Canon", "Sony"):
+            exif[0x010F] = name
+            photo.save(desk.root / f"{name}.jpg", exif=exif)
+    desk("Image.Save", desk("Image.Thumbnail", desk("Image.Open", "Sony.jpg"), 4), "Canon.jpg")
+    assert (desk.root / "Canon.own1.jpg").exists()
+
+
+@pytest.mark.parametrize("change", CHANGES, ids=lambda change: f"{change[0]} {change[1]}")
+def test_each_change_may_replace_its_own_original(desk, change):
+    (desk.root / "own.jpg").write_bytes(photo_with_metadata("JPEG"))
+    desk("Image.Save", desk(f"Image.{change[0]}", desk("Image.Open", "own.jpg"), *change[1:]), "own.jpg")
+    assert not (desk.root / "own.own1.jpg").exists()
+
+
+def test_zeros_in_the_middle_of_a_jpeg_are_no_pixels(desk):
+    buffer = io.BytesIO()
+    load_image(PHOTO).save(buffer, "JPEG")
+    data = buffer.getvalue()
+    with pytest.raises(ValueError, match=r"broken or cut short: 4,09. bytes in it are filled with zeros"):
+        desk("Image.FromBlob", desk.blobs.put(data[:8192] + bytes(4096) + data[12288:]))
+
+
+@pytest.mark.parametrize("options", [{"optimize": True}, {"progressive": True}])
+def test_zeros_of_a_flat_jpeg_are_pixels(desk, options):
+    flat, buffer = Pillow.new("RGB", (2000, 2000)), io.BytesIO()
+    flat.putpixel((1999, 1999), (255, 0, 0))
+    flat.save(buffer, "JPEG", **options)
+    assert bytes(512) in buffer.getvalue()
+    assert size(desk, desk("Image.FromBlob", desk.blobs.put(buffer.getvalue()))) == (2000, 2000)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime
 import decimal
 import random
+import re
 import zipfile
 from pathlib import Path
 
@@ -576,3 +577,29 @@ def test_numbers_as_instruments_write_them(desk, cells, values):
 def test_two_marks_for_gaps_among_three_numbers_are_told(desk, capsys):
     desk("Table.Parse", "Day,Temp\n1,-1.5\n2,---\n3,9.5\n4,M\n5,10.5\n")
     assert "is no number" in capsys.readouterr().out
+
+
+def test_formulas_of_a_workbook_are_not_lost(desk: Desk) -> None:
+    with xlsxwriter.Workbook(desk.root / "book.xlsx") as book:
+        book.add_worksheet().write_column(0, 0, ["a", 1, "=A2*2"])
+    with pytest.raises(ValueError, match="formula in A3, which would be lost"):
+        desk("Table.Write", "book.xlsx", [ANN])
+
+
+def test_columns_of_a_workbook_are_as_wide_as_their_values(desk: Desk) -> None:
+    desk("Table.Write", "wide.xlsx", [{"At": datetime.datetime(2026, 1, 31, 12, 30), "EAN": 4006381333931}])
+    with zipfile.ZipFile(desk.root / "wide.xlsx") as parts:
+        sheet, styles = parts.read("xl/worksheets/sheet1.xml").decode(), parts.read("xl/styles.xml").decode()
+    assert re.findall(r'width="(\d+)', sheet) == ["21", "15"]
+    assert '<c r="B2" s=' in sheet and 'numFmtId="1"' in styles
+
+
+def test_the_mark_of_an_open_workbook_is_named(desk: Desk) -> None:
+    (desk.root / "~$book.xlsx").write_bytes(b"\x03Ann".ljust(165))
+    with pytest.raises(ValueError, match="only marks a workbook as open"):
+        desk("Table.Read", "~$book.xlsx")
+
+
+def test_a_text_that_ends_within_a_row_is_told(desk: Desk, capsys: pytest.CaptureFixture[str]) -> None:
+    desk("Table.Parse", "Shop,Item,Amount\nA,Cup,3\nB,Pot,4\nC,Te")
+    assert "line 4: 2 values for 3 columns, so the last are empty: was it cut off?" in capsys.readouterr().out

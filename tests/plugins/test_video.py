@@ -414,3 +414,40 @@ def test_a_film_of_changed_images_gets_the_sound_of_the_original(desk, tmp_path)
     other = desk("Video.AddSound", desk("Video.FromBlob", desk.blobs.put_file(tmp_path / "film.mkv")), original)
     assert [number_of(image) for image in desk("Video.ExtractFrames", other)] == list(range(40))
     assert tone_at(other, 0.5) == 440
+
+
+def test_a_film_whose_second_half_is_zeros_is_not_copied_as_good(desk, film, tmp_path, capsys):
+    film_of_others(tmp_path / "sound.mp4", sound=1.0)
+    data = film.read()
+    half = desk("Video.FromBlob", desk.blobs.put(data[: len(data) * 3 // 4].ljust(len(data), b"\0")))
+    desk("Video.Probe", half)
+    assert "frames hold only zeros" in capsys.readouterr().err
+    with pytest.raises(ValueError, match="broken"):
+        desk("Video.AddSound", half, desk.blobs.put_file(tmp_path / "sound.mp4"))
+    with pytest.raises(ValueError, match="broken"):
+        desk("Video.Concatenate", [film, half])
+
+
+def test_other_proportions_are_told_or_get_bars(desk, film, capsys):
+    desk("Video.Convert", film, width=48, height=32)
+    barred = load_image(desk("Video.ExtractFrame", desk("Video.Convert", film, width=96, height=192, bars=True), 0))
+    assert capsys.readouterr().out == ""
+    assert np.asarray(barred)[:56].max() < 8 < np.asarray(barred)[64:128].mean()
+    desk("Video.Convert", film, width=96, height=192)
+    assert "is stretched from 96 x 64 to 96 x 192" in capsys.readouterr().out
+
+
+def test_a_saved_film_destroys_no_other_film_of_a_camera(desk, film):
+    for name, hour in (("one.mp4", 14), ("two.mp4", 15)):
+        with av.open(str(film.path)) as source, av.open(str(desk.root / name), "w") as target:
+            target.metadata["creation_time"] = f"2026-06-20T{hour}:00:00Z"
+            stream = target.add_stream_from_template(source.streams.video[0])
+            for packet in (each for each in source.demux() if each.size):
+                packet.stream = stream
+                target.mux(packet)
+    original = (desk.root / "two.mp4").read_bytes()
+    small = desk("Video.Convert", desk("Video.Open", "one.mp4"), width=48)
+    for video, name in ((small, "one.mp4"), (small, "two.mp4"), (film, "two.mp4")):
+        desk("Video.Save", video, name)
+    assert [each.name for each in desk.root.glob("*.own*")] == ["two.own1.mp4"]
+    assert (desk.root / "two.own1.mp4").read_bytes() == original

@@ -23,6 +23,7 @@ from meshwit.blob import Blob, BlobSource, size_text
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image import deep
 from meshwit.plugins.image.deep import DeepImage
+from meshwit.plugins.image.jpeg_holes import refuse_holes
 from meshwit.plugins.image.metadata import dots_per_inch, is_camera_raw, lasting_info, orientation_of, tiff_tags
 from meshwit.plugins.image.profiles import in_ordinary_colors, in_srgb, profile_of
 
@@ -153,13 +154,10 @@ def load_image(source: Blob | Path, scale_to: int | None = None) -> Picture:
 
 def _decode(image: Any) -> None:
     """Load the pixels of an opened image. Raises Pillow's errors, see `_reading`."""
-    if image.format in ("JPEG", "MPO"):  # a copy that broke off leaves zeros, which the decoder takes for pixels
+    if image.format in ("JPEG", "MPO"):
         pixels_at = image.fp.tell()
-        image.fp.seek(-len(_ZEROS), io.SEEK_END)
-        if image.fp.read() == _ZEROS:
-            image.fp.seek(pixels_at)
-            if _END_OF_JPEG not in image.fp.read():
-                raise OSError("its end is filled with zeros")
+        image.fp.seek(0)
+        refuse_holes(image.fp.read(), pixels_at)
     image.load()
 
 
@@ -185,8 +183,6 @@ def load_deep_image(source: Blob, scale_to: int | None = None) -> Picture | Deep
     return load_image(source, scale_to)
 
 
-_ZEROS = bytes(16)
-_END_OF_JPEG = b"\xff\xd9"
 _SERIES = ("GIF", "PNG", "TIFF", "WEBP")
 """Formats whose further pictures are animations or pages; those of phones hold previews."""
 

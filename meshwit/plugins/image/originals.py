@@ -6,12 +6,12 @@ from pathlib import Path
 
 from meshwit.blob import Blob
 from meshwit.plugins.image.coding import opened_image
-from meshwit.plugins.image.metadata import is_original, taken_at
+from meshwit.plugins.image.metadata import is_original, lasting_exif, taken_at
 from meshwit.written_files import set_aside
 
 
 def spare_original(file: Path, path: str, image: Blob) -> None:
-    """Give a file from a camera another name if it was taken at another time than the image that is to replace it.
+    """Give a file from a camera another name if the image that is to replace it has another time, camera or exposure.
 
     Raises OSError if it cannot be renamed.
     """
@@ -19,7 +19,10 @@ def spare_original(file: Path, path: str, image: Blob) -> None:
         return
     try:
         with opened_image(file) as there, opened_image(image) as new:
-            is_other = is_original(there) and taken_at(there) != taken_at(new)
+            is_other = is_original(there) and (taken_at(there), lasting_exif(there)) != (
+                taken_at(new),
+                lasting_exif(new),
+            )
     except (ValueError, OSError):
         return
     if is_other:

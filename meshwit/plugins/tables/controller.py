@@ -22,7 +22,7 @@ from meshwit.plugins.controller import Controller, activity
 from meshwit.plugins.owned_files import existing_file, inside, save, write_file
 from meshwit.plugins.tables.column import Spelling
 from meshwit.plugins.tables.column_dates import ORDERS, YEAR_FIRST
-from meshwit.plugins.tables.sheets import KINDS, read_sheet, refuse_several_sheets, write_sheet
+from meshwit.plugins.tables.sheets import KINDS, read_sheet, refuse_losses, write_sheet
 from meshwit.plugins.tables.texts import read_text
 from meshwit.plugins.tables.writing import cells_of, columns_of, named_alike, table_text
 from meshwit.plugins.text import TEXT_BYTES_MAX, decode_text
@@ -59,7 +59,7 @@ class Tables(Controller):
         columns and units in brackets below them are left out. `texts: ["Version"]` names columns that stay as they are
         written; a number that a spreadsheet only shows as `0042` is 42. Without names (`header: false`) columns are
         called `Column1` and so on. Years of two digits are those from 1970 to 2069. `5%` is 0.05. Hidden
-        rows and rows of totals count as any other.
+        rows and rows of totals count as any other. Numbers with a fraction are Doubles: `Decimal(row.Net)` is exact.
         """
         file = existing_file(context, path)
         kind = file.suffix.lower()
@@ -104,7 +104,8 @@ class Tables(Controller):
 
         Texts stay texts in spreadsheets, also those that look like formulas: in a `.csv` file an apostrophe stands
         before them (`'+49 171`). With `plain: true` it does not, as databases need it. Where a comma stands before
-        fractions, write `separator: ";", decimal: ","`. A workbook with several sheets is not replaced.
+        fractions, write `separator: ";", decimal: ","`. A workbook with formulas or several sheets is not
+        replaced.
         """
         kind = Path(path).suffix.lower()
         rows = rows if kind in (*_LINES, ".json") else named_alike(rows)
@@ -112,7 +113,7 @@ class Tables(Controller):
         if not rows:
             print(f'"{path}" is empty: a table without rows has no columns either')
         if kind == ".xlsx":
-            refuse_several_sheets(inside(context, path), path)
+            refuse_losses(inside(context, path), path)
             return write_file(context, path, lambda file: write_sheet(file, names, cells_of(names, rows)))
         if kind in _LINES:
             return save(context, path, "".join(f"{_json(row)}\n" for row in rows).encode())
@@ -141,8 +142,9 @@ class Tables(Controller):
     def Join(self, left: Rows, right: Rows, column: String, all: Bool = False) -> Rows:
         """The rows of both tables that have the same value in a column, with the columns of both.
 
-        Where both have a column of one name, the value of the right one counts. With `all`, rows of the left table stay
-        without a partner too.
+        Where both have a column of one name, the value of the right one counts. A row with several partners comes once
+        for each. With `all: true`, rows of the left table stay without a partner too; `all: false` leaves them out
+        without a warning.
         """
         left, right = named_alike(left, [column]), named_alike(right, [column])
         for side, rows in (("left", left), ("right", right)):

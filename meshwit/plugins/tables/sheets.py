@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
 from meshwit.lazy import is_installed, lazy_module
 from meshwit.plugins.tables.column import Spelling
-from meshwit.plugins.tables.formulas import with_errors, without_results
+from meshwit.plugins.tables.formulas import with_errors, with_formulas, without_results
 from meshwit.plugins.tables.texts import Row, named_rows
 from meshwit.plugins.tables.writing import cell_text, clocked
 
@@ -28,6 +28,11 @@ _CHARACTERS_MAX: Final = 32_767
 _DIGITS_MAX = 15
 """Of numbers in spreadsheets."""
 _EXACT_MAX: Final = 2**53
+_EXPONENT_FROM: Final = 10**11
+"""Spreadsheets show such numbers as `4E+12`, unless they have a format."""
+_LOCK_BYTES_MAX: Final = 1024
+_MEASURED_ROWS: Final = 1000
+_WIDTHS: Final = (8, 60)
 
 
 def _need(module: str) -> None:
@@ -42,6 +47,8 @@ def read_sheet(file: Path, sheet: str, what: str, spelling: Spelling, *, header:
         ValueError: there is no such sheet, or the file is no spreadsheet.
     """
     _need("python_calamine")
+    if file.name.startswith("~$") and file.stat().st_size < _LOCK_BYTES_MAX:
+        raise ValueError(f"{what} only marks a workbook as open: close that, or list the files by `[!~]*{file.suffix}`")
     try:
         book = calamine.load_workbook(file)
         visible = [one.name for one in book.sheets_metadata if one.visible is calamine.SheetVisibleEnum.Visible]
@@ -101,12 +108,21 @@ def _cell(value: Any) -> Any:
     return value
 
 
-def refuse_several_sheets(file: Path, what: str) -> None:
-    """Raises ValueError for a workbook of which other sheets would be lost if a table replaced it."""
+def refuse_losses(file: Path, what: str) -> None:
+    """Raises ValueError for a workbook of which formulas or other sheets would be lost if a table replaced it."""
     if file.is_file() and is_installed("python_calamine"):
         with suppress(calamine.CalamineError, OSError), calamine.load_workbook(file) as book:
             if len(names := book.sheet_names) > 1:
                 raise ValueError(f"{what} has the sheets {', '.join(names)}, which would be lost: write another file")
+            if formulas := with_formulas(file):
+                raise ValueError(f"{what} has a formula in {formulas[0]}, which would be lost: write another file")
+
+
+def _shown_length(value: Any, *, clock: bool) -> int:
+    """The characters that a cell needs: a date in a narrower column is shown as `####`."""
+    if value is None:
+        return 0
+    return len(f"{value:.10g}" if isinstance(value, float) else cell_text(value, clock=clock))
 
 
 def write_sheet(file: BinaryIO, names: Sequence[str], rows: Sequence[Sequence[Any]]) -> None:
@@ -120,11 +136,14 @@ def write_sheet(file: BinaryIO, names: Sequence[str], rows: Sequence[Sequence[An
     moment = book.add_format({"num_format": "yyyy-mm-dd hh:mm:ss"})
     day = book.add_format({"num_format": "yyyy-mm-dd"})
     span = book.add_format({"num_format": "[h]:mm:ss"})
+    digits = book.add_format({"num_format": "0"})
     sheet.freeze_panes(1, 0)
+    clocks = clocked(rows)
+    measured = rows[:: len(rows) // _MEASURED_ROWS + 1]
     for column, name in enumerate(names):
         sheet.write_string(0, column, name, bold)
-        sheet.set_column(column, column, min(60, max(8, len(name) + 2)))
-    clocks = clocked(rows)
+        lengths = (_shown_length(row[column], clock=clocks[column]) for row in measured)
+        sheet.set_column(column, column, min(_WIDTHS[1], max(_WIDTHS[0], len(name), *lengths) + 2))
     for line, row in enumerate(rows, 1):
         for column, value in enumerate(row):
             match value:
@@ -132,6 +151,8 @@ def write_sheet(file: BinaryIO, names: Sequence[str], rows: Sequence[Sequence[An
                     pass
                 case bool():
                     sheet.write_boolean(line, column, value)
+                case int() if _EXPONENT_FROM <= abs(value) < _EXACT_MAX:
+                    sheet.write_number(line, column, value, digits)
                 case int() | float() if abs(value) < _EXACT_MAX:
                     sheet.write_number(line, column, value)
                 case decimal.Decimal() if value.is_finite() and len(value.as_tuple().digits) <= _DIGITS_MAX:

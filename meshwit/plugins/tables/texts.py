@@ -65,7 +65,7 @@ def read_text(text: str, what: str, spelling: Spelling, *, header: bool = True) 
     with without_collecting():  # a large table would take twice as long
         rows = list(_rows(lines, separator, what, skipped))
         _tell_of_quoted_rows(rows, separator, what)
-        _tell_of_short_rows(rows, what)
+        _tell_of_short_rows(rows, what, is_open=not lines.endswith(("\n", "\r")))
         return named_rows(rows, what, spelling._replace(plain=separator in ",\t"), header=header)
 
 
@@ -79,6 +79,8 @@ def _rows(text: str, separator: str, what: str, skipped: int = 0) -> Iterator[Ro
             line = reader.line_num + skipped + 1
     except csv.Error as reason:
         fault = "a quotation mark is not closed" if "end of data" in str(reason) else str(reason)
+        if "expected after" in fault:
+            fault = 'a value goes on behind its closing quotation mark: write `"Best" seller` as `"""Best"" seller"`'
         raise ValueError(f"{what}, line {line}: {fault}") from None
     finally:
         csv.field_size_limit(limit)
@@ -94,14 +96,16 @@ def _tell_of_quoted_rows(rows: Sequence[Row], separator: str, what: str) -> None
                 return
 
 
-def _tell_of_short_rows(rows: Sequence[Row], what: str) -> None:
+def _tell_of_short_rows(rows: Sequence[Row], what: str, *, is_open: bool) -> None:
     """Prints that a row with values has fewer separators than the one above and most others: its values may have
-    slipped."""
+    slipped. If the text `is_open`, without the end of its last line, it may have been cut off there."""
     widths = Counter(len(cells) for _, cells in rows if cells)
     width = max(widths, key=lambda each: (widths[each], each), default=0)
     for above, row in pairwise(rows) if len(widths) > 1 else ():
-        if len(row.cells) < width == len(above.cells) and _has_values(row.cells) and any(above.cells):
-            print(f"{what}, line {row.line}: {len(row.cells)} values for {width} columns, so the last are empty")
+        is_cut = is_open and row is rows[-1] and any(row.cells)
+        if len(row.cells) < width == len(above.cells) and (is_cut or _has_values(row.cells)) and any(above.cells):
+            doubt = ": was it cut off?" if is_cut else ""
+            print(f"{what}, line {row.line}: {len(row.cells)} values for {width} columns, so the last are empty{doubt}")
             return
 
 
@@ -178,7 +182,10 @@ def named_rows(rows: Sequence[Row], what: str, spelling: Spelling, *, header: bo
     if unknown := sorted(spelling.texts - {*names}):
         print(f'{what} has no column "{unknown[0]}" to keep as texts: it has {", ".join(names)}')
     if first == 1 and filled[0].line + 1 == filled[1].line and not any(_has_values(row.cells) for row in body):
-        print(f'{what}, line {filled[0].line}: "{filled[0].cells[0]}" is taken for a title, and left out')
+        print(
+            f'{what}, line {filled[0].line}: "{filled[0].cells[0]}" is taken for a title, and left out: '
+            "if it names the only column, put its texts in quotation marks"
+        )
     if header and body:
         _tell_of_odd_rows(filled[first], body[-1], what, has_title=first > 0)
     wide = next((row for row in body if len(row.cells) > len(names)), None)

@@ -36,7 +36,8 @@ def _digits(value: Any) -> Any:
         if "_" in value:
             raise ValueError(f"{describe(value)} is not a number")
         if _WITH_COMMA.fullmatch(value):
-            raise ValueError(f"{describe(value)} has a comma: a number has a point, {value.replace(',', '.')}")
+            other = f", or no mark between thousands, {value.replace(',', '')}" if value.strip()[-4:-3] == "," else ""
+            raise ValueError(f"{describe(value)} has a comma: a number has a point, {value.replace(',', '.')}{other}")
         return value.strip()
     return value
 

@@ -5,13 +5,14 @@ from __future__ import annotations
 from pathlib import PurePath
 from typing import Annotated, Any
 
-from meshwit.plugins.annotations import Blob, Double, Int, Script, String
+from meshwit.plugins.annotations import Blob, Bool, Double, Int, Script, String
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
 from meshwit.plugins.image import Image, ImageCollection, store_image
-from meshwit.plugins.owned_files import existing_file, save
+from meshwit.plugins.owned_files import existing_file, inside, save
 from meshwit.plugins.video import decoding, encoding
 from meshwit.plugins.video.composing import compose, new_film
+from meshwit.plugins.video.originals import spare_original
 from meshwit.plugins.video.sound import add_sound
 from meshwit.plugins.video.transcoding import encode_again
 from meshwit.plugins.video.types import VIDEO, VIDEO_INFO, Video, VideoCollection, VideoInfo
@@ -85,7 +86,7 @@ class Videos(Controller):
     def ExtractFrames(
         self, context: Context, video: Video, start: Int = 0, stop: Int | None = None, step: Int = 1
     ) -> ImageCollection:
-        """The images of the video from `start` (the first is 0), by `step`, up to but without `stop` or to the end."""
+        """The images of the video from `start` (the first is 0), by `step`, up to but without `stop` if given."""
         if step < 1:
             raise ValueError(f"step must be at least 1, got {step}")
         times = decoding.frame_times(video)
@@ -109,11 +110,21 @@ class Videos(Controller):
 
     @activity(work=_bytes_of)
     def Convert(
-        self, context: Context, video: Video, crf: Int = 20, width: Int | None = None, height: Int | None = None
+        self,
+        context: Context,
+        video: Video,
+        crf: Int = 20,
+        width: Int | None = None,
+        height: Int | None = None,
+        bars: Bool = False,
     ) -> Video:
-        """The video with its sound as an MP4 that all players open; the numbers are those of Video.Compose."""
+        """The video with its sound as an MP4 that all players open; the numbers are those of Video.Compose.
+
+        With `bars` it keeps its proportions within `width` and `height`, and the rest is black: so an upright clip can
+        be joined with wide ones.
+        """
         with new_film(context) as path:
-            encode_again([video], path, crf, width, height)
+            encode_again([video], path, crf, width, height, bars=bars)
             return context.blobs.put_file(path, "video/mp4")
 
     @activity(work=_bytes_of)
@@ -144,8 +155,12 @@ class Videos(Controller):
 
     @activity(local=True, effect=True)
     def Save(self, context: Context, video: Video, path: String) -> None:
-        """Writes the video to a file on the leading device, or replaces one; its name must end as its format does."""
+        """Writes the video to a file on the leading device; its name must end as its format does.
+
+        A file of that name is replaced. Another film, as a camera wrote it, gets the name `NAME.own1.mp4` first.
+        """
         endings = _SUFFIXES.get(video.media_type, (video.suffix,))
         if PurePath(path).suffix.lower() not in endings:
             raise ValueError(f'"{path}" does not end like a file of type {video.media_type}: {", ".join(endings)}')
+        spare_original(inside(context, path), path, video)
         save(context, path, video)

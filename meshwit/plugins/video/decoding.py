@@ -47,6 +47,7 @@ _WEBM_CODECS = frozenset({"vp8", "vp9", "av1"})
 _MP4_CODECS = frozenset({"h264", "hevc", "mpeg4", "mpeg2video", "mjpeg", "vp9", "av1"})
 _LENGTH_OFF_S = 0.5
 """Whole files end up to this much before the time that their headers give."""
+_HEAD, _SECTOR = 16, bytes(512)
 
 
 @contextlib.contextmanager
@@ -140,22 +141,40 @@ class FrameTimes(msgspec.Struct, frozen=True):
         return max(before)[1] if before else None
 
 
+def _is_blank(packet: Any) -> bool:
+    """True for a frame of nothing but zeros, as a copy that broke off leaves them."""
+    data = memoryview(packet)
+    return len(data) >= _HEAD and not any(data[:_HEAD]) and not bytes(data).strip(b"\0")
+
+
+def _has_hole(packet: Any, codec: str) -> bool:
+    """True for a frame with zeros that no encoder writes; some cameras fill up its end with them."""
+    if codec not in ("h264", "hevc"):
+        return _is_blank(packet)
+    data = bytes(packet)
+    return not any(data[:4]) or _SECTOR in data.rstrip(b"\0")
+
+
 def frame_times(source: Blob) -> FrameTimes:
     """Times of all frames; tells of a file that was copied in part. Raises ValueError for a video without frames."""
     shown: list[tuple[Any, int]] = []
     starts: list[tuple[int, int]] = []
     with opened_film(source) as (container, stream):
         kind = str(container.format.name)
-        end = 0.0
+        end, blank = 0.0, 0
+        is_coded = stream.codec.canonical_name in _MP4_CODECS  # plain pixels may well be zeros
         for packet in packets(container):
             end = max(end, ((packet.pts or packet.dts or 0) + (packet.duration or 0)) * float(packet.time_base or 0))
             if packet.size and packet.stream_index == stream.index and not packet.is_discard:
                 shown.append((packet.pts, packet.duration or 0))
+                blank += is_coded and _is_blank(packet)
                 if packet.is_keyframe and packet.pts is not None and packet.dts is not None:
                     starts.append((packet.pts, packet.dts))
         told = float(stream.frames * stream.time_base) if kind == "avi" else (container.duration or 0) / av.time_base
     if shown and told - end > _LENGTH_OFF_S + end / len(shown):
         print(f"{label_of(source)} is cut short: it ends after {end:.1f} of its {told:.1f} s", file=sys.stderr)
+    if blank:
+        print(f"{label_of(source)} is damaged: {blank:,} of its {len(shown):,} frames hold only zeros", file=sys.stderr)
     if not shown:
         raise ValueError(f"{label_of(source)} has no frames")
     stamps = {time for time, _ in shown}
@@ -215,11 +234,12 @@ def filmed_at(file: Path) -> datetime | None:
 
 
 def can_be_copied(source: Blob) -> bool:
-    """True if the packets of a video show the same in a new MP4: none is missing, or trimmed off by an edit list."""
+    """True if the packets of a video show the same in a new MP4: none is missing, damaged or trimmed off."""
     with opened_film(source) as (container, stream):
         if not str(container.format.name).startswith("mov") or stream.codec.canonical_name not in _MP4_CODECS:
             return False
-        whole = [not packet.is_discard and not packet.is_corrupt for packet in container.demux(stream) if packet.size]
+        codec, filled = stream.codec.canonical_name, (packet for packet in container.demux(stream) if packet.size)
+        whole = [not (packet.is_discard or packet.is_corrupt or _has_hole(packet, codec)) for packet in filled]
         return all(whole) and len(whole) >= int(stream.frames)
 
 

@@ -21,13 +21,14 @@ if TYPE_CHECKING:
     import numpy as np
     from av.codec import context as codec_context
     from av.video import reformatter
-    from PIL import Image
+    from PIL import Image, ImageOps
 else:
     av = lazy_module("av")
     np = lazy_module("numpy")
     codec_context = lazy_module("av.codec.context")
     reformatter = lazy_module("av.video.reformatter")
     Image = lazy_module("PIL.Image")
+    ImageOps = lazy_module("PIL.ImageOps")
 
 SIDE_MAX = 16384
 THREADS = 4
@@ -41,6 +42,7 @@ MUXING = {"movflags": "+faststart", "fflags": "+bitexact"}
 _BT709, _LIMITED, _FULL = 1, 1, 2
 _ENCODERS = ("libx264", "libopenh264", "mpeg4")
 _MPEG4_QUANTISER_MAX = 31
+_STRETCH_UNSEEN = 0.02
 
 
 def checked_fps(fps: float) -> Fraction:
@@ -87,6 +89,8 @@ def encode_film(
             if first is None:
                 first = picture.size
                 size = film_size(picture.size, width, height)
+                if stretch := stretch_note(first, size):
+                    print(f"each image {stretch}: `width` or `height` alone keeps the proportions")
                 stream = film_stream(container, fps, crf, size)
             if picture.size != first:
                 raise ValueError(
@@ -115,6 +119,13 @@ def film_size(size: tuple[int, int], width: int | None, height: int | None) -> t
     if max(width, height or 0) > SIDE_MAX:
         raise ValueError(f"a video of {width} x {height} pixels: at most {SIDE_MAX} along a side are allowed")
     return width, height or 0
+
+
+def stretch_note(old: tuple[int, int], new: tuple[int, int]) -> str:
+    """Says that images change their proportions visibly; empty if they do not."""
+    off = abs(new[0] * old[1] - new[1] * old[0])
+    is_kept = off <= max(*old, _STRETCH_UNSEEN * new[0] * old[1])
+    return "" if is_kept else f"is stretched from {old[0]} x {old[1]} to {new[0]} x {new[1]} pixels"
 
 
 def film_stream(
@@ -159,11 +170,12 @@ def film_stream(
     return stream
 
 
-def film_frame(picture: Picture, size: tuple[int, int]) -> Any:
-    """The image as a frame for the encoder, scaled to `size`, with even sides."""
+def film_frame(picture: Picture, size: tuple[int, int], *, bars: bool = False) -> Any:
+    """The image as a frame for the encoder, scaled to `size` or between black `bars` in it, with even sides."""
     opaque = flattened(picture, 0, 0, 0).convert("RGB")
     if opaque.size != size:
-        opaque = opaque.resize(size, Image.Resampling.LANCZOS)
+        method = Image.Resampling.LANCZOS
+        opaque = ImageOps.pad(opaque, size, method) if bars else opaque.resize(size, method)
     pixels = np.asarray(opaque)
     if size[0] % 2 or size[1] % 2:
         pixels = np.pad(pixels, ((0, size[1] % 2), (0, size[0] % 2), (0, 0)), mode="edge")

@@ -41,5 +41,11 @@ def started_at(container: Any) -> datetime | None:
     return None
 
 
+def is_made_here(container: Any) -> bool:
+    """True for an opened film with the brand of FFmpeg that names no encoder, as only exact writing leaves it."""
+    told = _told(container)
+    return "iso2" in told.get("compatible_brands", "") and "encoder" not in told
+
+
 def _told(container: Any) -> dict[str, str]:
     return {name.lower(): text for name, text in container.metadata.items()}

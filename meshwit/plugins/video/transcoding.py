@@ -14,7 +14,7 @@ from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import Picture, label_of
 from meshwit.plugins.video.decoding import first_frame, frame_rate, frame_times, opened_film
 from meshwit.plugins.video.display import Display
-from meshwit.plugins.video.encoding import MUXING, film_frame, film_size, film_stream
+from meshwit.plugins.video.encoding import MUXING, film_frame, film_size, film_stream, stretch_note
 from meshwit.plugins.video.metadata import lasting_metadata
 from meshwit.plugins.video.sound import HeardTime, Resampler, SoundTrack, heard_track
 from meshwit.plugins.video.splices import packets
@@ -32,7 +32,13 @@ _SHAPE_OFF = 0.02
 
 
 def encode_again(
-    sources: Sequence[Blob], path: Path, crf: int, width: int | None = None, height: int | None = None
+    sources: Sequence[Blob],
+    path: Path,
+    crf: int,
+    width: int | None = None,
+    height: int | None = None,
+    *,
+    bars: bool = False,
 ) -> None:
     """Writes films one after the other, encoded again.
 
@@ -42,6 +48,7 @@ def encode_again(
         crf: as for `encode_film`.
         width: of the new film; None for that of the first, or to keep the proportions.
         height: likewise.
+        bars: other proportions are reached by black bars, not by stretching.
 
     Raises:
         ValueError: films of different sizes, a number out of range, or a film that is broken.
@@ -49,6 +56,8 @@ def encode_again(
     first, rate, metadata = _format_of(sources[0])
     tracks = [heard_track(source) for source in sources]
     size = film_size(first, width, height)
+    if not bars and (stretch := stretch_note(first, size)):
+        print(f"{label_of(sources[0])} {stretch}: `bars: true` keeps its proportions")
     with av.open(str(path), "w", format="mp4", container_options=MUXING) as target:
         stream = film_stream(target, rate, crf, size, Fraction(1, TICKS))
         target.metadata.update(metadata)
@@ -79,11 +88,12 @@ def encode_again(
                 if own is None and part.size != first:
                     raise ValueError(
                         f"videos[{position}] has {part.width} x {part.height} pixels, the first has "
-                        f"{first[0]} x {first[1]}: all images of a video must have the same size"
+                        f"{first[0]} x {first[1]}: all images of a video must have the same size, as "
+                        f"`Video.Convert(…, width: {first[0]}, height: {first[1]}, bars: true)` gives it"
                     )
                 own = own or part.width / part.height
                 ticks = max(ticks + 1, round((begin + time) * TICKS))
-                frame = film_frame(part, size)
+                frame = film_frame(part, size, bars=bars)
                 frame.pts, frame.time_base, durations[ticks] = ticks, Fraction(1, TICKS), round(lasts * TICKS)
                 write(stream.encode(frame))
                 end = max(end, begin + time + lasts)

@@ -1,0 +1,234 @@
+"""Finds the files that match a pattern such as `photos/**/*.jpg`, and tells of those that it may have missed."""
+
+from __future__ import annotations
+
+import fnmatch
+import os
+import re
+from collections import defaultdict
+from collections.abc import Iterator
+from functools import lru_cache
+from itertools import pairwise
+from pathlib import Path
+
+from meshwit.plugins.context import Context
+from meshwit.plugins.natural_order import by_number
+from meshwit.plugins.owned_files import composed, inside
+from meshwit.written_files import WrittenFiles
+
+FOUND_MAX = 100_000
+"""Files that one pattern may match."""
+LOOKED_AT_MAX = 1_000_000
+"""Names that one pattern may examine."""
+CHOICES_MAX = 1000
+"""Texts that the `{a,b}` in one part of a pattern may stand for."""
+_CHOICE = re.compile(r"\{([^{}]*,[^{}]*)\}")
+_LITTER = re.compile(r"\.DS_Store|\._.*|\.directory|\.git\w+|\.~lock\..*#")
+"""Hidden files that systems and programs leave in folders."""
+
+
+def listed_files(context: Context, pattern: str) -> list[str]:
+    """As `Files.Glob`, which prints what may be a slip. Raises ValueError and OSError."""
+    root, walk = inside(context, "."), _Walk(context)
+    paths = _all_matches(walk, root, pattern)
+    for hint in _hints(pattern, root, paths, walk.in_other_case):  # each may be right, and may be a slip
+        print(hint)
+    for reason, passed in walk.passed.items():
+        first, *others = sorted({_readable(path.relative_to(root).as_posix()) for path in passed})
+        print(f'"{pattern}" leaves out {first}{f" and {len(others):,} more" if others else ""}: {reason}')
+    return paths
+
+
+def matching_files(context: Context, pattern: str) -> list[str]:
+    """As `Files.Glob`, without its notes. Raises ValueError and OSError."""
+    return _all_matches(_Walk(context), inside(context, "."), pattern)
+
+
+def _all_matches(walk: _Walk, root: Path, pattern: str) -> list[str]:
+    found: set[str] = set()
+    for one in _paths_in(pattern):
+        parts = _pattern_parts(one)
+        if parts[0] == "~" and not (root / "~").exists():
+            raise ValueError(f'"{pattern}": `~` means nothing here, write the path from the folder {root} on')
+        for path in walk.matches(root, parts):
+            if len(found) >= FOUND_MAX:
+                raise ValueError(f'"{pattern}" matches more than {FOUND_MAX:,} files: make it narrower')
+            found.add(path.relative_to(root).as_posix())
+    return sorted(found)
+
+
+def _paths_in(pattern: str) -> list[str]:
+    """The pattern, once for each choice of a `{a/b,c/d}`, which spans folders. Raises ValueError."""
+    braces = next((each for each in _CHOICE.finditer(pattern) if "/" in each[1]), None)
+    if braces is None:
+        return [pattern]
+    head, tail = pattern[: braces.start()], pattern[braces.end() :]
+    found = [each for choice in braces[1].split(",") for each in _paths_in(f"{head}{choice}{tail}")]
+    if len(found) > CHOICES_MAX:
+        raise ValueError(f'"{pattern}" has more than {CHOICES_MAX} choices')
+    return found
+
+
+def _hints(pattern: str, root: Path, paths: list[str], in_other_case: list[str]) -> Iterator[str]:
+    if not paths and pattern and (root / pattern).is_dir():
+        yield f'"{pattern}" is a folder: write "{pattern.rstrip("/")}/*" for its files'
+    elif not paths and "\\" in pattern:
+        yield f'no file matches "{pattern}" in {root}: write "{pattern.replace(chr(92), "/")}"'
+    elif not paths:
+        yield f'no file matches "{pattern}" in {root}'
+    results = list(WrittenFiles().among(root / path for path in paths))
+    if results:
+        first = results[0].relative_to(root).as_posix()
+        more = f" and {len(results) - 1:,} more" if len(results) > 1 else ""
+        yield f'"{pattern}" also matches what an earlier run wrote, {first}{more}: name the folder of your own files'
+    if in_other_case:
+        first = in_other_case[0]
+        yield (
+            f'"{pattern}" leaves out {len(in_other_case):,} that differ in upper and lower case, such as {first}: '
+            "`*.{jpg,JPG}` matches both"
+        )
+    late = next((pair for pair in pairwise(paths) if by_number(pair[0]) > by_number(pair[1])), None)
+    if late is not None:
+        yield (
+            f"paths are in the order of their letters: {late[0]} comes before {late[1]}; "
+            "Transform.Sort(path in paths) => String(path) sorts them by number"
+        )
+
+
+def _pattern_parts(pattern: str) -> list[str]:
+    parts = [part for part in pattern.replace(os.sep, "/").split("/") if part not in ("", ".")]
+    if not parts or ".." in parts or pattern.startswith("/") or Path(pattern).is_absolute():
+        raise ValueError(f'the pattern "{pattern}" must be relative to the first allowed folder, without `..`')
+    # `**/**` matches the same as `**`, but would visit each folder many times.
+    single = [part for part, after in zip(parts, [*parts[1:], ""], strict=True) if (part, after) != ("**", "**")]
+    return [*single, "*"] if single[-1] == "**" else single
+
+
+@lru_cache(maxsize=64)
+def _choices(part: str) -> tuple[str, ...]:
+    """The part of a pattern with each choice of its `{a,b}`, and as it is: names may have braces. Raises ValueError."""
+    found = [part]
+    pending = [part]
+    while pending:
+        one = pending.pop()
+        braces = _CHOICE.search(one)
+        if braces is None:
+            found.append(one)
+            continue
+        pending += [one[: braces.start()] + choice + one[braces.end() :] for choice in braces[1].split(",")]
+        if len(pending) + len(found) > CHOICES_MAX:
+            raise ValueError(f'"{part}" has more than {CHOICES_MAX} choices')
+    return tuple(dict.fromkeys(found))
+
+
+def _matches(name: str, choices: tuple[str, ...]) -> bool:
+    """True if a name matches, or equals one of the choices: names may have brackets."""
+    name = composed(name)
+    return any(
+        (fnmatch.fnmatchcase(name, one) or name == one) and (one.startswith(".") or not name.startswith("."))
+        for one in choices
+    )
+
+
+def _is_hidden_match(name: str, choices: tuple[str, ...]) -> bool:
+    """True if only the dot at its start keeps a name from matching, and a person may have given it."""
+    return name[0] == "." and not (_LITTER.fullmatch(name) or _matches(name, choices)) and _matches(name[1:], choices)
+
+
+def _is_folder(entry: os.DirEntry[str], *, follow: bool = True) -> bool:
+    try:
+        return entry.is_dir(follow_symlinks=follow)
+    except OSError:  # a link to itself
+        return False
+
+
+def _is_file(entry: os.DirEntry[str]) -> bool:
+    try:
+        return entry.is_file()
+    except OSError:
+        return False
+
+
+def _is_text(name: str) -> bool:
+    """True if a name can be a String; on Linux it may be any bytes."""
+    try:
+        name.encode()
+    except UnicodeEncodeError:
+        return False
+    return True
+
+
+def _readable(name: str) -> str:
+    return os.fsencode(name).decode(errors="backslashreplace")
+
+
+class _Walk:
+    """One search, which counts the names it examines and skips links out of the allowed folders.
+
+    Attributes:
+        in_other_case: names of files that match but for upper and lower case.
+        passed: files that were left out, and folders and links that may hold matches, by the reason.
+    """
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._looked_at = 0
+        self.in_other_case: list[str] = []
+        self.passed: defaultdict[str, list[Path]] = defaultdict(list)
+
+    def matches(self, folder: Path, parts: list[str]) -> Iterator[Path]:
+        """The files below `folder` that match the parts of a pattern; `**` does not follow links to folders."""
+        part, rest = parts[0], parts[1:]
+        if part == "**":
+            yield from self.matches(folder, rest)
+            for entry in self._entries(folder, "*"):
+                if _is_folder(entry, follow=False):
+                    yield from self.matches(Path(entry.path), parts)
+                elif entry.is_symlink() and _is_folder(entry):
+                    self.passed["`**` follows no links to folders"].append(Path(entry.path))
+            return
+        for entry in self._entries(folder, part, is_last=not rest):
+            if rest:
+                if _is_folder(entry) and self._isinside(entry):
+                    yield from self.matches(Path(entry.path), rest)
+            elif _is_file(entry) and self._isinside(entry):
+                yield Path(entry.path)
+
+    def _entries(self, folder: Path, part: str, *, is_last: bool = False) -> list[os.DirEntry[str]]:
+        try:
+            with os.scandir(folder) as listing:
+                entries = list(listing)
+        except OSError as reason:
+            self.passed[f"it cannot be read ({reason.strerror})"].append(folder)
+            return []
+        self._looked_at += len(entries)
+        if self._looked_at > LOOKED_AT_MAX:
+            raise ValueError(f"the pattern examines more than {LOOKED_AT_MAX:,} names: make it narrower")
+        choices = _choices(composed(part))
+        found = [entry for entry in entries if _is_text(entry.name) and _matches(entry.name, choices)]
+        if is_last and len(found) < len(entries):
+            small, known = tuple(one.casefold() for one in choices), {entry.name for entry in found}
+            others = (each.name for each in entries if each.name not in known and _is_text(each.name))
+            self.in_other_case += [name for name in others if _matches(name.casefold(), small)]
+        if len(found) < len(entries):
+            self._note_unlisted(entries, choices, is_last=is_last)
+        return found
+
+    def _note_unlisted(self, entries: list[os.DirEntry[str]], choices: tuple[str, ...], *, is_last: bool) -> None:
+        """Notes what matches but for a dot at the start of a file's name, or for bytes that are no text."""
+        for entry in entries:
+            if not _is_text(entry.name):
+                if _matches(entry.name, choices) and _is_folder(entry) is not is_last:
+                    self.passed["its name is not in UTF-8, rename it"].append(Path(entry.path))
+            elif is_last and _is_hidden_match(entry.name, choices) and _is_file(entry):
+                self.passed["a name that begins with a dot needs one in the pattern"].append(Path(entry.path))
+
+    def _isinside(self, entry: os.DirEntry[str]) -> bool:
+        if not entry.is_symlink():
+            return True
+        try:
+            self._context.inside_roots(entry.path)
+        except OSError:
+            self.passed["it links to a place outside of the allowed folders"].append(Path(entry.path))
+            return False
+        return True

@@ -1,0 +1,26 @@
+"""Keeps a film that is saved from destroying another one that a camera wrote."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from meshwit.blob import Blob
+from meshwit.plugins.video.decoding import opened_film
+from meshwit.plugins.video.metadata import is_made_here, started_at
+from meshwit.written_files import set_aside
+
+
+def spare_original(file: Path, path: str, video: Blob) -> None:
+    """Give a film from a camera another name if it was taken at another time than the one that is to replace it.
+
+    Raises OSError if it cannot be renamed.
+    """
+    if not file.is_file():
+        return
+    try:
+        with opened_film(file) as (there, _), opened_film(video) as (new, _):
+            is_other = started_at(there) not in (None, started_at(new)) and not is_made_here(there)
+    except (ValueError, OSError):
+        return
+    if is_other:
+        print(f'"{path}" was another film, as a camera wrote it: it is kept as "{set_aside(file).name}"')
