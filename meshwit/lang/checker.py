@@ -37,7 +37,8 @@ def compile_script(text: str, offer: Offer, filename: str = "script.wit") -> ir.
         raise ScriptError(found, text, filename)
     for call, reason in led_calls(program):
         message = f"`{call.job}` runs on one device alone, the one that leads the job: it has `{reason}`"
-        program.warnings.append(Diagnostic("WIT906", message, call.span, severity=Severity.WARNING))
+        help = "leave that to the caller: give the job what it needs as parameters, and take what it returns"
+        program.warnings.append(Diagnostic("WIT906", message, call.span, help=help, severity=Severity.WARNING))
     return program
 
 

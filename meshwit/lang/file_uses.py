@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import enum
 import posixpath
+import re
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import PurePath
 from typing import Final, TypeAlias
 
 from meshwit.lang import program as ir
+from meshwit.lang.diagnostics import Diagnostic, Severity
 from meshwit.lang.file_claims import written_path
 from meshwit.lang.task_packing import activities_in
+from meshwit.lang.tree import Span
 from meshwit.lang.wishes import CallWish, StepWish
 
 
@@ -27,6 +30,9 @@ class FileAccess(enum.Enum):
 FileUse: TypeAlias = tuple[FileAccess, str]
 NOTED_MAX: Final = 100_000
 """Written files that are remembered for one job."""
+_PATTERNS_MAX: Final = 16
+_WRITTEN_MAX: Final = 1000
+_WILDCARDS: Final = {"**/": "(?:.*/)?", "**": ".*", "*": "[^/]*", "?": "[^/]"}
 _READ_WHOLE: Final = ("Files.Read", "Files.ReadText", "Files.Copy", "Table.Read", "Image.Open", "Video.Open")
 _BY_NAME: Final = {
     "Files.Move": FileAccess.REMOVE,
@@ -113,3 +119,33 @@ class RewrittenFiles:
     def found(self) -> dict[str, int]:
         """The files that were written more than once, and how often."""
         return {path: count for path, count in self._written.items() if count > 1}
+
+
+class OutputsAmongInputs:
+    """Notices a report that a script writes among the files that it lists: its next run counts everything twice."""
+
+    def __init__(self) -> None:
+        self._patterns: dict[str, re.Pattern[str]] = {}
+        self._read: dict[str, set[str]] = {}
+        self._written: dict[str, Span] = {}
+
+    def called(self, wish: CallWish) -> None:
+        """Note a call."""
+        if wish.call.activity.name == "Files.Glob" and len(self._patterns) < _PATTERNS_MAX:
+            parts = re.split(r"(\*\*/?|[*?])", _plain(str(wish.arguments[0])))
+            self._patterns[wish.arguments[0]] = re.compile("".join(_WILDCARDS.get(at, re.escape(at)) for at in parts))
+        for access, path in file_uses(wish) if self._patterns and wish.call.activity.local else ():
+            if access is FileAccess.WRITE and len(self._written) <= _WRITTEN_MAX:
+                self._written[path] = wish.span
+            for text, pattern in self._patterns.items() if access is FileAccess.READ else ():
+                if len(read := self._read.setdefault(text, set())) < 2 and pattern.fullmatch(path):
+                    read.add(path)
+
+    def found(self) -> Iterator[Diagnostic]:
+        """A warning for each pattern that matches one written file, beside others that were read."""
+        for text, pattern in self._patterns.items() if len(self._written) <= _WRITTEN_MAX else ():
+            match [path for path in self._written if pattern.fullmatch(path)]:
+                case [path] if self._read.get(text, set()) - {path}:
+                    message = f'"{path}" matches "{text}": each further run reads it beside the others'
+                    span = self._written[path]
+                    yield Diagnostic("WIT906", message, span, help="write it elsewhere", severity=Severity.WARNING)

@@ -326,7 +326,8 @@ class StatementCompiler:
         captured = []
         if node.arrow is not None:
             self._shared.append(frozenset())
-            arrow = self.expressions.compile(node.arrow.call)
+            keys, call = self.expressions.warnings.keys(node), node.arrow.call
+            arrow = self.expressions.combine([call], keys, node.span) if keys else self.expressions.compile(call)
             self._shared.pop()
             task = step_task(self.program, node.arrow)
             captured = [self.expressions.compile(load) for load in task.captured]
@@ -337,12 +338,12 @@ class StatementCompiler:
         drive = driver.drive if node.arrow is None else driver.drive_transform
         watched = self.expressions.warnings.result(node)
 
-        if not start.waits:
+        if not start.waits and watched is None:
             make = start.run
             return Code(lambda frame: drive(frame, make(frame)), waits=True)
 
         def run(frame: Frame) -> Waiting:
-            control = yield from start.run(frame)
+            control = (yield from start.run(frame)) if start.waits else start.run(frame)
             result = yield from drive(frame, control)
             return result if watched is None else watched(result)
 

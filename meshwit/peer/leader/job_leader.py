@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Iterable, Mapping, Sequence
-from itertools import islice
 from typing import Any
 
 from meshwit import events
@@ -16,7 +15,6 @@ from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.argument_texts import argument_texts
 from meshwit.lang.diagnostics import Diagnostic
-from meshwit.lang.file_uses import RewrittenFiles
 from meshwit.lang.interpreter import Interpreter, InterpreterState
 from meshwit.lang.limits import DEFAULT_LIMITS, JobLimits
 from meshwit.lang.value_text import short_text
@@ -32,6 +30,7 @@ from meshwit.peer.leader.partial_results import partial_results
 from meshwit.peer.leader.progress_reporter import ProgressReporter
 from meshwit.peer.leader.questions import Question, doubtful_wishes, files_elsewhere, may_have_run
 from meshwit.peer.leader.recovered_work import KeptWork, RecoveredBatch
+from meshwit.peer.leader.script_remarks import ScriptRemarks
 from meshwit.peer.leader.script_runner import ScriptRunner
 from meshwit.peer.leader.script_waits import ScriptWaits
 from meshwit.peer.leader.step_run import StepOutcomes, StepRun
@@ -107,7 +106,7 @@ class JobLeader(Leader):
         self._begun = self._only_replays = self._had_long_answer = False
         self._traced = 0
         self._warnings: list[Diagnostic] = []
-        self._rewritten = RewrittenFiles()
+        self._remarks = ScriptRemarks(program)
 
     @property
     def journal(self) -> Journal:
@@ -329,15 +328,13 @@ class JobLeader(Leader):
                 self._tell(events.ItemFailed(at=self.elapsed(now), failure=failure, retried=retried))
             case Tracing():
                 self._trace(request, now)
-            case Diagnostic(code, message, span, _, help):
-                line = self.program.line_of(span)
-                at = self.elapsed(now)
-                self._tell(events.WarningFound(code, message, help, line, span, at=at))
+            case Diagnostic():
+                self._tell(self._remarks.warning(request, self.elapsed(now)))
             case Withdrawal(path=path):
                 self._withdraw(path)
             case CallWish() | StepWish() | SleepWish():
                 if isinstance(request, CallWish):
-                    self._rewritten.called(request)
+                    self._remarks.called(request)
                 self._reporter.reached(request.span, now)
                 answer = self.journal.answer_to(request)
                 if answer is None:
@@ -380,8 +377,8 @@ class JobLeader(Leader):
 
     def _interpreter_ended(self, now: float) -> None:
         at = self.elapsed(now)
-        if rewritten := self._rewritten.found():
-            self._tell(events.FilesRewritten(at=at, files=dict(islice(rewritten.items(), 100)), count=len(rewritten)))
+        for event in self._remarks.at_end(at):
+            self._tell(event)
         if self._interpreter.state is InterpreterState.FAILED:
             self.failure = self._interpreter.failure
             assert self.failure is not None

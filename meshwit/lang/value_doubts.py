@@ -1,0 +1,223 @@
+"""Doubts about the values of a run: each function says why a result is hardly what the author of a script meant."""
+
+from __future__ import annotations
+
+import datetime
+import decimal
+import re
+from collections import Counter
+from collections.abc import Callable, Sequence
+from typing import Any, Final, TypeAlias
+
+from meshwit.lang.map_names import known_name
+from meshwit.lang.types import describe
+
+Doubt: TypeAlias = tuple[str, str] | None
+"""A message and its help; None if all is well."""
+_NUMBER: Final = re.compile(r"-?\d{1,15}([.,]\d{1,15})?")
+_AMOUNT: Final = re.compile(r"\d{1,15}(:\d\d){0,2}(\.\d{1,15})?")
+_DATE: Final = re.compile(r"\d\d?([./-])\d\d?\1\d{4}(?: \d.{3,11})?")
+_GROUPED: Final = re.compile(r"\D{0,4}\d{1,3}(?:(?:[,' ]\d{3})+\.|(?:[. ]\d{3})+,)\d\d\D{0,4}")
+_FRACTION: Final = re.compile(r"-?\d{1,15}\.(\d{1,15})")
+_ORDERED_MAX: Final = 1000
+"""Texts of one place in a script that are examined for their order."""
+_TRACE: Final = 1e-12
+
+
+def unlike(one: Any, other: Any) -> Doubt:
+    """Why two values that look equal are not: one of them is a text, or only one is exact."""
+    if {type(one), type(other)} == {float, decimal.Decimal} and str(one) == str(other):
+        return f"the Decimal {one} never equals the Double {one}", "`Decimal(…)` makes a Decimal of the Double"
+    if type(one) is type(other) or not (isinstance(one, str) or isinstance(other, str)):
+        return None
+    text, value = (one, other) if isinstance(one, str) else (other, one)
+    if isinstance(value, datetime.date | datetime.timedelta):
+        help = 'write the date as `"2026/07/18"`, or read the text: `DateTime.Parse(text, "dd.MM.yyyy")`'
+        return (f"a date never equals the text {shown(text)}", help) if any(map(str.isdecimal, text)) else None
+    if isinstance(value, bool):
+        is_same = text.strip().casefold() == str(value).casefold()
+        return (f"true and false never equal the text {shown(text)}", "leave the quotes out") if is_same else None
+    if not isinstance(value, int | float | decimal.Decimal) or _number(text) != float(value):
+        return None
+    help = "`String(…)` makes a text of a number, `Int(…)` a number of a text"
+    return f"the number {describe(value)} never equals the text {shown(text)}", help
+
+
+def by_letters(_: Any, left: Any, right: Any) -> Doubt:
+    """Why `"10:30" < "9:00"`: both are texts."""
+    if type(left) is not str or type(right) is not str or not (_AMOUNT.fullmatch(left) and _AMOUNT.fullmatch(right)):
+        return None
+    one, other = ([float(part) for part in each.split(":")] for each in (left, right))
+    if one == other or (one < other) == (left < right):
+        return None
+    message = f"texts are compared letter by letter: {shown(min(left, right))} is less than {shown(max(left, right))}"
+    return message, f"compare them as `{'TimeSpan' if ':' in left else 'Double'}(…)`"
+
+
+class TextOrder:
+    """Sees the values that are put in order, one by one, and says why texts among them come in another one than their
+    meaning."""
+
+    def __init__(self) -> None:
+        self._left = _ORDERED_MAX
+        self._by_digits: dict[int, str] = {}
+        self._with_zero = ""
+
+    def __call__(self, value: Any, *_: Any) -> Doubt:
+        """The doubt that this value raises."""
+        if type(value) is not str or self._left <= 0:
+            return None
+        self._left -= 1
+        if _DATE.fullmatch(value):
+            return f"the text {shown(value)} is put in order by its first number", "read it by `DateTime.Parse(…)`"
+        if _GROUPED.fullmatch(value):
+            return f"the text {shown(value)} is put in order by its first number", "make a number of it first"
+        if number := _FRACTION.fullmatch(value):
+            self._by_digits.setdefault(len(number[1]), value)
+            self._with_zero = value if number[1][1:].endswith("0") else self._with_zero
+        if self._with_zero and len(self._by_digits) > 1:
+            other = next(
+                text for digits, text in self._by_digits.items() if digits != len(self._with_zero.split(".")[1])
+            )
+            message = f"texts such as {shown(self._with_zero)} and {shown(other)} are put in order as versions"
+            return message, "write `=> Double(…)` for amounts, or `=> String(…)` if that is meant"
+        return None
+
+
+def _ordered(_: Any, items: Sequence[Any], *__: Any) -> Doubt:
+    return next(filter(None, map(TextOrder(), items[:_ORDERED_MAX])), None)
+
+
+def cut_by_a_trace(whole: Any, value: Any) -> Doubt:
+    """Why `Int(70.57 * 100)` is 7056."""
+    if type(value) is not float or round(value) == whole or abs(round(value) - value) > _TRACE * abs(value):
+        return None
+    return f"{value!r} is cut to {whole}, not rounded to {round(value)}", "put `Math.Round(…)` around it"
+
+
+def null_as_text(result: Any, left: Any, right: Any) -> Doubt:
+    """Why a label reads `Bowl NULL`: its cell is empty."""
+    if type(result) is not str or (left is not None and right is not None):
+        return None
+    return "an empty cell is written as `NULL` into a text", "ask for it first: `If(… != NULL)`"
+
+
+def _date_as_text(dates: Sequence[Any], texts: Sequence[Any]) -> Doubt:
+    """Why a date of a table has no partner: JSON has it as a text."""
+    days = {each.date().isoformat() for each in dates if isinstance(each, datetime.datetime)}
+    text = next((each for each in texts if isinstance(each, str) and each[:10] in days), None) if days else None
+    return None if text is None else (f"a date never equals the text {shown(text)}", "`DateTime(…)` makes a date of it")
+
+
+def _number(text: str) -> float | None:
+    return float(text.replace(",", ".")) if _NUMBER.fullmatch(text) else None
+
+
+def shown(value: object) -> str:
+    """A value in a message."""
+    return describe(value).removeprefix("the string ")
+
+
+def _search(found: Any, items: Sequence[Any], value: Any) -> Doubt:
+    """What a search missed: `Transform.Contains([1, 2], "2")`."""
+    if found not in (False, -1) or not items or type(items[0]) is type(value):
+        return None
+    other = items[0]
+    if isinstance(value, str) and isinstance(other, int | float | decimal.Decimal):
+        number = _number(value)
+        other = items[items.index(number)] if number in items else other
+    elif isinstance(other, str) and str(value) in items:
+        other = str(value)
+    return unlike(other, value)
+
+
+def missed_name(_: Any, map: Any, name: str, *__: Any) -> Doubt:
+    """What `Map.Get(row, "Score", 0)` missed: the map has `score`."""
+    known = known_name(map, name)
+    return (f'the map has no "{name}", but "{known}"', f'write "{known}"') if known not in ("", name) else None
+
+
+def _join(joined: Any, left: Any, right: Any, column: str, *options: Any) -> Doubt:
+    """What `Table.Join` missed, doubled or lost: the number 1 in one table is the text "01" in the other."""
+    if left and not right and joined:
+        return (
+            "the right table has no rows, so the result has none of its columns",
+            'read them by `Map.Get(row, "…", 0)`',
+        )
+    one, other = ([row.get(column) for row in rows] for rows in (left, right))
+    doubt = _unjoined(one, other, column) or _unjoined(other, one, column)
+    doubt = doubt or _doubled(one, other, column) or _emptied(left, right, column)
+    if doubt or options or len(joined) >= len(left):
+        return doubt
+    message = f"rows without a partner are left out: {len(joined):,} of {len(left):,} remain"
+    return message, "`all: true` keeps them, `all: false` says that it is meant"
+
+
+def _doubled(left: Sequence[Any], right: Sequence[Any], column: str) -> Doubt:
+    """Why sums grow: a value stands several times in both tables."""
+    ones, others = Counter(left), Counter(right)
+    key = next((key for key, count in others.items() if key is not None and count > 1 and ones[key] > 1), None)
+    if key is None:
+        return None
+    message = f"{ones[key]:,} left and {others[key]:,} right rows have {shown(key)}: each is joined with each"
+    return message, f'keep one of each first: `Transform.Distinct(row in …) => row["{column}"]`'
+
+
+def _emptied(left: Any, right: Any, column: str) -> Doubt:
+    """Why a price is gone: the right table has that column too, with an empty cell."""
+    for name in [name for name in left[0] if name != column and name in right[0]] if left and right else ():
+        empty = {row.get(column) for row in right if row.get(name) is None} - {None}
+        if empty and any(row.get(column) in empty and row.get(name) is not None for row in left):
+            return f'an empty "{name}" of the right table replaces the left one', "`Table.Select` leaves a column out"
+    return None
+
+
+def _unjoined(values: Sequence[Any], texts: Sequence[Any], column: str) -> Doubt:
+    known = {str(each): each for each in values if isinstance(each, int | float)}
+    numbers = set(known.values())
+    for text in texts if known else ():
+        if isinstance(text, str) and text not in known and (number := _number(text)) in numbers:
+            help = f'read both as texts: `Table.Read(…, texts: ["{column}"])`'
+            return f"the text {shown(text)} is not joined with the number {number:g}", help
+    return _date_as_text(values, texts)
+
+
+def _lacking(_: Any, rows: Any, columns: Sequence[str]) -> Doubt:
+    """What `Table.Select` filled with NULL: one of the tables that were put together names a column otherwise."""
+    headers = Counter(tuple(row) for row in rows)
+    for name in columns:
+        without = {header: count for header, count in headers.items() if not known_name(dict.fromkeys(header), name)}
+        if without:
+            message = f'{sum(without.values()):,} of {len(rows):,} rows have no column "{name}", and get NULL'
+            return message, f"the first of them has {', '.join(next(iter(without)))}"
+    return None
+
+
+def _twice(keys: Sequence[Any], *_: Any) -> Doubt:
+    """What counts as two keys: the number 8010 of one table, and the text "8010" of another; also in rows."""
+    if keys and all(type(key) is dict for key in keys):
+        return next(filter(None, (_twice([row.get(name) for row in keys]) for name in keys[0])), None)
+    exact = {str(key): key for key in keys if type(key) is decimal.Decimal}
+    for key in keys if exact else ():
+        if type(key) is float and exact.get(str(key), key) != key:
+            return unlike(exact[str(key)], key)
+    numbers = {str(key): key for key in keys if type(key) is int}
+    text = next((key for key in keys if isinstance(key, str) and key in numbers), None)
+    return _date_as_text(keys, keys) if text is None else unlike(numbers[text], text)
+
+
+OF_RESULTS: Final[dict[str, Callable[..., Doubt]]] = {
+    "Transform.GroupBy": lambda groups, _: _twice([key for key, _ in groups]),
+    "Transform.Distinct": _twice,
+}
+ORDERING: Final = ("Transform.Sort", "Transform.Min", "Transform.Max")
+OF_CALLS: Final[dict[str, Callable[..., Doubt]]] = {
+    **dict.fromkeys(ORDERING, _ordered),
+    "Transform.Contains": _search,
+    "Transform.IndexOf": _search,
+    "Transform.Distinct": _twice,
+    "Table.Join": _join,
+    "Table.Select": _lacking,
+    "Map.Get": missed_name,
+    "Map.Contains": missed_name,
+}

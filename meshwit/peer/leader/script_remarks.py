@@ -1,0 +1,40 @@
+"""Events about what a script does and hardly means: doubtful values, and its uses of files. Core."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import islice
+from typing import Final
+
+from meshwit import events
+from meshwit.lang.diagnostics import Diagnostic
+from meshwit.lang.file_uses import OutputsAmongInputs, RewrittenFiles
+from meshwit.lang.program import Program
+from meshwit.lang.wishes import CallWish
+
+NAMED_MAX: Final = 100
+
+
+class ScriptRemarks:
+    """The remarks on one job."""
+
+    def __init__(self, program: Program) -> None:
+        self._program = program
+        self._rewritten = RewrittenFiles()
+        self._outputs = OutputsAmongInputs()
+
+    def warning(self, found: Diagnostic, at: float) -> events.WarningFound:
+        """The event for a warning."""
+        line = self._program.line_of(found.span)
+        return events.WarningFound(found.code, found.message, found.help, line, found.span, at=at)
+
+    def called(self, wish: CallWish) -> None:
+        """Note a call."""
+        self._rewritten.called(wish)
+        self._outputs.called(wish)
+
+    def at_end(self, at: float) -> Iterator[events.JobEvent]:
+        """The events that only all calls together show."""
+        yield from (self.warning(each, at) for each in self._outputs.found())
+        if files := self._rewritten.found():
+            yield events.FilesRewritten(at=at, files=dict(islice(files.items(), NAMED_MAX)), count=len(files))
