@@ -9,6 +9,8 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Any, Final
 
+import msgspec
+
 from meshwit import events
 from meshwit.lang.control import Failure
 from meshwit.shown_texts import count_text, one_line
@@ -16,6 +18,8 @@ from meshwit.shown_texts import count_text, one_line
 SHOWN_MAX: Final = 5
 """Skipped items that are shown one by one; `--json` names all up to `KEPT_MAX`."""
 KEPT_MAX: Final = 10_000
+NOTES_MAX: Final = 1000
+NOTE_CHARS_MAX: Final = 4000
 _OTHER_VERSION: Final = ", the job wants "
 """In the reasons of `peer.protocol.software`."""
 
@@ -30,6 +34,7 @@ class JobIncidents:
         rewritten: how often the script wrote the same file, by path; `rewritten_count` is the number of all.
         earlier_runs: ids of interrupted jobs with the same script and parameters that had not ended.
         warnings: what the values of the run showed, by place in the script.
+        notes: what activities printed; `notes_count` is the number of all.
         left_out: peers that did no work for an activity, or stopped to, with the reason.
     """
 
@@ -42,6 +47,8 @@ class JobIncidents:
         self.rewritten: dict[str, int] = {}
         self.rewritten_count = 0
         self.earlier_runs: list[str] = []
+        self.notes: list[events.Printed] = []
+        self.notes_count = 0
         self.warnings: dict[tuple[int, int], events.WarningFound] = {}
 
     def note(self, event: events.JobEvent) -> None:
@@ -59,6 +66,10 @@ class JobIncidents:
                 self.skipped_count += 1
                 if len(self.skipped) < KEPT_MAX:
                     self.skipped.append(failure)
+            case events.Printed(text=text):
+                self.notes_count += 1
+                if len(self.notes) < NOTES_MAX:
+                    self.notes.append(msgspec.structs.replace(event, text=text[:NOTE_CHARS_MAX].rstrip()))
             case events.WarningFound(span=span):
                 self.warnings.setdefault(span, event)
             case events.FilesRewritten(files=files, count=count):
@@ -78,6 +89,15 @@ class JobIncidents:
                 yield f"  {_item(failure)}: {one_line(failure.message, 200)}"
             if count > SHOWN_MAX:
                 yield f"  and {count - SHOWN_MAX:,} more{more}"
+
+    def notes_before(self, at: float, job: str) -> Iterator[str]:
+        """For people who follow a job from some time on, what its activities printed until then."""
+        missed = [each for each in self.notes if each.at < at]
+        lines = list(dict.fromkeys((each.activity, line) for each in missed for line in each.text.splitlines() if line))
+        for activity, line in lines[:SHOWN_MAX]:
+            yield f"{one_line(activity, 60)}: {one_line(line, 400)}"
+        if len(lines) > SHOWN_MAX or len(missed) == NOTES_MAX:
+            yield f"activities printed more: meshwit logs {job}"
 
     def lines(self) -> Iterator[str]:
         """The other incidents for people."""
@@ -117,6 +137,11 @@ class JobIncidents:
             "retried": [
                 {"peer": peer, "failures": count, "message": message} for peer, (count, message) in self.retried.items()
             ],
+            "notes": [
+                {"activity": each.activity, "item": each.item, "peer": each.peer, "text": each.text}
+                for each in self.notes
+            ],
+            "notes_count": self.notes_count,
             "rewritten": self.rewritten,
             "earlier_runs": self.earlier_runs,
             "left_out": [

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import decimal
 import json
+import logging
 import math
 import re
 from pathlib import Path
@@ -25,6 +26,7 @@ VERBATIM = frozenset({"String", "Guid", "Color", "DateTime", "DateTimeOffset", "
 NUMBERS = frozenset(("Byte", "SByte", "Short", "UShort", "Int", "UInt", "Long", "ULong", "Float", "Double", "Decimal"))
 _INTEGER = re.compile(r"[+-]?\d+")
 _FLOAT = re.compile(r"[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d+)?")
+_WITH_COMMA = re.compile(r"[+-]?\d+,\d+")
 _RANGE = re.compile(r"([+-]?\d+):([+-]?\d+)(?::([+-]?\d+))?")
 _WORDS: dict[str, bool | None] = {"true": True, "false": False, "null": None}
 
@@ -49,6 +51,11 @@ def read_items(texts: list[str], kind: ScriptType) -> list[object]:
     """The items that the texts describe, in order. Raises ValueError."""
     element = element_of(kind)
     items: list[object] = []
+    doubtful = next(filter(_WITH_COMMA.fullmatch, texts), "") if len(texts) > 1 else ""
+    if doubtful and element is not None and element.name in ("Float", "Double", "Decimal"):
+        logging.getLogger("meshwit").warning(
+            "%s counts as two numbers: one is %s", doubtful, doubtful.replace(",", ".")
+        )
     for text in texts:
         if text.lstrip().startswith("["):
             items += [_json_item(item, element) for item in _json(text)]

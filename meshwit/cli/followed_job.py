@@ -33,6 +33,7 @@ from meshwit.peer.control.job_names import UNFINISHED, check_kept
 from meshwit.peer.protocol.job_script import JobScript
 
 LED_WITHIN_S = 30.0
+GOES_ON = "unless it was paused, it goes on by itself once half of the devices are back, or after five minutes"
 
 
 class AttachedScript(NamedTuple):
@@ -77,6 +78,8 @@ def _followed(
             outcome = watch(handle, interrupts, watching.lost)
         if outcome is None:
             return _left(view, options)
+        for line in () if options.quiet else watching.notes_before(view.elapsed_s, view.id):
+            print(line, file=sys.stderr)
         job = script.job or _unread(view.name, outcome)
         results = collect(outcome, job, script.program.offer.types, options.out, options.only)
     since_s = time.monotonic() - began if view.state in UNFINISHED else 0.0
@@ -122,23 +125,33 @@ def _left(view: JobView, options: ResultOptions) -> ExitCode:
 
 
 def once_led(client: ControlClient, view: JobView) -> JobView:
-    """The job, after a wait if it was only held until this device, which has just come back, leads it on."""
+    """The job, after a wait if it is about to go on by itself with the devices that have just come back."""
     until = time.monotonic() + LED_WITHIN_S
-    while view.state == "held" and not view.to_decide and time.monotonic() < until:
-        if not any(each.me and each.name == view.submitter for each in client.peers()):
-            break
+    while time.monotonic() < until and _goes_on_soon(client, view):
         time.sleep(0.2)
         view = find_job(view.id, client)
     return view
 
 
+def _goes_on_soon(client: ControlClient, view: JobView) -> bool:
+    if view.state == "held" and not view.to_decide:
+        return any(each.state == "alive" and each.name == view.submitter for each in client.peers())
+    here = [each.state == "alive" for each in client.peers()] if view.state == "interrupted" else []
+    return bool(here) and 2 * sum(here) >= len(here)
+
+
 def of_no_leader(view: JobView) -> CommandError:
     """The error for a job that is interrupted or held: there is nothing to follow."""
     if view.state == "held":
-        hint = decide_hint(view) if view.to_decide else f"continue it: meshwit resume {view.id}"
+        hint = decide_hint(view) if view.to_decide else until_back(view)
         return CommandError(f"{view.name} is held: {question(view)}", hint, ExitCode.FAILED)
-    hint = f"continue it from this device: meshwit resume {view.id}"
+    hint = f"continue it from this device: meshwit resume {view.id}\n{GOES_ON}"
     return CommandError(f"{view.name} is interrupted: nobody leads it", hint, ExitCode.FAILED)
+
+
+def until_back(view: JobView) -> str:
+    """What ends the wait of a job that is held without a decision."""
+    return f"it goes on by itself when {view.submitter} is back"
 
 
 def question(view: JobView) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 import subprocess
 import sys
+import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated
@@ -17,16 +18,37 @@ from meshwit.cli.peer_names import shown
 from meshwit.cli.terminal import one_line
 from meshwit.lang.suggestions import did_you_mean
 from meshwit.peer.control.api import JobView
-from meshwit.peer.control.job_names import Lists, jobs_for, jobs_meant
+from meshwit.peer.control.job_names import UNFINISHED, Lists, jobs_for, jobs_meant
 
 JobName = Annotated[str, Argument(metavar="JOB", help="Id of the job, the start of its id, or its name.")]
 
 TEXT_CHARS = 400
+NAMED_MAX = 5
 
 
 def find_job(name: str, client: Lists) -> JobView:
     """The job of that name among all that the mesh knows. Raises as `pick_job` does, and PeerError."""
-    return pick_job(name, *jobs_for(name, client))
+    jobs, me = jobs_for(name, client)
+    try:
+        meant = pick_job(name, jobs, me)
+    except CommandError as error:
+        if not jobs_meant(name, jobs, me) and (away := out_of_reach(client)):
+            error.hint += f"\n{away}, with the jobs that no other device has"
+        raise
+    is_named = meant.name.casefold() == name.strip().casefold()
+    if is_named and meant.state not in UNFINISHED and (away := out_of_reach(client, meant.started)):
+        began = time.strftime("%Y-%m-%d %H:%M", time.localtime(meant.started))
+        print(f"this is {meant.id} of {began}; {away}, and may have a later run", file=sys.stderr)
+    return meant
+
+
+def out_of_reach(client: Lists, since: float = 0.0) -> str:
+    """`den, attic are out of reach`; empty if all members are here, but for those that were stopped before `since`."""
+    now = time.time()
+    away = [one for one in client.peers() if one.state != "alive"]
+    names = [shown(one.name) for one in away if one.state != "left" or now - (one.seen_s or 0.0) >= since]
+    more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
+    return f"{', '.join(names[:NAMED_MAX])}{more} {'is' if len(names) == 1 else 'are'} out of reach" if names else ""
 
 
 def pick_job(name: str, jobs: Sequence[JobView], me: str = "") -> JobView:

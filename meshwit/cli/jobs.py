@@ -12,6 +12,7 @@ import msgspec
 
 from meshwit.cli.columns import laid_out
 from meshwit.cli.command_line import Argument, CommandLine
+from meshwit.cli.job_names import out_of_reach
 from meshwit.cli.job_peer import peer_for_jobs
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 from meshwit.cli.peer_names import shown
@@ -38,9 +39,12 @@ def jobs(
     items."""
     with errors_reported(as_json), peer_for_jobs(home, on) as client:
         views = client.jobs_like(like) if like else client.jobs()
+        away = out_of_reach(client)
     if as_json:
         print(msgspec.json.encode({"jobs": views}).decode())
         return
+    if away:
+        print(f"{away}: jobs that no other device has are not listed", file=sys.stderr)
     if not views:
         none = f"no job has the name `{like}`, or an id that begins like this" if like else "no job has run yet"
         print(f"{none}: meshwit {'jobs' if like else 'run SCRIPT'}", file=sys.stderr)

@@ -11,7 +11,7 @@ import click
 
 from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.exit_codes import CommandError, ExitCode
-from meshwit.cli.followed_job import decide_hint, follow_attached, question
+from meshwit.cli.followed_job import decide_hint, follow_attached, question, until_back
 from meshwit.cli.job_names import JobName, find_job
 from meshwit.cli.job_peer import peer_for_jobs
 from meshwit.cli.local_peer import Home, On, errors_reported
@@ -49,6 +49,8 @@ def resume(
             code = _go_on(client, meant, as_json)
         else:
             client.resume_job(meant.id, decision)
+            if meant.state == "held" and not meant.to_decide and not quiet:
+                print(f"{question(meant)}; {until_back(meant)}. Ctrl-C ends this wait only", file=sys.stderr)
             code = follow_attached(client, meant, options, home, resumed=meant.state in ("failed", "completed"))
     raise click.exceptions.Exit(code)
 

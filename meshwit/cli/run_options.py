@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from meshwit.cli.exit_codes import CommandError
 
-_DURATION = re.compile(r"(\d+(?:\.\d+)?)\s*(s|sec|m|min|h|d|w)", re.IGNORECASE)
+_DURATION = re.compile(r"(\d+(?:\.\d+)?)\s*(sec|min|[smhdw])\s*", re.IGNORECASE)
 _SECONDS = {"s": 1, "sec": 1, "m": 60, "min": 60, "h": 3600, "d": 86400, "w": 7 * 86400}
 KEEP_MAX_S = 366 * 86400
 SIZE_BYTES_MAX = 2**63 - 1
@@ -67,14 +67,14 @@ def parse_size(text: str, option: str) -> int:
 
 
 def parse_duration(text: str, option: str) -> float:
-    """Seconds of `90s`, `30min`, `12h`, `7d` or `2w`.
+    """Seconds of `90s`, `30min`, `1h30min`, `7d` or `2w`.
 
     Raises:
         CommandError: the text is not a duration, or is longer than a year.
     """
-    found = _DURATION.fullmatch(text.strip())
-    seconds = float(found[1]) * _SECONDS[found[2].lower()] if found else -1.0
-    if seconds < 0:
+    parts = _DURATION.findall(text)
+    seconds = sum(float(number) * _SECONDS[unit.lower()] for number, unit in parts)
+    if not parts or _DURATION.sub("", text).strip():
         raise CommandError(f"{option}: `{text}` is not a duration", "write it such as 90s, 30min, 12h or 7d")
     if seconds > KEEP_MAX_S:
         raise CommandError(f"{option}: `{text}` is longer than a year")

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import msgspec
 
 from meshwit.cli.command_line import CommandLine
-from meshwit.cli.followed_job import decide_hint, question
+from meshwit.cli.followed_job import GOES_ON, decide_hint, question, until_back
 from meshwit.cli.job_names import JobName, find_job
 from meshwit.cli.job_peer import peer_for_jobs
 from meshwit.cli.jobs import peers_text
@@ -52,10 +52,11 @@ def _facts(job: JobView) -> Iterator[tuple[str, str]]:
     yield "standbys", ", ".join(job.standbys)
     if job.state == "interrupted":
         yield "to do", f"continue it from this device: meshwit resume {job.id}"
+        yield "to do", GOES_ON
     if job.state == "held":
         yield "question", question(job)
         waiting = [
-            f"it goes on by itself when {job.submitter} is back",
+            until_back(job),
             f"if that device has left the mesh, also to join anew, end it on {job.leader}: meshwit cancel {job.id}",
         ]
         for line in decide_hint(job).splitlines() if job.to_decide else waiting:

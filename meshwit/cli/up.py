@@ -27,7 +27,7 @@ from meshwit.cli.up_waiting import commands_as_peers, wait_for_commands
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.client import RunningPeer, find_all
 from meshwit.peer.control.options import JoinPrompt, MakePeer, UpOptions
-from meshwit.peer.control.runtime_file import home_folder
+from meshwit.peer.control.runtime_file import home_folder, profile_folders
 from meshwit.peer.control.waiting_peers import end_waiting
 
 app = CommandLine()
@@ -137,6 +137,8 @@ def up(
         commands = {} if child else commands_as_peers(home)
         if commands and not _is_another(options, find_all(home)[0]):
             wait_for_commands(commands)
+        if not child:
+            _tell_of_dropped(options)
         if background:
             _warn_of_others(options)
             started = start_in_background(options, asks=_is_answered(as_json=as_json))
@@ -193,6 +195,15 @@ def _warn_of_others(options: UpOptions) -> None:
             )
         print(f"{names} {verb} on this device already: see `meshwit peers`, `meshwit down`", file=sys.stderr)
         print("starting another peer beside it", file=sys.stderr)
+
+
+def _tell_of_dropped(options: UpOptions) -> None:
+    """Say which remembered properties the given ones replace."""
+    folders = profile_folders(home_folder(options.home)) if options.properties else []
+    if folders and not find_all(options.home)[0]:
+        saved = importlib.import_module("meshwit.peer.mesh.saved_state").load_state(folders[0]).properties
+        if dropped := [f"{name}={value}" for name, value in saved.items() if name not in (options.properties or {})]:
+            print(f"--property replaces all remembered ones: {shown(', '.join(dropped))} is gone", file=sys.stderr)
 
 
 def _is_another(options: UpOptions, running: list[RunningPeer]) -> bool:

@@ -13,7 +13,7 @@ from meshwit.cli.plain_progress import QUIET_S, WATCH_S, PlainProgress
 from meshwit.cli.result_options import ShownOptions
 from meshwit.cli.show_progress import LiveProgress
 from meshwit.cli.terminal import is_terminal
-from meshwit.events import ItemFailed, JobEvent, Printed, StatementReached, WorkerDied
+from meshwit.events import ItemFailed, JobEvent, LeaderChanged, Printed, StatementReached, WorkerDied
 
 _NEWS: Final = (ItemFailed, Printed, StatementReached, WorkerDied)
 
@@ -83,10 +83,11 @@ class SinceThen:
         self.lost = watching.lost
         self._watching = watching
         self._at = at
+        self._news = _NEWS if isinstance(watching, EventLines) else (*_NEWS, LeaderChanged)
 
     def __call__(self, event: JobEvent) -> None:
         """Pass the event on, unless it is old news."""
-        if event.at >= self._at or not isinstance(event, _NEWS):
+        if event.at >= self._at or not isinstance(event, self._news):
             self._watching(event)
 
 

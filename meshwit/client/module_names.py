@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import enum
 import warnings
+from collections import defaultdict
 from collections.abc import Iterator
 from functools import lru_cache
 from typing import Any, Final, TypeAlias
@@ -102,7 +103,43 @@ def changed_names(text: str | bytes, module: str = "") -> frozenset[str]:
                 names.update(path)
         for node in () if module else ast.walk(line):
             names.update(name + INSIDE for handed in _handed_over(node) for name in _names_within(handed))
-    return frozenset(names)
+    return frozenset(names if module else names | _behind_aliases(lines, names))
+
+
+def _behind_aliases(lines: list[ast.stmt], changed: set[str]) -> set[str]:
+    """Names whose values are changed under another one: `rates = tools.RATES`, then `rates["a"] = 1`."""
+    sources: defaultdict[str, set[str]] = defaultdict(set)
+    for node in (each for line in lines for each in ast.walk(line)):
+        for alias, value in _bound_by(node):
+            sources[alias].update(_path(value)[-1:])
+    found: set[str] = set()
+    pending = {name.removesuffix(INSIDE) for name in changed}
+    while pending:
+        pending = {name for alias in pending for name in sources.get(alias, ())} - found
+        found |= pending
+    return {name + INSIDE for name in found}
+
+
+def _bound_by(node: ast.AST) -> list[tuple[str, ast.expr]]:
+    """The names that get a value, each with it; a value that a dictionary gives counts as the dictionary."""
+    match node:
+        case ast.Assign([ast.Tuple(targets)], ast.Tuple(values)):
+            pairs = list(zip(targets, values, strict=False))
+        case ast.Assign(targets, value):
+            pairs = [(target, value) for target in targets]
+        case ast.AnnAssign(target, value=ast.expr() as value) | ast.NamedExpr(target, value):
+            pairs = [(target, value)]
+        case _:
+            return []
+    named = [(target, value) for target, value in pairs if not isinstance(target, ast.Subscript)]
+    return [(name, _holder_of(value)) for target, value in named for name in _path(target)[-1:]]
+
+
+def _holder_of(value: ast.expr) -> ast.expr:
+    match value:
+        case ast.Call(ast.Attribute(holder, "get" | "setdefault")):
+            return holder
+    return value
 
 
 def _handed_over(node: ast.AST) -> list[ast.expr]:

@@ -324,7 +324,15 @@ def test_a_job_can_be_left_to_a_peer_only(options):
 
 @pytest.mark.parametrize(
     ("text", "seconds"),
-    [("90s", 90), ("1.5 h", 5400), ("30min", 1800), ("12h", 43200), ("7d", 604_800), ("2W", 1209600)],
+    [
+        ("90s", 90),
+        ("1.5 h", 5400),
+        ("30min", 1800),
+        ("1h30min", 5400),
+        ("12h", 43200),
+        ("7d", 604_800),
+        ("2W", 1209600),
+    ],
 )
 def test_durations(text, seconds):
     assert parse_duration(text, "--keep") == seconds

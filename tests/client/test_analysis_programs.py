@@ -114,6 +114,17 @@ print(helpers.PROCESS)
 assert list(meshwit.map(helpers.now, [0])) == [helpers.now(0)] == [(9, 8, helpers.ORDER, 1)]
 assert list(meshwit.map(lambda _: helpers.PROCESS, [0])) != [helpers.PROCESS]
 """
+ALIAS = """
+import helpers
+
+def scenario(weight):
+    weights = helpers.WEIGHTS
+    same = weights
+    same[:] = weight
+    return list(meshwit.map(lambda _: helpers.WEIGHTS.max(), [0]))
+
+assert [scenario(2), scenario(3)] == [[2], [3]]
+"""
 DISPATCH = """
 import functools
 
@@ -229,7 +240,7 @@ def text(name):
 """
 PROGRAMS = {
     "moves": MOVES, "own class": OWN_CLASS, "style": STYLE, "query": QUERY, "submodule": SUBMODULE, "display": DISPLAY,
-    "bound": BOUND, "reused": REUSED, "in place": IN_PLACE, "dispatch": DISPATCH, "deleted": DELETED,
+    "bound": BOUND, "reused": REUSED, "in place": IN_PLACE, "alias": ALIAS, "dispatch": DISPATCH, "deleted": DELETED,
     "on import": ON_IMPORT, "imported by tasks": IMPORTED_BY_TASKS, "edited": EDITED,
     "aliased": ALIASED, "taken before a reload": TAKEN_BEFORE,
 }  # fmt: skip

@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from tests.mesh.devices import Device, open_mesh
+from tests.mesh.devices import Device, open_mesh, wait_for
 from tests.netlab import Netlab, missing
 
 SKIPS = """
@@ -169,3 +169,51 @@ def test_another_device_has_the_log_of_a_program_that_has_ended_and_the_news_of_
         finally:
             here.stop()
             there.stop()
+
+
+def test_notes_of_activities_reach_programs_and_those_who_come_later(device, tmp_path):
+    (tmp_path / "work" / "none.wit").write_text('Job:Main() { Return(Files.Glob("*.csv").Count); }')
+    ran = json.loads(device.tell("run", "none.wit", "--json"))
+    assert ran["notes_count"] == 1 and 'no file matches "*.csv"' in ran["notes"][0]["text"]
+    assert json.loads(device.tell("result", ran["id"], "--json"))["notes"] == ran["notes"]
+    assert device.run("result", ran["id"]).stderr.count('Files.Glob: no file matches "*.csv"') == 1
+
+
+@pytest.mark.parametrize(("target", "told"), [('"all.csv"', True), ('"out/all.csv"', False), ("paths[0]", False)])
+def test_a_report_among_its_own_inputs_is_told(device, tmp_path, target, told):
+    (tmp_path / "work" / "a.csv").write_text("A\n1\n")
+    (tmp_path / "work" / "sum.wit").write_text(f"""Job:Main() {{
+        StringCollection:paths = Files.Glob("*.csv");
+        Table.Write({target}, Transform.Flatten(path in paths) => Table.Read(path));
+    }}""")
+    for _ in range(2):
+        assert ('"all.csv" matches "*.csv"' in device.run("run", "sum.wit").stderr) is told
+
+
+def test_members_that_are_away_are_named_beside_what_may_be_old(tmp_path):
+    (tmp_path / "quick.wit").write_text("Job:Quick() { Trace(1); }")
+    with Netlab(2) as lab:
+        here, there = (Device(lab.host(at), tmp_path / f"d{at}", f"d{at}") for at in range(2))
+        try:
+            open_mesh([here, there])
+            job = json.loads(here.tell("run", str(tmp_path / "quick.wit"), "--json"))["id"]
+            assert "out of reach" not in here.run("result", "Quick").stderr
+            there.kill()
+            wait_for(lambda: here.peers()["d1"]["state"] == "dead", "the loss", here)
+            for command in (["result", "Quick"], ["status", "Quick"], ["status", "Other"], ["jobs"]):
+                assert "d1 is out of reach" in here.run(*command).stderr, command
+            assert "out of reach" not in here.run("result", job).stderr
+            assert "no answer from d1" in here.run("doctor").stdout
+            assert "another mesh" not in there.run("doctor").stdout
+        finally:
+            here.stop()
+            there.stop()
+
+
+def test_a_property_that_another_replaces_is_named(device):
+    said = []
+    for given in ("room=attic", "disk=big"):
+        device.tell("down")
+        said.append(device.run("up", "--background", "--property", given).stderr)
+    device.tell("down")
+    assert "is gone" not in said[0] and "room=attic is gone" in said[1]

@@ -60,6 +60,7 @@ class Observations(msgspec.Struct, frozen=True, kw_only=True):
         seen: peers of other devices seen by mDNS.
         other_meshes: names of other meshes that the running peer met.
         peers_alive: peers in the mesh, this one included.
+        lost: names of members that vanished without a goodbye.
         clock_s: seconds since 1970.
         newest_file_s: latest modification time of a file in the home folder.
         version: of meshwit on this device.
@@ -86,6 +87,7 @@ class Observations(msgspec.Struct, frozen=True, kw_only=True):
     seen: tuple[SightedPeer, ...] = ()
     other_meshes: tuple[str, ...] = ()
     peers_alive: int = 0
+    lost: tuple[str, ...] = ()
     clock_s: float = CLOCK_MIN_S
     newest_file_s: float = 0.0
     version: str = ""
@@ -123,6 +125,13 @@ def _peer(observed: Observations) -> Iterator[Finding]:
     if observed.running:
         many = f"{observed.peers_alive} devices" if observed.peers_alive > 1 else "this device alone"
         yield Finding(what=f"peer: runs, the mesh {observed.own_mesh_name!r} is {many}")
+        if observed.lost:
+            yield Finding(
+                state="warn",
+                what=f"members: no answer from {', '.join(observed.lost)}",
+                why="switched off, asleep, or without network",
+                do="if one should be here, run `meshwit doctor` on it; if it is gone for good: meshwit forget NAME",
+            )
     else:
         yield Finding(
             state="fail",
@@ -282,7 +291,9 @@ def _meshes(observed: Observations) -> Iterator[Finding]:
         return
     many = names or (f"{len(hashes)} other meshes" if len(hashes) > 1 else "another mesh")
     if observed.own_mesh:
-        only_others = observed.peers_alive <= 1
+        only_others = observed.peers_alive <= 1 and all(
+            each.sighting.mesh_hash != observed.own_mesh for each in observed.seen
+        )
         yield Finding(
             state="warn" if only_others else "ok",
             what=f"mesh: there is {many} on this network",

@@ -35,6 +35,7 @@ from meshwit.peer.system.home import default_folder
 from meshwit.peer.trust.certificates import expelled_in
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.keys import KEY_FILE, DeviceKey
+from meshwit.peer.trust.membership import Membership
 from meshwit.peer.trust.profile_store import read_membership
 from meshwit.peer.wire.addresses import Address
 
@@ -99,6 +100,8 @@ async def observe(
         task.cancel()
     await asyncio.gather(*work, return_exceptions=True)
     fault, disk, newest, keys = await asyncio.to_thread(_home, folder)
+    stored = None if mesh else await asyncio.to_thread(_stored_membership, folder)
+    own_id, own_name = (stored.mesh, stored.mesh_name) if stored else (mesh.id, mesh.name) if mesh else ("", "")
     me = mesh.me if mesh else PeerView()
     others_known = [each for each in peers if not each.me and each.state == "alive"]
     return Observations(
@@ -111,11 +114,12 @@ async def observe(
         port=port,
         own_port=own_port,
         default_port_fault="" if mesh else await asyncio.to_thread(_default_port_fault),
-        own_mesh=mesh_hash(MeshId(mesh.id)) if mesh and mesh.id else "",
-        own_mesh_name=mesh.name if mesh else "",
+        own_mesh=mesh_hash(MeshId(own_id)) if own_id else "",
+        own_mesh_name=own_name,
         seen=tuple(seen),
         other_meshes=tuple(mesh.other_meshes) if mesh else (),
         peers_alive=mesh.peers_alive if mesh else 0,
+        lost=tuple(each.name for each in peers if each.state == "dead"),
         clock_s=time.time(),
         newest_file_s=newest,
         version=me.version or meshwit.__version__,
@@ -242,6 +246,15 @@ def _home(folder: Path) -> tuple[str, Finding | None, float, list[str]]:
             if path.name == KEY_FILE and os.name == "posix" and stat.S_IMODE(status.st_mode) & 0o077:
                 keys.append(str(path))
     return fault, disk, newest, keys
+
+
+def _stored_membership(folder: Path) -> Membership | None:
+    """The membership with which the peer of this device would start."""
+    for path in sorted(folder.glob("peers/*")):
+        with contextlib.suppress(TrustError):
+            if (membership := read_membership(path)) is not None:
+                return membership
+    return None
 
 
 def _profile_faults(folder: Path) -> list[tuple[str, str]]:
