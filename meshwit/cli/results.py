@@ -49,6 +49,7 @@ class JobResults(NamedTuple):
         errors: files that could not be written, one line each.
         complete: the job ran to its end.
         chosen: the user asked for these results by name.
+        stale: folders with the finished items of an earlier attempt at a result that is whole now.
     """
 
     variables: list[Result]
@@ -57,6 +58,7 @@ class JobResults(NamedTuple):
     errors: list[str]
     complete: bool
     chosen: bool = False
+    stale: tuple[Path, ...] = ()
 
 
 def result_names(job: CheckedJob) -> list[str]:
@@ -90,7 +92,9 @@ def collect(
             folder = out / f"{_file_stem(name)}{PARTIAL}"
             errors += _write_partial(folder, items)
             partial[folder] = len(items)
-    return JobResults(variables, returned, partial, errors, outcome.state is JobState.COMPLETED, bool(only))
+    complete = outcome.state is JobState.COMPLETED
+    stale = tuple(folder for name in names if complete and (folder := out / f"{_file_stem(name)}{PARTIAL}").is_dir())
+    return JobResults(variables, returned, partial, errors, complete, bool(only), stale)
 
 
 def _one_or_all(values: list[Any]) -> Any:
@@ -202,6 +206,8 @@ def notes(results: JobResults) -> Iterator[str]:
     """Remarks about the results: partial results, and files of earlier runs."""
     for folder, count in results.partial.items():
         yield f"{count_text(count, 'finished item')} of an unfinished step: {folder}/"
+    for folder in results.stale:
+        yield f"{folder}/ is of an earlier, unfinished run"
     for one in (*results.variables, results.returned):
         if one and one.files and one.files.older:
             files = count_text(one.files.older, "file")

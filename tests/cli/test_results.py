@@ -162,6 +162,8 @@ def test_partial_results_are_kept(tmp_path, store):
     assert items["3"]["file"] == str(tmp_path / "images.partial" / "0003.png")
     assert json.loads((tmp_path / "line-7.partial" / "items.json").read_text()) == {"0": 1.5, "2": "NaN"}
     assert f"2 finished items of an unfinished step: {tmp_path / 'line-7.partial'}/" in list(notes(results))
+    whole = collect(ended(images=[]), job(("images", "BlobCollection")), TYPES, tmp_path)
+    assert list(notes(whole)) == [f"{tmp_path / 'images.partial'}/ is of an earlier, unfinished run"]
 
 
 def test_what_cannot_be_written_is_told_and_stops_nothing(tmp_path, store):

@@ -10,6 +10,7 @@ pytest.importorskip("PIL")
 
 import av
 from calling import Desk
+from PIL import Image as Pillow
 
 from meshwit.plugins.image import load_image
 from meshwit.plugins.image.controller import Images
@@ -164,3 +165,15 @@ def test_a_still_has_the_time_at_which_it_was_filmed(desk, clip, first):
     film = clip(first=first)
     desk("Image.Save", desk("Video.ExtractFrame", film, 10), "still.jpg")
     assert desk("Files.Taken", "still.jpg").isoformat() == "2025-06-14T10:00:00.400000"
+
+
+def test_a_still_has_the_place_at_which_it_was_filmed(desk, clip):
+    with av.open(str(clip().path)) as source, av.open(str(desk.root / "far.mp4"), "w") as target:
+        target.metadata["location"] = "-33.8575+151.2150/"
+        stream = target.add_stream_from_template(source.streams.video[0])
+        for packet in (each for each in source.demux() if each.size):
+            packet.stream = stream
+            target.mux(packet)
+    desk("Image.Save", desk("Video.ExtractFrame", desk("Video.Open", "far.mp4"), 0), "far.jpg")
+    with Pillow.open(desk.root / "far.jpg") as still:
+        assert still.getexif().get_ifd(0x8825) == {1: "S", 2: (33, 51, 27), 3: "E", 4: (151, 12, 54)}

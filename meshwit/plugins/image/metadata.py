@@ -77,14 +77,22 @@ def lasting_exif(image: Image.Image) -> bytes:
         return b""  # the image is usable even with damaged metadata
 
 
-def new_exif(taken: datetime | None, artist: str, copyright: str) -> bytes:
-    """The metadata of a picture that had none; empty if nothing is known."""
+def new_exif(taken: datetime | None, artist: str, copyright: str, place: tuple[float, float] | None = None) -> bytes:
+    """The metadata of a picture that had none; empty if nothing is known. `place` is degrees north and east."""
     made = Image.Exif()
     texts = {_PNG_TEXTS["Author"]: artist, _PNG_TEXTS["Copyright"]: copyright}
     made.update({tag: text.encode() for tag, text in texts.items() if text})
     if taken is not None:
         made[_EXIF] = {_TAKEN: f"{taken:%Y:%m:%d %H:%M:%S}", _FRACTIONS[_TAKEN]: f"{taken:%f}"[:3]}
+    if place is not None:
+        north, east = place
+        made[_GPS] = {1: "NS"[north < 0], 2: _sexagesimal(north), 3: "EW"[east < 0], 4: _sexagesimal(east)}
     return _encoded(made)
+
+
+def _sexagesimal(degrees: float) -> tuple[float, float, float]:
+    minutes, seconds = divmod(round(abs(degrees) * 3600, 4), 60)
+    return (*divmod(minutes, 60), round(seconds, 4))
 
 
 def _encoded(exif: Image.Exif) -> bytes:

@@ -79,7 +79,7 @@ class Videos(Controller):
 
     @activity(work=_bytes_of)
     def ExtractFrame(self, video: Video, index: Int) -> Image:
-        """One image of the video; the first has the index 0. It keeps date, author and copyright."""
+        """One image of the video; the first has the index 0. It keeps date, place, author and copyright."""
         return next(decoding.frames(video, range(index, index + 1)))
 
     @activity(work=_bytes_of)

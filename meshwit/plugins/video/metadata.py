@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Any, Final
@@ -14,6 +15,8 @@ _NAMES: Final = {
     "com.apple.quicktime.location.iso6709": "location",
 }
 """Names in a new film, by those in the old one."""
+_DEGREES: Final = re.compile(r"([+-]\d\d?(?:\.\d+)?)([+-]\d{1,3}(?:\.\d+)?)(?![\d.])")
+"""A place by ISO 6709, as phones write it."""
 _DATES: Final = ("com.apple.quicktime.creationdate", "date", "creation_time")
 """The first two are the time at the place, if they have one; the last is UTC, unless the camera knows no time zone."""
 
@@ -25,10 +28,12 @@ def lasting_metadata(container: Any) -> dict[str, str]:
 
 
 def still_metadata(container: Any, seconds: float) -> bytes:
-    """The EXIF of the frame that an opened film shows after `seconds`: date, author and copyright; may be empty."""
+    """The EXIF of the frame that an opened film shows after `seconds`: date, place and author; may be empty."""
     told, start = _told(container), started_at(container)
     taken = None if start is None else start + timedelta(seconds=seconds)
-    return new_exif(taken, told.get("artist", ""), told.get("copyright", ""))
+    degrees = _DEGREES.match(lasting_metadata(container).get("location", ""))
+    place = (float(degrees[1]), float(degrees[2])) if degrees else None
+    return new_exif(taken, told.get("artist", ""), told.get("copyright", ""), place)
 
 
 def started_at(container: Any) -> datetime | None:
