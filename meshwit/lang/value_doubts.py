@@ -17,7 +17,8 @@ Doubt: TypeAlias = tuple[str, str] | None
 _NUMBER: Final = re.compile(r"-?\d{1,15}([.,]\d{1,15})?")
 _AMOUNT: Final = re.compile(r"\d{1,15}(:\d\d){0,2}(\.\d{1,15})?")
 _DATE: Final = re.compile(r"\d\d?([./-])\d\d?\1\d{4}(?: \d.{3,11})?")
-_GROUPED: Final = re.compile(r"\D{0,4}\d{1,3}(?:(?:[,' ]\d{3})+\.|(?:[. ]\d{3})+,)\d\d\D{0,4}")
+_GROUPED: Final = re.compile(r"\D{0,4}\d{1,3}(?:(?:[,' ]\d{3})+\.|(?:[. ]\d{3})+,)\d\d\D{0,4}|-?\d+,\d+")
+_MOMENT: Final = re.compile(r"\d{4}[-/]\d\d[-/]\d\d(?:[ T]\d\d:\d\d(?::\d\d)?(\.\d+)?(Z|[+-][\d:]{2,5})?)?")
 _FRACTION: Final = re.compile(r"-?\d{1,15}\.(\d{1,15})")
 _ORDERED_MAX: Final = 1000
 """Texts of one place in a script that are examined for their order."""
@@ -45,13 +46,25 @@ def unlike(one: Any, other: Any) -> Doubt:
 
 def by_letters(_: Any, left: Any, right: Any) -> Doubt:
     """Why `"10:30" < "9:00"`: both are texts."""
-    if type(left) is not str or type(right) is not str or not (_AMOUNT.fullmatch(left) and _AMOUNT.fullmatch(right)):
+    if type(left) is not str or type(right) is not str:
         return None
-    one, other = ([float(part) for part in each.split(":")] for each in (left, right))
+    if _AMOUNT.fullmatch(left) and _AMOUNT.fullmatch(right):
+        kind = "TimeSpan" if ":" in left else "Double"
+        one, other = ([float(part) for part in each.split(":")] for each in (left, right))
+    elif _MOMENT.fullmatch(left) and _MOMENT.fullmatch(right):
+        kind, one, other = "DateTime", _seconds(left), _seconds(right)
+    else:
+        return None
     if one == other or (one < other) == (left < right):
         return None
     message = f"texts are compared letter by letter: {shown(min(left, right))} is less than {shown(max(left, right))}"
-    return message, f"compare them as `{'TimeSpan' if ':' in left else 'Double'}(…)`"
+    return message, f"compare them as `{kind}(…)`"
+
+
+def _seconds(text: str) -> list[float]:
+    """Raises ValueError for a text that is no moment."""
+    moment = datetime.datetime.fromisoformat(text.replace("/", "-"))
+    return [moment.replace(tzinfo=moment.tzinfo or datetime.UTC).timestamp()]
 
 
 class TextOrder:
@@ -62,6 +75,7 @@ class TextOrder:
         self._left = _ORDERED_MAX
         self._by_digits: dict[int, str] = {}
         self._with_zero = ""
+        self._by_form: dict[tuple[int, str | None], str] = {}
 
     def __call__(self, value: Any, *_: Any) -> Doubt:
         """The doubt that this value raises."""
@@ -72,6 +86,12 @@ class TextOrder:
             return f"the text {shown(value)} is put in order by its first number", "read it by `DateTime.Parse(…)`"
         if _GROUPED.fullmatch(value):
             return f"the text {shown(value)} is put in order by its first number", "make a number of it first"
+        if moment := _MOMENT.fullmatch(value):
+            self._by_form.setdefault((len(moment[1] or ""), moment[2]), value)
+            if len(self._by_form) > 1:
+                other = next(iter(self._by_form.values()))
+                message = f"the texts {shown(other)} and {shown(value)} are put in order by their digits, not by time"
+                return message, "write `=> DateTime(…)`"
         if number := _FRACTION.fullmatch(value):
             self._by_digits.setdefault(len(number[1]), value)
             self._with_zero = value if number[1][1:].endswith("0") else self._with_zero
@@ -182,6 +202,13 @@ def _unjoined(values: Sequence[Any], texts: Sequence[Any], column: str) -> Doubt
     return _date_as_text(values, texts)
 
 
+def _twelve_hours(text: Any, moment: Any, pattern: str = "") -> Doubt:
+    """Why a photo of 23:51 is named `1151`."""
+    if "hh" not in pattern or "tt" in pattern or "HH" in pattern or 1 <= getattr(moment, "hour", 1) <= 12:
+        return None
+    return f'"hh" counts 12 hours, so {moment:%H:%M} is in {shown(text)}', 'write "HH", or add "tt" for AM and PM'
+
+
 def _lacking(_: Any, rows: Any, columns: Sequence[str]) -> Doubt:
     """What `Table.Select` filled with NULL: one of the tables that were put together names a column otherwise."""
     headers = Counter(tuple(row) for row in rows)
@@ -216,6 +243,7 @@ OF_CALLS: Final[dict[str, Callable[..., Doubt]]] = {
     "Transform.Contains": _search,
     "Transform.IndexOf": _search,
     "Transform.Distinct": _twice,
+    "DateTime.Format": _twelve_hours,
     "Table.Join": _join,
     "Table.Select": _lacking,
     "Map.Get": missed_name,

@@ -90,6 +90,8 @@ def _new_file(context: Context, source: Path, target: str) -> Iterator[Path]:
     """The place for a file, which is free. Another program may still take it: the block must not replace a file."""
     place = _place(context, source.name, target)
     make_folder(target, place)
+    if source.suffix and not place.suffix and not place.exists():
+        print(f'"{target}" is a file now, without the ending {source.suffix}: "{target}/" would be a folder')
     if context.led_on and place.is_file() and not place.stat().st_size and not place.samefile(source):
         place.unlink()  # left by a call that was interrupted
     try:

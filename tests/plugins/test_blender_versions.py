@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 import gzip
+import runpy
+import sys
+from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import zstandard
 
 from meshwit.bench.requirements import parse_requirement
-from meshwit.plugins.blender import blend_file
+from meshwit.plugins.blender import blend_file, blenders
 from meshwit.plugins.blender.blend_file import texts_in, version_of
 from meshwit.plugins.blender.blenders import Blender, blender_for
 from meshwit.plugins.blender.choice import requirement, versions_for
+from meshwit.plugins.blender.results import tell_of_versions
+from meshwit.plugins.blender.types import RenderResultValue
 
 HEADS = {
     b"BLENDER-v304REND": (3, 4),
@@ -74,3 +80,20 @@ def test_texts_are_found_wherever_they_stand_in_a_file(tmp_path, monkeypatch, pa
     file = tmp_path / "shot.blend"
     file.write_bytes(packed(b"BLENDER-v304" + bytes(80) + b"//out/shot_" + bytes(300) + b"wood.png"))
     assert texts_in([file], ["//out/", "wood.png", "secret.txt", ""]) == {"//out/", "wood.png"}
+
+
+@pytest.mark.parametrize(("versions", "told"), [(["4.2", "", "4.2"], False), (["5.0", "4.2"], True)])
+def test_frames_of_several_versions_are_told(capsys, versions, told):
+    tell_of_versions([RenderResultValue(0, 1, None, 0, 0, 8, 8, blender=each) for each in versions])
+    assert ('Requires: "blender.4.2"' in capsys.readouterr().out) is told
+
+
+@pytest.mark.parametrize(
+    ("version", "name"), [((4, 1, 1), ""), ((4, 2, 0), "_NEXT"), ((4, 5, 3), "_NEXT"), ((5, 0, 0), "")]
+)
+def test_eevee_has_the_name_that_its_version_knows(monkeypatch, version, name):
+    """Never run in those versions."""
+    monkeypatch.setitem(sys.modules, "bpy", SimpleNamespace(app=SimpleNamespace(version=version)))
+    monkeypatch.setitem(sys.modules, "gpu", SimpleNamespace())
+    engines = runpy.run_path(str(Path(blenders.__file__).parent / "inside" / "engines.py"))
+    assert engines["name_here"]("BLENDER_EEVEE") == f"BLENDER_EEVEE{name}"

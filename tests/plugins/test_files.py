@@ -400,3 +400,8 @@ def test_files_that_no_pattern_lists_are_named(desk: Desk, capsys: pytest.Captur
         '"photos/*.JPG" leaves out photos/.own.JPG',
         '"photos/*.JPG" leaves out photos/M\\xfcller.JPG',
     ]
+
+
+def test_a_copy_without_an_ending_is_told(desk: Desk, capsys: pytest.CaptureFixture[str]) -> None:
+    desk("Files.Copy", "a.txt", "out/2016-05-01")
+    assert '"out/2016-05-01/" would be a folder' in capsys.readouterr().out

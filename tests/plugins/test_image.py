@@ -682,3 +682,25 @@ def test_zeros_of_a_flat_jpeg_are_pixels(desk, options):
     flat.save(buffer, "JPEG", **options)
     assert bytes(512) in buffer.getvalue()
     assert size(desk, desk("Image.FromBlob", desk.blobs.put(buffer.getvalue()))) == (2000, 2000)
+
+
+def test_joined_tiles_keep_what_they_say_alike(desk):
+    one = desk("Image.FromBlob", desk.blobs.put(photo_with_metadata("JPEG")))
+    with desk("Image.Join", [one, one], 2).open() as file, Pillow.open(file) as both:
+        assert both.getexif()[0x8298] == "(c) Ada" and both.getexif().get_ifd(0x8825)
+    with desk("Image.Join", [one, desk("Image.Color", 8, 16, "#000000")], 2).open() as file, Pillow.open(file) as mixed:
+        assert not mixed.getexif()
+
+
+def test_a_text_stands_in_any_corner(desk, capsys):
+    signed = desk("Image.Text", desk("Image.Color", 200, 100, "#000000"), "Ada", corner="BottomRight")
+    left, top, right, bottom = load_image(signed).getbbox()
+    assert left > 100 and top > 50 and 188 <= right <= 192 and 88 <= bottom <= 92 and not capsys.readouterr().out
+
+
+def test_an_original_that_is_replaced_is_told(desk, capsys):
+    (desk.root / "own.jpg").write_bytes(photo_with_metadata("JPEG"))
+    desk("Image.Save", desk("Image.Open", "own.jpg"), "own.jpg")
+    assert not capsys.readouterr().out
+    desk("Image.Save", desk("Image.Thumbnail", desk("Image.Open", "own.jpg"), 4), "own.jpg")
+    assert "was the original from the camera" in capsys.readouterr().out

@@ -1,7 +1,11 @@
 """Texts with numbers sort as people expect."""
 
-import pytest
+import math
 
+import pytest
+from calling import Desk
+
+from meshwit.plugins.collections.controller import Collections
 from meshwit.plugins.natural_order import key_for
 
 
@@ -18,3 +22,11 @@ from meshwit.plugins.natural_order import key_for
 def test_amounts_of_one_unit_sort_by_their_value_and_others_by_their_parts(texts):
     backwards = texts[::-1]
     assert sorted(backwards, key=key_for(texts)) == texts
+
+
+@pytest.mark.parametrize("name", ["Min", "Max", "Median", "Deviation"])
+@pytest.mark.parametrize("at", [0, 1, 4])
+def test_nan_has_no_place_in_an_order(tmp_path, name, at):
+    numbers = [3.0, 1.0, 2.0, 5.0]
+    numbers.insert(at, math.nan)
+    assert math.isnan(Desk(tmp_path, Collections())(f"Transform.{name}", numbers))

@@ -444,7 +444,7 @@ def test_a_title_that_may_be_the_name_of_a_column_is_told(desk, capsys):
 def test_one_faulty_line_does_not_make_one_column_in_silence(desk, capsys):
     with pytest.raises(ValueError, match="line 3: a quotation mark is not closed"):
         desk("Table.Parse", 't,note\n1,ok\n2,"loose cable\n3,ok\n')
-    desk("Table.Parse", "t   a   b\n1   2   3\n2       4\n")
+    desk("Table.Parse", "t   a   b\n1   2   3\n2345678   4\n")
     assert "line 3: 2 values where others have 3" in capsys.readouterr().out
 
 
@@ -579,11 +579,13 @@ def test_two_marks_for_gaps_among_three_numbers_are_told(desk, capsys):
     assert "is no number" in capsys.readouterr().out
 
 
-def test_formulas_of_a_workbook_are_not_lost(desk: Desk) -> None:
+def test_a_workbook_of_another_program_is_kept(desk: Desk) -> None:
     with xlsxwriter.Workbook(desk.root / "book.xlsx") as book:
         book.add_worksheet().write_column(0, 0, ["a", 1, "=A2*2"])
-    with pytest.raises(ValueError, match="formula in A3, which would be lost"):
-        desk("Table.Write", "book.xlsx", [ANN])
+    before = (desk.root / "book.xlsx").read_bytes()
+    for row in (ANN, BOB):
+        desk("Table.Write", "book.xlsx", [row])
+    assert [each.read_bytes() for each in desk.root.glob("book.own*")] == [before]
 
 
 def test_columns_of_a_workbook_are_as_wide_as_their_values(desk: Desk) -> None:
@@ -603,3 +605,39 @@ def test_the_mark_of_an_open_workbook_is_named(desk: Desk) -> None:
 def test_a_text_that_ends_within_a_row_is_told(desk: Desk, capsys: pytest.CaptureFixture[str]) -> None:
     desk("Table.Parse", "Shop,Item,Amount\nA,Cup,3\nB,Pot,4\nC,Te")
     assert "line 4: 2 values for 3 columns, so the last are empty: was it cut off?" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("text", "rows", "told"),
+    [
+        ("A17,2025-01-01,1\nA17,2025-01-02,2\n", 1, "taken for names"),
+        ("A17,1.5\nB2,2.5\n", 1, "taken for names"),
+        ("month,kwh\n2025.01,1\n2025.10,2\n", 2, '"2025.10" is read as 2025.1'),
+        ("meter,kwh\nA,1\n\0\0\0A,2\n", [{"meter": "A", "kwh": 1}, {"meter": "A", "kwh": 2}], "line 3: NUL"),
+        (
+            "# station 12, north\n# made 2025\nday,kwh\n1,2\n",
+            [{"day": 1, "kwh": 2}],
+            "above line 3 are taken for comments",
+        ),
+        ("# day,kwh\n1,2\n", [{"# day": 1, "kwh": 2}], ""),
+        (
+            "id   low  high\nA         2.5\nB    1.5\n",
+            [{"id": "A", "low": None, "high": 2.5}, {"id": "B", "low": 1.5, "high": None}],
+            "",
+        ),
+    ],
+    ids=["repeated name", "fraction as name", "months", "power cut", "comments", "names behind #", "aligned with gaps"],
+)
+def test_logs_of_instruments(desk: Desk, capsys: pytest.CaptureFixture[str], text, rows, told) -> None:
+    read = desk("Table.Parse", text)
+    assert (len(read) if isinstance(rows, int) else read) == rows
+    said = capsys.readouterr().out
+    assert told in said if told else not said
+
+
+@pytest.mark.parametrize("name", ["n.jsonl", "n.json", "n.xlsx", "n.csv"])
+def test_nan_is_an_empty_cell(desk: Desk, name: str) -> None:
+    (desk.root / "python.jsonl").write_text('{"k": 1, "v": NaN}\n')
+    desk("Table.Write", name, [{"k": 1, "v": float("nan")}])
+    assert desk("Table.Read", name) == desk("Table.Read", "python.jsonl") == [{"k": 1, "v": None}]
+    assert name == "n.xlsx" or b"nan" not in (desk.root / name).read_bytes().lower()

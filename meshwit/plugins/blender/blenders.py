@@ -111,6 +111,12 @@ def blender_for(wanted: tuple[int, ...], blenders: Sequence[Blender], needs: Seq
     return next((each for each in blenders if each.version[:2] >= wanted and {*needs} <= {*each.features}), None)
 
 
+def version_for(blend: Path) -> str:
+    """The version with which this device opens a file: `4.2`; empty if it has none."""
+    found = blender_for(version_of(blend), installed_blenders())
+    return "" if found is None else "{}.{}".format(*found.version)
+
+
 def ask_blender(
     blend: Path | None,
     call: str,

@@ -13,7 +13,7 @@ from meshwit.bench.cores import ALL_CORES
 from meshwit.plugins.annotations import Blob, BlobCollection, Bool, Double, Int, String
 from meshwit.plugins.blender import engine
 from meshwit.plugins.blender import results as rendered
-from meshwit.plugins.blender.blenders import ask_blender, blender_capabilities, installed_blenders
+from meshwit.plugins.blender.blenders import ask_blender, blender_capabilities, installed_blenders, version_for
 from meshwit.plugins.blender.stored_scenes import unpacked
 from meshwit.plugins.blender.types import (
     BLEND_MEDIA_TYPE,
@@ -205,7 +205,8 @@ class Render(Controller):
         tileOptions: TileOptions | None = None,
     ) -> Image:
         """The frame assembled from its tiles; fails if a tile is missing, given twice, or of another frame."""
-        return rendered.frame(rendered.present(results), context.blobs)
+        rendered.tell_of_versions(tiles := rendered.present(results))
+        return rendered.frame(tiles, context.blobs)
 
     @activity
     def EncodeVideo(self, context: Context, frames: BlobCollection, video: VideoOptions = _VIDEO_OPTIONS) -> Video:
@@ -328,7 +329,7 @@ def _render(context: Context, task: RenderTaskValue, kind: str) -> RenderResultV
     if options.format != "PNG" and tile is None:
         image = rendered.in_format(load_image(image), options.format, context.blobs)
     x, y = (0, 0) if tile is None else (tile.x, tile.y)
-    return RenderResultValue(task.task_index, task.frame, image, x, y, width, height, options)
+    return RenderResultValue(task.task_index, task.frame, image, x, y, width, height, options, version_for(path))
 
 
 def _frame_size(width: int, height: int, own_width: int, own_height: int) -> tuple[int, int]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 
 from meshwit.blob import Blob, BlobSource
@@ -36,9 +36,20 @@ def frames(results: Sequence[RenderResultValue | None], blobs: BlobSource) -> li
         ValueError: there are no results, one is NULL, or a frame is given twice, lacks a tile, or has one too many.
     """
     by_frame: dict[int, list[RenderResultValue]] = {}
+    tell_of_versions(present(results))
     for result in present(results):
         by_frame.setdefault(result.frame, []).append(result)
     return [frame(parts, blobs) for _, parts in sorted(by_frame.items())]
+
+
+def tell_of_versions(results: Iterable[RenderResultValue]) -> None:
+    """Prints that several versions of Blender have rendered: their pixels may differ."""
+    versions = sorted({result.blender for result in results} - {""})
+    if len(versions) > 1:
+        print(
+            f"Blender {' and '.join(versions)} have rendered these, so their pixels may differ: "
+            f'`ProcessingOptions(Requires: "blender.{versions[0]}")` keeps to one'
+        )
 
 
 def frame(parts: Sequence[RenderResultValue], blobs: BlobSource) -> Blob:

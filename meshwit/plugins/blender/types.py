@@ -129,7 +129,10 @@ RenderTaskCollection = Annotated[list[RenderTaskValue], Script("RenderTaskCollec
 
 
 class RenderResultValue(msgspec.Struct, frozen=True):
-    """A rendered frame, or a tile with its upper left corner at (x, y) of a frame of `width` by `height` pixels."""
+    """A rendered frame, or a tile with its upper left corner at (x, y) of a frame of `width` by `height` pixels.
+
+    `blender` is the version that rendered it; empty if that is unknown.
+    """
 
     index: Int
     frame: Int
@@ -139,6 +142,7 @@ class RenderResultValue(msgspec.Struct, frozen=True):
     width: Int
     height: Int
     options: RenderOptions = RenderOptionsValue()
+    blender: String = ""
 
 
 RenderResult = Annotated[RenderResultValue, Script("RenderResult")]

@@ -65,11 +65,18 @@ def are_equal(one: Any, other: Any) -> bool:
     return isinstance(one, bool) is isinstance(other, bool) and same(one, other)
 
 
+def has_nan(values: Sequence[Any]) -> bool:
+    """True if a value is NaN, which has no place in any order."""
+    return any(isinstance(value, float) and math.isnan(value) for value in values)
+
+
 def extreme(values: Sequence[Any], choose: Callable[..., Any], name: str) -> Any:
-    """The smallest or largest value, without NULL. Raises ValueError."""
+    """The smallest or largest value, without NULL; NaN if one is that. Raises ValueError."""
     given = [value for value in values if value is not None]
     if not given:
         raise ValueError(f"{name} of nothing: the collection has no values")
+    if has_nan(given):
+        return math.nan
     keys = sort_keys(given)
     try:
         return given[choose(range(len(given)), key=lambda at: (keys[at],))]

@@ -18,12 +18,12 @@ from meshwit.lang.control import Control
 from meshwit.lang.offer import Gives
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, describe
 from meshwit.plugins.annotations import Array, Arrow, Bool, Double, Each, Int, Object, Test
-from meshwit.plugins.collections.comparing import are_equal, extreme, identity, in_order
+from meshwit.plugins.collections.comparing import are_equal, extreme, has_nan, identity, in_order
 from meshwit.plugins.controller import Controller, activity, composite
 
 
 class Collections(Controller):
-    """Collections as wholes."""
+    """Collections as wholes. A NaN among numbers makes their sum, mean, median, deviation and extremes NaN."""
 
     prefix = "Transform"
 
@@ -248,14 +248,15 @@ def _average(values: Sequence[Any]) -> float:
 
 
 def _median(values: Sequence[Any]) -> float:
-    return float(statistics.median(_plain_numbers(values, "Median")))
+    given = _plain_numbers(values, "Median")
+    return math.nan if has_nan(given) else float(statistics.median(given))
 
 
 def _deviation(values: Sequence[Any]) -> float:
     given = _plain_numbers(values, "Deviation")
     if len(given) < 2:
         raise ValueError("Deviation of one value: a sample has two or more")
-    return float(statistics.stdev(given))
+    return float(statistics.stdev(given)) if all(map(math.isfinite, given)) else math.nan
 
 
 def _plain_numbers(values: Sequence[Any], name: str) -> list[Any]:

@@ -39,7 +39,7 @@ from meshwit.plugins.image.deep import FORMATS as DEEP_FORMATS
 from meshwit.plugins.image.deep import DeepImage
 from meshwit.plugins.image.filters import apply_filter, with_contrast
 from meshwit.plugins.image.making import joined, overlaid, picture_of
-from meshwit.plugins.image.metadata import taken_at, upright_size
+from meshwit.plugins.image.metadata import common_info, taken_at, upright_size
 from meshwit.plugins.image.originals import spare_original
 from meshwit.plugins.image.sheet import contact_sheet, write_text
 from meshwit.plugins.image.types import IMAGE, Image, ImageCollection
@@ -94,8 +94,8 @@ def _bytes_of_all(images: Any, *_: Any) -> float:
 class Images(Controller):
     """Images: reading, sizes, filters, formats, contact sheets. All results are PNG unless converted.
 
-    A changed photo keeps its date, place, camera, author, copyright, keywords (XMP) and dots per inch, except
-    as GIF or BMP.
+    A changed photo keeps its date, place, camera, author, copyright, keywords and dots per inch, except as GIF or
+    BMP. Fields of IPTC become XMP, unless the photo's XMP has them already.
     Sizes and parts keep 16 bits per channel, as PNG and TIFF; everything else has 8, and is converted to sRGB by the
     colour profile of the photo. Of a RAW file only the preview is read.
     """
@@ -251,14 +251,16 @@ class Images(Controller):
         size: Int = 24,
         color: ColorValue = _WHITE,
         font: Blob | None = None,
+        corner: String = "TopLeft",
     ) -> Image:
-        """The image with a text on it; x and y are the text's upper left corner, `size` its height in pixels.
+        """The image with a text on it, `size` pixels high; x and y are its distance from a `corner` of the image:
+        TopLeft, TopRight, BottomLeft or BottomRight.
 
         `font` is a TrueType or OpenType file; without one, a text with letters beyond ASCII is written in a font of the
         device, and so looks unlike others.
         """
         letters = b"" if font is None else font.read()
-        return _changed(image, lambda pixels: write_text(pixels, text, x, y, size, color, letters))
+        return _changed(image, lambda pixels: write_text(pixels, text, x, y, size, color, letters, corner))
 
     @activity(work=_bytes_of)
     def Overlay(
@@ -325,15 +327,18 @@ class Images(Controller):
 
     @activity(work=_bytes_of_all)
     def Join(self, tiles: ImageCollection, columns: Int) -> Image:
-        """The tiles as one image, in rows of so many, without gaps."""
-        return joined([load_image(tile) for tile in tiles], columns)
+        """The tiles as one image, in rows of so many, without gaps. It keeps the metadata that all have alike."""
+        pictures = [load_image(tile) for tile in tiles]
+        whole = joined(pictures, columns)
+        whole.info = dict(common_info([each.info for each in pictures]))
+        return whole
 
     @activity(local=True, effect=True)
     def Save(self, context: Context, image: Image, path: String) -> None:
         """Writes the image to a file on the leading device, in the format of the file name's ending.
 
-        A file of that name is replaced, also the image's own original. Another photo, as a camera wrote it, gets the
-        name `NAME.own1.jpg` first.
+        A file of that name is replaced, also the image's own original, with a note. Another photo, as a camera wrote
+        it, gets the name `NAME.own1.jpg` first.
         """
         kind = _FORMATS.get(PurePath(path).suffix.lower())
         if kind is None:

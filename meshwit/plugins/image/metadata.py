@@ -7,7 +7,7 @@ describe the original file.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
@@ -75,6 +75,26 @@ def lasting_exif(image: Image.Image) -> bytes:
         return _encoded(lasting)
     except Exception:
         return b""  # the image is usable even with damaged metadata
+
+
+def common_info(infos: Sequence[Mapping[Any, Any]]) -> dict[Any, bytes]:
+    """The `info` for an image that is made of several: what all of them say alike."""
+    found: list[Image.Exif] = []
+    for data in {info.get("exif", b"") for info in infos}:
+        found.append(Image.Exif())
+        found[-1].load(data)
+    common = Image.Exif()
+    common.update(_writable(_alike([{tag: each[tag] for tag in _DESCRIBING & set(each)} for each in found])))
+    if details := _alike([each.get_ifd(_EXIF) for each in found]):
+        common[_EXIF] = _writable(details)
+    if place := _alike([{_GPS: dict(each.get_ifd(_GPS))} for each in found]).get(_GPS):
+        common[_GPS] = _writable(place)
+    made = {"exif": _encoded(common), **_alike([{"xmp": info.get("xmp")} for info in infos])}
+    return {name: data for name, data in made.items() if data}
+
+
+def _alike(maps: Sequence[Mapping[Any, Any]]) -> dict[Any, Any]:
+    return {name: value for name, value in maps[0].items() if all(each.get(name) == value for each in maps)}
 
 
 def new_exif(taken: datetime | None, artist: str, copyright: str, place: tuple[float, float] | None = None) -> bytes:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import filecmp
 from pathlib import Path
 
 from meshwit.blob import Blob
@@ -13,17 +14,18 @@ from meshwit.written_files import set_aside
 def spare_original(file: Path, path: str, image: Blob) -> None:
     """Give a file from a camera another name if the image that is to replace it has another time, camera or exposure.
 
-    Raises OSError if it cannot be renamed.
+    Prints that the image's own original is replaced. Raises OSError if it cannot be renamed.
     """
     if not file.is_file():
         return
     try:
         with opened_image(file) as there, opened_image(image) as new:
-            is_other = is_original(there) and (taken_at(there), lasting_exif(there)) != (
-                taken_at(new),
-                lasting_exif(new),
-            )
+            if not is_original(there):
+                return
+            is_other = (taken_at(there), lasting_exif(there)) != (taken_at(new), lasting_exif(new))
     except (ValueError, OSError):
         return
     if is_other:
         print(f'"{path}" was another photo, as a camera wrote it: it is kept as "{set_aside(file).name}"')
+    elif not filecmp.cmp(file, image.path, shallow=False):
+        print(f'"{path}" was the original from the camera, and is replaced by a picture that was made of it')

@@ -19,6 +19,8 @@ else:
 
 CELL_MIN, CELL_MAX = 16, 4096
 
+_CORNERS = ("TopLeft", "TopRight", "BottomLeft", "BottomRight")
+
 
 def contact_sheet(
     count: int,
@@ -98,24 +100,30 @@ def ink_on(ground: Color) -> Color:
     return Color(0, 0, 0) if ground.r * 299 + ground.g * 587 + ground.b * 114 > 128_000 else Color(255, 255, 255)
 
 
-def write_text(image: Picture, text: str, x: int, y: int, size: int, ink: Color, font: bytes = b"") -> Picture:
-    """Writes text with its upper left corner at (x, y), on several lines if it has line breaks.
+def write_text(
+    image: Picture, text: str, x: int, y: int, size: int, ink: Color, font: bytes = b"", corner: str = "TopLeft"
+) -> Picture:
+    """Writes text at a distance of (x, y) from a corner of the image, on several lines if it has line breaks.
 
-    Raises ValueError: a size out of range, a font that cannot be used.
+    Raises ValueError: a size out of range, a font that cannot be used, an unknown corner.
     """
+    if corner not in _CORNERS:
+        raise ValueError(f'unknown corner "{corner}": there are {", ".join(_CORNERS)}')
     if not 4 <= size <= 2048:
         raise ValueError(f"size must be from 4 to 2048 pixels, got {size}")
     letters = font_for(text, size, font)
+    *_, wide, high = ImageDraw.Draw(image).multiline_textbbox((0, 0), text, letters)
+    x = image.width - x - math.ceil(wide) if corner.endswith("Right") else x
+    y = image.height - y - math.ceil(high) if corner.startswith("Bottom") else y
     left, top, right, bottom = ImageDraw.Draw(image).multiline_textbbox((x, y), text, letters)
     if text.strip() and (left >= image.width or top >= image.height or right <= 0 or bottom <= 0):
         print(f"the text at ({x}, {y}) lies outside of the image, which has {image.width} x {image.height} pixels")
     elif text.strip() and (left < 0 or top < 0 or right > image.width or bottom > image.height):
         print(
             f"the text at ({x}, {y}) is cut at the edge: it reaches from ({left:.0f}, {top:.0f}) to ({right:.0f}, "
-            f"{bottom:.0f}), and the image has {image.width} x {image.height} pixels"
+            f"{bottom:.0f}), and the image has {image.width} x {image.height} pixels; `corner` counts from another edge"
         )
-    wide = image.convert("RGBA")
     layer = Image.new("RGBA", image.size, (ink.r, ink.g, ink.b, 0))
     ImageDraw.Draw(layer).multiline_text((x, y), text, (ink.r, ink.g, ink.b, ink.a), letters)
-    written = Image.alpha_composite(wide, layer)
+    written = Image.alpha_composite(image.convert("RGBA"), layer)
     return written if image.mode == "RGBA" else written.convert("RGB")

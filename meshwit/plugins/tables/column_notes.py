@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import datetime
+import re
 from collections.abc import Iterable
 from typing import Any
 
 from meshwit.plugins.tables.column import NUMBERS, Column, Spelling
 from meshwit.plugins.tables.column_dates import may_be_code, stray_date
 
+_MONTH = re.compile(r"(?:19|20)\d\d\.[0-5]\d|[01]?\d\.(?:19|20)\d\d")
+"""A month or week with its year."""
 _NO_TIME = datetime.timedelta(0)
 
 
@@ -17,6 +20,8 @@ def tell_of_keys(column: Column, numbers: dict[str, Any]) -> None:
     keys = [text for text, number in numbers.items() if number and text[-1] == "0" and numbers.get(text[:-1]) == number]
     if all(map(str.isalnum, numbers)):
         keys += [text for text in numbers if "E" in text]
+    if all(map(_MONTH.fullmatch, numbers)):
+        keys += [text for text in numbers if text.endswith("0")]
     if keys:
         text = min(keys)
         print(f'{column.place(text)}: "{text}" is read as {numbers[text]}: `texts: ["{column.name}"]` keeps it')

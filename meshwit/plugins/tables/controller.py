@@ -19,16 +19,18 @@ from meshwit.plugins.annotations import Bool, Script, String, StringCollection
 from meshwit.plugins.collections.comparing import identity
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
-from meshwit.plugins.owned_files import existing_file, inside, save, write_file
+from meshwit.plugins.owned_files import existing_file, inside, save
 from meshwit.plugins.tables.column import Spelling
 from meshwit.plugins.tables.column_dates import ORDERS, YEAR_FIRST
-from meshwit.plugins.tables.sheets import KINDS, read_sheet, refuse_losses, write_sheet
+from meshwit.plugins.tables.sheets import KINDS, read_sheet, spare_workbook, write_sheet
 from meshwit.plugins.tables.texts import read_text
-from meshwit.plugins.tables.writing import cells_of, columns_of, named_alike, table_text
+from meshwit.plugins.tables.writing import cells_of, columns_of, named_alike, table_text, without_nan
 from meshwit.plugins.text import TEXT_BYTES_MAX, decode_text
 
 Rows = Annotated[list[dict[str, Any]], Script("MapCollection")]
 _LINES = (".jsonl", ".ndjson")
+_CONSTANTS = {"Infinity": math.inf, "-Infinity": -math.inf, "NaN": None}
+"""Python writes these into JSON."""
 _SEPARATORS = {".csv": ",", ".tsv": "\t", ".tab": "\t", ".txt": "\t"}
 
 
@@ -59,7 +61,8 @@ class Tables(Controller):
         columns and units in brackets below them are left out. `texts: ["Version"]` names columns that stay as they are
         written; a number that a spreadsheet only shows as `0042` is 42. Without names (`header: false`) columns are
         called `Column1` and so on. Years of two digits are those from 1970 to 2069. `5%` is 0.05. Hidden
-        rows and rows of totals count as any other. Numbers with a fraction are Doubles: `Decimal(row.Net)` is exact.
+        rows and rows of totals count as any other. Dates in JSON stay texts.
+        Numbers with a fraction are Doubles: `Decimal(row.Net)` is exact.
         """
         file = existing_file(context, path)
         kind = file.suffix.lower()
@@ -104,17 +107,20 @@ class Tables(Controller):
 
         Texts stay texts in spreadsheets, also those that look like formulas: in a `.csv` file an apostrophe stands
         before them (`'+49 171`). With `plain: true` it does not, as databases need it. Where a comma stands before
-        fractions, write `separator: ";", decimal: ","`. A workbook with formulas or several sheets is not
-        replaced.
+        fractions, write `separator: ";", decimal: ","`. A workbook with several sheets is not replaced; one
+        that another program has saved gets the name `NAME.own1.xlsx` first. NaN is written as an empty cell.
         """
         kind = Path(path).suffix.lower()
         rows = rows if kind in (*_LINES, ".json") else named_alike(rows)
+        rows = without_nan(rows)
         names = columns_of(rows)
         if not rows:
             print(f'"{path}" is empty: a table without rows has no columns either')
         if kind == ".xlsx":
-            refuse_losses(inside(context, path), path)
-            return write_file(context, path, lambda file: write_sheet(file, names, cells_of(names, rows)))
+            book = io.BytesIO()
+            write_sheet(book, names, cells_of(names, rows))
+            spare_workbook(inside(context, path), path)
+            return save(context, path, book.getvalue())
         if kind in _LINES:
             return save(context, path, "".join(f"{_json(row)}\n" for row in rows).encode())
         if kind == ".json":
@@ -194,7 +200,7 @@ def _spelling(decimal: str, dates: str, texts: Iterable[str] = ()) -> Spelling:
 
 def _object(text: str, what: str) -> dict[str, Any]:
     try:
-        value = json.loads(text)
+        value = json.loads(text, parse_constant=_CONSTANTS.get)
     except json.JSONDecodeError as reason:
         raise ValueError(f"{what} is no JSON: {reason.msg}, column {reason.colno}") from None
     if not isinstance(value, dict):
@@ -204,7 +210,7 @@ def _object(text: str, what: str) -> dict[str, Any]:
 
 def _objects(text: str, what: str) -> list[dict[str, Any]]:
     try:
-        value = json.loads(text)
+        value = json.loads(text, parse_constant=_CONSTANTS.get)
     except json.JSONDecodeError as reason:
         raise ValueError(f"{what} is no JSON: {reason.msg}, line {reason.lineno} column {reason.colno}") from None
     if not isinstance(value, list) or not all(isinstance(row, dict) for row in value):

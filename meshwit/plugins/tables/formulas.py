@@ -1,4 +1,4 @@
-"""Finds formulas of a spreadsheet, also those that failed, or that no program has computed yet."""
+"""Finds formulas of a spreadsheet that failed, or have no stored result, as programs write them that do not compute."""
 
 from __future__ import annotations
 
@@ -9,13 +9,7 @@ from typing import Any
 
 _SHEET = re.compile(r"xl/worksheets/[^/]+\.xml")
 _FORMULA = re.compile(rb'<c r="([A-Z]+\d+)"[^>]*><f[^>]*(?:/>|>[^<]*</f>)(?:<v ?/>|<v></v>)?</c>')
-_ANY = re.compile(rb'<c r="([A-Z]+\d+)"[^>]*><f[ >/]')
 _ERROR = re.compile(rb'<c r="([A-Z]+\d+)"[^>]* t="e"[^>]*>(?:<f[^>]*(?:/>|>[^<]*</f>))?<v>([^<]{1,20})</v>')
-
-
-def with_formulas(file: Path) -> list[str]:
-    """The cells of an .xlsx file that have formulas."""
-    return [cell.decode() for cell in _found(file, _ANY)]
 
 
 def without_results(file: Path) -> list[str]:

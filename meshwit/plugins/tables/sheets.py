@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import datetime
 import decimal
+import re
+import zipfile
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -11,9 +13,10 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
 from meshwit.lazy import is_installed, lazy_module
 from meshwit.plugins.tables.column import Spelling
-from meshwit.plugins.tables.formulas import with_errors, with_formulas, without_results
+from meshwit.plugins.tables.formulas import with_errors, without_results
 from meshwit.plugins.tables.texts import Row, named_rows
 from meshwit.plugins.tables.writing import cell_text, clocked
+from meshwit.written_files import set_aside
 
 if TYPE_CHECKING:
     import python_calamine as calamine
@@ -30,6 +33,9 @@ _DIGITS_MAX = 15
 _EXACT_MAX: Final = 2**53
 _EXPONENT_FROM: Final = 10**11
 """Spreadsheets show such numbers as `4E+12`, unless they have a format."""
+_AUTHOR: Final = "meshwit"
+_AS_WRITTEN: Final = re.compile(rb"meshwit</cp:lastModifiedBy><[^>]*>([^<]*)</dcterms:created><[^>]*>\1<")
+"""Properties of a workbook that nobody has saved since it was written here."""
 _LOCK_BYTES_MAX: Final = 1024
 _MEASURED_ROWS: Final = 1000
 _WIDTHS: Final = (8, 60)
@@ -108,14 +114,23 @@ def _cell(value: Any) -> Any:
     return value
 
 
-def refuse_losses(file: Path, what: str) -> None:
-    """Raises ValueError for a workbook of which formulas or other sheets would be lost if a table replaced it."""
-    if file.is_file() and is_installed("python_calamine"):
+def spare_workbook(file: Path, what: str) -> None:
+    """Give a workbook another name if another program has saved it: a table has no titles, formulas or comments.
+
+    Raises:
+        ValueError: it has several sheets.
+        OSError: it cannot be renamed.
+    """
+    if not file.is_file():
+        return
+    if is_installed("python_calamine"):
         with suppress(calamine.CalamineError, OSError), calamine.load_workbook(file) as book:
             if len(names := book.sheet_names) > 1:
                 raise ValueError(f"{what} has the sheets {', '.join(names)}, which would be lost: write another file")
-            if formulas := with_formulas(file):
-                raise ValueError(f"{what} has a formula in {formulas[0]}, which would be lost: write another file")
+    with suppress(zipfile.BadZipFile, KeyError), zipfile.ZipFile(file) as parts:
+        if _AS_WRITTEN.search(parts.read("docProps/core.xml")):
+            return
+    print(f'"{what}" was saved by another program: it is kept as "{set_aside(file).name}"')
 
 
 def _shown_length(value: Any, *, clock: bool) -> int:
@@ -131,6 +146,7 @@ def write_sheet(file: BinaryIO, names: Sequence[str], rows: Sequence[Sequence[An
     if len(rows) >= _ROWS_MAX or len(names) > _COLUMNS_MAX:
         raise ValueError(f"a spreadsheet holds {_ROWS_MAX - 1:,} rows and {_COLUMNS_MAX:,} columns: write a .csv file")
     book = xlsxwriter.Workbook(file, {"constant_memory": True})
+    book.set_properties({"author": _AUTHOR})
     sheet = book.add_worksheet()
     bold = book.add_format({"bold": True})
     moment = book.add_format({"num_format": "yyyy-mm-dd hh:mm:ss"})

@@ -29,6 +29,8 @@ _UNIT = re.compile(r"\[[^\]]*\]|\((?![\d.,]+\))[^)]*\)|-")
 """What stands below a name: `[s]`, `(m/s)`. A number in parentheses is negative."""
 _TOTAL = re.compile(r"((grand )?totals?|sum|summe|gesamt(summe)?|totale|totaal):?", re.IGNORECASE)
 _COMMA_OF_TEXTS = re.compile(r"(?<!\d),|,(?!\d)")
+_COMMENTS = re.compile(r"(?:# .*\n(?:#.*\n|\r?\n)*)(.*)")
+_FRACTION = re.compile(r"-?\d+[.,]\d+")
 _GUARDED = re.compile(r"'+[=+\-@\t\r]")
 """A text that spreadsheets would compute, with the quote that keeps them from it, see `writing`."""
 
@@ -52,6 +54,7 @@ def read_text(text: str, what: str, spelling: Spelling, *, header: bool = True) 
         ValueError: names the line and the cause.
     """
     text = text.removeprefix("\ufeff")
+    text = _without_comments(_without_zeros(text, what), what) if header else _without_zeros(text, what)
     lines, hinted = text, _HINT.match(text)
     skipped = 0
     if hinted is not None and hinted.end() == len(text.split("\n", 1)[0]) + 1:
@@ -67,6 +70,26 @@ def read_text(text: str, what: str, spelling: Spelling, *, header: bool = True) 
         _tell_of_quoted_rows(rows, separator, what)
         _tell_of_short_rows(rows, what, is_open=not lines.endswith(("\n", "\r")))
         return named_rows(rows, what, spelling._replace(plain=separator in ",\t"), header=header)
+
+
+def _without_zeros(text: str, what: str) -> str:
+    """The text without the NUL characters that a power cut leaves in a log; prints where they were."""
+    if (at := text.find("\0")) >= 0:
+        line = text.count("\n", 0, at) + 1
+        print(
+            f"{what}, line {line}: NUL characters, as a power cut leaves them, are left out: rows may be missing there"
+        )
+    return text.replace("\0", "")
+
+
+def _without_comments(text: str, what: str) -> str:
+    """The text with empty lines for those at its top that begin with `# `, if names of columns follow them."""
+    comments = _COMMENTS.match(text)
+    if comments is None or not comments[1] or _has_values(re.split(r"[,;\t| ]+", comments[1].strip())):
+        return text
+    count = text.count("\n", 0, comments.start(1))
+    print(f"{what}: the lines with `#` above line {count + 1} are taken for comments, and left out")
+    return "\n" * count + text[comments.start(1) :]
 
 
 def _rows(text: str, separator: str, what: str, skipped: int = 0) -> Iterator[Row]:
@@ -122,6 +145,8 @@ def _aligned(text: str, what: str) -> str:
         below = [cell for row in rows[1:] for cell in row]
         if len({*map(len, rows)}) == 1 and len(rows[0]) > 1 and (gap is _GAP or all(map(_NUMBER.fullmatch, below))):
             return "\n".join(gap.sub("\t", line) for line in lines)
+    if (split := _split_at_common_gaps(text.split("\n"))) is not None:
+        return split
     widths = {number: len(_GAP.split(line)) for number, line in enumerate(lines, 1) if line}
     for width, count in Counter(widths.values()).most_common(1):
         if width > 1 and 2 * count > len(widths):
@@ -130,6 +155,19 @@ def _aligned(text: str, what: str) -> str:
                 f"{what}, line {odd}: {widths[odd]} values where others have {width}, so each line counts as one text"
             )
     return text
+
+
+def _split_at_common_gaps(lines: Sequence[str]) -> str | None:
+    """The lines with tabs where all of them have a blank between two names of the first; None if they have none."""
+    filled = [line.rstrip() for line in lines if line.strip()]
+    gaps = [gap for gap in _GAP.finditer(filled[0]) if gap.start()] if len(filled) > 2 else []
+    cuts = [
+        next((at for at in range(*gap.span()) if not any(line[at : at + 1].strip() for line in filled)), None)
+        for gap in gaps
+    ]
+    if not cuts or None in cuts:
+        return None
+    return "\n".join("\t".join(line[start:end] for start, end in pairwise([0, *cuts, None])) for line in lines)
 
 
 def _separator(text: str, decimal: str, *, header: bool) -> str:
@@ -187,11 +225,12 @@ def named_rows(rows: Sequence[Row], what: str, spelling: Spelling, *, header: bo
             "if it names the only column, put its texts in quotation marks"
         )
     if header and body:
-        _tell_of_odd_rows(filled[first], body[-1], what, has_title=first > 0)
+        _tell_of_odd_rows(filled[first], body, what, has_title=first > 0)
     wide = next((row for row in body if len(row.cells) > len(names)), None)
     if wide is not None:
         raise ValueError(
-            f"{what}, line {wide.line}: {len(wide.cells)} values for {len(names)} columns: is a quotation mark missing?"
+            f"{what}, line {wide.line}: {len(wide.cells)} values for {len(names)} columns: "
+            "is a quotation mark missing, as around a number with a comma?"
         )
     lines = [line for line, _ in body]
     padded = [cells + [None] * (len(names) - len(cells)) for _, cells in body]
@@ -199,9 +238,12 @@ def named_rows(rows: Sequence[Row], what: str, spelling: Spelling, *, header: bo
     return [dict(zip(names, row, strict=True)) for row in zip(*read_columns(read, spelling), strict=True)]
 
 
-def _tell_of_odd_rows(names: Row, last: Row, what: str, *, has_title: bool) -> None:
+def _tell_of_odd_rows(names: Row, body: Sequence[Row], what: str, *, has_title: bool) -> None:
     """Prints that the names look like values, or the last values like totals."""
-    if (has_title or _has_values(names.cells[:1])) and _has_values(names.cells[1:]):
+    first, last = names.cells[0], body[-1]
+    is_doubtful = has_title or _has_values([first]) or any(_FRACTION.fullmatch(str(cell)) for cell in names.cells)
+    is_doubtful = is_doubtful or any(row.cells[0] == first for row in body[:_EXAMINED_ROWS] if first is not None)
+    if is_doubtful and _has_values(names.cells[1:]):
         print(f"{what}, line {names.line}: these values are taken for names of columns: `header: false` keeps them")
     label = next(cell for cell in last.cells if cell is not None)
     if isinstance(label, str) and _TOTAL.fullmatch(label):

@@ -7,6 +7,7 @@ import datetime
 import decimal
 import io
 import json
+import math
 import re
 from collections import Counter
 from collections.abc import Sequence
@@ -37,6 +38,20 @@ def named_alike(rows: list[Any], wanted: Sequence[str] = ()) -> list[Any]:
     apart = {bare for header in headers for bare, count in Counter(map(bare_name, header)).items() if count > 1}
     renamed = {name: new for name, new in renamed.items() if bare_name(name) not in apart}
     return [row and {renamed.get(name, name): value for name, value in row.items()} for row in rows]
+
+
+def without_nan(rows: list[Any]) -> list[Any]:
+    """The rows with NULL for NaN, as `Table.Read` gives it: JSON and spreadsheets have no such number."""
+    return [
+        {name: None if _is_nan(value) else value for name, value in row.items()}
+        if row and any(map(_is_nan, row.values()))
+        else row
+        for row in rows
+    ]
+
+
+def _is_nan(value: object) -> bool:
+    return type(value) is float and math.isnan(value)
 
 
 def cells_of(names: Sequence[str], rows: Sequence[dict[str, Any] | None]) -> list[list[Any]]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import filecmp
 from pathlib import Path
 
 from meshwit.blob import Blob
@@ -13,14 +14,18 @@ from meshwit.written_files import set_aside
 def spare_original(file: Path, path: str, video: Blob) -> None:
     """Give a film from a camera another name if it was taken at another time than the one that is to replace it.
 
-    Raises OSError if it cannot be renamed.
+    Prints that the film's own original is replaced. Raises OSError if it cannot be renamed.
     """
     if not file.is_file():
         return
     try:
         with opened_film(file) as (there, _), opened_film(video) as (new, _):
-            is_other = started_at(there) not in (None, started_at(new)) and not is_made_here(there)
+            if started_at(there) is None or is_made_here(there):
+                return
+            is_other = started_at(there) != started_at(new)
     except (ValueError, OSError):
         return
     if is_other:
         print(f'"{path}" was another film, as a camera wrote it: it is kept as "{set_aside(file).name}"')
+    elif not filecmp.cmp(file, video.path, shallow=False):
+        print(f'"{path}" was the original from the camera, and is replaced by a film that was made of it')

@@ -16,7 +16,7 @@ from typing import Any
 
 import bpy
 
-from .engines import unusable
+from .engines import name_here, unusable
 from .opened import opened, plain
 
 
@@ -86,7 +86,7 @@ def _prepare(
     threads: int,
 ) -> None:
     render = scene.render
-    render.engine = engine
+    render.engine = name_here(engine)
     render.resolution_x, render.resolution_y, render.resolution_percentage = width, height, 100
     set_threads(render, threads)
     render.use_persistent_data = True
