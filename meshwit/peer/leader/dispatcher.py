@@ -152,7 +152,7 @@ class Dispatcher:
         for peer in sorted(step.opened):
             self._effects.append(SendToWorker(peer, CloseStep(step.number, cancel)))
         seen = step.scheduler.seen()
-        self._effects.append(StepOver(step.number, step.activity, seen, step.items, step.lengths()))
+        self._effects.append(StepOver(step.number, step.activity, seen, step.items, step.lengths(), step.idle))
 
     def pause(self, paused: bool, now: float) -> None:
         """Stop starting tasks, or start them again."""

@@ -51,6 +51,7 @@ class StepOver(msgspec.Struct, frozen=True):
     Attributes:
         seen: the observed speed of each peer.
         lengths: durations of its items relative to each other; empty if they were not noted.
+        idle: peers that could have run items of a Grid step, and got none.
     """
 
     step: int
@@ -58,6 +59,7 @@ class StepOver(msgspec.Struct, frozen=True):
     seen: dict[PeerId, ObservedPace]
     items: list[Any] = []
     lengths: list[float] = []
+    idle: list[PeerId] = []
 
 
 class AdvanceScript(msgspec.Struct, frozen=True):

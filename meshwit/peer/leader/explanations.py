@@ -41,6 +41,7 @@ def explain(leader: JobLeader | StreamLeader, item: int | None) -> list[str]:
             continue
         for peer, count in sorted(step.done_by.items(), key=lambda each: -each[1]):
             lines.append(f"  {names.get(peer, peer)}: {count} item{'s' if count != 1 else ''}")
+        lines += [f"  {names.get(peer, peer)}: none, others were expected to finish each sooner" for peer in step.idle]
         lines += [f"  without {name}: {reason}" for name, reason in step.left_out.items()]
     return lines or ["it has taken no Grid step"]
 

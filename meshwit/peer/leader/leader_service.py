@@ -293,12 +293,13 @@ class LeaderService:
                 case SendToWorker(peer=peer, message=message):
                     if not self._held.holds(message.step, effect):
                         self._messenger.send(peer, message)
-                case StepOver(step=step, activity=activity, seen=seen, items=items, lengths=lengths):
+                case StepOver(step=step, activity=activity, seen=seen, items=items, lengths=lengths, idle=idle):
                     self._steps.pop(step, None)
                     self._forget(step)
                     if isinstance(job.leader, JobLeader) and job.leader.journal.dropped:
                         self._long_work.free(job.leader.journal.dropped)
                     self.speeds.learn(activity, seen)
+                    self.speeds.doubt(activity, idle)
                     if lengths and (prints := fingerprints(self._codec, items)) is not None:
                         self.lengths.learn(activity, prints, lengths)
                 case AdvanceScript():

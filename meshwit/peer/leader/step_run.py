@@ -153,6 +153,11 @@ class StepRun:
         alone = self.settings.one_at_a_time or self.settings.exclusive or self.settings.cores >= ALL_CORES
         return min(granted, 1) if alone else granted
 
+    @property
+    def idle(self) -> list[PeerId]:
+        """The peers that could have run items of a Grid step, and got none."""
+        return [] if self.single or not self.done_by else [peer for peer in self.workers if peer not in self.given_to]
+
     def settled(self, number: int) -> bool:
         """True if an item has its outcome."""
         return number < len(self._settled) and bool(self._settled[number])

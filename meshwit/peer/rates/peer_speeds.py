@@ -27,6 +27,8 @@ SCORE_ERROR: Final = 0.5
 NOTHING_ERROR: Final = 1.0
 DRIFT: Final = 0.05
 """Standard deviation of the change of a device between two steps in which it is observed."""
+IDLE_GROWTH, IDLE_VARIANCE = 2.0, 0.04
+"""Factor and addition to the variance of an observation for each step without an item: the fifth ends it."""
 ANY_FUNCTION: Final = "Python."
 """Begins the names of activities that call any function. One peer may have run quick ones and another slow ones."""
 
@@ -96,6 +98,17 @@ class PeerSpeeds:
         while len(self._seen) > SEEN_MAX:
             del self._seen[next(iter(self._seen))]
             self._beliefs.clear()
+
+    def doubt(self, activity: str, idle: Iterable[PeerId]) -> None:
+        """Trust the observations of peers less that got no item of a step: they have no chance to correct them. After
+        some such steps only benchmark or score count, and the peer gets a trial."""
+        for key in (f"{peer} {activity}" for peer in idle):
+            if (seen := self._seen.get(key)) is not None:
+                variance = IDLE_GROWTH / seen.precision + IDLE_VARIANCE
+                self._seen[key] = ObservedPace(seen.per_s, 1 / variance)
+                if variance > NOTHING_ERROR**2:
+                    del self._seen[key]
+                self._beliefs.pop(activity, None)
 
     def _unit(self, activity: str, found: Mapping[PeerId, ObservedPace]) -> float | None:
         """The factor that converts rates of a step to the units of earlier observations; None if it is unknown."""

@@ -8,8 +8,10 @@ from test_job_leader import kinds
 
 from meshwit import events
 from meshwit.ids import PeerId
+from meshwit.peer.leader.explanations import explain
 from meshwit.peer.leader.retries import LOSSES_MAX
 from meshwit.peer.protocol.software import ControllerVersion
+from meshwit.peer.sched.rate_model import RatePrior
 
 TWO = {"here": 1, "den": 1}
 DOUBLES = [0, 2, 4, 6, 8, 10, 12, 14]
@@ -349,3 +351,11 @@ def test_a_restart_over_a_journal_computes_what_is_missing_on_all_peers():
     again = LedJob(grid(8), workers={"here": 1, "den": 1, "attic": 1}, journal=job.leader.journal)
     assert sorted(number for name in ("here", "den", "attic") for number in again.holds(name)) == missing
     assert again.works().variables == {"ys": DOUBLES}
+
+
+def test_a_peer_that_got_nothing_is_named_and_doubted():
+    slow = peer("slow", speed_at=lambda _: RatePrior(0.001, 0.05))
+    job = LedJob(grid(3, strategy="Adaptive"), workers=[peer("here", speed_at=lambda _: RatePrior(1.0, 0.05)), slow])
+    job.works()
+    assert job.over_steps[-1].idle == ["slow"]
+    assert "  slow: none, others were expected to finish each sooner" in explain(job.leader, None)

@@ -187,3 +187,17 @@ def test_calls_of_any_function_teach_nothing():
         speeds.learn(activity, seen)
     assert speeds.prior(PeerId("a"), "Python.CallPickled") == speeds.prior(PeerId("b"), "Python.CallPickled")
     assert speeds.prior(PeerId("a"), "Render.Frame").per_s > 50 * speeds.prior(PeerId("b"), "Render.Frame").per_s
+
+
+def test_a_device_that_was_slow_and_gets_nothing_is_believed_slow_for_some_steps_only():
+    speeds = PeerSpeeds()
+    for each in (A, B):
+        speeds.report(each, score=100.0)
+    for _ in range(3):
+        learn(speeds, 400.0, a=20.0, b=1.0)
+    ratios = []
+    for _ in range(5):
+        learn(speeds, 400.0, a=20.0)
+        speeds.doubt(WORK, [B])
+        ratios.append(ratio(speeds, A, B))
+    assert ratios == sorted(ratios, reverse=True) and ratios[0] > 8 and ratios[-1] == pytest.approx(1)
