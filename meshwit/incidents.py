@@ -19,6 +19,8 @@ SHOWN_MAX: Final = 5
 """Skipped items that are shown one by one; `--json` names all up to `KEPT_MAX`."""
 KEPT_MAX: Final = 10_000
 NOTES_MAX: Final = 1000
+RETRIED_MAX: Final = 1000
+LEFT_OUT_MAX: Final = 10
 NOTE_CHARS_MAX: Final = 4000
 _OTHER_VERSION: Final = ", the job wants "
 """In the reasons of `peer.protocol.software`."""
@@ -31,6 +33,7 @@ class JobIncidents:
         skipped: failures of items that have no result.
         skipped_count: number of them, those beyond `KEPT_MAX` included.
         retried: number of failures after which an item was tried again, by peer, with the latest error.
+        retried_items: the first of these failures, by peer.
         rewritten: how often the script wrote the same file, by path; `rewritten_count` is the number of all.
         earlier_runs: ids of interrupted jobs with the same script and parameters that had not ended.
         warnings: what the values of the run showed, by place in the script.
@@ -43,6 +46,7 @@ class JobIncidents:
         self.skipped_count = 0
         self._epoch = 0
         self.retried: dict[str, tuple[int, str]] = {}
+        self.retried_items: dict[str, list[Failure]] = {}
         self.left_out: dict[tuple[str, str], str] = {}
         self.rewritten: dict[str, int] = {}
         self.rewritten_count = 0
@@ -60,6 +64,8 @@ class JobIncidents:
             case events.ItemFailed(failure=failure, retried=True):
                 count, _ = self.retried.get(failure.peer, (0, ""))
                 self.retried[failure.peer] = count + 1, failure.message
+                if count < RETRIED_MAX:
+                    self.retried_items.setdefault(failure.peer, []).append(failure)
             case events.ItemFailed(repeated=True) if event.epoch > self._epoch > 0:
                 pass  # known from the leader before
             case events.ItemFailed(failure=failure):
@@ -81,7 +87,7 @@ class JobIncidents:
 
     def missing(self, error: Failure | None, more: str = ": --json names them") -> Iterator[str]:
         """For people, what the results lack, but for the `error` that ended the job; `more` follows a cut list."""
-        skipped = [each for each in self.skipped if error is None or each.item != error.item]
+        skipped = [each for each in self.skipped if error is None or not _is_same_item(each, error)]
         count = self.skipped_count - len(self.skipped) + len(skipped)
         if count:
             yield f"{count_text(count, 'item')} failed and {'was' if count == 1 else 'were'} skipped:"
@@ -104,6 +110,8 @@ class JobIncidents:
         for peer, (count, message) in self.retried.items():
             where = f" on {one_line(peer, 60)}" if peer else ""
             yield f"tried again after {count_text(count, 'failure')}{where}: {one_line(message, 200)}"
+            if items := [_named(each) for each in self.retried_items[peer][:SHOWN_MAX] if each.item is not None]:
+                yield f"  {', '.join(dict.fromkeys(items))}{', …' if count > SHOWN_MAX else ''}"
         for event in self.warnings.values():
             yield f"line {event.line}: {one_line(event.message, 300)}: {one_line(event.help, 300)}"
         if self.rewritten:
@@ -115,9 +123,11 @@ class JobIncidents:
             if self.rewritten_count > SHOWN_MAX:
                 yield f"  and {self.rewritten_count - SHOWN_MAX:,} more"
         yield from map(earlier_run_text, self.earlier_runs)
-        for (name, activity), reason in self.left_out.items():
-            if "fails items" in reason or _OTHER_VERSION in reason:
-                yield f"{one_line(name, 60)} was left out of {one_line(activity, 60)}: it {one_line(reason, 300)}"
+        unwanted = {(name, reason): activity for (name, activity), reason in self.left_out.items() if _is_own(reason)}
+        for (name, reason), activity in islice(unwanted.items(), LEFT_OUT_MAX):
+            yield f"{one_line(name, 60)} was left out of {one_line(activity, 60)}: it {one_line(reason, 300)}"
+        if len(unwanted) > LEFT_OUT_MAX:
+            yield f"and {len(unwanted) - LEFT_OUT_MAX:,} more: --json names them"
         if any(_OTHER_VERSION in reason for reason in self.left_out.values()):
             yield "to use all of your devices, put one version on them: meshwit install PACKAGE"
 
@@ -135,7 +145,13 @@ class JobIncidents:
                 for each in self.skipped
             ],
             "retried": [
-                {"peer": peer, "failures": count, "message": message} for peer, (count, message) in self.retried.items()
+                {
+                    "peer": peer,
+                    "failures": count,
+                    "message": message,
+                    "items": [{"item": each.item, "item_text": each.item_text} for each in self.retried_items[peer]],
+                }
+                for peer, (count, message) in self.retried.items()
             ],
             "notes": [
                 {"activity": each.activity, "item": each.item, "peer": each.peer, "text": each.text}
@@ -157,7 +173,18 @@ def earlier_run_text(job: str) -> str:
     return f"an interrupted run of this script may go on and write the same files; to end it: meshwit cancel {job}"
 
 
+def _is_same_item(one: Failure, other: Failure) -> bool:
+    return (one.item, one.item_text, one.activity) == (other.item, other.item_text, other.activity)
+
+
+def _is_own(reason: str) -> bool:
+    """True if the reason to leave a peer out lies with it, not with the step."""
+    return not reason.startswith("the step ")
+
+
+def _named(failure: Failure) -> str:
+    return f"item {failure.item}" + (f" ({one_line(failure.item_text, 60)})" if failure.item_text else "")
+
+
 def _item(failure: Failure) -> str:
-    text = f" ({one_line(failure.item_text, 60)})" if failure.item_text else ""
-    where = f" on {one_line(failure.peer, 60)}" if failure.peer else ""
-    return f"item {failure.item}{text}{where}"
+    return _named(failure) + (f" on {one_line(failure.peer, 60)}" if failure.peer else "")

@@ -82,7 +82,9 @@ def test_failures_that_were_tried_again_are_summed_up_by_device():
     noted = incidents(failed(1, retried=True), failed(2, retried=True), failed(3, "attic", retried=True))
     assert list(noted.lines()) == [
         "tried again after 2 failures on den: no licence",
+        "  item 1 (1.png), item 2 (2.png)",
         "tried again after 1 failure on attic: no licence",
+        "  item 3 (3.png)",
     ]
 
 
@@ -163,3 +165,20 @@ def test_files_that_two_loops_write_are_named(cli, script, loop):
     one = f'{loop}(x in NUMBERS) => Files.WriteText(x + ".txt", "");'
     text = f"Job:Main() {{ {one.replace('NUMBERS', '[1, 2]')} {one.replace('NUMBERS', '[2, 3]')} }}"
     assert json.loads(cli("run", script(text), "--here", "--root", ".", "--json").stdout)["rewritten"] == {"2.txt": 2}
+
+
+def test_a_skipped_item_is_named_beside_the_item_of_its_number_that_ended_another_step():
+    ending = Failure("no such file", activity="Files.Hash", item=1, item_text="lost.txt")
+    assert "  item 1 (1.png) on den: no licence" in incidents(failed(1)).missing(ending)
+
+
+def test_retried_items_and_devices_that_lack_something_are_named():
+    away = {"attic": "has no controller Lab", "mac": "the step uses at most 1 peers"}
+    noted = incidents(failed(3, retried=True), failed(7, retried=True), events.PeersLeftOut("Lab.Do", away, at=0.0))
+    assert list(noted.lines())[1:] == [
+        "  item 3 (3.png), item 7 (7.png)",
+        "attic was left out of Lab.Do: it has no controller Lab",
+    ]
+    [retried] = noted.json()["retried"]
+    assert (retried["peer"], [each["item_text"] for each in retried["items"]]) == ("den", ["3.png", "7.png"])
+    assert {each["peer"]: each["reason"] for each in noted.json()["left_out"]} == away
