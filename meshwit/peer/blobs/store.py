@@ -21,12 +21,14 @@ import time
 import weakref
 from collections import Counter
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO
 
 from meshwit.blob import Blob, size_text
 from meshwit.codec import WireType
 from meshwit.lazy import lazy_module
+from meshwit.peer.blobs.second_names import SecondNames
 
 if TYPE_CHECKING:
     import platformdirs
@@ -58,6 +60,7 @@ class BlobStore:
     def __init__(self, folder: Path, bytes_max: int | None = None, promised: Path | None = None) -> None:
         self.folder = folder
         self.promised = promised
+        self._copies = SecondNames()
         self.bytes_max = bytes_max
         self._pins: Counter[str] = Counter()
         self._pins_lock = threading.Lock()
@@ -145,17 +148,17 @@ class BlobStore:
         with self._pins_lock:
             pinned = list(self._pins)
         for hash in pinned:
-            self._secure(hash)
+            self._secure(hash, may_wait=True)
 
-    def _secure(self, hash: str) -> None:
+    def _secure(self, hash: str, *, may_wait: bool = False) -> None:
         if self.promised is None:
             return
         place, second = self._place(hash), self.place_in(self.promised, hash)
         for source, name in ((place, second), (second, place)):
-            with contextlib.suppress(OSError):  # the other name exists, there is no file yet, or no links are possible
+            with contextlib.suppress(OSError):  # the other name exists, there is no file yet, or no room
                 if source.exists() and not name.exists():
                     name.parent.mkdir(parents=True, exist_ok=True)
-                    os.link(source, name)
+                    self._copies.second_name(source, name, partial(self._pinned, name), may_wait=may_wait)
 
     def hold(self) -> None:
         """Evict nothing until `let_go`, because needed blobs are not pinned yet."""

@@ -2,7 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import shutil
+import tempfile
+import time
+from pathlib import Path
+
+import pytest
 
 from meshwit.peer.blobs.store import BlobStore
 
@@ -46,3 +52,15 @@ def test_a_file_that_is_fetched_after_it_was_pinned_is_safe_when_the_fetch_ends(
     shutil.rmtree(tmp_path / "cache")
     store.secure()
     assert store.path(blob).read_bytes() == b"a result"
+
+
+@pytest.mark.skipif(not os.path.ismount("/dev/shm"), reason="needs a second file system")
+def test_a_cache_on_another_disk_is_copied(tmp_path):
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as other:
+        store = BlobStore(Path(other) / "cache", promised=tmp_path / "results")
+        blob = store.put(b"a result")
+        store.pin(blob.hash)
+        until = time.monotonic() + 30
+        while not store.place_in(tmp_path / "results", blob.hash).exists() and time.monotonic() < until:
+            time.sleep(0.01)
+        assert store.place_in(tmp_path / "results", blob.hash).read_bytes() == b"a result"
