@@ -115,6 +115,9 @@ class FakeJobs:
         self.attached.append(found)
         return found
 
+    def surround(self, job: str, surroundings: object) -> None:
+        pass
+
     async def resume(self, job: str, again: bool | None, items: Collection[int] | None = None) -> str:
         self._check(job)
         self.resumed.append((job, again))

@@ -54,6 +54,7 @@ from meshwit.peer.sched.rate_model import ObservedPace
 from meshwit.peer.typed_scripts import checked, submission
 from meshwit.peer.wire.frames import Channel
 from meshwit.peer.wire.links import Link, Links
+from meshwit.surroundings import Surroundings
 
 EXPERIENCE_FILE: Final = "seen_of_jobs.msgpack"
 _FILE_BYTES_MAX: Final = 16 * 1024 * 1024
@@ -147,6 +148,8 @@ class JobRequests:
             roots=asked.roots, time_limit_s=asked.time_limit_s, memory_max_bytes=asked.memory_max_bytes,
             safety=Safety(asked.keep_s, asked.standbys),
         )  # fmt: skip
+        if asked.surroundings is not None:  # its first step reaches the worker in a later turn of the loop
+            self.surround(job.id, asked.surroundings)
         followed = self._remote_jobs.follow(job.id, on_event, job)
         followed.outline = outline_of(program, name) if asked.unchecked else None
         return followed
@@ -255,6 +258,10 @@ class JobRequests:
             return await self.known_jobs.stored_outcome(job)
         except PeerError:
             return None
+
+    def surround(self, job: str, surroundings: Surroundings) -> None:
+        """See `JobsApi.surround`."""
+        self.engine.services.worker_service.programs.surround(job, surroundings)
 
     async def resume(self, job: str, again: bool | None, items: Collection[int] | None = None) -> str:
         """Lead a job on that no peer leads. Raises PeerError."""

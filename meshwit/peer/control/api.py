@@ -27,6 +27,7 @@ from meshwit.peer.control.views import (
     Sign,
 )
 from meshwit.peer.protocol.job_script import JobScript
+from meshwit.surroundings import Surroundings
 
 if TYPE_CHECKING:  # every command imports this module, and few need the modules of jobs
     from meshwit.codec import Codec
@@ -167,7 +168,7 @@ class Submission(msgspec.Struct, frozen=True, kw_only=True):
         memory_max_bytes: limit for one worker process.
         keep_s: seconds for which the outcome is kept after the end.
         standbys: number of standbys, which can take the job over.
-        unchecked: see `job_messages.Submit`.
+        unchecked: see `job_messages.Submit`, as for `surroundings`.
     """
 
     text: str
@@ -180,6 +181,7 @@ class Submission(msgspec.Struct, frozen=True, kw_only=True):
     keep_s: float = 86400.0
     standbys: int = 2
     unchecked: bool = False
+    surroundings: Surroundings | None = None
 
 
 class JobRun(Protocol):
@@ -315,6 +317,9 @@ class JobsApi(Protocol):
                 `StepStarted` for each unfinished Grid step.
             after: the number of an event: then those after it come first, as far as the leader has kept them.
         """
+
+    def surround(self, job: str, surroundings: Surroundings) -> None:
+        """Give further steps of a job that this peer leads the surroundings of a command."""
 
     async def resume(self, job: str, again: bool | None, items: Collection[int] | None = None) -> str:
         """Continue an interrupted or held job from this peer, or compute again what failed in one that has ended;

@@ -31,6 +31,7 @@ from meshwit.peer.control.api import (
 from meshwit.peer.control.event_reader import MESH_EVENTS, EventReader
 from meshwit.peer.control.runtime_file import RuntimeFile
 from meshwit.peer.control.views import May, SharedLink, ShareView
+from meshwit.surroundings import own_surroundings
 
 if TYPE_CHECKING:
     from http import client as http_client
@@ -151,7 +152,8 @@ class ControlClient:
     def resume_job(self, job: str, again: bool | None = None) -> str:
         """Continue a job and return its id. For an interrupted or held job, `again` decides whether items that may have
         run run again."""
-        return self._post(f"jobs/{quote(job, safe='')}/resume", {"again": again}, str, LONG_TIMEOUT_S)
+        asked = {"again": again, "surroundings": msgspec.structs.asdict(own_surroundings())}
+        return self._post(f"jobs/{quote(job, safe='')}/resume", asked, str, LONG_TIMEOUT_S)
 
     def cancel_job(self, job: str) -> None:
         """Cancel a job, by its id."""

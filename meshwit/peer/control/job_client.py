@@ -47,6 +47,7 @@ from meshwit.peer.control.job_messages import (
     outcome_of,
 )
 from meshwit.peer.control.web_socket import OPEN_TIMEOUT_S, ClosedError, NotOpenedError, WebSocket
+from meshwit.surroundings import own_surroundings
 
 A = TypeVar("A", bound=Asked)
 OnEvent = Callable[[JobEvent], None]
@@ -304,6 +305,8 @@ def asked_of(
     """
     header, buffers = codec.encode(list(arguments))
     crossing = [bytes(each) for each in buffers]
+    if kind is Submit:
+        fields["surroundings"] = own_surroundings()
     return kind(arguments=header, buffers=crossing, roots=[str(root.absolute()) for root in roots], **fields)
 
 

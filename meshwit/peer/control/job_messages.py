@@ -24,6 +24,7 @@ from meshwit.peer.control.job_outline import JobOutline
 from meshwit.peer.protocol.calling_program import CallingProgram
 from meshwit.peer.protocol.event_encoding import decode_event, encode_printable
 from meshwit.peer.protocol.job_script import JobScript
+from meshwit.surroundings import Surroundings
 
 MESSAGE_BYTES_MAX: Final = 256 * 1024 * 1024
 PIECE_BYTES: Final = 4 * 1024 * 1024
@@ -71,6 +72,7 @@ class Submit(Asked, frozen=True, kw_only=True, tag="submit"):
         unchecked: the client has not checked the script. `Accepted` then has its outline; an empty `job` is the first
             one, and without `arguments` the parameters have their defaults.
         on_end: what the peer does at the end, see `job_ends`.
+        surroundings: of the command, for the job's activities on this device.
     """
 
     keep_s: float = 86400.0
@@ -78,6 +80,7 @@ class Submit(Asked, frozen=True, kw_only=True, tag="submit"):
     only: list[str] | None = None
     unchecked: bool = False
     on_end: str = ""
+    surroundings: Surroundings | None = None
 
 
 class Attach(msgspec.Struct, frozen=True, kw_only=True, tag="attach"):

@@ -210,7 +210,9 @@ class JobSocket:
             return submission
         keep_s = min(max(0.0, asked.keep_s), KEEP_MAX_S)
         standbys = min(max(0, asked.standbys), STANDBYS_MAX)
-        return msgspec.structs.replace(submission, keep_s=keep_s, standbys=standbys, unchecked=asked.unchecked)
+        return msgspec.structs.replace(
+            submission, keep_s=keep_s, standbys=standbys, unchecked=asked.unchecked, surroundings=asked.surroundings
+        )
 
     @contextlib.asynccontextmanager
     async def _followed(self, job: JobRun, outbox: JobOutbox, receive: Receive) -> AsyncIterator[asyncio.Task[None]]:

@@ -37,6 +37,7 @@ from meshwit.peer.control.page_routes import file_route, page_routes
 from meshwit.peer.control.shared_page import SharedPage
 from meshwit.peer.control.typed_jobs import TypedJob, TypedScript, check_script, plan_job, start_job
 from meshwit.peer.protocol.timeline import TimelineWindow
+from meshwit.surroundings import Surroundings
 
 _log = logging.getLogger(__name__)
 A = TypeVar("A", bound=msgspec.Struct)
@@ -81,6 +82,7 @@ class _Explain(msgspec.Struct):
 class _Resume(msgspec.Struct):
     again: bool | None = None
     items: set[int] | None = None
+    surroundings: Surroundings | None = None
 
 
 class _OnEnd(msgspec.Struct):
@@ -240,6 +242,8 @@ class ControlServer:
             ends = self.ends = JobEnds(jobs, self.folder)
 
             async def resume(job: str, asked: _Resume) -> str:
+                if asked.surroundings is not None:
+                    jobs.surround(job, asked.surroundings)
                 resumed = await resume_job(jobs, job, asked.again, asked.items)
                 ends.resumed(resumed)
                 return resumed

@@ -35,6 +35,7 @@ from meshwit.plugins.controller import Controller
 from meshwit.plugins.package_versions import difference, loaded_packages
 from meshwit.plugins.packages import ControllerPackage, change_among, compatible, package_of
 from meshwit.plugins.registry import Registry, load_controller
+from meshwit.surroundings import Surroundings, own_umask
 
 
 class Workshop(Codec):
@@ -62,10 +63,15 @@ class Workshop(Codec):
         self._code = LoadedCode()
         self._settings = ProgramSettings()
         self._variables = dict(os.environ)
+        self._umask = own_umask()
+        self._surroundings = Surroundings()
         self.foreign_files: ForeignFiles | None = None
 
     def take_place_of(self, calling: Mapping[str, Any]) -> None:
         """Take the place of the one program that this process works for: see `protocol.calling_program`."""
+        if self._surroundings.umask is not None:
+            os.umask(self._umask)
+        self._surroundings = Surroundings()
         self._calling = {}  # after a failure it has a part of one state, and a part of another
         self._become(calling)
         self._calling = calling
@@ -115,7 +121,23 @@ class Workshop(Codec):
         if not calling["folder"]:
             own = {name: text for name, text in self._variables.items() if _is_place(text, wanted.get(name))}
             wanted = {**wanted, **own}
-        wanted = {**THREADS.variables, **wanted}
+        self._set_variables(wanted)
+
+    def surrounded(self, given: Surroundings, function: Callable[[Any], Any]) -> Callable[[Any], Any]:
+        """The function, which finds these surroundings, also between calls of other jobs."""
+
+        def call(item: Any) -> Any:
+            if self._surroundings is not given:
+                if self._surroundings != given:
+                    self._set_variables(given.over(self._variables))
+                    os.umask(self._umask if given.umask is None else given.umask & 0o777)
+                self._surroundings = given
+            return function(item)
+
+        return call
+
+    def _set_variables(self, variables: Mapping[str, str]) -> None:
+        wanted = {**THREADS.variables, **variables}
         if wanted != dict(os.environ):
             os.environ.clear()
             os.environ.update(wanted)
@@ -263,7 +285,8 @@ def load(program: Mapping[str, Any]) -> Callable[[Any], Any]:
     Args:
         program: `controllers` to load, the packed `task`, the `captured` values; optionally `roots`, folders that
             replace those of the process for this step, with `functions`, `pickles` and `own` as for a `Context`;
-            `calling`, the fields of the `CallingProgram` that this process works for; `cores` of each task.
+            `calling`, the fields of the `CallingProgram` that this process works for; `cores` of each task;
+            `surroundings`, the fields of those of the command that started a script.
     """
     assert _workshop is not None
     calling = program.get("calling")
@@ -287,4 +310,6 @@ def load(program: Mapping[str, Any]) -> Callable[[Any], Any]:
     if _workshop.foreign_files is not None and calling is not None:
         function = _with_equal_packages(_workshop.foreign_files.checked(function), calling["packages"], _workshop)
     function = THREADS.limited(function, program.get("cores", 0))
-    return function if calling is None else _workshop.in_place_of(calling, function)
+    if calling is None:
+        return _workshop.surrounded(Surroundings(**program.get("surroundings", {})), function)
+    return _workshop.in_place_of(calling, function)

@@ -7,7 +7,7 @@ controllers provide them. Activities that touch the files of a device run for it
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
@@ -15,6 +15,10 @@ from meshwit.codec import Buffer, Codec
 from meshwit.peer.protocol.software import unlike
 from meshwit.peer.protocol.tasks import OpenStep
 from meshwit.plugins.registry import Registry
+from meshwit.surroundings import Surroundings
+
+SURROUNDED_MAX: Final = 1000
+"""Jobs whose surroundings are remembered; those that opened a step last stay."""
 
 
 class StepRefusedError(Exception):
@@ -64,6 +68,14 @@ class TaskPrograms:
         self._pickles = pickles
         self._bytes_of = bytes_of
         self._package_change = package_change
+        self._surroundings: dict[str, Surroundings] = {}
+
+    def surround(self, job: str, surroundings: Surroundings) -> None:
+        """Give further steps of a job that this peer leads the surroundings of a command."""
+        self._surroundings.pop(job, None)
+        self._surroundings[job] = surroundings
+        if len(self._surroundings) > SURROUNDED_MAX:
+            del self._surroundings[next(iter(self._surroundings))]
 
     def make(self, opened: OpenStep, buffers: Sequence[Buffer], *, own: bool, same_person: bool = False) -> TaskProgram:
         """Make the program of a step.
@@ -95,6 +107,9 @@ class TaskPrograms:
             calling = calling if fields["pickles"] else calling.by_name_only()
             fields["calling"] = msgspec.structs.asdict(calling if own else calling.elsewhere(same_person=same_person))
             return TaskProgram(fields, activity, calling.tenant, calling.tasks_max)
+        if own and opened.job in self._surroundings:
+            self.surround(opened.job, surroundings := self._surroundings[opened.job])
+            fields["surroundings"] = msgspec.structs.asdict(surroundings)
         return TaskProgram(fields, activity)
 
     def _rights(self, opened: OpenStep, *, own: bool, same_person: bool) -> dict[str, Any]:

@@ -113,7 +113,7 @@ class WorkerService:
         self._me = me
         self._is_own = is_own
         self._pool = pool
-        self._programs = TaskPrograms(codec, registry, software, functions, pickles, bytes_of, package_change)
+        self.programs = TaskPrograms(codec, registry, software, functions, pickles, bytes_of, package_change)
         self._early = EarlyOutputs(partial(pool.lanes, str), pool.printed_by)
         self._fetch = fetch
         self._send = send
@@ -276,7 +276,7 @@ class WorkerService:
             own = effect.leader == self._me
             if reason := self.host.slot_grants.why_never(opened):
                 raise StepRefusedError(reason)
-            program = self._programs.make(opened, effect.buffers, own=own, same_person=self._is_own(effect.leader))
+            program = self.programs.make(opened, effect.buffers, own=own, same_person=self._is_own(effect.leader))
             self._activities[effect.number] = program.activity
             self._pool.prepare(
                 effect.number,

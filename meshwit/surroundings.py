@@ -1,0 +1,55 @@
+"""The surroundings of a command that its job finds on this device, as it would in processes of the command's own."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+_OF_THE_PEER: Final = ("MESHWIT_", "PYTHON")
+"""Beginnings of variables by which a peer has found what it offers."""
+
+
+class Surroundings(msgspec.Struct, frozen=True):
+    """They stay in the memory of the device's own peer: no record and no other device has them.
+
+    Attributes:
+        variables: of the environment.
+        umask: permissions that new files do not get; None for those of the peer.
+    """
+
+    variables: dict[str, str] = {}
+    umask: int | None = None
+
+    def over(self, own: Mapping[str, str]) -> dict[str, str]:
+        """The variables of a process with these on top; programs that it found are still found."""
+        given = {name: text for name, text in self.variables.items() if not name.startswith(_OF_THE_PEER)}
+        if "PATH" in given and "PATH" in own:
+            folders = [*given["PATH"].split(os.pathsep), *own["PATH"].split(os.pathsep)]
+            given["PATH"] = os.pathsep.join(dict.fromkeys(folders))
+        return {**own, **{name: text for name, text in given.items() if _can_be_set(name, text)}}
+
+
+def own_surroundings() -> Surroundings:
+    """The surroundings of this process."""
+    return Surroundings({name: text for name, text in os.environ.items() if _can_be_set(name, text)}, own_umask())
+
+
+def own_umask() -> int:
+    """The mask of this process. Linux tells it; elsewhere it is a strict one for a moment."""
+    with suppress(OSError):
+        if found := re.search(rb"^Umask:\s+([0-7]+)$", Path("/proc/self/status").read_bytes(), re.MULTILINE):
+            return int(found[1], 8)
+    mask = os.umask(0o077)
+    os.umask(mask)
+    return mask
+
+
+def _can_be_set(name: str, text: str) -> bool:
+    """False for what the system refuses, and for bytes that are no text."""
+    return bool(name) and "=" not in name and not re.search("[\0\ud800-\udfff]", name + text)
