@@ -185,9 +185,9 @@ def main() -> None:
     except Exception as bug:
         if isinstance(bug, OSError) and bug.errno in (errno.ENOSPC, errno.EDQUOT) and bug.filename is None:
             sys.stdout = open(os.devnull, "w")  # noqa: SIM115  buffered output cannot be written any more
-            hint = (
-                "the disk that it goes to is full: free some space there; `meshwit result` prints a job's results again"
-            )
+            hint = "the disk that it goes to is full: free some space there, and repeat the command"
+            if "run" in sys.argv[1:2]:
+                hint = "the disk that it goes to is full: free some space; `meshwit result` prints the results again"
             report(CommandError(f"cannot write the output: {bug.strerror}", hint))
             sys.exit(ExitCode.FAILED)
         if os.environ.get("MESHWIT_DEBUG"):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import decimal
 import math
 import random
+import secrets
 from collections.abc import Callable, Iterator
 from typing import Annotated, Any, Final
 
@@ -120,17 +121,22 @@ class Math(Controller):
 class Random(Controller):
     """Random numbers, the same on every run of a job, whichever device leads it.
 
-    Each call gives others. With a `seed` they depend on nothing else.
+    Each call gives others. With a `seed` they depend on nothing else; `seed: Random.Seed()` gives others each run.
     """
+
+    @activity(inline=True, volatile=True)
+    def Seed(self) -> Int:
+        """A new seed for each call and each run of a job, as a draw needs it."""
+        return secrets.randbits(31)
 
     @activity(inline=True, seeded=True)
     def Number(self, seed: Int | None = None) -> Double:
-        """A number from 0 up to but without 1."""
+        """A number from 0 up to but without 1; the same in each run, unless with `seed: Random.Seed()`."""
         return _drawn(seed)
 
     @activity(inline=True, seeded=True)
     def Numbers(self, count: Int, seed: Int | None = None) -> DoubleCollection:
-        """So many numbers from 0 up to but without 1."""
+        """So many numbers from 0 up to but without 1; the same in each run, unless with `seed: Random.Seed()`."""
         if not 0 <= count <= COLLECTION_ITEMS_MAX:
             raise ValueError(f"Random.Numbers gives 0 to {COLLECTION_ITEMS_MAX:,} numbers, not {count:,}")
         draw = random.Random(seed).random
@@ -138,21 +144,21 @@ class Random(Controller):
 
     @activity(inline=True, seeded=True)
     def Integer(self, start: Int, stop: Int, seed: Int | None = None) -> Int:
-        """A whole number from `start` up to but without `stop`."""
+        """A whole number from `start` up to but without `stop`; the same in each run, unless with a new `seed`."""
         if start >= stop:
             raise ValueError(f"there is no number from {start} up to but without {stop}")
         return start + int(_drawn(seed) * (stop - start))
 
     @activity(inline=True, seeded=True, gives=Gives.ITEM)
     def Choice(self, items: Array, seed: Int | None = None) -> Object:
-        """One of the items."""
+        """One of the items; the same in each run, unless with `seed: Random.Seed()`."""
         if not items:
             raise ValueError("Random.Choice of nothing: the collection has no items")
         return items[int(_drawn(seed) * len(items))]
 
     @activity(inline=True, seeded=True, gives=Gives.COLLECTION)
     def Shuffle(self, items: Array, seed: Int | None = None) -> Array:
-        """The items in a random order."""
+        """The items in a random order; the same in each run, unless with `seed: Random.Seed()`."""
         draw = random.Random(seed).random
         keys = [draw() for _ in items]
         return [items[at] for at in sorted(range(len(items)), key=keys.__getitem__)]

@@ -90,7 +90,7 @@ def test_failures_that_were_tried_again_are_summed_up_by_device():
 
 def test_a_device_that_fails_what_others_finish_is_named():
     reason = "fails items that other devices finish (no licence); it is tried again in 30 s"
-    event = events.PeersLeftOut(at=0.0, activity="Lab.Do", peers={"den": reason, "attic": "has no controller Lab"})
+    event = events.PeersLeftOut(at=0.0, activity="Lab.Do", peers={"den": reason, "attic": "the step uses 1 peer"})
     assert list(incidents(event).lines()) == [f"den was left out of Lab.Do: it {reason}"]
 
 

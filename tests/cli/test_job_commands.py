@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import signal
+import time
 
 import click
 import pytest
@@ -326,3 +327,12 @@ def test_a_held_job_needs_a_decision(served, jobs, option, again):
 def test_a_job_that_runs_is_not_resumed(served):
     with pytest.raises(CommandError, match="runs already"):
         resume("Main")
+
+
+def test_a_run_of_a_clock_that_was_ahead_is_not_the_latest_for_ever():
+    now = time.time()
+    runs = [
+        JobView(id=id, name="Lotto", state="completed", started=at, submitter="den")
+        for id, at in (("a", now + 86400), ("b", now))
+    ]
+    assert pick_job("Lotto", runs, "den").id == "b"

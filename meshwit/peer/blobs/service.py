@@ -330,7 +330,7 @@ class BlobService:
             await self._in_pool(PartialFile(self.store, hash.hex()).begin, manifest)
         except OSError as reason:
             self._core.cancel(hash)
-            self._resolve(hash, f"its disk did not accept the blob {hash.hex()[:10]}: {reason.strerror}")
+            self._resolve(hash, f"its disk did not accept a file in {self.store.folder}: {reason.strerror}")
 
     async def _keep(self, hash: bytes, index: int, data: bytes, digest: bytes) -> None:
         outcome: KeepOutcome = await self._in_pool(PartialFile(self.store, hash.hex()).keep, index, data, digest)

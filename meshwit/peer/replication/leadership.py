@@ -78,6 +78,7 @@ class Leadership:
             idle = (FailoverState.FOLLOWING, FailoverState.STORED, FailoverState.GATHERING, FailoverState.HELD)
             if job.state in idle and not job.is_led:
                 job.on(OwnEvent.GATHERED)
+            job.offered = None
             for peer in sorted(self._linked):
                 self._effects.say(peer, LeaderQuery(job_id))
         return self._effects.take()

@@ -96,6 +96,9 @@ class LogReplication:
     def positions(self, job_id: str, job: TrackedJob, peer: PeerId, message: LogPositions) -> None:
         """A peer says which records it has: it is sent what it lacks, and asked for what is missing here."""
         theirs = message.versions
+        if job.state is FailoverState.GATHERING:
+            known = job.offered or {}
+            job.offered = {log: max(known.get(log, 0), theirs.get(log, 0)) for log in known | theirs}
         standby = job.replicas.standbys.get(peer)
         if message.ask and standby is None:
             self._send(job_id, job, peer, theirs)

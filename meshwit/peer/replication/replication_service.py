@@ -223,6 +223,8 @@ class ReplicationService:
         if job in self._recorder.logs or self.core.jobs.is_led(job):
             return False
         tracked = self.core.jobs.get(job)
+        if tracked is not None and tracked.has_ended_elsewhere:
+            raise LookupError("it has ended on another device, and its last records are not here: is this disk full?")
         decided: list[DecisionRecord] = []
         basis: Versions | None = None
         if tracked is not None and tracked.is_over:

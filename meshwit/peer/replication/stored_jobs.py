@@ -129,7 +129,10 @@ class StoredJobs:
     async def specification(self, job: str) -> tuple[JobSpec, Sequence[Buffer]]:
         """The whole specification, with the buffers of the arguments. Raises LookupError and StoreError."""
         if job not in self.specs:
-            raise LookupError(f"nothing of the job {job} is stored on this device, but on its leader and standbys")
+            raise LookupError(
+                f"nothing of the job {job} is stored on this device, but on its leader and standbys: "
+                f"`meshwit status {job}` names them"
+            )
         return await self._disk.run(self._disk.store.specification, job)
 
     async def roots(self, job: str) -> Sequence[str]:

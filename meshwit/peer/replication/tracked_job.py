@@ -91,13 +91,14 @@ class TrackedJob:
         replicas: copies of the own log, where this peer leads.
         outcome: its state at the end, or HELD; None while it goes on.
         rumoured_end: the outcome that a peer named; its record has not come.
+        offered: records that other peers had when they were last gathered.
         cancelled: its leader has reported it as cancelled, so that the next leader only ends it.
         parted: peers that stood by or led when the connection to them ended. They may lead on, or name another end.
     """
 
     __slots__ = (
-        "_story", "cancelled", "coming", "lease", "origin", "outcome", "parted", "replicas", "rumoured_end", "standbys",
-        "standbys_wanted", "state", "term", "versions",
+        "_story", "cancelled", "coming", "lease", "offered", "origin", "outcome", "parted", "replicas", "rumoured_end",
+        "standbys", "standbys_wanted", "state", "term", "versions",
     )  # fmt: skip
 
     def __init__(self, event: JobEvent, term: Term, now: float) -> None:
@@ -112,6 +113,7 @@ class TrackedJob:
         self.replicas = Replicas()
         self.outcome: JobState | None = None
         self.rumoured_end: JobState | None = None
+        self.offered: Versions | None = None
         self.cancelled = False
         self.parted = NOBODY
         self._story: tuple[JobEvent, ...] = (event,)
@@ -156,6 +158,13 @@ class TrackedJob:
     def end(self) -> JobState | None:
         """The outcome as recorded here, or as another peer named it."""
         return self.outcome or self.rumoured_end
+
+    @property
+    def has_ended_elsewhere(self) -> bool:
+        """True if a peer in reach has the records of its end, which a full disk or large files keep from this one. To
+        lead it on would replace that end."""
+        lacks = any(count > self.versions.get(log, 0) for log, count in (self.offered or {}).items())
+        return lacks and not self.is_over and self.rumoured_end not in (None, JobState.HELD)
 
     @property
     def is_timed(self) -> bool:

@@ -648,3 +648,19 @@ def test_who_lacks_all_of_a_log_cannot_lead_it_on():
     world["b"].frozen = False
     world.settle()
     assert world["a"].core.jobs.is_followed("job")
+
+
+@pytest.mark.parametrize("is_full", [True, False])
+def test_a_standby_that_cannot_store_the_end_knows_that_it_must_not_lead_on(is_full):
+    world = World("a", "b")
+    world.lead("a")
+    world.write("a", 2)
+    world.kill("b")
+    world.write("a", 4, over=JobState.COMPLETED)
+    world["b"].disk_full = is_full
+    world.restart("b")
+    world.settle()
+    world.perform(world["b"], world["b"].core.gather("job"))
+    world.settle()
+    job = world["b"].core.jobs["job"]
+    assert (job.has_ended_elsewhere, job.is_over) == (is_full, not is_full)
