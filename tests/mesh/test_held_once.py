@@ -1,7 +1,7 @@
 """Jobs that stop when their leader dies.
 
 With an activity that must not run twice they wait until somebody decides; with files of the lost device, until it is
-back.
+back. After a power cut of all devices they go on when half of them are back.
 """
 
 from __future__ import annotations
@@ -39,6 +39,13 @@ Job:ReadIt(String:notes, String:gate)
 {
     Int:waited = Studio.Wait(7, notes, gate);
     String:text = Files.ReadText("letter.txt");
+}
+"""
+WAIT = """
+Job:WaitForIt(String:notes, String:gate)
+{
+    Int:ready = Studio.Prepare(20, notes);
+    Int:waited = Studio.Wait(ready, notes, gate);
 }
 """
 PREPARED, SENT = 20, 40
@@ -135,3 +142,21 @@ def test_a_failed_job_is_resumed_on_another_device_unless_it_works_on_files(stud
     (tmp_path / "later").mkdir()
     other.tell("resume", job)
     wait_for(lambda: studio.jobs(leader)[job]["state"] == "completed", "its first leader knows", *studio.sites)
+
+
+def test_after_a_power_cut_of_all_a_job_goes_on_by_itself_though_one_device_stays_off(studio, tmp_path):
+    notes, gate, script = Notes(tmp_path / "notes"), tmp_path / "gate", tmp_path / "wait.wit"
+    script.write_text(WAIT)
+    leader, other, _ = studio.sites
+    job = leader.tell("run", "--detach", str(script), "--notes", str(notes), "--gate", str(gate)).split()[-1]
+    wait_for(lambda: notes.began()[2 * PREPARED] == 1, "it has begun", *studio.sites)
+    wait_for(lambda: studio.jobs(leader)[job]["standbys"], "somebody stands by", *studio.sites)
+    for each in studio.sites:
+        studio.lab.freeze(each.peer.pid)  # none lives to take over
+    for each in studio.sites:
+        each.kill()
+    gate.touch()
+    leader.up()
+    other.up()
+    wait_for(lambda: studio.jobs(leader).get(job, {}).get("state") == "completed", "it has gone on", *studio.sites)
+    assert json.loads(leader.tell("result", job, "--json"))["variables"] == {"ready": 40, "waited": 40}
