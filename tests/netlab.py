@@ -198,7 +198,14 @@ class Netlab:
 
     def drop_large(self, index: int, size: int) -> None:
         """Drop packets from and to a host that are larger than so many bytes, and tell nobody. `join` undoes it."""
+        for host in self.hosts:  # else the switch sees many packets as one large one
+            command("ip", "-n", host.name, "link", "set", "eth0", "gso_max_segs", "1")
         lines = [f'{side} "v{index}" meta length > {size} drop' for side in ("iifname", "oifname")]
+        self._switch_table(["chain forward {\n" + "\n".join(["type filter hook forward priority 0", *lines]) + "\n}"])
+
+    def drop_tcp(self, index: int) -> None:
+        """Drop all TCP from and to a host, and tell nobody. `join` undoes it."""
+        lines = [f'{side} "v{index}" meta l4proto tcp drop' for side in ("iifname", "oifname")]
         self._switch_table(["chain forward {\n" + "\n".join(["type filter hook forward priority 0", *lines]) + "\n}"])
 
     def add_interface(self, index: int, name: str, address: str) -> None:
