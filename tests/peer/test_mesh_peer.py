@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import shutil
+import time
 
 import msgspec
 import pytest
 
 from meshwit.peer.control.api import PeerError, PeerView
 from meshwit.peer.control.options import UpError
+from meshwit.peer.mesh import member_contact
 from meshwit.peer.mesh.profile import encode
 from meshwit.peer.mesh.sightings import Sighting, mesh_hash
 from tests.peer.mesh.small_peers import alone_on_this_device, founded, in_a_lab
@@ -173,6 +176,65 @@ def test_a_device_that_is_left_to_its_owner_stays_in_the_mesh_and_offers_nothing
     in_a_lab(tmp_path, test)
 
 
+def test_a_restart_keeps_the_functions_that_members_may_call_until_others_are_named(tmp_path):
+    async def test(lab):
+        first = await founded(lab, "ada", functions=("math",))
+        for options, allowed in (({}, "math"), ({"functions": ()}, None), ({}, None)):
+            await first.down()
+            await first.up(**options)
+            assert first.peer.peers()[0].capabilities.get("python.functions") == allowed
+
+    in_a_lab(tmp_path, test)
+
+
+def test_a_restart_keeps_who_is_expected_back_and_when_they_were_last_seen(tmp_path, monkeypatch):
+    monkeypatch.setattr(member_contact, "PRESENCE_EVERY_S", 0.05)
+
+    async def test(lab):
+        first = await founded(lab, "ada", open=True)
+        others = [await lab.device(name).up(first, open=True) for name in ("bob", "cid")]
+        await lab.until_all_know(first, *others)
+        await lab.until(lambda: {each.id for each in others} <= first.linked(), "they are linked")
+        met = time.time()
+        book = first.peer.parts.book
+        await lab.until(lambda: all(book.peers[each.id].heard_at > met for each in others), "they are seen later")
+        for each in (first, *others):
+            await each.down()
+        parted = time.time()
+
+        await first.up()
+        before, (_, *away), after = time.time(), first.peer.peers(), time.time()
+        assert {each.name for each in away} == {"bob", "cid"}
+        assert all(before - parted <= each.seen_s <= after - met for each in away)
+        assert not first.peer.parts.contact.most_are_here(), "one of three leads no interrupted job on"
+        await others[0].up(first)
+        await lab.until(first.peer.parts.contact.most_are_here, "two of three do")
+
+    in_a_lab(tmp_path, test)
+
+
+def test_a_copied_home_is_noticed_on_both_devices_and_by_the_member_that_they_meet(tmp_path):
+    async def test(lab):
+        first = await founded(lab, "ada", open=True)
+        second = await lab.device("bob").up(first, open=True)
+        await second.down()
+        shutil.copytree(second.home, tmp_path / "copy")
+        await second.up(first)
+        await lab.until_all_know(first, second)
+        copy = await lab.device("bob", tmp_path / "copy").up(first)
+        own = "identity: another device runs with a copy of this one's files"
+        for device, what in ((second, own), (copy, own), (first, "identity: two devices run with the files of bob")):
+            await lab.until(lambda d=device, w=what: w in [each.what for each in d.peer.mesh().notices], what)
+
+        assert "meshwit leave, then meshwit up" in copy.peer.mesh().notices[0].do
+        await copy.peer.leave()
+        await copy.ended()
+        await copy.up(first, open=True)
+        assert copy.id != second.id, "the advice helps"
+
+    in_a_lab(tmp_path, test)
+
+
 def test_ctrl_c_is_a_goodbye_too(tmp_path):
     async def test(lab):
         first = await founded(lab, "ada", open=True)
@@ -212,9 +274,12 @@ def test_a_device_that_was_away_stays_when_the_one_that_let_it_in_is_expelled_or
     async def test(lab):
         attic = await founded(lab, "attic", open=True)
         den = await lab.device("den").up(attic, open=True)
+        await lab.until_all_know(attic, den)
+        await attic.down()  # nobody but den can let it in
         laptop = await lab.device("laptop").up(den, open=True)
+        await attic.up(den, laptop)
         await lab.until_all_know(attic, den, laptop)
-        through_den = [each.name for each in laptop.peer.parts.keeper.membership.chain] == ["attic", "den", "laptop"]
+        assert [each.name for each in laptop.peer.parts.keeper.membership.chain] == ["attic", "den", "laptop"]
         await laptop.down()
         await attic.down()
         await den.down()
@@ -225,7 +290,7 @@ def test_a_device_that_was_away_stays_when_the_one_that_let_it_in_is_expelled_or
         await attic.peer.expel("den")
         assert attic.states() == ({} if forgotten else {"laptop": "dead"})
         await laptop.up(attic)
-        if forgotten and through_den:
+        if forgotten:
             await lab.until(lambda: laptop.peer.mesh().notices, "its owner is told")
             (notice,) = laptop.peer.mesh().notices
             assert "refuses this device" in notice.what and "meshwit leave" in notice.do
