@@ -41,6 +41,17 @@ def test_a_sick_device_makes_no_item_null_where_failures_are_skipped():
     assert job.variables == {"ys": [2 * number if number != 7 else None for number in range(40)]}
 
 
+def test_a_retry_goes_to_another_device_though_the_one_that_failed_is_free():
+    job = LedJob(grid(2, strategy="Queued", Retries=2), workers={"here": 1, "den": 1})
+    (number,) = job.holds("den")
+    job.ends(number, at="den", failing={number: "no licence"})
+    job.answers()
+    assert not job.holds("den")
+    runs_with_sick(job, {"den": "no licence"})
+    assert job.variables == {"ys": [0, 2]}
+    assert len(job.told_of(events.ItemFailed)) == 1
+
+
 def test_an_error_that_two_devices_give_alike_is_the_items_own():
     job = LedJob(grid(12, strategy="Queued"), workers=THREE)
     runs_with_sick(job, {}, {3: "cannot read /tmp/a1/x.png at 0x7f"})
