@@ -73,6 +73,7 @@ class FakePeer:
         self.known = list(peers or (DEN, OTTER, OTTO))
         self.pending = list(pending)
         self.offers: list[OfferView] = []
+        self.notices: list[Finding] = []
         self.asked: list[str] = []
         self.stopped = asyncio.Event()
         self.slowly = asyncio.Event()
@@ -91,6 +92,7 @@ class FakePeer:
             peers_known=len(self.known),
             pending=self.pending,
             offers=self.offers,
+            notices=self.notices,
             up_s=61,
             port=7946,
         )

@@ -151,3 +151,4 @@ def test_an_output_that_takes_nothing_is_no_bug(tmp_path, redirection, code, tol
     assert done.returncode == code, done.stderr
     assert told in done.stderr
     assert "bug" not in done.stderr
+    assert ("the disk that it goes to is full: free some space" in done.stderr) == ("full" in redirection)

@@ -77,6 +77,18 @@ def test_peers_as_a_table(ask):
     assert "attic waits: otter violin; if it shows the same words: meshwit approve attic" in done.stderr
 
 
+def test_notices_stand_below_the_table(ask, peer):
+    peer.notices = [
+        Finding(state="fail", what="membership: otter refuses this device", why="it gets no work", do="join again"),
+        Finding(state="fail", what="identity: a copy runs", why="a disk was copied", do="leave on the copy"),
+    ]
+
+    told = ask("peers").stderr.splitlines()
+
+    assert "membership: otter refuses this device: it gets no work; join again" in told
+    assert "identity: a copy runs: a disk was copied; leave on the copy" in told
+
+
 def test_peers_as_json(ask):
     told = json.loads(ask("peers", "--json").stdout)
 

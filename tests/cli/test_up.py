@@ -18,7 +18,7 @@ import pytest
 from cli_process import environment
 
 from meshwit.cli.exit_codes import CommandError, ExitCode
-from meshwit.cli.log_file import LogFile
+from meshwit.cli.log_file import LOG_BYTES_MAX, LogFile
 from meshwit.cli.up_background import start_in_background
 from meshwit.cli.up_options import as_arguments, host_text, read_host, read_properties
 from meshwit.peer.control.client import find_all
@@ -362,6 +362,18 @@ def test_in_the_background_it_lives_on_and_writes_a_log(home):
     found[0].client.down()
     until(lambda: "stopped" in Path(started.log).read_text())
     assert started.log == str(home / "peers" / "1" / "peer.log")
+
+
+def test_the_log_of_a_peer_in_the_background_is_set_aside_when_it_is_large(home):
+    log = Path(start_in_background(UpOptions(home=home, name="den"), background(home, "den")).log)
+    older = log.with_name("peer.log.1")
+    with log.open("a") as file:
+        file.write("months of lines\n" * (LOG_BYTES_MAX // 10))
+
+    find_all(home)[0][0].client.down()
+
+    until(lambda: older.exists() and log.exists() and "stopped" in log.read_text())
+    assert "months of lines" in older.read_text() and "months of lines" not in log.read_text()
 
 
 def test_an_error_of_the_background_process_is_ours(home):

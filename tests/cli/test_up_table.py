@@ -11,7 +11,7 @@ from rich.console import Console
 from meshwit.cli.columns import cut, laid_out, text_width
 from meshwit.cli.peer_texts import gpu_text, load_text, peer_lines, power_text, round_trip_text, seen_text
 from meshwit.cli.up_table import LiveTable, other_meshes_text, pending_text, pending_texts, view_lines
-from meshwit.peer.control.api import MeshEvent, MeshView, OfferView, PeerView, PendingView
+from meshwit.peer.control.api import Finding, MeshEvent, MeshView, OfferView, PeerView, PendingView
 from tests.fake_peer import DEN, OTTER, OTTO
 
 MESH = MeshView(
@@ -57,6 +57,20 @@ def test_who_says_that_this_device_is_theirs():
     asked = msgspec.structs.replace(MESH, offers=[OfferView(id=OTTER.id, name="otter")])
     told = "otter says that it is yours, like this device; if so: meshwit mine otter"
     assert drawn(asked, [DEN, OTTER], 120)[-2] == told
+
+
+def test_notices_stand_above_the_table_and_are_never_cut_off():
+    notices = [
+        Finding(state="fail", what="membership: otter refuses this device", why="it gets no work", do="join again"),
+        Finding(state="fail", what="identity: a copy runs", why="a disk was copied", do="leave on the copy"),
+    ]
+    told = [
+        "membership: otter refuses this device: it gets no work; join again",
+        "identity: a copy runs: a disk was copied; leave on the copy",
+    ]
+    mesh = msgspec.structs.replace(MESH, notices=notices)
+    assert drawn(mesh, [DEN], 120)[1:3] == told
+    assert "".join(told).replace(" ", "") in "".join(drawn(mesh, [DEN], 50)).replace(" ", "")
 
 
 def test_what_is_to_be_typed_is_never_cut_off():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import sys
 
 import pytest
 
@@ -16,6 +17,18 @@ def test_the_disk_and_the_folder_are_named(tmp_path):
     assert "is full" in what and str(tmp_path) in why
     assert "remove files" in do
     assert not is_full(OSError(errno.EACCES, "Permission denied"))
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="the variable names the cache on Linux")
+@pytest.mark.parametrize(("size", "is_named"), [(1000, False), (200_000_000, True)])
+def test_a_large_cache_on_that_disk_is_named_as_what_may_go(tmp_path, monkeypatch, size, is_named):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    blobs = tmp_path / "meshwit" / "blobs"
+    blobs.mkdir(parents=True)
+    with (blobs / "film").open("wb") as file:
+        file.truncate(size)
+    named = f"; {blobs.parent} holds 0.2 GB that may go" if is_named else ""
+    assert full_disk(tmp_path / "home").do == f"remove files that you do not need from it{named}"
 
 
 def test_a_file_that_does_not_fit_is_not_said_to_belong_to_others(tmp_path, monkeypatch):
