@@ -95,7 +95,7 @@ class World:
         """Start a process again with the records on its disk."""
         old = self[name]
         node = self.nodes[old.name] = Node(old.name)
-        node.disk = old.disk
+        node.disk, node.disk_full = old.disk, old.disk_full
         for job, versions in node.disk.items():
             if not versions:  # it had just been appointed
                 continue
