@@ -2,7 +2,7 @@
 
 Two peers run on this device: one leads, the other works and stands by. The leader's control API is asked every 5 ms,
 from the start of a job until its outcome has arrived, and the slowest answer counts. That is the longest time for which
-its loop was held, and whatever the system adds. The best of all rounds counts.
+its loop was held, and whatever the system adds. The best of all rounds counts. The leader's memory is looked at beside.
 """
 
 from __future__ import annotations
@@ -15,6 +15,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import psutil
+
 from benchmarks.household import CONTROLLER
 from benchmarks.long_script import long_script
 from benchmarks.loopback import Peers
@@ -23,6 +25,7 @@ from meshwit.peer.control import runtime_file
 
 ROWS = 200_000
 LONGEST_MS = 50
+LARGEST_MB = 1600
 STEP = """Job:Main()
 {{
     LongCollection:values = Grid.ForEach(number in Int.Range(0, {})) => Long(number);
@@ -31,6 +34,7 @@ STEP = """Job:Main()
 """
 SCRIPTS = {
     "a script of 10,000 lines": long_script(10_000),
+    "a script of 4 MB": long_script(120_000),
     "a loop of 500,000 rounds": "Job:Main() { Long:sum = 0; Loop(500000) { sum = sum + 3; } }",
     f"a table of {ROWS:,} rows": """Job:Main()
 {
@@ -58,16 +62,18 @@ def loop_holds(options: argparse.Namespace) -> list[Verdict]:
             verdicts = []
             for title, script in SCRIPTS.items():
                 Path("work.wit").write_text(script)
-                waits = [1000 * _longest_wait(peers, leader) for _ in range(options.rounds)]
-                print(f"{title}: {', '.join(f'{each:.0f}' for each in waits)} ms", flush=True)
+                waits, memory = zip(*(_watched_run(peers, leader) for _ in range(options.rounds)), strict=True)
+                print(f"{title}: {', '.join(f'{each:.0f}' for each in waits)} ms; {max(memory):.0f} MB", flush=True)
+                verdicts.append(at_most(f"memory of the leader of {title}", LARGEST_MB, max(memory), "MB"))
                 verdicts.append(at_most(f"longest wait beside {title}", LONGEST_MS, min(waits), "ms"))
             return verdicts
         finally:
             peers.command("down", "--all")
 
 
-def _longest_wait(peers: Peers, leader: runtime_file.RuntimeFile) -> float:
-    longest = 0.0
+def _watched_run(peers: Peers, leader: runtime_file.RuntimeFile) -> tuple[float, float]:
+    """The longest wait in milliseconds, and the most memory of the leader in MB."""
+    longest, memory, process = 0.0, 0, psutil.Process(leader.pid)
     connection = http.client.HTTPConnection("127.0.0.1", leader.port)
     with contextlib.closing(connection), ThreadPoolExecutor(1) as thread:
         job = thread.submit(peers.command, "run", "work.wit", "--quiet")
@@ -76,9 +82,10 @@ def _longest_wait(peers: Peers, leader: runtime_file.RuntimeFile) -> float:
             connection.request("GET", "/v1/nothing", headers={"Authorization": f"Bearer {leader.token}"})
             connection.getresponse().read()
             longest = max(longest, time.perf_counter() - began)
+            memory = max(memory, process.memory_info().rss)
             time.sleep(0.005)
         job.result()
-    return longest
+    return 1000 * longest, memory / 1e6
 
 
 if __name__ == "__main__":
