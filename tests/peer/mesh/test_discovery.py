@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from zeroconf import DNSIncoming
 
 from meshwit.ids import mesh_id
 from meshwit.peer.mesh import discovery
@@ -29,7 +30,7 @@ from meshwit.peer.mesh.sightings import (
     mesh_hash,
     read_sighting,
 )
-from tests.netlab import Host, Netlab, require_netlab
+from tests.netlab import Host, Netlab, command, require_netlab
 
 MESH = mesh_id(b"the mesh's public key")
 HASH = mesh_hash(MESH)
@@ -330,6 +331,59 @@ def test_between_hosts_lost_datagrams_delay_but_do_not_hide(lab):
     first, second = Running(lab.host(0)), Running(lab.host(1))
     first.until("found")
     second.until("found")
+
+
+LISTENER = """
+import socket, sys
+listener = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+listener.settimeout(float(sys.argv[2]))
+listener.bind(("", 5353))
+membership = socket.inet_aton("224.0.0.251") + socket.inet_aton(sys.argv[1])
+listener.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, membership)
+print("ready", flush=True)
+while not (datagram := listener.recv(9000))[2] & 0x80:  # a question
+    pass
+print(datagram.hex(), flush=True)
+"""
+
+
+def test_between_hosts_a_record_lives_for_19_minutes(lab):
+    """So long a peer that was killed stays listed; the default of mDNS is 75 minutes."""
+    arguments = [sys.executable, "-c", LISTENER, lab.host(1).address, str(PATIENCE_S)]
+    listener = lab.host(1).popen(arguments, stdout=subprocess.PIPE, text=True)
+    assert listener.stdout is not None
+    assert listener.stdout.readline() == "ready\n"
+    Running(lab.host(0))
+    records = DNSIncoming(bytes.fromhex(listener.stdout.readline())).answers()
+    assert [each.ttl for each in records if each.name == SERVICE] == [1125]
+    assert max(each.ttl for each in records) == 1125
+
+
+def test_between_hosts_a_link_local_address_has_the_zone_of_the_cable_that_it_came_by(lab):
+    """One peer is on the network, the other at the end of a direct cable; both have link-local addresses only."""
+    here, near, direct = lab
+    if here.address6 not in here.run(["ip", "addr"]):
+        pytest.skip("no IPv6 here")
+    command("ip", "-n", direct.name, "link", "delete", "eth0")
+    command("ip", "-n", here.name, "link", "add", "eth1", "type", "veth", "peer", "name", "eth0", "netns", direct.name)
+    for host, interface, number in ((here, "eth0", 1), (here, "eth1", 2), (near, "eth0", 3), (direct, "eth0", 4)):
+        lines = [
+            f"link set {interface} addrgenmode none",
+            f"addr flush dev {interface}",
+            f"link set {interface} up",
+            f"addr add fe80::{number}/64 dev {interface} nodad",
+        ]
+        command("ip", "-n", host.name, "-batch", "-", text="\n".join(lines))
+    zones = {each["ifname"]: each["ifindex"] for each in json.loads(here.run(["ip", "-json", "link"]))}
+
+    watcher = Running(here)
+    Running(near, "3" * 20)
+    Running(direct, "4" * 20)
+    seen = {}
+    while len(seen) < 2:
+        found = watcher.until("found")
+        seen[found[1]] = hosts_of(found)
+    assert seen == {"3" * 20: [f"fe80::3%{zones['eth0']}"], "4" * 20: [f"fe80::4%{zones['eth1']}"]}
 
 
 HOLDER = """
