@@ -8,11 +8,15 @@ import plistlib
 import re
 import shlex
 import sys
+from collections.abc import Callable
 from pathlib import Path
+from types import SimpleNamespace
 from xml.etree import ElementTree
 
+import click
 import pytest
 
+from meshwit.cli import service
 from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.restarted import run_restarted
 from meshwit.cli.service import checked_options
@@ -182,3 +186,78 @@ def test_a_dry_run_shows_everything_and_does_nothing(cli, tmp_path):
     assert done.returncode == 1
     assert "meshwit service install" in done.stderr
     assert cli("service", "remove", env=places).returncode == 1
+
+
+# --- macOS and Windows were never run: these are the calls that are made there, to programs that stand in --------
+
+
+@pytest.fixture
+def system(tmp_path, monkeypatch) -> Callable[[str, str], Path]:
+    """`system("darwin", lines)`: the programs of that system are these lines of sh. Gives the file of their calls."""
+    if sys.platform == "win32":
+        pytest.skip("the stand-ins are scripts of sh")
+
+    def play(platform: str, lines: str) -> Path:
+        calls = tmp_path / "calls"
+        for name in ("launchctl", "schtasks", "powershell"):
+            (tmp_path / name).write_text(f'#!/bin/sh\necho "{name} $*" >> calls\n{lines}\n')
+            (tmp_path / name).chmod(0o755)
+        monkeypatch.chdir(tmp_path)
+        monkeypatch.setenv("HOME", str(tmp_path))
+        monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+        monkeypatch.setattr(service, "sys", SimpleNamespace(**vars(sys) | {"platform": platform}))
+        monkeypatch.setattr(service, "TRY_AGAIN_S", 0.0)
+        return calls
+
+    return play
+
+
+def test_launchd_is_asked_again_while_it_refuses_after_a_bootout(system, capsys):
+    calls = system("darwin", '[ $1 != bootstrap ] || [ $(grep -c "^launchctl bootstrap" calls) -ge 3 ] || exit 5')
+
+    service.install(as_json=True)
+
+    assert json.loads(capsys.readouterr().out)["state"] == "installed"
+    verbs = [line.split()[1] for line in calls.read_text().splitlines()]
+    assert verbs == ["print", "bootout", "enable", "bootstrap", "bootstrap", "bootstrap"]
+
+
+@pytest.mark.parametrize(("code", "domain", "session"), [(0, "gui", None), (125, "user", "Background")])
+def test_launchd_is_asked_whether_the_mac_has_a_screen(system, capsys, code, domain, session):
+    calls = system("darwin", f"case $2 in gui/*) exit {code};; esac")
+
+    service.install(as_json=True)
+
+    agent = Path(json.loads(capsys.readouterr().out)["file"])
+    first, *_, last = calls.read_text().splitlines()
+    assert first == f"launchctl print gui/{os.getuid()}"
+    assert last == f"launchctl bootstrap {domain}/{os.getuid()} {agent}"
+    assert plistlib.loads(agent.read_bytes()).get("LimitLoadToSessionType") == session
+
+
+@pytest.mark.parametrize(
+    ("platform", "answer", "running"),
+    [
+        ("darwin", "state = running", True),
+        ("darwin", "state = not running", False),
+        ("darwin", "state = spawn scheduled", False),
+        ("win32", "Running", True),
+        ("win32", "Ready", False),
+        ("win32", "Disabled", False),
+    ],
+)
+def test_the_status_is_that_of_the_peer_on_macos_and_windows(system, capsys, platform, answer, running):
+    """Both end with 0 for a service whose peer is dead, and schtasks answers in the language of the system."""
+    system(platform, f"case $0 in *schtasks) echo 'Status: Bereit';; *) echo '{answer}';; esac")
+    file = Path(service.this_plan([]).path)
+    file.parent.mkdir(parents=True)
+    file.touch()
+
+    code = 0
+    try:
+        service.status(as_json=True)
+    except click.exceptions.Exit as end:
+        code = end.exit_code
+
+    told = json.loads(capsys.readouterr().out)
+    assert (told["installed"], told["running"], code) == (True, running, 0 if running else 1)
