@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import threading
+from pathlib import Path
 
 import pytest
 
+from meshwit.peer.control import runtime_file
 from meshwit.peer.system.replaced_files import _tried, read_start, replace_file
 
 
@@ -50,3 +53,22 @@ def test_a_lasting_refusal_is_an_error():
 
     with pytest.raises(PermissionError):
         _tried(call, posix=False)
+
+
+@pytest.mark.parametrize(("owner", "name"), [(os, "replace"), (Path, "open")], ids=["writing", "reading"])
+def test_the_file_of_a_running_peer_outlasts_refusals_of_an_instant(tmp_path, monkeypatch, owner, name):
+    refusals = [PermissionError("another program uses the file")] * 3
+    real = getattr(owner, name)
+
+    def refusing(*arguments):
+        if refusals:
+            raise refusals.pop()
+        return real(*arguments)
+
+    content = runtime_file.RuntimeFile(7723, "token", os.getpid())
+    with monkeypatch.context() as windows:
+        windows.setitem(_tried.__kwdefaults__, "posix", False)
+        windows.setattr(owner, name, refusing)
+        runtime_file.write(tmp_path, content)
+        found = runtime_file.read(tmp_path)
+    assert (found, refusals) == (content, [])

@@ -13,6 +13,7 @@ import pytest
 from test_sealing import FOREIGN, NEW, sealer
 from wire_mesh import key, run
 
+from meshwit.peer.wire import sockets
 from meshwit.peer.wire.datagrams import DatagramKind, Datagrams
 from meshwit.peer.wire.sockets import ignore_unreachable
 
@@ -161,3 +162,18 @@ def test_a_closed_port_elsewhere_does_not_end_reading_on_windows():
     ignore_unreachable(7, winsock)
     handle, code, value, size, *_ = calls[0]
     assert (handle.value, code, value._obj.value, size) == (7, 0x9800000C, 0, ctypes.sizeof(ctypes.c_ulong))
+
+
+def test_on_windows_each_socket_for_datagrams_gets_that_call(monkeypatch):
+    """Windows itself was never run: its library notes the calls."""
+    calls = []
+    winsock = SimpleNamespace(WSAIoctl=lambda handle, code, *_: calls.append((handle.value, code)))
+    monkeypatch.setattr(ctypes, "windll", SimpleNamespace(ws2_32=winsock), raising=False)
+    monkeypatch.setattr(sockets, "sys", SimpleNamespace(platform="win32"))
+
+    async def main():
+        async with two():
+            assert len(set(calls)) == 2
+            assert {code for _, code in calls} == {0x9800000C}
+
+    run(main)
