@@ -2,7 +2,9 @@
 
 import msgspec
 import pytest
+from machine import OFFER
 
+from meshwit.lang.checker import compile_script
 from meshwit.lang.diagnostic_output import LineIndex, render, to_json
 from meshwit.lang.diagnostics import Diagnostic, Severity
 
@@ -112,3 +114,27 @@ def test_line_index():
     index = LineIndex("ab\n\ncd")
     assert [index.locate(i) for i in range(7)] == [(1, 1), (1, 2), (1, 3), (2, 1), (3, 1), (3, 2), (3, 3)]
     assert [index.line(n) for n in (1, 2, 3)] == ["ab", "", "cd"]
+
+
+def test_a_program_searches_its_text_for_lines_once():
+    """A search for each statement takes seconds in a long script."""
+    searches = []
+
+    class Watched(str):
+        def __getattribute__(self, name):
+            searches.append(name)
+            return super().__getattribute__(name)
+
+        def __getitem__(self, part):
+            searches.append(part)
+            return super().__getitem__(part)
+
+    text = "Job:Main()\n{\n" + "Trace(1);\n" * 50 + "}"
+    program = msgspec.structs.replace(compile_script(text, OFFER), text=Watched(text))
+    spans = [one.span for one in program.jobs["Main"].body.statements]
+
+    assert program.line_of(spans[0]) == 3
+    assert searches
+    searches.clear()
+    assert [program.line_of(span) for span in spans] == list(range(3, 53))
+    assert searches == []

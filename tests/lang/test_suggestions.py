@@ -35,3 +35,20 @@ def test_faults_that_are_not_reported_cost_no_suggestion(monkeypatch: pytest.Mon
     found = find_faults(f"Job:Main()\n{{\n{lines}}}", OFFER)
     assert [one.code for one in found] == ["WIT201"] * ERRORS_MAX + ["WIT153"]
     assert len(searched) <= ERRORS_MAX + 1
+
+
+def test_unknown_activities_that_are_not_reported_cost_no_suggestion(monkeypatch: pytest.MonkeyPatch) -> None:
+    searched: set[str] = set()
+
+    class Matcher(difflib.SequenceMatcher[str]):
+        def set_seq2(self, b: Any) -> None:
+            searched.add(b)
+            super().set_seq2(b)
+
+    monkeypatch.setattr(difflib, "SequenceMatcher", Matcher)
+    names = [f"Trace{line}" for line in range(3 * ERRORS_MAX)]
+    lines = "".join(f"{name}(1);\n" for name in names)
+    found = find_faults(f"Job:Main()\n{{\n{lines}}}", OFFER)
+    assert [one.code for one in found] == ["WIT203"] * ERRORS_MAX + ["WIT153"]
+    assert {one.label for one in found[:-1]} == {"did you mean `Trace`?"}
+    assert ERRORS_MAX <= sum(name.casefold() in searched for name in names) <= ERRORS_MAX + 1
