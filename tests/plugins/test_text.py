@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 
 from meshwit.lang.types import STRING_CHARS_MAX
 from meshwit.plugins.discovery import installed
+from meshwit.plugins.files import Files
 from meshwit.plugins.text import Text
 
 properties = settings(derandomize=True, max_examples=50, deadline=None)
@@ -315,3 +316,25 @@ def test_utf_16_without_a_mark_is_no_utf_8_with_nuls(desk: Desk, written: str) -
         desk("Text.Decode", blob)
     assert desk("Text.Decode", blob, written) == "Hello world\n"
     assert desk("Text.Decode", desk.blobs.put(b"some\0names\0")) == "some\0names\0"
+
+
+# --- sizes -------------------------------------------------------------------------------------------------------
+
+
+def test_a_text_of_17_million_characters_is_read(tmp_path: Path) -> None:
+    desk = Desk(tmp_path, Files(), Text())
+    long = "a" * 17_000_000 + "é"
+    (desk.root / "long.txt").write_text(long, encoding="utf-8")
+    read = [desk("Files.ReadText", "long.txt"), desk("Text.Decode", desk("Files.Read", "long.txt"))]
+    assert [(len(each), each[-2:]) for each in read] == [(len(long), "aé")] * 2
+
+
+def test_more_than_256_mb_are_no_text_and_the_file_is_named(tmp_path: Path) -> None:
+    """Bytes count: in UTF-32 these are 64 million characters, which a String would hold."""
+    desk = Desk(tmp_path, Files(), Text())
+    with (desk.root / "huge.txt").open("wb") as file:
+        file.truncate(256_000_004)
+    with pytest.raises(ValueError, match=r"huge\.txt has 256\.0 MB, more than a String holds: use Files\.Read"):
+        desk("Files.ReadText", "huge.txt", "utf-32")
+    with pytest.raises(ValueError, match=r"huge\.txt has 256\.0 MB: a text may have 256\.0 MB"):
+        desk("Text.Decode", desk("Files.Read", "huge.txt"), "utf-32")
