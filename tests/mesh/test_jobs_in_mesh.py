@@ -176,6 +176,14 @@ def test_a_peer_without_the_controller_is_named_with_the_reason(forest, notes):
     assert f"without {BARE}: " in forest.first.tell("explain", forest.newest())
 
 
+def test_a_person_who_watches_is_told_once_who_is_left_out(forest, notes):
+    code, _, err = ended(start(forest, notes, 40, 0.02, "--watch"), *forest.sites)
+    assert code == 0, err
+    told = [line for line in err.splitlines() if f"Site.Work without {BARE}: " in line]
+    assert len(told) == 1, err
+    assert "controller" in told[0]
+
+
 def test_a_device_that_gets_another_address_goes_on_working(forest, notes):
     """TCP alone would keep its links, on which nothing arrives, for many minutes."""
     moved = forest.site("cedar")
