@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import decimal
 import json
+import os
 from pathlib import Path
 
 import msgspec
 import pytest
+from cli_process import ROOT
 
 from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.parameters import list_parameters, read_parameters, read_parameters_file, split_arguments
@@ -228,6 +230,41 @@ def test_records_and_maps_are_listed_as_json():
     shown = [usage_text(parameter(name), types[name]) for name in ("Shot", "Map")]
     assert shown == ['{"Title": …, "Frames": …}', '{"Name": …}']
     assert usage_text(parameter("ShotCollection"), CollectionType(types["Shot"])) == f"[{shown[0]}]"
+
+
+WEATHER = """
+from meshwit.plugins import Controller, Double, ScriptRecord, String, activity
+class Station(ScriptRecord):
+    name: String
+    height: Double = 5.0
+class Weather(Controller):
+    @activity
+    def Tell(self, station: Station) -> String:
+        return f"{station.name} at {station.height}"
+"""
+STATIONS = """
+Job:Main(StationCollection:stations, Station:home)
+{
+    StringCollection:all = Grid.ForEach(one in stations) => Weather.Tell(one);
+    String:own = Weather.Tell(home);
+}
+"""
+
+
+def test_records_are_given_as_json_on_the_command_line(cli, script, tmp_path: Path):
+    about = tmp_path / "site" / "weather-1.0.dist-info"
+    about.mkdir(parents=True)
+    (about / "METADATA").write_text("Metadata-Version: 2.1\nName: weather\nVersion: 1.0\n")
+    (about / "entry_points.txt").write_text("[meshwit.controllers]\nweather = weather:Weather\n")
+    (about.parent / "weather.py").write_text(WEATHER)
+    words = ["--stations", '[{"name": "a"}, {"Name": "b", "Height": 99}]', "--home", '{"name": "c"}']
+    env = {"PYTHONPATH": os.pathsep.join((str(about.parent), str(ROOT)))}
+
+    done = cli("run", script(STATIONS), "--json", "--workers", "1", *words, env=env)
+
+    assert done.returncode == 0, done.stdout + done.stderr
+    variables = json.loads(done.stdout)["variables"]
+    assert (variables["all"], variables["own"]) == (["a at 5.0", "b at 99.0"], "c at 5.0")
 
 
 # --- parameter files -------------------------------------------------------------------------------------------
