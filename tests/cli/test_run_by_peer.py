@@ -219,6 +219,20 @@ def test_a_controller_that_only_other_peers_have_is_named(jobs, options, tmp_pat
     assert "did you mean `StringCollection`" not in told
 
 
+@pytest.mark.parametrize(
+    ("own", "how"),
+    [(True, "on otter, type `meshwit install` with its folder"), (False, "ask there for its package")],
+)
+def test_who_has_a_controller_is_told_with_how_to_get_it(jobs, options, tmp_path, capsys, own, how):
+    (tmp_path / "job.wit").write_text("Job:Main() { Return(Weather.Stations()); }")
+    with ServedJobs(tmp_path / "home", jobs) as served:
+        otter = msgspec.structs.replace(OTTER, controllers={"meshwit_weather:Weather": "1.4"}, own=own)
+        served.peer.known = [DEN, otter]
+        assert run_script(options) is ExitCode.SCRIPT_ERRORS
+
+    assert f"otter has the controller Weather 1.4, which is not installed here: {how}" in capsys.readouterr().err
+
+
 def test_who_has_a_constructor_is_told_beside_the_word_that_it_resembles(jobs, options, tmp_path, capsys):
     (tmp_path / "job.wit").write_text('Job:Main() { Return(Station("Brocken")); }')
     with ServedJobs(tmp_path / "home", jobs) as served:

@@ -141,3 +141,21 @@ def test_a_replaced_package_is_refused_by_new_worker_processes_and_for_new_steps
     for refused in (during, after):
         assert "versioned 2.0 was installed since this peer started with 1.0: restart the peer" in refused["error"]
         assert "2.0" not in (refused["told"] or [])
+
+
+STARTED = """
+import meshwit
+from meshwit.plugins.discovery import installed
+from meshwit.plugins.registry import Registry
+if __name__ == "__main__":
+    with meshwit.Session(workers=1, registry=Registry([*installed().controllers.values(), Good()])) as session:
+        print(session.run("Job:Main() { Array:all = Grid.ForEach(i in [0]) => Good.Two(); }").error)
+"""
+
+
+def test_a_controller_in_the_started_file_is_told_where_it_belongs(tmp_path: Path) -> None:
+    done = python(tmp_path, GOOD + STARTED)
+
+    assert done.returncode == 0, done.stderr
+    assert "the controller Good is defined in the started file" in done.stdout
+    assert "move it into a module of its own" in done.stdout
