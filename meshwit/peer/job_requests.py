@@ -81,6 +81,7 @@ class JobRequests:
 
     def __init__(self, engine: JobEngine, roster: Roster, folder: Path | None = None) -> None:
         self.engine = engine
+        self._compiling = 0
         self.known_jobs = engine.services.known_jobs
         self._remote_jobs = engine.services.remote_jobs
         self._peers = JobPeers(engine.services, roster, engine.linked_peers, engine.mesh.knows_me)
@@ -196,10 +197,15 @@ class JobRequests:
             program = compile_script(asked.text, self.engine.registry.offer, asked.filename)
             name = asked.job or next(iter(program.jobs))
             if name in program.jobs:
-                activities_used(program, name)  # the program keeps what it finds
+                activities_used(program, name)  # the program keeps what it finds, and its lines
+            program.line_of((0, 0))
             return program
 
-        return await asyncio.to_thread(compiled)
+        self._compiling += 1
+        try:
+            return await asyncio.to_thread(compiled)
+        finally:
+            self._compiling -= 1
 
     async def plan(self, asked: Submission) -> list[str]:
         """Describe how each Grid step of a job would be shared among the peers, and what time and disk it took last."""
@@ -355,6 +361,11 @@ class JobRequests:
     def interrupted(self) -> list[JobView]:
         """Stored jobs that have not ended and that no known peer leads."""
         return [view for view in self.known_jobs.views() if view.state in (INTERRUPTED, HELD)]
+
+    @property
+    def is_busy(self) -> bool:
+        """True if this peer reads a script, leads a job or works for one."""
+        return bool(self._compiling or self.engine.services.busy_jobs)
 
     @property
     def leads_any(self) -> bool:

@@ -15,8 +15,9 @@ def partial_results(program: ir.Program, job: ir.CheckedJob, journal: Journal) -
     If a loop left several at one place of the script, they are numbered from the second on: `line 4 #2`.
     """
     partial: dict[str, dict[int, Any]] = {}
-    names = _step_names(program, job)
-    for path, items in sorted(journal.unfinished().items()):
+    unfinished = journal.unfinished()
+    names = _step_names(program, job) if unfinished else {}
+    for path, items in sorted(unfinished.items()):
         name = names.get(path[0], f"step {path[0]}")
         numbered = (f"{name} #{number}" for number in itertools.count(2))
         unused = next(one for one in itertools.chain([name], numbered) if one not in partial)
