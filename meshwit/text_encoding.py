@@ -19,6 +19,8 @@ _MARKS = (
 _EXAMINED_BYTES = 4096
 _UNKNOWN = re.compile("[\udc80-\udcff]")
 """Bytes that are no UTF-8, as `surrogateescape` decodes them."""
+_NOT_WESTERN = re.compile(r"[a-z][£¥¯³¹¿][a-z]|[£¥¯][a-z]{2}|[À-ÿ]{4}")
+"""Polish, Russian or Greek letters, as windows-1252 shows them."""
 
 
 def decode_text(data: bytes, encoding: str, what: str) -> str:
@@ -42,13 +44,17 @@ def decode_text(data: bytes, encoding: str, what: str) -> str:
         raise ValueError(f'{what} is not {encodings[0]} text but UTF-16 without a mark: give the encoding "{found}"')
     for kind in kinds:
         try:
-            return data.decode(kind)
+            text = data.decode(kind)
         except UnicodeDecodeError as reason:
             fault = reason
             if kind == "utf-8" and len(kinds) > 1 and (mixed := _of_two(data, kinds[1], what)):
                 return mixed
         except UnicodeError as reason:  # UTF-16 and others without the mark that they need
             raise ValueError(f"{what} is not {encoding} text: {reason}") from None
+        else:
+            if kind == "cp1252" != kinds[0] and (odd := _NOT_WESTERN.search(text)):
+                print(f'{what} is read as windows-1252, which gives "{odd[0]}": name another encoding if that is wrong')
+            return text
     line = data.count("\n".encode(kinds[-1]), 0, fault.start) + 1
     place = f"byte {data[fault.start]:#04x} in line {line}, at position {fault.start}"
     if marked:

@@ -128,6 +128,7 @@ class OutputsAmongInputs:
         self._patterns: dict[str, re.Pattern[str]] = {}
         self._read: dict[str, set[str]] = {}
         self._written: dict[str, Span] = {}
+        self._last_read = ""
 
     def called(self, wish: CallWish) -> None:
         """Note a call."""
@@ -135,7 +136,9 @@ class OutputsAmongInputs:
             parts = re.split(r"(\*\*/?|[*?])", _plain(str(wish.arguments[0])))
             self._patterns[wish.arguments[0]] = re.compile("".join(_WILDCARDS.get(at, re.escape(at)) for at in parts))
         for access, path in file_uses(wish) if self._patterns and wish.call.activity.local else ():
-            if access is FileAccess.WRITE and len(self._written) <= _WRITTEN_MAX:
+            is_edit = path == self._last_read and not isinstance(wish.call.arguments[0], ir.Constant)
+            self._last_read = path if access is FileAccess.READ else self._last_read
+            if access is FileAccess.WRITE and not is_edit and len(self._written) <= _WRITTEN_MAX:
                 self._written[path] = wish.span
             for text, pattern in self._patterns.items() if access is FileAccess.READ else ():
                 if len(read := self._read.setdefault(text, set())) < 2 and pattern.fullmatch(path):

@@ -20,10 +20,11 @@ from meshwit.lang.value_doubts import (
     TextOrder,
     by_letters,
     cut_by_a_trace,
+    joined_cells,
     missed_name,
-    null_as_text,
     shown,
     unlike,
+    unpaired,
 )
 
 Tell = Callable[[Diagnostic], object]
@@ -71,13 +72,15 @@ class RunWarnings:
     def joining(self, node: ir.Operate, function: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
         """The function of any operator; it is watched if it puts a cell of a row into a text."""
         has_cell = any(isinstance(each, ir.MemberOf) and each.type == "Object" for each in (node.left, node.right))
-        return self._watched(function, null_as_text, "WIT906", node) if has_cell and node.symbol == "+" else function
+        return self._watched(function, joined_cells, "WIT906", node) if has_cell and node.symbol == "+" else function
 
     def call(self, node: ir.Invoke, function: Callable[..., Any]) -> Callable[..., Any]:
         """The function of an activity that compares values."""
         remark = OF_CALLS.get(node.activity.name)
         if node.activity.name in _WHOLE and [type(each) for each in node.arguments] == [ir.Operate]:
             remark = cut_by_a_trace if node.arguments[0].type == "Object" else None
+        if remark is unpaired and any(_is_cut(each) for each in node.arguments):
+            return function  # `Zip(xs, Transform.Skip(xs, 1))` pairs neighbours
         if remark is missed_name and not isinstance(node.arguments[1], ir.Constant):
             return function  # a computed name may well differ from another by its case alone
         return function if remark is None else self._watched(function, remark, "WIT906", node)
@@ -147,3 +150,10 @@ class RunWarnings:
             return message, "write `Double(…) / …`, or `Int(… / …)` if that is meant"
         rest = quotient.removeprefix(f"({first})").removeprefix(first)
         return message, f"write `Double({first}){rest}`, or `Int({quotient})` if that is meant"
+
+
+def _is_cut(node: ir.Expression) -> bool:
+    """True for a collection whose length the script has chosen."""
+    while isinstance(node, ir.Convert):
+        node = node.operand
+    return isinstance(node, ir.Invoke) and node.activity.name in ("Transform.Skip", "Transform.Take")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime
 import decimal
 import re
+import unicodedata
 from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Any, Final, TypeAlias
@@ -52,7 +53,7 @@ def by_letters(_: Any, left: Any, right: Any) -> Doubt:
         kind = "TimeSpan" if ":" in left else "Double"
         one, other = ([float(part) for part in each.split(":")] for each in (left, right))
     elif _MOMENT.fullmatch(left) and _MOMENT.fullmatch(right):
-        kind, one, other = "DateTime", _seconds(left), _seconds(right)
+        kind, (one, other) = "DateTime", _seconds(left, right)
     else:
         return None
     if one == other or (one < other) == (left < right):
@@ -61,10 +62,11 @@ def by_letters(_: Any, left: Any, right: Any) -> Doubt:
     return message, f"compare them as `{kind}(…)`"
 
 
-def _seconds(text: str) -> list[float]:
-    """Raises ValueError for a text that is no moment."""
-    moment = datetime.datetime.fromisoformat(text.replace("/", "-"))
-    return [moment.replace(tzinfo=moment.tzinfo or datetime.UTC).timestamp()]
+def _seconds(*texts: str) -> list[list[float]]:
+    """Times of texts that can be compared: by their clocks, unless each has an offset. Raises ValueError."""
+    moments = [datetime.datetime.fromisoformat(text.replace("/", "-")) for text in texts]
+    are_zoned = all(each.tzinfo is not None for each in moments)
+    return [[(each if are_zoned else each.replace(tzinfo=datetime.UTC)).timestamp()] for each in moments]
 
 
 class TextOrder:
@@ -75,31 +77,31 @@ class TextOrder:
         self._left = _ORDERED_MAX
         self._by_digits: dict[int, str] = {}
         self._with_zero = ""
-        self._by_form: dict[tuple[int, str | None], str] = {}
+        self._before = ""
 
     def __call__(self, value: Any, *_: Any) -> Doubt:
         """The doubt that this value raises."""
         if type(value) is not str or self._left <= 0:
             return None
         self._left -= 1
-        if _DATE.fullmatch(value):
+        before, self._before = self._before, value
+        if _DATE.fullmatch(value) and before not in ("", value):
             return f"the text {shown(value)} is put in order by its first number", "read it by `DateTime.Parse(…)`"
         if _GROUPED.fullmatch(value):
             return f"the text {shown(value)} is put in order by its first number", "make a number of it first"
-        if moment := _MOMENT.fullmatch(value):
-            self._by_form.setdefault((len(moment[1] or ""), moment[2]), value)
-            if len(self._by_form) > 1:
-                other = next(iter(self._by_form.values()))
-                message = f"the texts {shown(other)} and {shown(value)} are put in order by their digits, not by time"
+        if (moment := _MOMENT.fullmatch(value)) and (other := _MOMENT.fullmatch(before)):
+            are_unequal = moment[1] and other[1] and len(moment[1]) != len(other[1])  # `.5` counts as less than `.25`
+            if are_unequal or by_letters(None, before, value):
+                message = f"the texts {shown(before)} and {shown(value)} are put in order by their digits, not by time"
                 return message, "write `=> DateTime(…)`"
         if number := _FRACTION.fullmatch(value):
             self._by_digits.setdefault(len(number[1]), value)
             self._with_zero = value if number[1][1:].endswith("0") else self._with_zero
         if self._with_zero and len(self._by_digits) > 1:
-            other = next(
+            unlike_it = next(
                 text for digits, text in self._by_digits.items() if digits != len(self._with_zero.split(".")[1])
             )
-            message = f"texts such as {shown(self._with_zero)} and {shown(other)} are put in order as versions"
+            message = f"texts such as {shown(self._with_zero)} and {shown(unlike_it)} are put in order as versions"
             return message, "write `=> Double(…)` for amounts, or `=> String(…)` if that is meant"
         return None
 
@@ -115,8 +117,15 @@ def cut_by_a_trace(whole: Any, value: Any) -> Doubt:
     return f"{value!r} is cut to {whole}, not rounded to {round(value)}", "put `Math.Round(…)` around it"
 
 
-def null_as_text(result: Any, left: Any, right: Any) -> Doubt:
-    """Why a label reads `Bowl NULL`: its cell is empty."""
+def joined_cells(result: Any, left: Any, right: Any) -> Doubt:
+    """Why a label reads `Bowl NULL`, or a sum `7:301:15`: a cell is empty, or a text."""
+    if (
+        type(left) is type(right) is str
+        and _AMOUNT.fullmatch(left)
+        and _AMOUNT.fullmatch(right)
+        and ":" in left + right
+    ):
+        return f"`+` joins the texts {shown(left)} and {shown(right)}", "add them as `TimeSpan(…)`"
     if type(result) is not str or (left is not None and right is not None):
         return None
     return "an empty cell is written as `NULL` into a text", "ask for it first: `If(… != NULL)`"
@@ -166,10 +175,12 @@ def _join(joined: Any, left: Any, right: Any, column: str, *options: Any) -> Dou
         )
     one, other = ([row.get(column) for row in rows] for rows in (left, right))
     doubt = _unjoined(one, other, column) or _unjoined(other, one, column)
-    doubt = doubt or _doubled(one, other, column) or _emptied(left, right, column)
-    if doubt or options or len(joined) >= len(left):
+    doubt = doubt or _doubled(one, other, column) or _replaced(left, right, column)
+    partners = Counter(other)
+    found = len(joined) - sum(partners[key] - 1 for key in one if key is not None and partners[key] > 1)
+    if doubt or options or found >= len(left):
         return doubt
-    message = f"rows without a partner are left out: {len(joined):,} of {len(left):,} remain"
+    message = f"rows without a partner are left out: {found:,} of {len(left):,} remain"
     return message, "`all: true` keeps them, `all: false` says that it is meant"
 
 
@@ -183,12 +194,14 @@ def _doubled(left: Sequence[Any], right: Sequence[Any], column: str) -> Doubt:
     return message, f'keep one of each first: `Transform.Distinct(row in …) => row["{column}"]`'
 
 
-def _emptied(left: Any, right: Any, column: str) -> Doubt:
-    """Why a price is gone: the right table has that column too, with an empty cell."""
+def _replaced(left: Any, right: Any, column: str) -> Doubt:
+    """Why a price is gone: the right table has that column too, with another value."""
     for name in [name for name in left[0] if name != column and name in right[0]] if left and right else ():
-        empty = {row.get(column) for row in right if row.get(name) is None} - {None}
-        if empty and any(row.get(column) in empty and row.get(name) is not None for row in left):
-            return f'an empty "{name}" of the right table replaces the left one', "`Table.Select` leaves a column out"
+        theirs = {row.get(column): row.get(name) for row in right if row.get(column) is not None}
+        for row in left:
+            if (own := row.get(name)) is not None and (other := theirs.get(row.get(column), own)) != own:
+                message = f'both tables have "{name}": {shown(other)} of the right one replaces {shown(own)}'
+                return message, "give one another name, or leave it out by `Table.Select`"
     return None
 
 
@@ -209,6 +222,15 @@ def _twelve_hours(text: Any, moment: Any, pattern: str = "") -> Doubt:
     return f'"hh" counts 12 hours, so {moment:%H:%M} is in {shown(text)}', 'write "HH", or add "tt" for AM and PM'
 
 
+def unpaired(pairs: Any, *collections: Any) -> Doubt:
+    """Why the last photos have no names."""
+    longest = max(map(len, collections))
+    if len(pairs) == longest:
+        return None
+    message = f"`Zip` stops at the shortest collection: {longest - len(pairs):,} of {longest:,} items are left out"
+    return message, "`Transform.Take(…)` around the longer one says that it is meant"
+
+
 def _lacking(_: Any, rows: Any, columns: Sequence[str]) -> Doubt:
     """What `Table.Select` filled with NULL: one of the tables that were put together names a column otherwise."""
     headers = Counter(tuple(row) for row in rows)
@@ -224,6 +246,10 @@ def _twice(keys: Sequence[Any], *_: Any) -> Doubt:
     """What counts as two keys: the number 8010 of one table, and the text "8010" of another; also in rows."""
     if keys and all(type(key) is dict for key in keys):
         return next(filter(None, (_twice([row.get(name) for row in keys]) for name in keys[0])), None)
+    texts = {key for key in keys if type(key) is str and not key.isascii()}
+    for each in texts:
+        if (composed := unicodedata.normalize("NFC", each)) != each and composed in texts:
+            return f"{shown(composed)} counts twice: one has its accents apart, as Macs write them", "type it anew"
     exact = {str(key): key for key in keys if type(key) is decimal.Decimal}
     for key in keys if exact else ():
         if type(key) is float and exact.get(str(key), key) != key:
@@ -244,6 +270,7 @@ OF_CALLS: Final[dict[str, Callable[..., Doubt]]] = {
     "Transform.IndexOf": _search,
     "Transform.Distinct": _twice,
     "DateTime.Format": _twelve_hours,
+    "Zip": unpaired,
     "Table.Join": _join,
     "Table.Select": _lacking,
     "Map.Get": missed_name,

@@ -184,13 +184,16 @@ def _defined(name: str, compute: Callable[..., float], *values: float) -> float:
 
 
 def _rounded(value: float | decimal.Decimal, digits: int) -> decimal.Decimal:
-    """The number as people round its written form, so 2.675 becomes 2.68; 15 digits of it decide about a half."""
+    """The number as people round its written form, so 2.675 becomes 2.68; a trace below a half counts as one."""
     if not 0 <= digits <= 15:
         raise ValueError(f"a number is rounded to 0 to 15 digits after the point, not to {digits}")
     written = value if isinstance(value, decimal.Decimal) else decimal.Decimal(repr(value))
-    if isinstance(value, float) and (shown := decimal.Decimal(f"{value:.15g}")).as_tuple().exponent == -digits - 1:
-        written = shown  # 33.5 * 1.19 is a trace below 39.865
-    return written.quantize(decimal.Decimal(1).scaleb(-digits), decimal.ROUND_HALF_UP, _EXACT)
+    if isinstance(value, float):
+        _, shown, exponent = decimal.Decimal(f"{value:.15g}").as_tuple()
+        if exponent == -digits - 1 and len(shown) <= 12:  # 33.5 * 1.19 is a trace below 39.865
+            written = decimal.Decimal(f"{value:.15g}")
+    rounded = written.quantize(decimal.Decimal(1).scaleb(-digits), decimal.ROUND_HALF_UP, _EXACT)
+    return rounded or abs(rounded)  # no -0.00
 
 
 def _number(value: Any) -> Any:

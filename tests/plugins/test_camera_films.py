@@ -177,3 +177,15 @@ def test_a_still_has_the_place_at_which_it_was_filmed(desk, clip):
     desk("Image.Save", desk("Video.ExtractFrame", desk("Video.Open", "far.mp4"), 0), "far.jpg")
     with Pillow.open(desk.root / "far.jpg") as still:
         assert still.getexif().get_ifd(0x8825) == {1: "S", 2: (33, 51, 27), 3: "E", 4: (151, 12, 54)}
+
+
+def test_transparent_parts_stay_so_in_stills_and_are_black_in_films(desk):
+    pixels = np.full((48, 64, 4), (0, 255, 0, 0), np.uint8)
+    pixels[16:32] = 200, 0, 0, 255
+    with av.open(str(desk.root / "logo.mov"), "w") as container:
+        stream = container.add_stream("qtrle", rate=25, width=64, height=48, pix_fmt="argb")
+        container.mux([*stream.encode(av.VideoFrame.from_ndarray(pixels, "rgba")), *stream.encode(None)])
+    film = desk("Video.Open", "logo.mov")
+    still = load_image(desk("Video.ExtractFrame", film, 0))
+    assert (still.getpixel((0, 0))[3], still.getpixel((0, 24))) == (0, (200, 0, 0, 255))
+    assert max(load_image(desk("Video.ExtractFrame", desk("Video.Convert", film), 0)).getpixel((0, 0))) < 8

@@ -703,4 +703,39 @@ def test_an_original_that_is_replaced_is_told(desk, capsys):
     desk("Image.Save", desk("Image.Open", "own.jpg"), "own.jpg")
     assert not capsys.readouterr().out
     desk("Image.Save", desk("Image.Thumbnail", desk("Image.Open", "own.jpg"), 4), "own.jpg")
-    assert "was the original from the camera" in capsys.readouterr().out
+    assert "was the original" in capsys.readouterr().out
+
+
+def test_an_exported_photo_is_an_original_too_and_a_picture_made_here_is_none(desk):
+    for name, day in (("one.jpg", 1), ("two.jpg", 2)):
+        exif = Pillow.Exif()
+        exif[0x8769] = {0x9003: f"2024:05:0{day} 07:08:09"}
+        Pillow.new("RGB", (8, 8)).save(desk.root / name, exif=exif)
+    small = [desk("Image.Thumbnail", desk("Image.Open", name), 4) for name in ("one.jpg", "two.jpg")]
+    for each in (*small, small[0]):
+        desk("Image.Save", each, "two.jpg")
+    assert [each.name for each in desk.root.glob("two.own*")] == ["two.own1.jpg"]
+
+
+def test_invisible_colours_of_16_bits_do_not_seep_into_an_edge(desk):
+    pixels = np.zeros((64, 64, 4), np.uint16)
+    pixels[15:45, 15:45] = 65535
+    disc = desk("Image.FromBlob", desk.blobs.put(DeepImage.of(pixels, {}).encoded("PNG")))
+    small = np.asarray(load_image(desk("Image.Thumbnail", disc, 20)))
+    assert small.shape == (20, 20, 4) and small[small[..., 3] > 0, :3].min() >= 254
+
+
+def test_a_shadow_in_a_gif_and_a_cut_caption_are_told(desk, capsys):
+    shadow = desk("Image.Color", 8, 8, Color(0, 0, 0, 100))
+    desk("Image.Convert", shadow, "GIF")
+    desk("Image.ContactSheet", [shadow], captions=["a caption that is much too long for one cell of a sheet"])
+    said = capsys.readouterr().out
+    assert "no half-transparent pixels" in said and "are cut to" in said
+
+
+@pytest.mark.parametrize("kind", ["JPEG", "MPO"])
+def test_zeros_in_the_notes_of_a_camera_are_no_hole(desk, kind):
+    exif, buffer, photo = Pillow.Exif(), io.BytesIO(), load_image(PHOTO)
+    exif[0x8769] = {0x927C: b"maker" + bytes(600) + b"more"}
+    photo.save(buffer, kind, exif=exif, **({"save_all": True, "append_images": [photo]} if kind == "MPO" else {}))
+    assert size(desk, desk("Image.FromBlob", desk.blobs.put(buffer.getvalue()))) == photo.size

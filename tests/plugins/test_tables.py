@@ -437,7 +437,9 @@ def test_a_short_row_of_names_keeps_its_rows(desk):
 
 
 def test_a_title_that_may_be_the_name_of_a_column_is_told(desk, capsys):
-    desk("Table.Parse", "place\nGraz, Austria\nBern, Switzerland\n")
+    assert desk("Table.Parse", "place\nGraz, Austria\nBern\n") == [{"place": "Graz, Austria"}, {"place": "Bern"}]
+    assert "each line counts as one text" in capsys.readouterr().out
+    desk("Table.Parse", "place\nGraz,Austria\nBern,Switzerland\n")
     assert '"place" is taken for a title' in capsys.readouterr().out
 
 
@@ -619,6 +621,11 @@ def test_a_text_that_ends_within_a_row_is_told(desk: Desk, capsys: pytest.Captur
             [{"day": 1, "kwh": 2}],
             "above line 3 are taken for comments",
         ),
+        ("# name,born\nAnn,1990\nBob,1985\n", 2, ""),
+        ("v\n20\n21\0\0\00022\n", [{"v": 20}, {"v": 22}], "line 3: NUL"),
+        ("Name,Ward\nAnn,A\nName,Ward\nBob,B\n", 2, "line 3 repeats the names"),
+        ("Ward: ICU,,March,\nName,1,2,3\nAnn,F,S,F\n", 2, "line 1 names 2 of 4 columns"),
+        ("Name,Born\nAnn,23.04.65\n", 1, "is read as 2065-04-23"),
         ("# day,kwh\n1,2\n", [{"# day": 1, "kwh": 2}], ""),
         (
             "id   low  high\nA         2.5\nB    1.5\n",
@@ -626,7 +633,20 @@ def test_a_text_that_ends_within_a_row_is_told(desk: Desk, capsys: pytest.Captur
             "",
         ),
     ],
-    ids=["repeated name", "fraction as name", "months", "power cut", "comments", "names behind #", "aligned with gaps"],
+    ids=[
+        "repeated name",
+        "fraction as name",
+        "months",
+        "power cut",
+        "comments",
+        "texts below #",
+        "cut value",
+        "pasted",
+        "title",
+        "born",
+        "names behind #",
+        "aligned with gaps",
+    ],
 )
 def test_logs_of_instruments(desk: Desk, capsys: pytest.CaptureFixture[str], text, rows, told) -> None:
     read = desk("Table.Parse", text)
@@ -641,3 +661,22 @@ def test_nan_is_an_empty_cell(desk: Desk, name: str) -> None:
     desk("Table.Write", name, [{"k": 1, "v": float("nan")}])
     assert desk("Table.Read", name) == desk("Table.Read", "python.jsonl") == [{"k": 1, "v": None}]
     assert name == "n.xlsx" or b"nan" not in (desk.root / name).read_bytes().lower()
+
+
+@pytest.mark.parametrize(("name", "encoding"), [("Łukasz", "cp1250"), ("Иван", "cp1251"), ("Müller, 3 m³", "cp1252")])
+def test_letters_of_another_windows_are_told(desk: Desk, capsys, name: str, encoding: str) -> None:
+    (desk.root / "class.csv").write_bytes(f"Name;Age\n{name};7\n".encode(encoding))
+    desk("Table.Read", "class.csv")
+    assert ("name another encoding" in capsys.readouterr().out) is (encoding != "cp1252")
+
+
+def test_times_from_midnight_on_and_negative_ones_are_time_spans(desk: Desk, capsys) -> None:
+    with xlsxwriter.Workbook(desk.root / "shifts.xlsx") as book:
+        sheet = book.add_worksheet()
+        sheet.write(0, 0, "End")
+        sheet.write_column(1, 0, [0.5, 1.0, 1.25], book.add_format({"num_format": "hh:mm"}))
+    assert [row["End"] / datetime.timedelta(hours=1) for row in desk("Table.Read", "shifts.xlsx")] == [12, 24, 30]
+    rows = [{"Balance": datetime.timedelta(hours=hours)} for hours in (6, -2.5)]
+    desk("Table.Write", "balance.xlsx", rows)
+    assert "no negative time spans" in capsys.readouterr().out
+    assert desk("Table.Read", "balance.xlsx") == rows

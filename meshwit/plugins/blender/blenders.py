@@ -164,6 +164,7 @@ class _OpenBlender:
 
     def ask(self, blender: Blender, environment: dict[str, str] | None, question: list[Any]) -> Any:
         """The value of a call: its function, its arguments, and the root."""
+        environment = dict(os.environ) if environment is None else environment  # it differs from job to job
         if self._program is None or self._started != (blender, environment):
             self.close()
             self._program = OpenProgram(host_command(blender.command), blender.name, environment)

@@ -155,9 +155,8 @@ def load_image(source: Blob | Path, scale_to: int | None = None) -> Picture:
 def _decode(image: Any) -> None:
     """Load the pixels of an opened image. Raises Pillow's errors, see `_reading`."""
     if image.format in ("JPEG", "MPO"):
-        pixels_at = image.fp.tell()
         image.fp.seek(0)
-        refuse_holes(image.fp.read(), pixels_at)
+        refuse_holes(image.fp.read())
     image.load()
 
 
@@ -343,6 +342,8 @@ def encode_image(image: Picture | DeepImage, kind: str, quality: int | None = No
         options |= _metadata_options(kind, image.info)
     if kind in ("JPEG", "BMP"):
         image = flattened(image)
+    if kind == "GIF" and image.mode == "RGBA" and any(image.getchannel("A").histogram()[16:240]):
+        print("a GIF has no half-transparent pixels, so shadows and soft edges become solid: PNG and WEBP keep them")
     buffer = io.BytesIO()
     try:
         image.save(buffer, kind, **options)

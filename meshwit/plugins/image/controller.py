@@ -196,7 +196,7 @@ class Images(Controller):
     @activity(work=_bytes_of)
     def Filter(self, image: Image, name: String) -> Image:
         """The image after a filter: Blur, Sharpen, Contour, Edges, Emboss, Detail, Smooth, Grayscale, Sepia, Invert,
-        Autocontrast or Equalize.
+        Autocontrast or Equalize. The last two stretch each colour by itself, which removes a tint, also a wanted one.
         """
         return _changed(image, lambda pixels: apply_filter(pixels, name))
 
@@ -229,17 +229,20 @@ class Images(Controller):
         cell: Int = 192,
         captions: StringCollection | None = None,
         background: ColorValue = _DARK,
+        font: Blob | None = None,
     ) -> Image:
         """All images on one sheet, in rows; each in a square of `cell` pixels. Without `columns` it is about square.
 
-        A NULL, from a skipped task, leaves its place empty.
+        A NULL, from a skipped task, leaves its place empty. `font` is that of `Image.Text`.
         """
 
         def picture(position: int) -> Picture | None:
             image = images[position]
             return None if image is None else load_image(image, scale_to=2 * cell)
 
-        return contact_sheet(len(images), picture, columns, cell, captions or (), background)
+        return contact_sheet(
+            len(images), picture, columns, cell, captions or (), background, b"" if font is None else font.read()
+        )
 
     @activity(work=_bytes_of)
     def Text(
@@ -337,8 +340,8 @@ class Images(Controller):
     def Save(self, context: Context, image: Image, path: String) -> None:
         """Writes the image to a file on the leading device, in the format of the file name's ending.
 
-        A file of that name is replaced, also the image's own original, with a note. Another photo, as a camera wrote
-        it, gets the name `NAME.own1.jpg` first.
+        A file of that name is replaced, also the image's own original, with a note. Another photo, which names its
+        camera or date and was not made by meshwit, gets the name `NAME.own1.jpg` first.
         """
         kind = _FORMATS.get(PurePath(path).suffix.lower())
         if kind is None:

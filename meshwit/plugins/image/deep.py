@@ -65,12 +65,23 @@ class DeepImage:
 
     def resize(self, size: tuple[int, int], resample: Image.Resampling) -> DeepImage:
         """The image in another size."""
-        return DeepImage([channel.resize(size, resample) for channel in self._channels], self.info)
+        if len(self._channels) < 4:
+            return DeepImage([channel.resize(size, resample) for channel in self._channels], self.info)
+        # Colours count as much as they are seen: those of invisible pixels would seep into an edge.
+        *colors, alpha = (np.asarray(channel, np.float32) for channel in self._channels)
+        *sums, seen = (
+            np.asarray(Image.fromarray(plane).resize(size, resample))
+            for plane in (*(color * alpha for color in colors), alpha)
+        )
+        planes = [*(np.where(seen >= 1, each / np.maximum(seen, 1), 0) for each in sums), seen]
+        return DeepImage.of(np.clip(np.round(np.dstack(planes)), 0, 65535), self.info)
 
     def thumbnail(self, size: tuple[int, int], resample: Image.Resampling) -> None:
         """Scale the image down to fit a box; a smaller one stays as it is."""
-        for channel in self._channels:
-            channel.thumbnail(size, resample, reducing_gap=None)
+        fitted = Image.new("1", self.size)
+        fitted.thumbnail(size, Image.Resampling.NEAREST, reducing_gap=None)
+        if fitted.size != self.size:
+            self._channels = self.resize(fitted.size, resample)._channels
 
     def crop(self, box: tuple[int, int, int, int]) -> DeepImage:
         """A part of the image: left, upper, right and lower edge."""

@@ -13,21 +13,26 @@ _SEQUENTIAL, _TABLES, _SCAN = (0xC0, 0xC1), 0xC4, 0xDA
 _FIRST_AC_TABLE, _END_OF_BLOCK = 0x10, 0
 
 
-def refuse_holes(data: bytes, pixels_at: int) -> None:
-    """Raises OSError for a JPEG with zeros in the place of pixels, which begin at `pixels_at`."""
+def refuse_holes(data: bytes) -> None:
+    """Raises OSError for a JPEG with zeros in the place of pixels."""
+    pixels_at, may_be_flat = _head(data)
     end = data.find(_END, pixels_at)
     if end < 0 and data.endswith(_LAST_ZEROS):
         raise OSError("its end is filled with zeros")
     hole = _ZEROS.match(data, at) if (at := data.find(_SECTOR, pixels_at, end)) >= 0 else None
     is_padding = hole is not None and data[hole.end() : hole.end() + 1] in (b"\xff", b"")  # before a marker
-    if hole is not None and not is_padding and not _zeros_may_be_flat(data):
+    if hole is not None and not is_padding and not may_be_flat:
         raise OSError(f"{len(hole[0]):,} bytes in it are filled with zeros")
 
 
-def _zeros_may_be_flat(data: bytes) -> bool:
-    """True if zeros can stand for an area of one colour: the code of zeros ends a block, or the file is progressive."""
+def _head(data: bytes) -> tuple[int, bool]:
+    """Where the pixels begin, and whether zeros can stand for an area of one colour there: the code of zeros ends a
+    block, or the file is progressive."""
     at, is_sequential, has_short_end = 2, False, False
     while data[at : at + 1] == b"\xff" and (kind := data[at + 1]) != _SCAN:
+        if kind == 0xFF:  # a filler
+            at += 1
+            continue
         end = at + 2 + int.from_bytes(data[at + 2 : at + 4], "big")
         is_sequential |= kind in _SEQUENTIAL
         table = at + 4
@@ -35,4 +40,4 @@ def _zeros_may_be_flat(data: bytes) -> bool:
             has_short_end |= (data[table], data[table + 17]) == (_FIRST_AC_TABLE, _END_OF_BLOCK)
             table += 17 + sum(data[table + 1 : table + 17])
         at = end
-    return has_short_end or not is_sequential or data[at : at + 1] != b"\xff"
+    return at, has_short_end or not is_sequential or data[at : at + 1] != b"\xff"

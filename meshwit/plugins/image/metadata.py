@@ -42,6 +42,7 @@ _TAKEN, _DIGITIZED, _CHANGED = 0x9003, 0x9004, 0x0132
 _FRACTIONS = {_TAKEN: 0x9291, _DIGITIZED: 0x9292}
 """Tags with the fractions of a second, by which the photos of a burst differ."""
 _DATE = re.compile(r"(\d{4})[-:](\d\d?)[-:](\d\d?)(?:[ T]+(\d\d?)[-:](\d\d?)(?:[-:](\d\d?)(\.\d+)?)?)?")
+_PROCESSED_BY, _OWN_NAME, _MAKE = 0x000B, "meshwit", 0x010F
 _XMP, _BYTES = 700, 1
 _KIND, _REDUCED, _PARTS, _DNG_VERSION = 254, 1, 330, 50706
 
@@ -116,8 +117,11 @@ def _sexagesimal(degrees: float) -> tuple[float, float, float]:
 
 
 def _encoded(exif: Image.Exif) -> bytes:
-    """Empty for metadata without tags, or too long for a JPEG."""
-    data = exif.tobytes() if len(exif) else b""
+    """With the mark of a picture that was made here; empty for metadata without tags, or too long for a JPEG."""
+    if not len(exif):
+        return b""
+    exif[_PROCESSED_BY] = _OWN_NAME
+    data = exif.tobytes()
     return data if len(data) <= EXIF_BYTES_MAX else b""
 
 
@@ -186,9 +190,11 @@ def _created_by_png(image: Image.Image) -> str:
 
 
 def is_original(image: Image.Image) -> bool:
-    """True if a photo has what a camera writes, and no image that is made here keeps."""
+    """True for a photo with a camera or a date that was not made here."""
     try:
-        return not {_MAKER_NOTE, _WIDTH}.isdisjoint(image.getexif().get_ifd(_EXIF))
+        found = image.getexif()
+        is_photo = _MAKE in found or not {_MAKER_NOTE, _WIDTH, _TAKEN}.isdisjoint(found.get_ifd(_EXIF))
+        return is_photo and found.get(_PROCESSED_BY) != _OWN_NAME
     except Exception:
         return False  # it is damaged
 

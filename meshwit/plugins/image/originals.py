@@ -12,7 +12,7 @@ from meshwit.written_files import set_aside
 
 
 def spare_original(file: Path, path: str, image: Blob) -> None:
-    """Give a file from a camera another name if the image that is to replace it has another time, camera or exposure.
+    """Give an original photo another name if the image that is to replace it has another time, camera or exposure.
 
     Prints that the image's own original is replaced. Raises OSError if it cannot be renamed.
     """
@@ -26,6 +26,6 @@ def spare_original(file: Path, path: str, image: Blob) -> None:
     except (ValueError, OSError):
         return
     if is_other:
-        print(f'"{path}" was another photo, as a camera wrote it: it is kept as "{set_aside(file).name}"')
+        print(f'"{path}" was another photo: it is kept as "{set_aside(file).name}"')
     elif not filecmp.cmp(file, image.path, shallow=False):
-        print(f'"{path}" was the original from the camera, and is replaced by a picture that was made of it')
+        print(f'"{path}" was the original, and is replaced by a picture that was made of it')

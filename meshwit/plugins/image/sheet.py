@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Sequence
+from itertools import islice
 from typing import TYPE_CHECKING
 
 from meshwit.lazy import lazy_module
@@ -29,6 +30,7 @@ def contact_sheet(
     cell: int,
     captions: Sequence[str | None],
     ground: Color,
+    given_font: bytes = b"",
 ) -> Picture:
     """A sheet of images in rows, each fitted into a square cell, with a caption below it.
 
@@ -39,6 +41,7 @@ def contact_sheet(
         cell: pixels along a side.
         captions: as many as images, or none.
         ground: the background colour.
+        given_font: see `font_for`.
 
     Raises:
         ValueError: no images, a size or count out of range, or a sheet that would be too large.
@@ -58,7 +61,7 @@ def contact_sheet(
     line = letters + gap if captions else 0
     size = checked_size(columns * (cell + gap) + gap, rows * (cell + gap + line) + gap, "a contact sheet")
     sheet = Image.new("RGB", size, (ground.r, ground.g, ground.b))
-    font = font_for("".join(filter(None, captions)), letters)
+    font = font_for("".join(filter(None, captions)), letters, given_font)
     ink = ink_on(ground)
     shown = _shortened(captions, cell, font)
     for position in range(count):
@@ -76,7 +79,7 @@ def contact_sheet(
 
 
 def _shortened(captions: Sequence[str | None], width: int, font: Font) -> list[str]:
-    """The captions as they fit into their cells. Prints that different ones look alike then."""
+    """The captions as they fit into their cells. Prints that some are cut, or even look alike then."""
     whole = [" ".join((each or "").split()) for each in captions]
     short = {text: _fitted(text, width, font) for text in whole}
     firsts: dict[str, str] = {}
@@ -84,6 +87,9 @@ def _shortened(captions: Sequence[str | None], width: int, font: Font) -> list[s
         if firsts.setdefault(shown, text) != text:
             print(f'the captions "{firsts[shown]}" and "{text}" both read "{shown}": a larger `cell` shows more')
             break
+    else:
+        for text in islice((text for text, shown in short.items() if shown != text), 1):
+            print(f'captions such as "{text}" are cut to "{short[text]}": a larger `cell` shows more')
     return [short[text] for text in whole]
 
 

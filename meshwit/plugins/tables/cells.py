@@ -8,14 +8,26 @@ the cell and the option that settles it.
 from __future__ import annotations
 
 import datetime
+import re
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
 from meshwit.plugins.tables.column import Column, Spelling
 from meshwit.plugins.tables.column_dates import dates_of, orders_of
-from meshwit.plugins.tables.column_notes import tell_of_codes, tell_of_early_dates, tell_of_keys, tell_of_strays
+from meshwit.plugins.tables.column_notes import (
+    tell_of_codes,
+    tell_of_early_dates,
+    tell_of_keys,
+    tell_of_late_years,
+    tell_of_strays,
+)
 from meshwit.plugins.tables.column_numbers import numbers_of
+from meshwit.plugins.variables.times import parse_span
+
+_DAY_ZERO, _LEAP_DAY = datetime.datetime(1899, 12, 31), datetime.datetime(1900, 2, 28)
+"""Spreadsheets count days from the first, and one too many after the second."""
+_NEGATIVE_SPAN = re.compile(r"-(\d{1,5}\.)?([01]\d|2[0-3]):[0-5]\d:[0-5]\d")
 
 
 def read_columns(columns: Sequence[Column], given: Spelling) -> list[Sequence[object]]:
@@ -26,6 +38,8 @@ def read_columns(columns: Sequence[Column], given: Spelling) -> list[Sequence[ob
 
 
 def _read(column: Column, given: Spelling, points: set[str], orders: set[str]) -> Sequence[object]:
+    if (spans := _as_spans(column)) is not None:
+        return spans
     tell_of_early_dates(column)
     if not column.texts or column.name in given.texts:
         return column.cells
@@ -45,10 +59,29 @@ def _read(column: Column, given: Spelling, points: set[str], orders: set[str]) -
     read = numbers or dates_of(column, orders, is_told=bool(given.dates))
     if read and not numbers:
         tell_of_codes(column, read, given)
+        tell_of_late_years(column, read)
     if read:
         return [read.get(text) for text in column.cells]
     tell_of_strays(column, given)
     return column.cells
+
+
+def _as_spans(column: Column) -> list[object] | None:
+    """A spreadsheet's column of times, of which those from 24:00 on look like its first days, and negative ones are
+    texts; None for any other column."""
+    if datetime.timedelta not in column.kinds or not (datetime.datetime in column.kinds or column.texts):
+        return None
+    cells: list[object] = []
+    for cell in column.cells:
+        if isinstance(cell, datetime.datetime) and cell < _LEAP_DAY:
+            cells.append(cell - _DAY_ZERO)
+        elif isinstance(cell, str) and _NEGATIVE_SPAN.fullmatch(cell):
+            cells.append(-parse_span(cell[1:]))
+        elif cell is None or isinstance(cell, datetime.timedelta):
+            cells.append(cell)
+        else:
+            return None
+    return cells
 
 
 def _among_values(column: Column, given: Spelling, points: set[str], orders: set[str]) -> Sequence[object]:

@@ -12,6 +12,7 @@ from meshwit.plugins.tables.column_dates import may_be_code, stray_date
 
 _MONTH = re.compile(r"(?:19|20)\d\d\.[0-5]\d|[01]?\d\.(?:19|20)\d\d")
 """A month or week with its year."""
+_YEARS_AHEAD = 10
 _NO_TIME = datetime.timedelta(0)
 
 
@@ -32,6 +33,14 @@ def tell_of_codes(column: Column, dates: dict[str, Any], given: Spelling) -> Non
     text = min((text for text in dates if may_be_code(text)), default=None)
     if text is not None and not given.dates:
         print(f'{column.place(text)}: "{text}" is read as {dates[text]:%Y-%m-%d}: `texts: ["{column.name}"]` keeps it')
+
+
+def tell_of_late_years(column: Column, dates: dict[str, Any]) -> None:
+    """Prints that a year of two digits is read as one that is far ahead: it may be one of birth."""
+    ahead = datetime.date.today().year + _YEARS_AHEAD
+    text = min((text for text, date in dates.items() if date.year > ahead and str(date.year) not in text), default=None)
+    if text is not None:
+        print(f'{column.place(text)}: "{text}" is read as {dates[text]:%Y-%m-%d}: write years before 1970 in full')
 
 
 def tell_of_early_dates(column: Column) -> None:

@@ -186,3 +186,5 @@ def write_sheet(file: BinaryIO, names: Sequence[str], rows: Sequence[Sequence[An
                         )
                     sheet.write_string(line, column, text)
     book.close()
+    if any(type(value) is datetime.timedelta and value.days < 0 for row in rows for value in row):
+        print("spreadsheets have no negative time spans: these are texts, which their sums skip; write `.TotalHours`")

@@ -29,7 +29,7 @@ _UNIT = re.compile(r"\[[^\]]*\]|\((?![\d.,]+\))[^)]*\)|-")
 """What stands below a name: `[s]`, `(m/s)`. A number in parentheses is negative."""
 _TOTAL = re.compile(r"((grand )?totals?|sum|summe|gesamt(summe)?|totale|totaal):?", re.IGNORECASE)
 _COMMA_OF_TEXTS = re.compile(r"(?<!\d),|,(?!\d)")
-_COMMENTS = re.compile(r"(?:# .*\n(?:#.*\n|\r?\n)*)(.*)")
+_COMMENTS = re.compile(r"# .*\n(?:#.*\n|\r?\n)*")
 _FRACTION = re.compile(r"-?\d+[.,]\d+")
 _GUARDED = re.compile(r"'+[=+\-@\t\r]")
 """A text that spreadsheets would compute, with the quote that keeps them from it, see `writing`."""
@@ -61,6 +61,9 @@ def read_text(text: str, what: str, spelling: Spelling, *, header: bool = True) 
         lines, skipped = text[hinted.end() :], 1
     if skipped and hinted is not None:
         separator = hinted[1]
+    elif header and _are_phrases(lines):
+        print(f"{what}: the first line has no comma, so each line counts as one text")
+        separator = "\t"
     elif any(each in lines for each in SEPARATORS):
         separator = _separator(lines, spelling.decimal, header=header)
     else:
@@ -73,23 +76,36 @@ def read_text(text: str, what: str, spelling: Spelling, *, header: bool = True) 
 
 
 def _without_zeros(text: str, what: str) -> str:
-    """The text without the NUL characters that a power cut leaves in a log; prints where they were."""
-    if (at := text.find("\0")) >= 0:
-        line = text.count("\n", 0, at) + 1
-        print(
-            f"{what}, line {line}: NUL characters, as a power cut leaves them, are left out: rows may be missing there"
-        )
-    return text.replace("\0", "")
+    """The text without the NUL characters that a power cut leaves in a log, and the unfinished lines before them;
+    prints where they were."""
+    if (at := text.find("\0")) < 0:
+        return text
+    line = text.count("\n", 0, at) + 1
+    print(f"{what}, line {line}: NUL characters, as a power cut leaves them: rows may be missing there")
+    return "\n".join(each.rpartition("\0")[2] for each in text.split("\n"))
 
 
 def _without_comments(text: str, what: str) -> str:
-    """The text with empty lines for those at its top that begin with `# `, if names of columns follow them."""
+    """The text with empty lines for those at its top that begin with `# `, unless the last has the names of columns."""
     comments = _COMMENTS.match(text)
-    if comments is None or not comments[1] or _has_values(re.split(r"[,;\t| ]+", comments[1].strip())):
+    if comments is None:
         return text
-    count = text.count("\n", 0, comments.start(1))
+    lines = [comments[0].strip().rpartition("\n")[2], *islice(io.StringIO(text[comments.end() :]), _TITLE_ROWS_MAX)]
+    last, *rows = (Row(0, [*map(_cell, re.split(r"[,;\t|]", line.strip()))]) for line in lines if line.strip())
+    if not rows or _has_values(rows[0].cells) or (len(last.cells) == len(rows[0].cells) and not _heads_values(rows)):
+        return text
+    count = comments[0].count("\n")
     print(f"{what}: the lines with `#` above line {count + 1} are taken for comments, and left out")
-    return "\n" * count + text[comments.start(1) :]
+    return "\n" * count + text[comments.end() :]
+
+
+def _are_phrases(text: str) -> bool:
+    """True for one name above texts such as `Graz, Austria`: each comma has a blank, and no number stands alone."""
+    name, *lines = (line.strip() for line in islice(io.StringIO(text, newline=None), _EXAMINED_ROWS)) if text else [""]
+    below = "\n".join(lines)
+    if not name or "," in name or not lines or not lines[0] or re.search(r"[;\t|\"]|,(?! )", f"{name}\n{below}"):
+        return False
+    return ", " in below and not any(_has_values(line.split(", ")) for line in lines)
 
 
 def _rows(text: str, separator: str, what: str, skipped: int = 0) -> Iterator[Row]:
@@ -209,6 +225,7 @@ def named_rows(rows: Sequence[Row], what: str, spelling: Spelling, *, header: bo
         units = ", ".join(each for each in body[0].cells if each)
         print(f"{what}, line {body[0].line}: {units} are units of the columns, no values: they are left out")
         body = body[1:]
+    body = _without_repeated_names(filled[first], body, what) if header else body
     columns = max(len(cells) for _, cells in filled[first:])
     wanted = len(next(cells for line, cells in rows if line == filled[first].line))
     unnamed = [None] * (min(columns, wanted) - len(filled[first].cells))
@@ -220,10 +237,7 @@ def named_rows(rows: Sequence[Row], what: str, spelling: Spelling, *, header: bo
     if unknown := sorted(spelling.texts - {*names}):
         print(f'{what} has no column "{unknown[0]}" to keep as texts: it has {", ".join(names)}')
     if first == 1 and filled[0].line + 1 == filled[1].line and not any(_has_values(row.cells) for row in body):
-        print(
-            f'{what}, line {filled[0].line}: "{filled[0].cells[0]}" is taken for a title, and left out: '
-            "if it names the only column, put its texts in quotation marks"
-        )
+        print(f'{what}, line {filled[0].line}: "{filled[0].cells[0]}" is taken for a title, and left out')
     if header and body:
         _tell_of_odd_rows(filled[first], body, what, has_title=first > 0)
     wide = next((row for row in body if len(row.cells) > len(names)), None)
@@ -238,6 +252,15 @@ def named_rows(rows: Sequence[Row], what: str, spelling: Spelling, *, header: bo
     return [dict(zip(names, row, strict=True)) for row in zip(*read_columns(read, spelling), strict=True)]
 
 
+def _without_repeated_names(names: Row, body: list[Row], what: str) -> list[Row]:
+    """The rows without those that repeat the names of the columns, as tables do that were pasted together."""
+    repeated = next((row for row in body if row.cells == names.cells), None) if len(names.cells) > 1 else None
+    if repeated is None:
+        return body
+    print(f"{what}, line {repeated.line} repeats the names of the columns: such lines are left out")
+    return [row for row in body if row.cells != names.cells]
+
+
 def _tell_of_odd_rows(names: Row, body: Sequence[Row], what: str, *, has_title: bool) -> None:
     """Prints that the names look like values, or the last values like totals."""
     first, last = names.cells[0], body[-1]
@@ -245,6 +268,9 @@ def _tell_of_odd_rows(names: Row, body: Sequence[Row], what: str, *, has_title: 
     is_doubtful = is_doubtful or any(row.cells[0] == first for row in body[:_EXAMINED_ROWS] if first is not None)
     if is_doubtful and _has_values(names.cells[1:]):
         print(f"{what}, line {names.line}: these values are taken for names of columns: `header: false` keeps them")
+    named = sum(cell is not None for cell in names.cells)
+    if 2 * named <= len(body[0].cells) > 2 and None not in body[0].cells:
+        print(f"{what}, line {names.line} names {named} of {len(body[0].cells)} columns: remove it if it is a title")
     label = next(cell for cell in last.cells if cell is not None)
     if isinstance(label, str) and _TOTAL.fullmatch(label):
         print(f'{what}, line {last.line}: the row "{label}" counts as any other, also in sums')

@@ -45,7 +45,8 @@ class Videos(Controller):
 
     Joined and converted videos keep their sound; `Video.AddSound` gives it to one that is composed from images. Of
     several sound tracks the first is used that is not silent. Images are read as an ordinary screen shows them: HDR is
-    tone-mapped, and pixels are square. Videos that are encoded again are deinterlaced, and keep their date and place.
+    tone-mapped, and pixels are square. Videos that are encoded again are deinterlaced, and keep their date and place;
+    transparent parts become black. Images of a film that names no colour space are read as BT.601.
     """
 
     prefix = "Video"

@@ -11,7 +11,9 @@ from meshwit.plugins.image.tone_mapping import color_table
 
 if TYPE_CHECKING:
     import av
+    from PIL import Image
 else:
+    Image = lazy_module("PIL.Image")
     av = lazy_module("av")
 
 
@@ -31,6 +33,10 @@ class Display:
         """The image of a frame. Raises ValueError."""
         (width, height), rotation = self._unturned_size(frame), frame.rotation
         picture: Picture = frame.reformat(width, height, "rgb24", interpolation="BICUBIC", threads=1).to_image()
+        if any(part.is_alpha for part in frame.format.components):
+            alpha = frame.reformat(width, height, "rgba", interpolation="BICUBIC", threads=1).to_ndarray()[..., 3]
+            if alpha.min() < 255:
+                picture.putalpha(Image.fromarray(alpha.copy()))
         if table := color_table(int(frame.color_trc), int(frame.color_primaries)):
             picture = picture.filter(table)
         return picture.rotate(rotation, expand=True) if rotation % 360 else picture
