@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 from collections.abc import Mapping
@@ -13,6 +14,8 @@ import msgspec
 
 _OF_THE_PEER: Final = ("MESHWIT_", "PYTHON")
 """Beginnings of variables by which a peer has found what it offers."""
+_OF_THE_PROCESS: Final = frozenset({"TZ", "TMPDIR", "TEMP", "TMP", "PWD", "OLDPWD", "SHLVL", "_"})
+"""A job has one clock, that of its leader. Python keeps its temporary folder for good, and others tell of a shell."""
 
 
 class Surroundings(msgspec.Struct, frozen=True):
@@ -26,9 +29,22 @@ class Surroundings(msgspec.Struct, frozen=True):
     variables: dict[str, str] = {}
     umask: int | None = None
 
+    def within(self, bytes_max: int) -> Surroundings:
+        """These without the longest variables, as far as they are too long for so much JSON."""
+        kept: dict[str, str] = {}
+        for name, text in sorted(self.variables.items(), key=lambda each: len(each[1])):
+            bytes_max -= len(json.dumps({name: text}))
+            if bytes_max >= 0:
+                kept[name] = text
+        return Surroundings(kept, self.umask)
+
     def over(self, own: Mapping[str, str]) -> dict[str, str]:
         """The variables of a process with these on top; programs that it found are still found."""
-        given = {name: text for name, text in self.variables.items() if not name.startswith(_OF_THE_PEER)}
+        given = {
+            name: text
+            for name, text in self.variables.items()
+            if not name.startswith(_OF_THE_PEER) and name not in _OF_THE_PROCESS
+        }
         if "PATH" in given and "PATH" in own:
             folders = [*given["PATH"].split(os.pathsep), *own["PATH"].split(os.pathsep)]
             given["PATH"] = os.pathsep.join(dict.fromkeys(folders))

@@ -33,6 +33,7 @@ from meshwit.peer.control.job_names import UNFINISHED, check_kept
 from meshwit.peer.protocol.job_script import JobScript
 
 LED_WITHIN_S = 30.0
+RESUMED_WITHIN_S = 12.0
 GOES_ON = "unless it was paused, it goes on by itself once half of the devices are back, or after five minutes"
 
 
@@ -126,7 +127,9 @@ def _left(view: JobView, options: ResultOptions) -> ExitCode:
 
 def once_led(client: ControlClient, view: JobView) -> JobView:
     """The job, after a wait if it is about to go on by itself with the devices that have just come back."""
-    until = time.monotonic() + LED_WITHIN_S
+    until = time.monotonic() + (LED_WITHIN_S if view.state == "held" else RESUMED_WITHIN_S)
+    if view.state == "interrupted" and _goes_on_soon(client, view):
+        print(f"{view.name} is interrupted: waiting a moment for it to go on by itself", file=sys.stderr)
     while time.monotonic() < until and _goes_on_soon(client, view):
         time.sleep(0.2)
         view = find_job(view.id, client)

@@ -22,11 +22,16 @@ pytestmark = pytest.mark.skipif(bool(missing()), reason=missing())
 def test_each_job_has_those_of_its_own_command(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "ask.wit").write_text(SCRIPT)
+    (tmp_path / "plain.wit").write_text('Job:Plain() { Files.WriteText("plain.txt", ""); }')
+    (tmp_path / "imported.wit").write_text("Job:Imported() { Return(Site.Imported()); }")
     with Netlab(1) as lab:
         desk = Site(lab.host(0), tmp_path / "d0", "desk", install(tmp_path / "site"))
         usual = os.umask(0o022)
         try:
             open_mesh([desk])
+            desk.name = "secret"
+            desk.tell("run", "plain.wit")
+            assert '"desk"' in desk.tell("run", "imported.wit")
             desk.name = "failed"
             assert desk.run("run", "ask.wit", "--file", "a.txt").returncode
             (tmp_path / "item.txt").write_text("1")

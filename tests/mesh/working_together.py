@@ -24,6 +24,8 @@ from pathlib import Path
 
 from meshwit.plugins import Controller, Double, Int, String, activity
 
+AT_IMPORT = os.environ.get("SITE_NAME", "")
+
 
 class Site(Controller):
     """Tells where it ran."""
@@ -37,6 +39,11 @@ class Site(Controller):
             time.sleep(0.005)
         time.sleep(seconds)
         return os.environ["SITE_NAME"] + ":" + str(item)
+
+    @activity
+    def Imported(self) -> String:
+        """The name that the device had when this module was imported."""
+        return AT_IMPORT
 
     @activity
     def Wait(self, item: Int, notes: String) -> Int:

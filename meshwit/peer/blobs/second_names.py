@@ -54,6 +54,7 @@ class SecondNames:
 def _copy(source: Path, name: Path, is_wanted: Callable[[], bool]) -> None:
     if is_wanted() and not name.exists() and shutil.disk_usage(name.parent).free > source.stat().st_size + SPARE_BYTES:
         with source.open("rb") as old, whole_file(name) as new:
+            shutil.copymode(source, new.name)
             shutil.copyfileobj(old, new)
         if not is_wanted():
             name.unlink()

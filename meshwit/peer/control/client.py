@@ -47,6 +47,8 @@ A = TypeVar("A")
 
 ANSWER_BYTES_MAX: Final = 64 * 1024 * 1024
 ANSWER_TIMEOUT_S: Final = 5.0
+_SURROUNDINGS_BYTES_MAX: Final = 60_000
+"""A request has 64 KiB at most."""
 LONG_TIMEOUT_S: Final = 60.0
 """For requests that search the network or wait for other peers."""
 MEASURE_TIMEOUT_S: Final = 300.0
@@ -152,8 +154,10 @@ class ControlClient:
     def resume_job(self, job: str, again: bool | None = None) -> str:
         """Continue a job and return its id. For an interrupted or held job, `again` decides whether items that may have
         run run again."""
-        asked = {"again": again, "surroundings": msgspec.structs.asdict(own_surroundings())}
-        return self._post(f"jobs/{quote(job, safe='')}/resume", asked, str, LONG_TIMEOUT_S)
+        with contextlib.suppress(PeerError):  # a peer of an earlier version
+            asked = msgspec.structs.asdict(own_surroundings().within(_SURROUNDINGS_BYTES_MAX))
+            self._post(f"jobs/{quote(job, safe='')}/surroundings", asked, object)
+        return self._post(f"jobs/{quote(job, safe='')}/resume", {"again": again}, str, LONG_TIMEOUT_S)
 
     def cancel_job(self, job: str) -> None:
         """Cancel a job, by its id."""

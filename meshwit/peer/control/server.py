@@ -82,7 +82,6 @@ class _Explain(msgspec.Struct):
 class _Resume(msgspec.Struct):
     again: bool | None = None
     items: set[int] | None = None
-    surroundings: Surroundings | None = None
 
 
 class _OnEnd(msgspec.Struct):
@@ -241,9 +240,10 @@ class ControlServer:
         if jobs is not None:
             ends = self.ends = JobEnds(jobs, self.folder)
 
+            async def surround(job: str, asked: Surroundings) -> None:
+                jobs.surround(job, asked)
+
             async def resume(job: str, asked: _Resume) -> str:
-                if asked.surroundings is not None:
-                    jobs.surround(job, asked.surroundings)
                 resumed = await resume_job(jobs, job, asked.again, asked.items)
                 ends.resumed(resumed)
                 return resumed
@@ -268,6 +268,7 @@ class ControlServer:
                 post_route("start", TypedJob, start_job, lambda asked: start_job(jobs, asked)),
                 file_route(jobs),
                 job_route("pause", _Nothing, pause_job, lambda job, asked: pause_job(jobs, job)),
+                job_route("surroundings", Surroundings, JobsApi.surround, surround),
                 job_route("resume", _Resume, resume_job, resume),
                 job_route("on-end", _OnEnd, JobEnds.add, lambda job, asked: ends.add(job, asked.tell)),
                 job_route("cancel", _Nothing, cancel_job, lambda job, asked: cancel_job(jobs, job)),

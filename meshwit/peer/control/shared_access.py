@@ -16,7 +16,9 @@ from meshwit.peer.control.access import PAGE, Access
 from meshwit.peer.control.guard import AsgiApp, Message, Receive, RequestRefused, Scope, Send, answer_error
 from meshwit.peer.control.shares import PageShare, Shares
 
-_OWNERS: Final = re.compile(r"/v1/(?:page|share|shares|unshare|down|leave|mine|jobs/run|jobs/[^/]+/on-end)")
+_OWNERS: Final = re.compile(
+    r"/v1/(?:page|share|shares|unshare|down|leave|mine|jobs/run|jobs/[^/]+/(?:on-end|surroundings))"
+)
 _READING: Final = re.compile(r"/v1/(?:find|explain|tickets|check|jobs/[^/]+/timeline)")
 _STARTING: Final = re.compile(r"/v1/(?:plan|start)")
 _STEERING: Final = re.compile(r"/v1/jobs/([^/]+)/(?:pause|resume|cancel)")

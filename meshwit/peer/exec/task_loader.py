@@ -69,9 +69,7 @@ class Workshop(Codec):
 
     def take_place_of(self, calling: Mapping[str, Any]) -> None:
         """Take the place of the one program that this process works for: see `protocol.calling_program`."""
-        if self._surroundings.umask is not None:
-            os.umask(self._umask)
-        self._surroundings = Surroundings()
+        self._surround(Surroundings())
         self._calling = {}  # after a failure it has a part of one state, and a part of another
         self._become(calling)
         self._calling = calling
@@ -128,13 +126,16 @@ class Workshop(Codec):
 
         def call(item: Any) -> Any:
             if self._surroundings is not given:
-                if self._surroundings != given:
-                    self._set_variables(given.over(self._variables))
-                    os.umask(self._umask if given.umask is None else given.umask & 0o777)
-                self._surroundings = given
+                self._surround(given)
             return function(item)
 
         return call
+
+    def _surround(self, given: Surroundings) -> None:
+        if self._surroundings != given:
+            self._set_variables(given.over(self._variables))
+            os.umask(self._umask if given.umask is None else given.umask & 0o777)
+        self._surroundings = given
 
     def _set_variables(self, variables: Mapping[str, str]) -> None:
         wanted = {**THREADS.variables, **variables}
@@ -160,6 +161,7 @@ class Workshop(Codec):
         missing = [one for one in references if one not in self._controllers]
         if not missing:
             return
+        self._surround(Surroundings())  # a module would keep the secrets of one job for all others
         for reference in missing:
             self._controllers[reference] = self._import(reference)
         self.registry = Registry(self._controllers.values())

@@ -71,9 +71,9 @@ class TaskPrograms:
         self._surroundings: dict[str, Surroundings] = {}
 
     def surround(self, job: str, surroundings: Surroundings) -> None:
-        """Give further steps of a job that this peer leads the surroundings of a command."""
-        self._surroundings.pop(job, None)
-        self._surroundings[job] = surroundings
+        """Give further steps of a job that this peer leads the surroundings of a command, over earlier ones."""
+        earlier = self._surroundings.pop(job, surroundings)
+        self._surroundings[job] = Surroundings(earlier.variables | surroundings.variables, surroundings.umask)
         if len(self._surroundings) > SURROUNDED_MAX:
             del self._surroundings[next(iter(self._surroundings))]
 
@@ -108,7 +108,7 @@ class TaskPrograms:
             fields["calling"] = msgspec.structs.asdict(calling if own else calling.elsewhere(same_person=same_person))
             return TaskProgram(fields, activity, calling.tenant, calling.tasks_max)
         if own and opened.job in self._surroundings:
-            self.surround(opened.job, surroundings := self._surroundings[opened.job])
+            surroundings = self._surroundings[opened.job] = self._surroundings.pop(opened.job)
             fields["surroundings"] = msgspec.structs.asdict(surroundings)
         return TaskProgram(fields, activity)
 

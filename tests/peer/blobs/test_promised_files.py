@@ -64,3 +64,4 @@ def test_a_cache_on_another_disk_is_copied(tmp_path):
         while not store.place_in(tmp_path / "results", blob.hash).exists() and time.monotonic() < until:
             time.sleep(0.01)
         assert store.place_in(tmp_path / "results", blob.hash).read_bytes() == b"a result"
+        assert store.place_in(tmp_path / "results", blob.hash).stat().st_mode == store.path(blob).stat().st_mode

@@ -90,6 +90,7 @@ def test_attack_a_link_gives_no_more_than_it_says(served):
     for visitor in (ann, bob, cleo):
         assert {visitor("POST", f"/v1/{path}", {"name": "x"})[0] for path in FORBIDDEN} == {403}
         assert visitor("POST", "/v1/jobs/old/on-end", {"tell": "touch x"})[0] == 403
+        assert visitor("POST", f"/v1/jobs/{started}/surroundings", {"variables": {"PATH": "/x"}})[0] == 403
         assert visitor("GET", "/v1/shares")[0] == 403
 
 
