@@ -12,12 +12,12 @@ import msgspec
 
 from meshwit.cli.columns import laid_out
 from meshwit.cli.command_line import Argument, CommandLine
-from meshwit.cli.job_names import out_of_reach
 from meshwit.cli.job_peer import peer_for_jobs
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 from meshwit.cli.peer_names import shown
 from meshwit.cli.terminal import duration_text, is_terminal, one_line
 from meshwit.peer.control.api import JobView
+from meshwit.peer.control.job_names import out_of_reach
 
 app = CommandLine()
 

@@ -30,10 +30,11 @@ from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control import job_submission
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.client import ControlClient, first_peer
-from meshwit.peer.control.job_names import jobs_for, jobs_meant
+from meshwit.peer.control.job_names import doubt_of, jobs_for, jobs_meant
 from meshwit.peer.control.views import JobView, PeerView
 from meshwit.peer.control.watched_job import RunningPeers, WatchedJob
 from meshwit.plugins.discovery import installed
+from meshwit.shown_texts import harmless
 
 _log = logging.getLogger("meshwit")
 EVENTS_MAX: Final = 10_000
@@ -216,10 +217,13 @@ def attach(job: str) -> MeshJob:
 
 def job_meant(job: str, peer: ControlClient) -> JobView:
     """The one job with this id, start of an id, or name. Raises PeerError."""
-    found = jobs_meant(job, *jobs_for(job, peer))
+    jobs, me = jobs_for(job, peer)
+    found = jobs_meant(job, jobs, me)
     if len(found) != 1:
         among = ", ".join(each.id for each in found[:10])
         raise PeerError(f"`{job}` may be any of these jobs: {among}" if found else f"there is no job `{job}`")
+    if doubt := doubt_of(found[0], job, jobs, peer):
+        logging.getLogger("meshwit").warning("%s", harmless(doubt))
     return found[0]
 
 

@@ -233,8 +233,10 @@ class JobRequests:
     async def jobs(self, like: str = "") -> list[JobView]:
         """Jobs of the whole mesh, the newest first."""
         remote = await self._remote_jobs.jobs(like)
-        past = await self.known_jobs.past_views(like)
-        return merged(self.known_jobs.views(like), [*(view for _, view in remote), *past])
+        own = self.known_jobs.views(like)
+        listed = {view.id for view in own}  # a job that was resumed is remembered with its earlier end
+        past = [view for view in await self.known_jobs.past_views(like) if view.id not in listed]
+        return merged(own, [*(view for _, view in remote), *past])
 
     async def attach(self, job: str, on_event: Callable[[JobEvent], None], after: int | None = None) -> FollowedJob:
         """Follow a job of the mesh."""

@@ -73,7 +73,7 @@ def test_who_did_what_is_known_after_a_restart(tmp_path: Path):
             )
             assert any("one: 5 items" in line for line in await known.explain_stored(view.id, None))
             assert await known.explain_stored(view.id, 3) == ["step 1: one did item 3"]
-            assert await known.explain_stored(view.id, 9) == ["step 1: nothing is noted of item 9"]
+            assert await known.explain_stored(view.id, 9) == ["step 1: it has no item 9"]
             with pytest.raises(LookupError):
                 await known.explain_stored("none", None)
 

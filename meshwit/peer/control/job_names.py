@@ -8,6 +8,7 @@ from typing import Final, Protocol
 
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import JobView, PeerView
+from meshwit.shown_texts import one_line
 
 
 class Lists(Protocol):
@@ -21,6 +22,7 @@ class Lists(Protocol):
 RUNS: Final = ("running", "paused")
 UNFINISHED: Final = (*RUNS, "interrupted", "held")
 CLOCKS_APART_S: Final = 300.0
+NAMED_MAX: Final = 5
 OF_A_PROGRAM: Final = "that was a Python program: what its tasks gave went to the program itself"
 
 
@@ -55,6 +57,48 @@ def jobs_meant(name: str, jobs: Sequence[JobView], me: str = "") -> list[JobView
 def is_ahead(job: JobView) -> bool:
     """True if a job began in the future: this clock or that of its device was wrong."""
     return job.started > time.time() + CLOCKS_APART_S
+
+
+def is_later(one: JobView, other: JobView) -> bool:
+    """True if a job began after another, as far as clocks tell."""
+    return one.started > other.started and not is_ahead(one)
+
+
+def doubt_of(meant: JobView, name: str, jobs: Sequence[JobView], client: Lists) -> str:
+    """Why a job that has ended may not be the latest that somebody can mean by a name or id; empty if it is."""
+    if meant.state in UNFINISHED:
+        return ""
+    is_named = meant.name.casefold() == name.strip().casefold()
+    return _doubt_of_name(meant, jobs, client) if is_named else _doubt_of_end(meant, client)
+
+
+def _doubt_of_name(meant: JobView, jobs: Sequence[JobView], client: Lists) -> str:
+    """Says which run a name was taken for, if members that are away or wrong clocks may hide a later one."""
+    when = time.strftime("%Y-%m-%d %H:%M", time.localtime(meant.started))
+    if away := out_of_reach(client, meant.started):
+        return f"this is {meant.id} of {when}; {away}, and may have a later run"
+    others = [one for one in jobs if one.name.casefold() == meant.name.casefold() and one.id != meant.id]
+    if any(is_later(one, meant) for one in others):
+        return ""  # a command names that one
+    is_open = any(one.submitter != meant.submitter or is_ahead(one) for one in (meant, *others))
+    return f"this is {meant.id} of {meant.submitter}, begun {when}: the latest by their clocks" if is_open else ""
+
+
+def _doubt_of_end(meant: JobView, client: Lists) -> str:
+    """Says that a job with failures may have been resumed without this device."""
+    is_open = meant.state == "failed" or (meant.state == "completed" and meant.failed)
+    if is_open and any(one.name == meant.leader and one.state != "alive" for one in client.peers()):
+        return f"{meant.leader} is out of reach, and may have resumed this job since"
+    return ""
+
+
+def out_of_reach(client: Lists, since: float = 0.0) -> str:
+    """`den, attic are out of reach`; empty if all members are here, but for those that were stopped before `since`."""
+    now = time.time()
+    away = [one for one in client.peers() if one.state != "alive"]
+    names = [one_line(one.name, 60) for one in away if one.state != "left" or now - (one.seen_s or 0.0) >= since]
+    more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
+    return f"{', '.join(names[:NAMED_MAX])}{more} {'is' if len(names) == 1 else 'are'} out of reach" if names else ""
 
 
 def check_kept(job: JobView) -> None:

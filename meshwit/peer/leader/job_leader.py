@@ -349,7 +349,8 @@ class JobLeader(Leader):
         wishes = self._made.new
         doubtful = doubtful_wishes(wishes, self.journal, self._dispatcher, self._defaults)
         self.questions = [question for _, question in doubtful]
-        failure = may_have_run(doubtful, self._id) if doubtful else files_elsewhere(wishes, self._files_at, self._id)
+        failure = may_have_run(doubtful, self._id, self.names) if doubtful else None
+        failure = failure or files_elsewhere(wishes, self._files_at, self._id)
         if failure is not None and (doubtful or not self._dispatcher.paused):
             self.failure = failure
             self._end(JobState.HELD, events.JobHeld(at=self.elapsed(now), failure=failure))

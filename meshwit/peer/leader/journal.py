@@ -151,6 +151,11 @@ class Journal:
         """True if a person decided to run an item again."""
         return self._decisions.get(path, {}).get(number, False)
 
+    def begun(self, path: Path) -> list[int]:
+        """Items that must not run twice and were sent to a worker, without a result."""
+        results = self.items(path)
+        return sorted(number for number in self._intents.get(path, {}) if number not in results)
+
     def doubtful(self, path: Path) -> dict[int, str]:
         """Items that may have run, with the name of the peer: neither a result nor a decision is known."""
         if self.settled(path):

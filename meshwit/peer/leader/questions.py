@@ -6,7 +6,7 @@ That is so if items that must not run twice may have run, or if the next activit
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from meshwit.lang.control import Failure
 from meshwit.lang.wishes import CallWish, Path, SleepWish, StepWish, Wish
@@ -68,7 +68,9 @@ def files_elsewhere(wishes: Iterable[Wish], submitter: str, job: str) -> Failure
     return None
 
 
-def may_have_run(doubtful: Sequence[tuple[CallWish | StepWish, Question]], job: str) -> Failure:
+def may_have_run(
+    doubtful: Sequence[tuple[CallWish | StepWish, Question]], job: str, names: Mapping[Any, str]
+) -> Failure:
     """Say that items may have run, and which commands decide about them."""
     wish, (_, numbers, peer) = doubtful[0]
     activity = activities_of(wish)[0].name
@@ -76,7 +78,7 @@ def may_have_run(doubtful: Sequence[tuple[CallWish | StepWish, Question]], job: 
     more = sum(len(items) for _, (_, items, _) in doubtful) - len(numbers)
     which = "" if single else f" for {_items(numbers)}"
     message = (
-        f"`{activity}` must not run twice, and it may have run{which} on {peer} when the job lost its leader"
+        f"`{activity}` must not run twice, and it may have run{which} on {names.get(peer, peer)}, which gave no result"
         f"{f'; the same holds for {more} more' if more else ''}: `meshwit resume {job} --again` runs it again, "
         f"`meshwit resume {job} --skip` counts it as failed"
     )

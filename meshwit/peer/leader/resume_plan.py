@@ -31,6 +31,7 @@ class ResumePlan(msgspec.Struct, frozen=True):
         failed: wishes that run again.
         stale: calls of failed items that run again, since they read a file which has changed.
         skipped: items of Grid steps that run again.
+        begun: items of failed wishes that must not run twice, and may have run.
         repeated: files that would be changed a second time, and activities that must not run twice and would.
     """
 
@@ -38,6 +39,7 @@ class ResumePlan(msgspec.Struct, frozen=True):
     stale: set[Path]
     skipped: dict[Path, list[int]]
     kept: KeptWork = msgspec.field(default_factory=KeptWork)
+    begun: dict[Path, list[int]] = {}
     repeated: list[str] = []
 
 
@@ -84,6 +86,8 @@ class _EndedRun:
         path = wish.path
         if answer.failure is not None:
             self.failures[path] = answer.failure.message
+        if not isinstance(wish, SleepWish) and (once := [each.name for each in activities_of(wish) if each.once]):
+            self._once[path] = once
         if isinstance(wish, StepWish):
             results, reasons = journal.items(path), journal.given_up(path)
             missing = {item for item in reasons if results.get(item) is None}
@@ -99,8 +103,6 @@ class _EndedRun:
         if uses := file_uses(wish, self._files.folder):
             self._uses[path], self._spans[path] = uses, wish.span
             self._calls.update([path] if isinstance(wish, CallWish) else ())
-        if once := [each.name for each in activities_of(wish) if each.once]:
-            self._once[path] = once
 
     @cached_property
     def _own(self) -> set[str]:
@@ -189,7 +191,8 @@ def plan_resume(
     _keep(make_script(), journal, plan)
     plan.kept.failed.update(run.failures)
     plan.kept.warnings.extend(run.outdated(plan.kept))
-    return msgspec.structs.replace(plan, repeated=run.repeated(plan.kept, plan.skipped))
+    begun = {path: items for path in plan.failed if (items := journal.begun(path))}
+    return msgspec.structs.replace(plan, begun=begun, repeated=run.repeated(plan.kept, [*plan.skipped, *begun]))
 
 
 def _keep(script: Retracer, journal: Journal, plan: ResumePlan) -> None:

@@ -54,7 +54,10 @@ class JobAccount(msgspec.Struct, frozen=True, array_like=True):
             return self.lines
         found = []
         for step in self.steps:
-            index = step.doers[item] if item < len(step.doers) else NOBODY
+            if item >= len(step.doers):
+                found.append(f"step {step.place}: it has no item {item}")
+                continue
+            index = step.doers[item]
             who = step.names[index] if index < len(step.names) else ""
             found.append(
                 f"step {step.place}: {f'{who} did item {item}' if who else f'nothing is noted of item {item}'}"

@@ -288,6 +288,8 @@ class FollowedJob:
         leader = self._local.leader(self.id)
         if leader in set(self._queries.linked()) and leader != self._queries.me and leader not in self._refused:
             return leader
+        if leader == self._queries.me and any(view.state == "running" for view in self._local.views(self.id)):
+            return None  # this peer reads its records, and leads it in a moment
         all_jobs, complete = await self._queries.jobs(self.id)
         listed = [(peer, view) for peer, view in all_jobs if view.id == self.id]
         unknown = not listed and not self._refused and leader is None

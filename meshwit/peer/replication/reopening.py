@@ -27,7 +27,7 @@ class Reopening(NamedTuple):
 
 def reopening_of(store: JobStorage, job: str, plan: ResumePlan) -> Reopening:
     """Find the place. Raises StoreError."""
-    again = {path: [0] for path in plan.stale} | plan.skipped
+    again = {path: [0] for path in plan.stale} | plan.begun | plan.skipped
     decisions = [DecisionRecord(path, span(items), True) for path, items in again.items()]
     return Reopening(undamaged(job, lambda: _basis(store, job, plan)), decisions)
 
