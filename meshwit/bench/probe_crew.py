@@ -97,7 +97,7 @@ class ProbeCrew:
         root = str(Path(next(iter(meshwit.__path__))).parent)
         path = os.pathsep.join([root, *(os.path.abspath(each) for each in sys.path if each)])
         return subprocess.Popen(
-            [sys.executable, "-m", self._module],
+            [sys.executable, "-P", "-m", self._module],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,

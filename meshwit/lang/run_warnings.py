@@ -88,8 +88,10 @@ class RunWarnings:
     def keys(self, node: ir.InvokeControl) -> Callable[[Any], Any] | None:
         """The function through which each value behind `=>` passes; None if they are not watched."""
         key = node.arrow.call if node.arrow is not None and node.activity.name in ORDERING else None
-        if key is None or key.type not in ("Object", "String") or isinstance(key, ir.Invoke):
-            return None  # `String(…)` and its like say what is meant
+        if key is None or key.type not in ("Object", "String", "Tuple"):
+            return None
+        if isinstance(key, ir.Invoke) and key.activity.name == "String":
+            return None  # it says what is meant
         return self._watched(lambda value: value, TextOrder(), "WIT906", node)
 
     def result(self, node: ir.InvokeControl) -> Callable[[Any], Any] | None:

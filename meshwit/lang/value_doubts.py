@@ -21,6 +21,9 @@ _DATE: Final = re.compile(r"\d\d?([./-])\d\d?\1\d{4}(?: \d.{3,11})?")
 _GROUPED: Final = re.compile(r"\D{0,4}\d{1,3}(?:(?:[,' ]\d{3})+\.|(?:[. ]\d{3})+,)\d\d\D{0,4}|-?\d+,\d+")
 _MOMENT: Final = re.compile(r"\d{4}[-/]\d\d[-/]\d\d(?:[ T]\d\d:\d\d(?::\d\d)?(\.\d+)?(Z|[+-][\d:]{2,5})?)?")
 _FRACTION: Final = re.compile(r"-?\d{1,15}\.(\d{1,15})")
+_WORD: Final = re.compile(r"(?!(?:n/?a|nan|null|none)$)[^\W\d]+", re.IGNORECASE)
+_ANSWERS: Final = frozenset({"yes", "no", "y", "n", "x", "ja", "nein", "oui", "non"})
+_PLACES_MAX: Final = 8
 _ORDERED_MAX: Final = 1000
 """Texts of one place in a script that are examined for their order."""
 _TRACE: Final = 1e-12
@@ -34,8 +37,10 @@ def unlike(one: Any, other: Any) -> Doubt:
         return None
     text, value = (one, other) if isinstance(one, str) else (other, one)
     if isinstance(value, datetime.date | datetime.timedelta):
-        help = 'write the date as `"2026/07/18"`, or read the text: `DateTime.Parse(text, "dd.MM.yyyy")`'
+        help = 'make a date of it: `DateTime("2026/07/18")`, or `DateTime.Parse(text, "dd.MM.yyyy")`'
         return (f"a date never equals the text {shown(text)}", help) if any(map(str.isdecimal, text)) else None
+    if isinstance(value, bool) and text.strip().casefold() in _ANSWERS:
+        return f"true and false never equal the text {shown(text)}", 'compare it with a text, as in `== "yes"`'
     if isinstance(value, bool):
         is_same = text.strip().casefold() == str(value).casefold()
         return (f"true and false never equal the text {shown(text)}", "leave the quotes out") if is_same else None
@@ -53,7 +58,8 @@ def by_letters(_: Any, left: Any, right: Any) -> Doubt:
         kind = "TimeSpan" if ":" in left else "Double"
         one, other = ([float(part) for part in each.split(":")] for each in (left, right))
     elif _MOMENT.fullmatch(left) and _MOMENT.fullmatch(right):
-        kind, (one, other) = "DateTime", _seconds(left, right)
+        kind = "DateTimeOffset" if re.search(r":.*[Z+-]", f"{left}\n{right}") else "DateTime"
+        one, other = _seconds(left, right)
     else:
         return None
     if one == other or (one < other) == (left < right):
@@ -71,39 +77,53 @@ def _seconds(*texts: str) -> list[list[float]]:
 
 class TextOrder:
     """Sees the values that are put in order, one by one, and says why texts among them come in another one than their
-    meaning."""
+    meaning. Each place of a tuple is watched by itself."""
 
     def __init__(self) -> None:
         self._left = _ORDERED_MAX
+        self._places: dict[int, TextOrder] = {}
         self._by_digits: dict[int, str] = {}
-        self._with_zero = ""
+        self._are_versions = False
         self._before = ""
 
     def __call__(self, value: Any, *_: Any) -> Doubt:
         """The doubt that this value raises."""
-        if type(value) is not str or self._left <= 0:
+        if self._left <= 0:
             return None
         self._left -= 1
+        if type(value) is tuple:
+            parts = ((self._places.setdefault(at, TextOrder()), part) for at, part in enumerate(value[:_PLACES_MAX]))
+            return next(filter(None, (order(part) for order, part in parts if type(part) is str)), None)
+        if type(value) is not str:
+            return None
         before, self._before = self._before, value
         if _DATE.fullmatch(value) and before not in ("", value):
             return f"the text {shown(value)} is put in order by its first number", "read it by `DateTime.Parse(…)`"
         if _GROUPED.fullmatch(value):
             return f"the text {shown(value)} is put in order by its first number", "make a number of it first"
-        if (moment := _MOMENT.fullmatch(value)) and (other := _MOMENT.fullmatch(before)):
-            are_unequal = moment[1] and other[1] and len(moment[1]) != len(other[1])  # `.5` counts as less than `.25`
-            if are_unequal or by_letters(None, before, value):
-                message = f"the texts {shown(before)} and {shown(value)} are put in order by their digits, not by time"
-                return message, "write `=> DateTime(…)`"
-        if number := _FRACTION.fullmatch(value):
-            self._by_digits.setdefault(len(number[1]), value)
-            self._with_zero = value if number[1][1:].endswith("0") else self._with_zero
-        if self._with_zero and len(self._by_digits) > 1:
-            unlike_it = next(
-                text for digits, text in self._by_digits.items() if digits != len(self._with_zero.split(".")[1])
-            )
-            message = f"texts such as {shown(self._with_zero)} and {shown(unlike_it)} are put in order as versions"
-            return message, "write `=> Double(…)` for amounts, or `=> String(…)` if that is meant"
+        return _out_of_time(before, value) or self._as_versions(value)
+
+    def _as_versions(self, text: str) -> Doubt:
+        """Fractions of several lengths count as versions if one ends with a zero, or if a word is among them."""
+        if number := _FRACTION.fullmatch(text):
+            self._by_digits.setdefault(len(number[1]), text)
+        self._are_versions |= number[1][1:].endswith("0") if number else _WORD.fullmatch(text) is not None
+        if not self._are_versions or len(self._by_digits) < 2:
+            return None
+        one, other, *_ = self._by_digits.values()
+        message = f"texts such as {shown(one)} and {shown(other)} are put in order as versions"
+        return message, "write `=> Double(…)` for amounts, or `=> String(…)` if that is meant"
+
+
+def _out_of_time(one: str, other: str) -> Doubt:
+    """Moments with other offsets, or with fractions of other lengths: `.5` counts as less than `.25`."""
+    if not ((first := _MOMENT.fullmatch(one)) and (second := _MOMENT.fullmatch(other))):
         return None
+    are_unequal = first[1] and second[1] and len(first[1]) != len(second[1])
+    if not (are_unequal or first[2] != second[2] or by_letters(None, one, other)):
+        return None
+    message = f"the texts {shown(one)} and {shown(other)} are put in order by their digits, not by time"
+    return message, f"put `{'DateTimeOffset' if first[2] or second[2] else 'DateTime'}(…)` around them"
 
 
 def _ordered(_: Any, items: Sequence[Any], *__: Any) -> Doubt:

@@ -220,3 +220,16 @@ def test_a_property_that_another_replaces_is_named(device):
         said.append(device.run("up", "--background", "--property", given).stderr)
     device.tell("down")
     assert "is gone" not in said[0] and "room=attic is gone" in said[1]
+
+
+def test_files_in_the_folder_of_a_peer_do_not_take_the_place_of_libraries(device, tmp_path):
+    work = tmp_path / "work"
+    device.tell("down")
+    for name in ("msgspec.py", "PIL.py"):
+        (work / name).write_text("raise SystemExit('my own file')")
+    (work / "size.wit").write_text('Job:Main() { Return(Image.Width(Image.Color(7, 5, "#000000"))); }')
+    device.tell("up", "--background")
+    try:
+        assert "7" in device.tell("run", "size.wit")
+    finally:
+        device.tell("down")

@@ -189,3 +189,9 @@ def test_transparent_parts_stay_so_in_stills_and_are_black_in_films(desk):
     still = load_image(desk("Video.ExtractFrame", film, 0))
     assert (still.getpixel((0, 0))[3], still.getpixel((0, 24))) == (0, (200, 0, 0, 255))
     assert max(load_image(desk("Video.ExtractFrame", desk("Video.Convert", film), 0)).getpixel((0, 0))) < 8
+
+
+def test_a_title_card_does_not_take_the_date_of_a_film(desk, clip):
+    card = desk("Video.Compose", [desk("Image.Color", 64, 48, "#000000")])
+    desk("Video.Save", desk("Video.Concatenate", [card, clip()]), "whole.mp4")
+    assert desk("Files.Taken", "whole.mp4").isoformat() == "2025-06-14T10:00:00"

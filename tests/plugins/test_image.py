@@ -688,8 +688,19 @@ def test_joined_tiles_keep_what_they_say_alike(desk):
     one = desk("Image.FromBlob", desk.blobs.put(photo_with_metadata("JPEG")))
     with desk("Image.Join", [one, one], 2).open() as file, Pillow.open(file) as both:
         assert both.getexif()[0x8298] == "(c) Ada" and both.getexif().get_ifd(0x8825)
-    with desk("Image.Join", [one, desk("Image.Color", 8, 16, "#000000")], 2).open() as file, Pillow.open(file) as mixed:
-        assert not mixed.getexif()
+    with desk("Image.Join", [one, desk("Image.Color", 8, 16, "#000000")], 2).open() as file, Pillow.open(file) as strip:
+        assert strip.getexif()[0x8298] == "(c) Ada"
+    pair = [with_iptc(desk, {120: b"Goal", 103: job}) for job in (b"job 1", b"job 2")]
+    assert b">job 1</photoshop:TransmissionReference>" in load_image(pair[0]).info["xmp"]
+    common = load_image(desk("Image.Join", pair, 2)).info["xmp"]
+    assert b">Goal<" in common and b"job" not in common
+
+
+@pytest.mark.parametrize(("older", "told"), [(b"Corrected", True), (b"Go", False)])
+def test_a_second_caption_is_told(desk, capsys, older, told):
+    xmp = load_image(with_iptc(desk, {120: b"Goal"})).info["xmp"]
+    desk("Image.FromBlob", with_iptc(desk, {120: older}, xmp=xmp))
+    assert ("has two captions" in capsys.readouterr().out) is told
 
 
 def test_a_text_stands_in_any_corner(desk, capsys):

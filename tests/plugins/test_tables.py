@@ -626,6 +626,8 @@ def test_a_text_that_ends_within_a_row_is_told(desk: Desk, capsys: pytest.Captur
         ("Name,Ward\nAnn,A\nName,Ward\nBob,B\n", 2, "line 3 repeats the names"),
         ("Ward: ICU,,March,\nName,1,2,3\nAnn,F,S,F\n", 2, "line 1 names 2 of 4 columns"),
         ("Name,Born\nAnn,23.04.65\n", 1, "is read as 2065-04-23"),
+        ("Tariff,,\n,2,5\nDE,3.5,4.5\n", [{"Column1": "DE", "2": 3.5, "5": 4.5}], "taken for names"),
+        ("HS,N\n8471.30,1\n8471.3000,2\n", 2, "is read as 8471.3"),
         ("# day,kwh\n1,2\n", [{"# day": 1, "kwh": 2}], ""),
         (
             "id   low  high\nA         2.5\nB    1.5\n",
@@ -644,6 +646,8 @@ def test_a_text_that_ends_within_a_row_is_told(desk: Desk, capsys: pytest.Captur
         "pasted",
         "title",
         "born",
+        "grid",
+        "codes",
         "names behind #",
         "aligned with gaps",
     ],
@@ -680,3 +684,9 @@ def test_times_from_midnight_on_and_negative_ones_are_time_spans(desk: Desk, cap
     desk("Table.Write", "balance.xlsx", rows)
     assert "no negative time spans" in capsys.readouterr().out
     assert desk("Table.Read", "balance.xlsx") == rows
+
+
+def test_a_date_that_has_lost_its_format_is_told(desk: Desk, capsys) -> None:
+    desk("Table.Write", "days.xlsx", [{"Day": datetime.datetime(2026, 1, 7)}, {"Day": 46030}])
+    desk("Table.Read", "days.xlsx")
+    assert "46030 is a number among dates" in capsys.readouterr().out

@@ -451,3 +451,16 @@ def test_a_saved_film_destroys_no_other_film_of_a_camera(desk, film):
         desk("Video.Save", video, name)
     assert [each.name for each in desk.root.glob("*.own*")] == ["two.own1.mp4"]
     assert (desk.root / "two.own1.mp4").read_bytes() == original
+
+
+@pytest.mark.parametrize("name", ["a.mp4", "a.mkv", "a.ts"])
+def test_a_part_of_a_film_has_its_own_images_and_sound(desk, tmp_path, name):
+    film_of_others(tmp_path / name, fps=10, count=60, sound=4.5)
+    film = desk("Video.FromBlob", desk.blobs.put_file(tmp_path / name))
+    part = desk("Video.Trim", film, 4.0, 5.2)
+    assert [number_of(image) for image in desk("Video.ExtractFrames", part)] == list(range(40, 52))
+    assert desk("Video.Probe", part).duration_seconds == pytest.approx(1.2, abs=0.002)
+    assert [tone_at(part, at) for at in (0.15, 0.9)] == [440, 0]
+    assert desk("Video.Probe", desk("Video.Trim", film, 5.5)).frames == 5
+    with pytest.raises(ValueError, match="ends before 7 s"):
+        desk("Video.Trim", film, 7.0)

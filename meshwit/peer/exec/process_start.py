@@ -68,7 +68,7 @@ def start(errors: IO[bytes] | int) -> StartedProcess:
             options["start_new_session"] = True
         root = str(Path(next(iter(meshwit.__path__))).parent)
         popen = subprocess.Popen(
-            [sys.executable, "-m", "meshwit.peer.exec.worker_main", str(their_lifeline)],
+            [sys.executable, "-P", "-m", "meshwit.peer.exec.worker_main", str(their_lifeline)],
             stdin=their_in,
             stdout=their_out,
             stderr=errors,

@@ -50,7 +50,7 @@ async def _started(activity: str) -> Process:
     root = str(Path(next(iter(meshwit.__path__))).parent)
     path = os.pathsep.join([root, *(os.path.abspath(each) for each in sys.path if each)])
     return await asyncio.create_subprocess_exec(
-        sys.executable, "-m", "meshwit.peer.rates.benchmark_process", activity,
+        sys.executable, "-P", "-m", "meshwit.peer.rates.benchmark_process", activity,
         stdin=PIPE, stdout=PIPE, stderr=DEVNULL, limit=_ANSWER_BYTES_MAX,
         cwd=root,  # `-m` imports from there first, and must not find files of the person's folder
         env={**os.environ, "PYTHONPATH": path},

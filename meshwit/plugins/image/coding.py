@@ -24,6 +24,7 @@ from meshwit.lazy import lazy_module
 from meshwit.plugins.image import deep
 from meshwit.plugins.image.deep import DeepImage
 from meshwit.plugins.image.jpeg_holes import refuse_holes
+from meshwit.plugins.image.keywords import other_caption
 from meshwit.plugins.image.metadata import dots_per_inch, is_camera_raw, lasting_info, orientation_of, tiff_tags
 from meshwit.plugins.image.profiles import in_ordinary_colors, in_srgb, profile_of
 
@@ -301,6 +302,8 @@ def identify(source: Blob | BinaryIO, name: str = "") -> str:
                 file=sys.stderr,
             )
         _decode(image)
+        if caption := other_caption(image):
+            print(f'{name or label_of(source)} has two captions: that of XMP counts, not "{caption[:80]}" of IPTC')
     # An MPO is a JPEG followed by further images.
     return (
         "image/jpeg"

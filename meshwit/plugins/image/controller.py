@@ -95,7 +95,7 @@ class Images(Controller):
     """Images: reading, sizes, filters, formats, contact sheets. All results are PNG unless converted.
 
     A changed photo keeps its date, place, camera, author, copyright, keywords and dots per inch, except as GIF or
-    BMP. Fields of IPTC become XMP, unless the photo's XMP has them already.
+    BMP. Fields of IPTC become XMP, unless XMP has no such field, or the photo's XMP has it already.
     Sizes and parts keep 16 bits per channel, as PNG and TIFF; everything else has 8, and is converted to sRGB by the
     colour profile of the photo. Of a RAW file only the preview is read.
     """
@@ -330,10 +330,13 @@ class Images(Controller):
 
     @activity(work=_bytes_of_all)
     def Join(self, tiles: ImageCollection, columns: Int) -> Image:
-        """The tiles as one image, in rows of so many, without gaps. It keeps the metadata that all have alike."""
+        """The tiles as one image, in rows of so many, without gaps.
+
+        It keeps the metadata that all have alike, but for tiles without any, such as a strip for a caption.
+        """
         pictures = [load_image(tile) for tile in tiles]
         whole = joined(pictures, columns)
-        whole.info = dict(common_info([each.info for each in pictures]))
+        whole.info = dict(common_info([each.info for each in pictures if each.info] or [{}]))
         return whole
 
     @activity(local=True, effect=True)

@@ -6,7 +6,7 @@ Only parts that stay true when the pixels change are kept: others tell how a pro
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 from xml.etree import ElementTree
 
@@ -26,6 +26,7 @@ _KEPT: Final = {
     "photoshop": "http://ns.adobe.com/photoshop/1.0/",
     "Iptc4xmpCore": "http://iptc.org/std/Iptc4xmpCore/1.0/xmlns/",
     "Iptc4xmpExt": "http://iptc.org/std/Iptc4xmpExt/2008-02-29/",
+    "plus": "http://ns.useplus.org/ldf/xmp/1.0/",
     "xmpRights": "http://ns.adobe.com/xap/1.0/rights/",
 }
 """Namespaces that tell about a photo, not about its file."""
@@ -40,20 +41,28 @@ _DATES: Final = (f"{{{_EXIF}}}DateTimeOriginal", f"{{{_KEPT['photoshop']}}}DateC
 _ALSO: Final = (f"{{{_XMP}}}Rating", f"{{{_XMP}}}Label", *_DATES)
 _IPTC: Final = {
     5: ("dc", "title", "Alt"),
+    10: ("photoshop", "Urgency", ""),
+    15: ("photoshop", "Category", ""),
+    20: ("photoshop", "SupplementalCategories", "Bag"),
     25: ("dc", "subject", "Bag"),
     40: ("photoshop", "Instructions", ""),
     80: ("dc", "creator", "Seq"),
+    85: ("photoshop", "AuthorsPosition", ""),
     90: ("photoshop", "City", ""),
     92: ("Iptc4xmpCore", "Location", ""),
     95: ("photoshop", "State", ""),
+    100: ("Iptc4xmpCore", "CountryCode", ""),
     101: ("photoshop", "Country", ""),
+    103: ("photoshop", "TransmissionReference", ""),
     105: ("photoshop", "Headline", ""),
     110: ("photoshop", "Credit", ""),
     115: ("photoshop", "Source", ""),
     116: ("dc", "rights", "Alt"),
     120: ("dc", "description", "Alt"),
+    122: ("photoshop", "CaptionWriter", ""),
 }
 """Namespace, name and kind of list in XMP, by the number of a field."""
+_CAPTION: Final = f"{{{_KEPT['dc']}}}description"
 _DAY, _TIME = (2, 55), (2, 60)
 _ANY_LANGUAGE: Final = {"{http://www.w3.org/XML/1998/namespace}lang": "x-default"}
 
@@ -68,6 +77,52 @@ def lasting_xmp(image: Image.Image) -> bytes:
         made.extend(part for part in description if _lasts(part.tag))
     named = {*made.attrib, *(part.tag for part in made)}
     made.extend(part for part in _from_iptc(image) if part.tag not in named)
+    return _packet(made)
+
+
+def common_xmp(packets: Sequence[bytes]) -> bytes:
+    """The XMP with the fields that all of these packets of `lasting_xmp` have alike."""
+    made = ElementTree.Element(f"{{{_RDF}}}Description", {f"{{{_RDF}}}about": ""})
+    fields = [dict(_fields(_parsed(packet))) for packet in dict.fromkeys(packets)]
+    made.extend(
+        part
+        for name, part in fields[0].items()
+        if all(name in each and _words(each[name]) == _words(part) for each in fields)
+    )
+    return _packet(made)
+
+
+def other_caption(image: Image.Image) -> str:
+    """The caption of IPTC if XMP has another one, as after an edit by an older program; else empty."""
+    own = dict(_fields(_descriptions(image))).get(_CAPTION)
+    older = next((part for part in _from_iptc(image) if part.tag == _CAPTION), None) if own is not None else None
+    if own is None or older is None:
+        return ""
+    text = " ".join(_words(older))
+    return "" if _letters(text) in _letters(" ".join(_words(own))) else text
+
+
+def _letters(text: str) -> str:
+    """IPTC may be cut short, and may lack letters beyond ASCII."""
+    return re.sub(r"[^A-Za-z0-9]", "", text)
+
+
+def _fields(descriptions: Sequence[ElementTree.Element]) -> Iterator[tuple[str, ElementTree.Element]]:
+    """The fields by their names, also those that are written as attributes."""
+    for description in descriptions:
+        for name, text in description.attrib.items():
+            if _lasts(name):
+                part = ElementTree.Element(name)
+                part.text = text
+                yield name, part
+        yield from ((part.tag, part) for part in description)
+
+
+def _words(field: ElementTree.Element) -> list[str]:
+    return [word for text in field.itertext() for word in text.split()]
+
+
+def _packet(made: ElementTree.Element) -> bytes:
     if len(made.attrib) == 1 and not len(made):
         return b""
     whole = ElementTree.Element("{adobe:ns:meta/}xmpmeta")
@@ -88,7 +143,10 @@ def dates_in_xmp(image: Image.Image) -> list[str]:
 
 def _descriptions(image: Image.Image) -> list[ElementTree.Element]:
     given = image.info.get("xmp") or b""
-    data = given.encode() if isinstance(given, str) else bytes(given)
+    return _parsed(given.encode() if isinstance(given, str) else bytes(given))
+
+
+def _parsed(data: bytes) -> list[ElementTree.Element]:
     if not data or b"<!" in data.replace(b"<!--", b""):
         return []  # a packet needs no declarations; those of entities could fill the memory
     try:

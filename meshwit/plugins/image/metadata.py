@@ -13,7 +13,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from meshwit.lazy import lazy_module
-from meshwit.plugins.image.keywords import dates_in_xmp, lasting_xmp
+from meshwit.plugins.image.keywords import common_xmp, dates_in_xmp, lasting_xmp
 
 if TYPE_CHECKING:
     from email import utils as mail
@@ -90,7 +90,7 @@ def common_info(infos: Sequence[Mapping[Any, Any]]) -> dict[Any, bytes]:
         common[_EXIF] = _writable(details)
     if place := _alike([{_GPS: dict(each.get_ifd(_GPS))} for each in found]).get(_GPS):
         common[_GPS] = _writable(place)
-    made = {"exif": _encoded(common), **_alike([{"xmp": info.get("xmp")} for info in infos])}
+    made = {"exif": _encoded(common), "xmp": common_xmp([info.get("xmp", b"") for info in infos])}
     return {name: data for name, data in made.items() if data}
 
 

@@ -127,7 +127,8 @@ def write_text(
     elif text.strip() and (left < 0 or top < 0 or right > image.width or bottom > image.height):
         print(
             f"the text at ({x}, {y}) is cut at the edge: it reaches from ({left:.0f}, {top:.0f}) to ({right:.0f}, "
-            f"{bottom:.0f}), and the image has {image.width} x {image.height} pixels; `corner` counts from another edge"
+            f"{bottom:.0f}), and the image has {image.width} x {image.height} pixels; change `size`, `corner` or "
+            "its lines"
         )
     layer = Image.new("RGBA", image.size, (ink.r, ink.g, ink.b, 0))
     ImageDraw.Draw(layer).multiline_text((x, y), text, (ink.r, ink.g, ink.b, ink.a), letters)

@@ -20,6 +20,7 @@ from meshwit.plugins.tables.column_notes import (
     tell_of_early_dates,
     tell_of_keys,
     tell_of_late_years,
+    tell_of_numbers_among_dates,
     tell_of_strays,
 )
 from meshwit.plugins.tables.column_numbers import numbers_of
@@ -41,6 +42,7 @@ def _read(column: Column, given: Spelling, points: set[str], orders: set[str]) -
     if (spans := _as_spans(column)) is not None:
         return spans
     tell_of_early_dates(column)
+    tell_of_numbers_among_dates(column)
     if not column.texts or column.name in given.texts:
         return column.cells
     if column.kinds:

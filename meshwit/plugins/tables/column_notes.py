@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime
 import re
+from collections import Counter
 from collections.abc import Iterable
 from typing import Any
 
@@ -18,7 +19,12 @@ _NO_TIME = datetime.timedelta(0)
 
 def tell_of_keys(column: Column, numbers: dict[str, Any]) -> None:
     """Prints that keys such as `4000.1` and `4000.10`, or `12E3`, are read as numbers."""
-    keys = [text for text, number in numbers.items() if number and text[-1] == "0" and numbers.get(text[:-1]) == number]
+    spellings = Counter((text.rstrip("0"), number) for text, number in numbers.items())
+    keys = [
+        text
+        for text, number in numbers.items()
+        if number and text[-1] == "0" and spellings[text.rstrip("0"), number] > 1
+    ]
     if all(map(str.isalnum, numbers)):
         keys += [text for text in numbers if "E" in text]
     if all(map(_MONTH.fullmatch, numbers)):
@@ -49,6 +55,13 @@ def tell_of_early_dates(column: Column) -> None:
         print(f"{column.place(_NO_TIME)}: a date before 1900 is read as 00:00:00: save it as a text")
 
 
+def tell_of_numbers_among_dates(column: Column) -> None:
+    """Prints that a spreadsheet's column of dates has a number, as a date looks that has lost its format."""
+    if datetime.datetime in column.kinds and not column.kinds.isdisjoint((int, float)):
+        number = next(cell for cell in column.cells if type(cell) in (int, float))
+        print(f"{column.place(number)}: {number} is a number among dates: give its cell the format of a date")
+
+
 def tell_of_strays(column: Column, given: Spelling) -> None:
     """Prints why a column of numbers is one of texts: few cells are no numbers, or have another decimal point."""
     spellings = [pattern for point, pattern in NUMBERS.items() if given.decimal in ("", point)]
@@ -64,7 +77,8 @@ def tell_of_strays(column: Column, given: Spelling) -> None:
         print(f'{column.place(plain)}: "{plain}" has no percent sign, so the whole column counts as text')
     elif strays and (are_numbers or len(strays) <= few):
         why = "has another decimal point" if are_numbers else "is no number"
-        print(f'{column.place(strays[0])}: "{strays[0]}" {why}, so the whole column counts as text')
+        first = next(filter({*strays}.__contains__, column.cells))
+        print(f'{column.place(first)}: "{first}" {why}, so the whole column counts as text')
     elif stray := stray_date(column):
         print(f"{column.place(stray[0])}: {stray[1]}, so the whole column counts as text")
 

@@ -278,7 +278,7 @@ def _tell_of_odd_rows(names: Row, body: Sequence[Row], what: str, *, has_title: 
 
 def _row_of_names(rows: Sequence[Row], first: int, what: str) -> int:
     """Which row has the names of the columns; those before `first` have one cell. Prints what is doubtful."""
-    if first == 1 and _has_values(rows[1].cells):
+    if first == 1 and _has_values(rows[1].cells) and rows[1].cells[0] is not None:  # else the corner of a grid
         first = 0  # the names, of which all but one are missing
     while _is_title(rows, first):
         if len(rows[first].cells) >= len(rows[first + 1].cells):
@@ -297,7 +297,7 @@ def _row_of_names(rows: Sequence[Row], first: int, what: str) -> int:
         return first
     print(
         f"{what}, line {rows[later].line} has only texts above numbers, and counts as values: "
-        "put an empty line below a title, and units in brackets"
+        "if it has the names of the columns, put an empty line above it; if it has units, put them in brackets"
     )
     return first
 

@@ -189,6 +189,12 @@ class Variables(Controller):
         """The leader's time, with its offset from UTC."""
         return datetime.datetime.now().astimezone()
 
+    @activity(inline=True, name="DateTime.Week")
+    def week_of_date(self, moment: DateTime) -> String:
+        """The calendar week by ISO 8601, with its year: `2026-W01` for 2025-12-29."""
+        year, week, _ = moment.isocalendar()
+        return f"{year:04}-W{week:02}"
+
     @activity(inline=True, name="DateTime.Format")
     def formatted_date(self, moment: DateTime, pattern: String) -> String:
         """A date in a form such as `"dd.MM.yyyy HH:mm"`.

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+from fractions import Fraction
 from pathlib import PurePath
 from typing import Annotated, Any
 
@@ -41,7 +43,7 @@ def _bytes_of(video: Any, *_: Any) -> float:
 
 
 class Videos(Controller):
-    """Videos: composed from images, split into images, joined, converted.
+    """Videos: composed from images, split into images, trimmed, joined, converted.
 
     Joined and converted videos keep their sound; `Video.AddSound` gives it to one that is composed from images. Of
     several sound tracks the first is used that is not silent. Images are read as an ordinary screen shows them: HDR is
@@ -126,6 +128,16 @@ class Videos(Controller):
         """
         with new_film(context) as path:
             encode_again([video], path, crf, width, height, bars=bars)
+            return context.blobs.put_file(path, "video/mp4")
+
+    @activity(work=_bytes_of)
+    def Trim(self, context: Context, video: Video, start: Double, stop: Double | None = None, crf: Int = 18) -> Video:
+        """The part of the video from `start` to `stop`, in seconds, or to its end; with its sound, encoded again."""
+        if not 0 <= start < (math.inf if stop is None else stop) or stop == math.inf:
+            raise ValueError(f"a part begins at 0 s or later and ends after that, not from {start} to {stop}")
+        part = Fraction(str(start)), None if stop is None else Fraction(str(stop))
+        with new_film(context) as path:
+            encode_again([video], path, crf, part=part)
             return context.blobs.put_file(path, "video/mp4")
 
     @activity(work=_bytes_of)

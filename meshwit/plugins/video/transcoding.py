@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from fractions import Fraction
 from itertools import pairwise
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
@@ -16,7 +16,7 @@ from meshwit.plugins.video.decoding import first_frame, frame_rate, frame_times,
 from meshwit.plugins.video.display import Display
 from meshwit.plugins.video.encoding import MUXING, film_frame, film_size, film_stream, stretch_note
 from meshwit.plugins.video.metadata import lasting_metadata
-from meshwit.plugins.video.sound import HeardTime, Resampler, SoundTrack, heard_track
+from meshwit.plugins.video.sound import RATE, HeardTime, Resampler, SoundTrack, heard_track
 from meshwit.plugins.video.splices import packets
 
 if TYPE_CHECKING:
@@ -24,6 +24,10 @@ if TYPE_CHECKING:
 else:
     av = lazy_module("av")
 
+TimeRange: TypeAlias = tuple[Fraction, Fraction | None]
+"""Start and stop in seconds; None for the end."""
+_APART_S = 2
+"""Images and their sound lie at most so far apart in a file."""
 TICKS = 60_000
 """Per second: images at 24, 25, 30, 48, 50, 60 and 29.97 per second begin with one. MPEG-4 counts to 65,535."""
 _PACE_OFF_S = 0.01
@@ -39,6 +43,7 @@ def encode_again(
     height: int | None = None,
     *,
     bars: bool = False,
+    part: TimeRange | None = None,
 ) -> None:
     """Writes films one after the other, encoded again.
 
@@ -49,11 +54,13 @@ def encode_again(
         width: of the new film; None for that of the first, or to keep the proportions.
         height: likewise.
         bars: other proportions are reached by black bars, not by stretching.
+        part: of each film, the only one that is written.
 
     Raises:
         ValueError: films of different sizes, a number out of range, or a film that is broken.
     """
     first, rate, metadata = _format_of(sources[0])
+    metadata = metadata or next(filter(None, (_format_of(source)[2] for source in sources[1:])), {})  # a title card
     tracks = [heard_track(source) for source in sources]
     size = film_size(first, width, height)
     if not bars and (stretch := stretch_note(first, size)):
@@ -74,31 +81,33 @@ def encode_again(
 
         for position, source in enumerate(sources):
             end, heard, own = begin, HeardTime(), None
-            for time, lasts, part in _parts(source, tracks[position]):
+            for time, lasts, piece in _pieces(source, tracks[position], part):
                 if lasts is None:
                     if sound is not None:
-                        sound.add(part, begin + time)
-                        heard.add(part, time)
+                        sound.add(piece, begin + time)
+                        heard.add(piece, time)
                     continue
-                if own is not None and abs(part.width / part.height - own) > _SHAPE_OFF:
+                if own is not None and abs(piece.width / piece.height - own) > _SHAPE_OFF:
                     raise ValueError(
                         f"{label_of(source)} changes its shape after {float(time):.1f} s: from {first[0]} x {first[1]} "
-                        f"to {part.width} x {part.height} pixels"
+                        f"to {piece.width} x {piece.height} pixels"
                     )
-                if own is None and part.size != first:
+                if own is None and piece.size != first:
                     raise ValueError(
-                        f"videos[{position}] has {part.width} x {part.height} pixels, the first has "
+                        f"videos[{position}] has {piece.width} x {piece.height} pixels, the first has "
                         f"{first[0]} x {first[1]}: all images of a video must have the same size, as "
                         f"`Video.Convert(…, width: {first[0]}, height: {first[1]}, bars: true)` gives it"
                     )
-                own = own or part.width / part.height
+                own = own or piece.width / piece.height
                 ticks = max(ticks + 1, round((begin + time) * TICKS))
-                frame = film_frame(part, size, bars=bars)
+                frame = film_frame(piece, size, bars=bars)
                 frame.pts, frame.time_base, durations[ticks] = ticks, Fraction(1, TICKS), round(lasts * TICKS)
                 write(stream.encode(frame))
                 end = max(end, begin + time + lasts)
                 if sound is not None:
                     sound.encode(end)
+            if own is None and part is not None:
+                raise ValueError(f"{label_of(source)} ends before {float(part[0]):g} s")
             if sound is not None:
                 sound.finish_part(end)
                 heard.tell_of_cuts(source, end - begin)
@@ -127,10 +136,27 @@ def _has_one_pace(sources: Sequence[Blob]) -> bool:
     return not seconds or max(seconds) - min(seconds) < _PACE_OFF_S
 
 
-def _parts(source: Blob, track: int | None) -> Iterator[tuple[Fraction, Fraction | None, Any]]:
+def _pieces(source: Blob, track: int | None, part: TimeRange | None) -> Iterator[tuple[Fraction, Fraction | None, Any]]:
+    """As `_parts`, but only within a part of the film, from whose start times count then."""
+    if part is None:
+        yield from _parts(source, track)
+        return
+    start, stop = part
+    for time, lasts, piece in _parts(source, track, start):
+        if stop is not None and time > stop + _APART_S:
+            return
+        end = time + (Fraction(piece.shape[1], RATE) if lasts is None else lasts)
+        if end > start and (stop is None or time < stop):
+            begin = time if lasts is None else max(time, start)
+            yield begin - start, None if lasts is None else min(end, stop or end) - begin, piece
+
+
+def _parts(
+    source: Blob, track: int | None, since: Fraction = Fraction(0)
+) -> Iterator[tuple[Fraction, Fraction | None, Any]]:
     """Images and the sound of a track in the order of the file, by time in seconds since the first image.
 
-    An image comes with the seconds that it lasts, sound with None.
+    An image comes with the seconds that it lasts, sound with None. Much of what lies before `since` is skipped.
     """
     with opened_film(source) as (container, stream):
         rate = Fraction(frame_rate(container, stream) or 25)
@@ -139,6 +165,10 @@ def _parts(source: Blob, track: int | None) -> Iterator[tuple[Fraction, Fraction
         places: deque[int] = deque()  # those times, which frames take in turn
         resampler, display, shown = Resampler(), Display(stream), 0
         times: deque[tuple[Fraction, Fraction]] = deque()
+
+        wanted = int((begin + since - _APART_S) / stream.time_base)
+        if since and (start := frame_times(source).start_before(wanted)) is not None:
+            container.seek(start, stream=stream)
 
         def images(frame: Any) -> Iterator[tuple[Fraction, Fraction, Picture]]:
             return ((*times.popleft(), display.picture(whole)) for whole in display.deinterlaced(frame))
