@@ -132,7 +132,7 @@ class FilesRewritten(Event, frozen=True, tag="rewritten"):
 
 
 class EarlierRunFound(Event, frozen=True, tag="earlier-run"):
-    """An interrupted job with the same script and parameters has not ended: it may write the same files."""
+    """An interrupted, held or paused job of the same script has not ended: it may write the same files."""
 
     job: str
 

@@ -35,7 +35,7 @@ class JobIncidents:
         retried: number of failures after which an item was tried again, by peer, with the latest error.
         retried_items: the first of these failures, by peer.
         rewritten: how often the script wrote the same file, by path; `rewritten_count` is the number of all.
-        earlier_runs: ids of interrupted jobs with the same script and parameters that had not ended.
+        earlier_runs: ids of interrupted, held or paused jobs of the same script that had not ended.
         warnings: what the values of the run showed, by place in the script.
         notes: what activities printed; `notes_count` is the number of all.
         left_out: peers that did no work for an activity, or stopped to, with the reason.

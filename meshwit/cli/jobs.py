@@ -75,11 +75,11 @@ def _cells(job: JobView) -> tuple[str, ...]:
     )
 
 
-def peers_text(peers: dict[str, int]) -> str:
+def peers_text(peers: dict[str, int], most: int = PEERS_SHOWN) -> str:
     """Items done by each peer, most first: `den 120, otter 80`."""
     ordered = sorted(peers.items(), key=lambda each: (-each[1], each[0]))
-    texts = [f"{shown(name)} {count:,}" for name, count in ordered[:PEERS_SHOWN]]
-    return ", ".join(texts + ([f"{len(ordered) - PEERS_SHOWN} more"] if len(ordered) > PEERS_SHOWN else []))
+    texts = [f"{shown(name)} {count:,}" for name, count in ordered[:most]]
+    return ", ".join(texts + ([f"{len(ordered) - most} more"] if len(ordered) > most else []))
 
 
 def _state(job: JobView) -> str:

@@ -18,6 +18,8 @@ from meshwit.peer.control.api import JobView
 
 app = CommandLine()
 
+PEERS_SHOWN = 20
+
 
 @app.command()
 def status(job: JobName, as_json: AsJson = False, on: On = "", home: Home = None) -> None:
@@ -46,7 +48,7 @@ def _facts(job: JobView) -> Iterator[tuple[str, str]]:
     if job.failed:
         where = "the program has their errors" if job.program else f"see: meshwit logs {job.id}"
         yield "failed", f"{job.failed:,} item{'s' * (job.failed != 1)}; {where}"
-    yield "done by", peers_text(job.peers)
+    yield "done by", peers_text(job.peers, PEERS_SHOWN)
     yield "submitted on", job.submitter
     yield "leader", "nobody" if job.state == "interrupted" else job.leader
     yield "standbys", ", ".join(job.standbys)

@@ -21,13 +21,13 @@ def last_run(views: Iterable[JobView], filename: str, job: str) -> JobView | Non
 
 
 def same_runs(specs: Iterable[JobSpec], new: JobSpec) -> list[str]:
-    """Ids of other jobs that the same peer submitted with the same script and parameters."""
+    """Ids of other jobs that the same peer submitted with the same script, or from the same file."""
 
-    def asked(spec: JobSpec) -> tuple[object, ...]:
-        return spec.submitter, spec.name, spec.text, spec.arguments
+    def is_same(spec: JobSpec) -> bool:
+        return spec.text == new.text or spec.filename == new.filename != "script.wit"
 
-    wanted = asked(new)
-    return [spec.id for spec in specs if spec.id != new.id and asked(spec) == wanted]
+    others = (spec for spec in specs if spec.id != new.id and (spec.submitter, spec.name) == (new.submitter, new.name))
+    return [spec.id for spec in others if is_same(spec)]
 
 
 def expected_line(last: JobView | None, stored_bytes: int, free_bytes: int) -> str:

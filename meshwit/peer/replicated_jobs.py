@@ -178,7 +178,8 @@ class ReplicatedJobs:
             running.feed.watch(on_event)
         _log.info("leads the job %s, %s", spec.id, spec.name)
         for job in same_runs(self.replication.stored_jobs.specs.values(), spec):
-            if not self.replication.is_over(job) and (job not in self._jobs or self._jobs[job].epoch > 1):
+            led = self._jobs.get(job)
+            if not self.replication.is_over(job) and (led is None or led.epoch > 1 or led.leader.paused):
                 running.tell(events.EarlierRunFound(job, at=0.0))
         self._leader_service.run(running)
         return running

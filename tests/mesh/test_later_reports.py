@@ -233,3 +233,31 @@ def test_files_in_the_folder_of_a_peer_do_not_take_the_place_of_libraries(device
         assert "7" in device.tell("run", "size.wit")
     finally:
         device.tell("down")
+
+
+def test_a_paused_run_of_the_same_file_is_named_whatever_its_parameters(device, tmp_path):
+    (tmp_path / "work" / "wait.wit").write_text("Job:Main(Int:ms) { Pause(ms); }")
+    old = device.tell("run", "wait.wit", "--ms", "600000", "--detach").strip()
+    assert not json.loads(device.tell("run", "wait.wit", "--ms", "1", "--json"))["earlier_runs"]
+    device.tell("pause", old)
+    assert json.loads(device.tell("run", "wait.wit", "--ms", "1", "--json"))["earlier_runs"] == [old]
+
+
+def test_an_end_without_its_standby_is_told_as_open(tmp_path):
+    (tmp_path / "lot.wit").write_text("""Job:Lot() {
+        Loop(6000) { If(Files.Exists("gate")) { Break; } Pause(50); }
+    }""")
+    with Netlab(2) as lab:
+        here, there = (Device(lab.host(at), tmp_path / f"d{at}", f"d{at}") for at in range(2))
+        try:
+            open_mesh([here, there])
+            job = here.tell("run", str(tmp_path / "lot.wit"), "--root", str(tmp_path), "--detach").strip()
+            wait_for(lambda: json.loads(here.tell("status", job, "--json"))["standbys"], "a standby", here)
+            there.kill()
+            wait_for(lambda: here.peers()["d1"]["state"] == "dead", "the loss", here)
+            (tmp_path / "gate").touch()
+            here.tell("result", job, "--wait")
+            assert "d1 is out of reach: if it has led this job on" in here.run("result", job).stderr
+        finally:
+            here.stop()
+            there.stop()

@@ -628,6 +628,7 @@ def test_a_text_that_ends_within_a_row_is_told(desk: Desk, capsys: pytest.Captur
         ("Name,Born\nAnn,23.04.65\n", 1, "is read as 2065-04-23"),
         ("Tariff,,\n,2,5\nDE,3.5,4.5\n", [{"Column1": "DE", "2": 3.5, "5": 4.5}], "taken for names"),
         ("HS,N\n8471.30,1\n8471.3000,2\n", 2, "is read as 8471.3"),
+        ("Name,Age\nAnn\0\0,7\n", [{"Name": "Ann", "Age": 7}], ""),
         ("# day,kwh\n1,2\n", [{"# day": 1, "kwh": 2}], ""),
         (
             "id   low  high\nA         2.5\nB    1.5\n",
@@ -648,6 +649,7 @@ def test_a_text_that_ends_within_a_row_is_told(desk: Desk, capsys: pytest.Captur
         "born",
         "grid",
         "codes",
+        "padding",
         "names behind #",
         "aligned with gaps",
     ],

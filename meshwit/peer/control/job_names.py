@@ -23,6 +23,7 @@ RUNS: Final = ("running", "paused")
 UNFINISHED: Final = (*RUNS, "interrupted", "held")
 CLOCKS_APART_S: Final = 300.0
 NAMED_MAX: Final = 5
+_HEARD_EVERY_S: Final = 5.0
 OF_A_PROGRAM: Final = "that was a Python program: what its tasks gave went to the program itself"
 
 
@@ -85,10 +86,16 @@ def _doubt_of_name(meant: JobView, jobs: Sequence[JobView], client: Lists) -> st
 
 
 def _doubt_of_end(meant: JobView, client: Lists) -> str:
-    """Says that a job with failures may have been resumed without this device."""
+    """Says that a job may have gone on without this device: it can be resumed, or has ended without standbys that were
+    lost while it ran."""
+    away = [one for one in client.peers() if one.state != "alive"]
     is_open = meant.state == "failed" or (meant.state == "completed" and meant.failed)
-    if is_open and any(one.name == meant.leader and one.state != "alive" for one in client.peers()):
+    if is_open and any(one.name == meant.leader for one in away):
         return f"{meant.leader} is out of reach, and may have resumed this job since"
+    began_ago_s = time.time() - meant.started + _HEARD_EVERY_S
+    lost = [one.name for one in away if one.state != "left" and (one.seen_s or 0.0) < began_ago_s]
+    if lost and not meant.standbys and not meant.program and meant.state != "cancelled":
+        return f"{lost[0]} is out of reach: if it has led this job on alone, its outcome will replace this one"
     return ""
 
 

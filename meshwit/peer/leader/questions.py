@@ -62,7 +62,7 @@ def files_elsewhere(wishes: Iterable[Wish], submitter: str, job: str) -> Failure
             if local is not None:
                 message = (
                     f"`{local.name}` works on files of {submitter}, where the job was submitted: it goes on there "
-                    f"when that device is back, or with `meshwit resume {job}`"
+                    f"when that device is back, or with `meshwit resume {job}` there"
                 )
                 return Failure(message, wish.span, local.name)
     return None

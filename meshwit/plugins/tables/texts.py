@@ -29,6 +29,8 @@ _UNIT = re.compile(r"\[[^\]]*\]|\((?![\d.,]+\))[^)]*\)|-")
 """What stands below a name: `[s]`, `(m/s)`. A number in parentheses is negative."""
 _TOTAL = re.compile(r"((grand )?totals?|sum|summe|gesamt(summe)?|totale|totaal):?", re.IGNORECASE)
 _COMMA_OF_TEXTS = re.compile(r"(?<!\d),|,(?!\d)")
+_PADDING = re.compile(r"(?<!\0)\0{1,64}(?=[,;\t|\"\r\n])")
+"""Exports of fixed width fill up their texts with it."""
 _COMMENTS = re.compile(r"# .*\n(?:#.*\n|\r?\n)*")
 _FRACTION = re.compile(r"-?\d+[.,]\d+")
 _GUARDED = re.compile(r"'+[=+\-@\t\r]")
@@ -78,6 +80,7 @@ def read_text(text: str, what: str, spelling: Spelling, *, header: bool = True) 
 def _without_zeros(text: str, what: str) -> str:
     """The text without the NUL characters that a power cut leaves in a log, and the unfinished lines before them;
     prints where they were."""
+    text = _PADDING.sub("", text) if "\0" in text else text
     if (at := text.find("\0")) < 0:
         return text
     line = text.count("\n", 0, at) + 1
