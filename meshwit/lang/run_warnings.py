@@ -20,6 +20,7 @@ from meshwit.lang.value_doubts import (
     TextOrder,
     by_letters,
     cut_by_a_trace,
+    empty_cell,
     joined_cells,
     missed_name,
     shown,
@@ -71,7 +72,7 @@ class RunWarnings:
 
     def joining(self, node: ir.Operate, function: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
         """The function of any operator; it is watched if it puts a cell of a row into a text."""
-        has_cell = any(isinstance(each, ir.MemberOf) and each.type == "Object" for each in (node.left, node.right))
+        has_cell = _is_cell(node.left) or _is_cell(node.right)
         return self._watched(function, joined_cells, "WIT906", node) if has_cell and node.symbol == "+" else function
 
     def call(self, node: ir.Invoke, function: Callable[..., Any]) -> Callable[..., Any]:
@@ -79,6 +80,8 @@ class RunWarnings:
         remark = OF_CALLS.get(node.activity.name)
         if node.activity.name in _WHOLE and [type(each) for each in node.arguments] == [ir.Operate]:
             remark = cut_by_a_trace if node.arguments[0].type == "Object" else None
+        if node.activity.name == "Text.Format" and any(map(_is_cell, node.arguments)):
+            remark = empty_cell
         if remark is unpaired and any(_is_cut(each) for each in node.arguments):
             return function  # `Zip(xs, Transform.Skip(xs, 1))` pairs neighbours
         if remark is missed_name and not isinstance(node.arguments[1], ir.Constant):
@@ -152,6 +155,10 @@ class RunWarnings:
             return message, "write `Double(…) / …`, or `Int(… / …)` if that is meant"
         rest = quotient.removeprefix(f"({first})").removeprefix(first)
         return message, f"write `Double({first}){rest}`, or `Int({quotient})` if that is meant"
+
+
+def _is_cell(node: ir.Expression | None) -> bool:
+    return isinstance(node, ir.MemberOf) and node.type == "Object"
 
 
 def _is_cut(node: ir.Expression) -> bool:

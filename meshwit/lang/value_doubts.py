@@ -12,6 +12,7 @@ from typing import Any, Final, TypeAlias
 
 from meshwit.lang.map_names import known_name
 from meshwit.lang.types import describe
+from meshwit.lang.value_text import text_of
 
 Doubt: TypeAlias = tuple[str, str] | None
 """A message and its help; None if all is well."""
@@ -164,7 +165,7 @@ def _number(text: str) -> float | None:
 
 def shown(value: object) -> str:
     """A value in a message."""
-    return describe(value).removeprefix("the string ")
+    return text_of(value) if isinstance(value, datetime.datetime) else describe(value).removeprefix("the string ")
 
 
 def _search(found: Any, items: Sequence[Any], value: Any) -> Doubt:
@@ -195,6 +196,7 @@ def _join(joined: Any, left: Any, right: Any, column: str, *options: Any) -> Dou
         )
     one, other = ([row.get(column) for row in rows] for rows in (left, right))
     doubt = _unjoined(one, other, column) or _unjoined(other, one, column)
+    one, other = list(map(_join_key, one)), list(map(_join_key, other))
     doubt = doubt or _doubled(one, other, column) or _replaced(left, right, column)
     partners = Counter(other)
     found = len(joined) - sum(partners[key] - 1 for key in one if key is not None and partners[key] > 1)
@@ -204,22 +206,27 @@ def _join(joined: Any, left: Any, right: Any, column: str, *options: Any) -> Dou
     return message, "`all: true` keeps them, `all: false` says that it is meant"
 
 
+def _join_key(value: Any) -> Any:
+    """A whole number is joined with its text."""
+    return str(value) if type(value) is int else value
+
+
 def _doubled(left: Sequence[Any], right: Sequence[Any], column: str) -> Doubt:
     """Why sums grow: a value stands several times in both tables."""
     ones, others = Counter(left), Counter(right)
     key = next((key for key, count in others.items() if key is not None and count > 1 and ones[key] > 1), None)
     if key is None:
         return None
-    message = f"{ones[key]:,} left and {others[key]:,} right rows have {shown(key)}: each is joined with each"
+    message = f"{ones[key]:,} left and {others[key]:,} right rows have {key}: each is joined with each"
     return message, f'keep one of each first: `Transform.Distinct(row in …) => row["{column}"]`'
 
 
 def _replaced(left: Any, right: Any, column: str) -> Doubt:
     """Why a price is gone: the right table has that column too, with another value."""
     for name in [name for name in left[0] if name != column and name in right[0]] if left and right else ():
-        theirs = {row.get(column): row.get(name) for row in right if row.get(column) is not None}
+        theirs = {_join_key(row.get(column)): row.get(name) for row in right if row.get(column) is not None}
         for row in left:
-            if (own := row.get(name)) is not None and (other := theirs.get(row.get(column), own)) != own:
+            if (own := row.get(name)) is not None and (other := theirs.get(_join_key(row.get(column)), own)) != own:
                 message = f'both tables have "{name}": {shown(other)} of the right one replaces {shown(own)}'
                 return message, "give one another name, or leave it out by `Table.Select`"
     return None
@@ -249,6 +256,22 @@ def unpaired(pairs: Any, *collections: Any) -> Doubt:
         return None
     message = f"`Zip` stops at the shortest collection: {longest - len(pairs):,} of {longest:,} items are left out"
     return message, "`Transform.Take(…)` around the longer one says that it is meant"
+
+
+def _named_twice(map: Any, *entries: Any) -> Doubt:
+    """Why an amount is gone: two pairs of a collection have one name."""
+    pairs = entries[0] if len(entries) == 1 and type(entries[0]) is list else []
+    if len(map) >= len(pairs) or not all(type(each) in (list, tuple) for each in pairs):
+        return None
+    name = next((name for name, value in pairs if map.get(name, value) != value), None)
+    if name is None:
+        return None
+    return f"{shown(name)} has several values, of which a map keeps the last", "`Transform.GroupBy` keeps all"
+
+
+def empty_cell(result: Any, *values: Any) -> Doubt:
+    """Why a letter thanks for `NULL`."""
+    return joined_cells(result, "", None) if any(each is None for each in values) else None
 
 
 def _lacking(_: Any, rows: Any, columns: Sequence[str]) -> Doubt:
@@ -290,6 +313,7 @@ OF_CALLS: Final[dict[str, Callable[..., Doubt]]] = {
     "Transform.IndexOf": _search,
     "Transform.Distinct": _twice,
     "DateTime.Format": _twelve_hours,
+    "Map": _named_twice,
     "Zip": unpaired,
     "Table.Join": _join,
     "Table.Select": _lacking,

@@ -33,6 +33,8 @@ def listed_files(context: Context, pattern: str) -> list[str]:
     paths = _all_matches(walk, root, pattern)
     for hint in _hints(pattern, root, paths, walk.in_other_case):  # each may be right, and may be a slip
         print(hint)
+    for name in walk.in_two_ways[:1]:
+        print(f'"{pattern}" matches "{name}" as it is written, and others as a pattern: `[[]` is a plain `[`')
     for reason, passed in walk.passed.items():
         first, *others = sorted({_readable(path.relative_to(root).as_posix()) for path in passed})
         print(f'"{pattern}" leaves out {first}{f" and {len(others):,} more" if others else ""}: {reason}')
@@ -85,7 +87,7 @@ def _hints(pattern: str, root: Path, paths: list[str], in_other_case: list[str])
         first = in_other_case[0]
         yield (
             f'"{pattern}" leaves out {len(in_other_case):,} that differ in upper and lower case, such as {first}: '
-            "`*.{jpg,JPG}` matches both"
+            "choices such as `{jpg,JPG}` match both"
         )
     late = next((pair for pair in pairwise(paths) if by_number(pair[0]) > by_number(pair[1])), None)
     if late is not None:
@@ -167,6 +169,7 @@ class _Walk:
 
     Attributes:
         in_other_case: names of files that match but for upper and lower case.
+        in_two_ways: names that equal a part of the pattern with brackets, which matches others too.
         passed: files that were left out, and folders and links that may hold matches, by the reason.
     """
 
@@ -174,6 +177,7 @@ class _Walk:
         self._context = context
         self._looked_at = 0
         self.in_other_case: list[str] = []
+        self.in_two_ways: list[str] = []
         self.passed: defaultdict[str, list[Path]] = defaultdict(list)
 
     def matches(self, folder: Path, parts: list[str]) -> Iterator[Path]:
@@ -206,6 +210,8 @@ class _Walk:
             raise ValueError(f"the pattern examines more than {LOOKED_AT_MAX:,} names: make it narrower")
         choices = _choices(composed(part))
         found = [entry for entry in entries if _is_text(entry.name) and _matches(entry.name, choices)]
+        if "[" in part and len(found) > 1 and any(entry.name == part for entry in found):
+            self.in_two_ways.append(part)
         if is_last and len(found) < len(entries):
             small, known = tuple(one.casefold() for one in choices), {entry.name for entry in found}
             others = (each.name for each in entries if each.name not in known and _is_text(each.name))

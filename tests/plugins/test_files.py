@@ -405,3 +405,11 @@ def test_files_that_no_pattern_lists_are_named(desk: Desk, capsys: pytest.Captur
 def test_a_copy_without_an_ending_is_told(desk: Desk, capsys: pytest.CaptureFixture[str]) -> None:
     desk("Files.Copy", "a.txt", "out/2016-05-01")
     assert '"out/2016-05-01/" would be a folder' in capsys.readouterr().out
+
+
+def test_brackets_that_match_in_two_ways_are_told(desk: Desk, capsys: pytest.CaptureFixture[str]) -> None:
+    for name in ("Flat 1", "Flat [1]"):
+        (desk.root / name).mkdir()
+        (desk.root / name / "a.jpg").touch()
+    assert desk("Files.Glob", "Flat [[]1]/*.jpg") == ["Flat [1]/a.jpg"] and not capsys.readouterr().out
+    assert len(desk("Files.Glob", "Flat [1]/*.jpg")) == 2 and "as it is written" in capsys.readouterr().out

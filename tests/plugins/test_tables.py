@@ -629,6 +629,8 @@ def test_a_text_that_ends_within_a_row_is_told(desk: Desk, capsys: pytest.Captur
         ("Tariff,,\n,2,5\nDE,3.5,4.5\n", [{"Column1": "DE", "2": 3.5, "5": 4.5}], "taken for names"),
         ("HS,N\n8471.30,1\n8471.3000,2\n", 2, "is read as 8471.3"),
         ("Name,Age\nAnn\0\0,7\n", [{"Name": "Ann", "Age": 7}], ""),
+        ("Name,Sum\n(anonymous),\nAnn,1\nBo,2\n", 3, ""),
+        ("Name,Sum\nAnn,10\n\nCy,pledged\nDi,40\nEd,50\n", 2, "1 with values among them"),
         ("# day,kwh\n1,2\n", [{"# day": 1, "kwh": 2}], ""),
         (
             "id   low  high\nA         2.5\nB    1.5\n",
@@ -650,6 +652,8 @@ def test_a_text_that_ends_within_a_row_is_told(desk: Desk, capsys: pytest.Captur
         "grid",
         "codes",
         "padding",
+        "no units",
+        "rows as a title",
         "names behind #",
         "aligned with gaps",
     ],

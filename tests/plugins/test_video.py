@@ -439,7 +439,7 @@ def test_other_proportions_are_told_or_get_bars(desk, film, capsys):
 
 def test_a_saved_film_destroys_no_other_film_of_a_camera(desk, film):
     for name, hour in (("one.mp4", 14), ("two.mp4", 15)):
-        with av.open(str(film.path)) as source, av.open(str(desk.root / name), "w") as target:
+        with av.open(str(film.path)) as source, av.open(str(desk.root / name), "w", options=encoding.MUXING) as target:
             target.metadata["creation_time"] = f"2026-06-20T{hour}:00:00Z"
             stream = target.add_stream_from_template(source.streams.video[0])
             for packet in (each for each in source.demux() if each.size):
@@ -454,13 +454,14 @@ def test_a_saved_film_destroys_no_other_film_of_a_camera(desk, film):
 
 
 @pytest.mark.parametrize("name", ["a.mp4", "a.mkv", "a.ts"])
-def test_a_part_of_a_film_has_its_own_images_and_sound(desk, tmp_path, name):
+def test_a_part_of_a_film_has_its_own_images_and_sound(desk, tmp_path, name, capsys):
     film_of_others(tmp_path / name, fps=10, count=60, sound=4.5)
     film = desk("Video.FromBlob", desk.blobs.put_file(tmp_path / name))
     part = desk("Video.Trim", film, 4.0, 5.2)
     assert [number_of(image) for image in desk("Video.ExtractFrames", part)] == list(range(40, 52))
     assert desk("Video.Probe", part).duration_seconds == pytest.approx(1.2, abs=0.002)
     assert [tone_at(part, at) for at in (0.15, 0.9)] == [440, 0]
-    assert desk("Video.Probe", desk("Video.Trim", film, 5.5)).frames == 5
+    assert desk("Video.Probe", desk("Video.Trim", film, 5.5, 9.0)).frames == 5
+    assert "ends after 6.0 s, so the part is shorter" in capsys.readouterr().out
     with pytest.raises(ValueError, match="ends before 7 s"):
         desk("Video.Trim", film, 7.0)

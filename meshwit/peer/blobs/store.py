@@ -176,6 +176,8 @@ class BlobStore:
         """The file of a blob, None if it is not here; counts as a use. A file whose size is wrong does not count: a
         power cut kept part of it from the disk."""
         place = self._place(hash)
+        if self.promised is not None and hash in self._pins and not place.exists():  # the cache was emptied
+            self._secure(hash, may_wait=True)
         with contextlib.suppress(OSError):
             if size >= 0 and place.stat().st_size != size:
                 return None

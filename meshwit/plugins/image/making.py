@@ -62,7 +62,8 @@ def joined(tiles: Sequence[Picture], columns: int) -> Picture:
         wanted = widths[number % columns], heights[number // columns]
         if tile.size != wanted:
             raise ValueError(
-                f"tile {number} has {tile.width} x {tile.height} pixels, its row and column {wanted[0]} x {wanted[1]}"
+                f"tile {number} has {tile.width} x {tile.height} pixels, its row and column {wanted[0]} x {wanted[1]}: "
+                "`Image.ContactSheet` takes images of any size"
             )
     mode = "RGBA" if any(tile.mode == "RGBA" for tile in tiles) else "RGB"
     whole = Image.new(mode, checked_size(sum(widths), sum(heights)))

@@ -294,7 +294,9 @@ def _row_of_names(rows: Sequence[Row], first: int, what: str) -> int:
     is_wider = len(rows[later].cells) > max(len(cells) for _, cells in above) and _may_be_title(above)
     is_apart = rows[later].line > above[-1].line + 1 and len(rows) - later >= len(above)
     if is_wider or is_apart:
-        print(f"{what}: the lines above line {rows[later].line} are taken for a title, and left out")
+        valued = sum(_has_values(row.cells) for row in above)
+        loss = f", {valued} with values among them: delete empty lines if these belong to the table" if valued else ""
+        print(f"{what}: the lines above line {rows[later].line} are taken for a title, and left out{loss}")
         return later
     if later > first + 1 and len(rows) - later < 3:  # too few values to tell
         return first
@@ -353,7 +355,7 @@ def _has_values(cells: Sequence[Any]) -> bool:
 
 
 def _are_units(cells: Sequence[Any]) -> bool:
-    return any(each not in (None, "-") for each in cells) and all(
+    return any(each not in (None, "-") for each in cells[1:]) and all(
         each is None or (isinstance(each, str) and _UNIT.fullmatch(each)) for each in cells
     )
 

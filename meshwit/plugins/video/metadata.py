@@ -15,6 +15,7 @@ _NAMES: Final = {
     "com.apple.quicktime.location.iso6709": "location",
 }
 """Names in a new film, by those in the old one."""
+_OWN_NAME: Final = "meshwit"
 _DEGREES: Final = re.compile(r"([+-]\d\d?(?:\.\d+)?)([+-]\d{1,3}(?:\.\d+)?)(?![\d.])")
 """A place by ISO 6709, as phones write it."""
 _DATES: Final = ("com.apple.quicktime.creationdate", "date", "creation_time")
@@ -22,9 +23,10 @@ _DATES: Final = ("com.apple.quicktime.creationdate", "date", "creation_time")
 
 
 def lasting_metadata(container: Any) -> dict[str, str]:
-    """The metadata of an opened film, for a new one."""
+    """The metadata of an opened film, for a new one; if there is any, with the mark of a film that was made here."""
     told = _told(container)
-    return {kept: told[name] for name, kept in _NAMES.items() if name in told}
+    lasting = {kept: told[name] for name, kept in _NAMES.items() if name in told}
+    return lasting and {**lasting, "encoding_tool": _OWN_NAME}
 
 
 def still_metadata(container: Any, seconds: float) -> bytes:
@@ -47,9 +49,8 @@ def started_at(container: Any) -> datetime | None:
 
 
 def is_made_here(container: Any) -> bool:
-    """True for an opened film with the brand of FFmpeg that names no encoder, as only exact writing leaves it."""
-    told = _told(container)
-    return "iso2" in told.get("compatible_brands", "") and "encoder" not in told
+    """True for an opened film with the mark of `lasting_metadata`."""
+    return _told(container).get("encoder") == _OWN_NAME
 
 
 def _told(container: Any) -> dict[str, str]:

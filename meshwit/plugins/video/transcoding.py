@@ -31,6 +31,7 @@ _APART_S = 2
 TICKS = 60_000
 """Per second: images at 24, 25, 30, 48, 50, 60 and 29.97 per second begin with one. MPEG-4 counts to 65,535."""
 _PACE_OFF_S = 0.01
+_PART_OFF_S = 0.1
 _SHAPE_OFF = 0.02
 """Of width over height. A recording of a stream changes its size, and is scaled to that of its beginning."""
 
@@ -108,6 +109,8 @@ def encode_again(
                     sound.encode(end)
             if own is None and part is not None:
                 raise ValueError(f"{label_of(source)} ends before {float(part[0]):g} s")
+            if part is not None and part[1] is not None and part[0] + end - begin < part[1] - _PART_OFF_S:
+                print(f"{label_of(source)} ends after {float(part[0] + end - begin):.1f} s, so the part is shorter")
             if sound is not None:
                 sound.finish_part(end)
                 heard.tell_of_cuts(source, end - begin)

@@ -65,3 +65,11 @@ def test_a_cache_on_another_disk_is_copied(tmp_path):
             time.sleep(0.01)
         assert store.place_in(tmp_path / "results", blob.hash).read_bytes() == b"a result"
         assert store.place_in(tmp_path / "results", blob.hash).stat().st_mode == store.path(blob).stat().st_mode
+
+
+def test_a_pinned_file_is_found_for_other_peers_after_the_cache_was_emptied(tmp_path):
+    store = BlobStore(tmp_path / "cache", promised=tmp_path / "results")
+    blob = store.put(b"a result")
+    store.pin(blob.hash)
+    shutil.rmtree(tmp_path / "cache")
+    assert store.find(blob.hash).read_bytes() == b"a result"
