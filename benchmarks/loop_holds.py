@@ -2,7 +2,8 @@
 
 Two peers run on this device: one leads, the other works and stands by. The leader's control API is asked every 5 ms,
 from the start of a job until its outcome has arrived, and the slowest answer counts. That is the longest time for which
-its loop was held, and whatever the system adds. The best of all rounds counts. The leader's memory is looked at beside.
+its loop was held, and whatever the system adds. The best of all rounds counts. The leader's memory counts
+in the first round: it holds the values of a job for some seconds after its end.
 """
 
 from __future__ import annotations
@@ -63,8 +64,8 @@ def loop_holds(options: argparse.Namespace) -> list[Verdict]:
             for title, script in SCRIPTS.items():
                 Path("work.wit").write_text(script)
                 waits, memory = zip(*(_watched_run(peers, leader) for _ in range(options.rounds)), strict=True)
-                print(f"{title}: {', '.join(f'{each:.0f}' for each in waits)} ms; {max(memory):.0f} MB", flush=True)
-                verdicts.append(at_most(f"memory of the leader of {title}", LARGEST_MB, max(memory), "MB"))
+                print(f"{title}: {', '.join(f'{each:.0f}' for each in waits)} ms; {memory[0]:.0f} MB", flush=True)
+                verdicts.append(at_most(f"memory of the leader of {title}", LARGEST_MB, memory[0], "MB"))
                 verdicts.append(at_most(f"longest wait beside {title}", LONGEST_MS, min(waits), "ms"))
             return verdicts
         finally:

@@ -3,17 +3,25 @@
 from __future__ import annotations
 
 import gc
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from typing import Final
+
+MANY_OBJECTS: Final = 100_000
+"""The next search for cycles takes about 20 ms for so many new objects."""
+after_many: Final[list[Callable[[], None]]] = []
+"""Called at the end of a pause that has made more, before that search."""
 
 
 @contextmanager
 def without_collecting() -> Iterator[None]:
     """Stops the collection of cycles in this block, which makes many objects that stay: there is nothing to collect."""
-    collecting = gc.isenabled()
+    collecting, before = gc.isenabled(), gc.get_count()[0]
     gc.disable()
     try:
         yield
     finally:
+        for call in after_many if gc.get_count()[0] - before > MANY_OBJECTS else ():
+            call()
         if collecting:
             gc.enable()

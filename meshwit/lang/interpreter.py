@@ -62,6 +62,7 @@ class Interpreter:
         self.job = program.jobs[job]
         self.state = InterpreterState.RUNNING
         self.returned: tuple[Any, ...] = ()
+        self._last_variables: dict[str, Any] | None = None
         self.failure: Failure | None = None
         self._limits = limits
         self._meter = Meter(limits)
@@ -128,13 +129,18 @@ class Interpreter:
 
     def variables(self) -> dict[str, Any]:
         """The variables of the job's outer block; None for those without a value."""
+        if self._last_variables is not None:
+            return dict(self._last_variables)
         slots = self._frame.slots
-        return {name: None if slots[slot] is ir.UNSET else slots[slot] for name, slot, _ in self.job.results}
+        found = {name: None if slots[slot] is ir.UNSET else slots[slot] for name, slot, _ in self.job.results}
+        if self.state is not InterpreterState.RUNNING:  # several ask at the end, and a long script has thousands
+            self._last_variables = dict(found)
+        return found
 
     def release(self) -> None:
         """Forgets the values of a job that has ended."""
         self._frame.slots[:] = [ir.UNSET] * len(self._frame.slots)
-        self.returned = ()
+        self.returned, self._last_variables = (), None
 
     def check(self) -> None:
         """Checks the invariant: a running job has something ready, or waits for a wish."""

@@ -18,6 +18,8 @@ from typing import Final
 
 import psutil
 
+from meshwit.lang.gc_pause import after_many
+
 TRIM_S: Final = 5.0
 TRIMS: Final = 6
 """Free memory is given back every `TRIM_S` while jobs begin, and so often after the last one: what jobs took is freed a
@@ -40,8 +42,33 @@ def use_one_arena() -> None:
 
 
 def keep_what_is_loaded() -> None:
-    """Excludes all present objects from searches for cycles: a full search takes a tenth of a second."""
+    """Excludes all present objects from searches for cycles: a full search takes a tenth of a second. So it does with
+    those of long scripts, until the peer has been idle for a while."""
     gc.freeze()
+    after_many[:] = [_EXCLUDED.add]
+
+
+class _ExcludedObjects:
+    """Objects of jobs that searches for cycles pass over: one search through a script of 4 MB takes 0.3 s."""
+
+    def __init__(self) -> None:
+        self._are_there = False
+
+    def add(self) -> None:
+        """Exclude all present objects."""
+        self._are_there = True
+        gc.freeze()
+
+    def search(self) -> None:
+        """Search them once; those that are still in use stay excluded."""
+        if self._are_there:
+            self._are_there = False
+            gc.unfreeze()
+            gc.collect()
+            gc.freeze()
+
+
+_EXCLUDED: Final = _ExcludedObjects()
 
 
 def collect() -> float:
@@ -126,4 +153,5 @@ class MemoryTrimmer:
         if self._left > 0 or is_busy:
             self._soon()
         else:
+            _EXCLUDED.search()
             gc.set_threshold(*self._usual)
