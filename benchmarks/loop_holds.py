@@ -55,21 +55,26 @@ def loop_holds(options: argparse.Namespace) -> list[Verdict]:
     with tempfile.TemporaryDirectory() as name, contextlib.chdir(name):
         rows = (f"{n},2026-03-{n % 28 + 1:02},shop {n % 97},{n * 7919 % 10_000 / 10}\n" for n in range(ROWS))
         Path("sales.csv").write_text("Number,Day,Shop,Amount\n" + "".join(rows))
-        peers = Peers(Path(name), "Chores", CONTROLLER)
-        try:
-            peers.up("leader")
-            [(_, leader)] = runtime_file.running(peers.home)
-            peers.up("standby")
-            verdicts = []
-            for title, script in SCRIPTS.items():
-                Path("work.wit").write_text(script)
-                waits, memory = zip(*(_watched_run(peers, leader) for _ in range(options.rounds)), strict=True)
-                print(f"{title}: {', '.join(f'{each:.0f}' for each in waits)} ms; {memory[0]:.0f} MB", flush=True)
-                verdicts.append(at_most(f"memory of the leader of {title}", LARGEST_MB, memory[0], "MB"))
-                verdicts.append(at_most(f"longest wait beside {title}", LONGEST_MS, min(waits), "ms"))
-            return verdicts
-        finally:
-            peers.command("down", "--all")
+        verdicts = []
+        for number, (title, script) in enumerate(SCRIPTS.items()):
+            Path("work.wit").write_text(script)
+            waits, memory = zip(*_rounds(Path(name, f"peers{number}"), options.rounds), strict=True)
+            print(f"{title}: {', '.join(f'{each:.0f}' for each in waits)} ms; {memory[0]:.0f} MB", flush=True)
+            verdicts.append(at_most(f"longest wait beside {title}", LONGEST_MS, min(waits), "ms"))
+            verdicts.append(at_most(f"memory of the leader of {title}", LARGEST_MB, memory[0], "MB"))
+        return verdicts
+
+
+def _rounds(folder: Path, count: int) -> list[tuple[float, float]]:
+    """Runs of one script on peers of its own."""
+    peers = Peers(folder, "Chores", CONTROLLER)
+    try:
+        peers.up("leader")
+        [(_, leader)] = runtime_file.running(peers.home)
+        peers.up("standby")
+        return [_watched_run(peers, leader) for _ in range(count)]
+    finally:
+        peers.command("down", "--all")
 
 
 def _watched_run(peers: Peers, leader: runtime_file.RuntimeFile) -> tuple[float, float]:

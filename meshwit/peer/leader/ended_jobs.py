@@ -16,6 +16,8 @@ from meshwit.peer.leader.running_job import RunningJob
 ENDED_MAX: Final = 32
 ITEMS_MAX: Final = 1_000_000
 """In the Grid steps of all of them; their ledgers take some ten bytes an item."""
+CHARACTERS_AN_ITEM: Final = 2
+"""Scripts count too: compiled, each character takes some 60 bytes."""
 
 
 class EndedJobs:
@@ -35,7 +37,7 @@ class EndedJobs:
         """Add a job, and drop the oldest beyond the limits. The last one stays, however large it is."""
         if not job.is_replicated:
             return
-        items = _items(job)
+        items = _items(job) + len(job.leader.program.text) // CHARACTERS_AN_ITEM
         self._jobs.append((job, items))
         self._items += items
         while len(self._jobs) > 1 and (len(self._jobs) > ENDED_MAX or self._items > ITEMS_MAX):
