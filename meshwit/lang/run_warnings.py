@@ -6,7 +6,7 @@ operations that are watched are those whose types are open, so calculations with
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from meshwit.lang import program as ir
@@ -20,12 +20,9 @@ from meshwit.lang.value_doubts import (
     TextOrder,
     by_letters,
     cut_by_a_trace,
-    empty_cell,
     joined_cells,
-    missed_name,
     shown,
     unlike,
-    unpaired,
 )
 
 Tell = Callable[[Diagnostic], object]
@@ -77,16 +74,11 @@ class RunWarnings:
 
     def call(self, node: ir.Invoke, function: Callable[..., Any]) -> Callable[..., Any]:
         """The function of an activity that compares values."""
-        remark = OF_CALLS.get(node.activity.name)
-        if node.activity.name in _WHOLE and [type(each) for each in node.arguments] == [ir.Operate]:
-            remark = cut_by_a_trace if node.arguments[0].type == "Object" else None
-        if node.activity.name == "Text.Format" and any(map(_is_cell, node.arguments)):
-            remark = empty_cell
-        if remark is unpaired and any(_is_cut(each) for each in node.arguments):
-            return function  # `Zip(xs, Transform.Skip(xs, 1))` pairs neighbours
-        if remark is missed_name and not isinstance(node.arguments[1], ir.Constant):
-            return function  # a computed name may well differ from another by its case alone
-        return function if remark is None else self._watched(function, remark, "WIT906", node)
+        name = node.activity.name
+        remark, is_open = (cut_by_a_trace, _is_open_sum) if name in _WHOLE else (OF_CALLS.get(name), _ONLY_IF.get(name))
+        if remark is None or (is_open is not None and not is_open(node.arguments)):
+            return function
+        return self._watched(function, remark, "WIT906", node)
 
     def keys(self, node: ir.InvokeControl) -> Callable[[Any], Any] | None:
         """The function through which each value behind `=>` passes; None if they are not watched."""
@@ -166,3 +158,21 @@ def _is_cut(node: ir.Expression) -> bool:
     while isinstance(node, ir.Convert):
         node = node.operand
     return isinstance(node, ir.Invoke) and node.activity.name in ("Transform.Skip", "Transform.Take")
+
+
+def _is_open_sum(arguments: Sequence[ir.Expression]) -> bool:
+    return len(arguments) == 1 and isinstance(arguments[0], ir.Operate) and arguments[0].type == "Object"
+
+
+def _has_written_name(arguments: Sequence[ir.Expression]) -> bool:
+    """A computed name may well differ from another by its case alone."""
+    return isinstance(arguments[1], ir.Constant)
+
+
+_ONLY_IF: Final[dict[str, Callable[[Sequence[ir.Expression]], bool]]] = {
+    "Map.Get": _has_written_name,
+    "Map.Contains": _has_written_name,
+    "Text.Format": lambda arguments: any(map(_is_cell, arguments)),
+    "Zip": lambda arguments: not any(map(_is_cut, arguments)),  # `Zip(xs, Transform.Skip(xs, 1))` pairs neighbours
+}
+"""Activities that are watched only with such arguments."""

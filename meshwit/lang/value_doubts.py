@@ -113,7 +113,7 @@ class TextOrder:
             return None
         one, other, *_ = self._by_digits.values()
         message = f"texts such as {shown(one)} and {shown(other)} are put in order as versions"
-        return message, "write `=> Double(…)` for amounts, or `=> String(…)` if that is meant"
+        return message, "write `=> Double(…)` for amounts, or `=> String(…)` for versions"
 
 
 def _out_of_time(one: str, other: str) -> Doubt:
@@ -181,7 +181,7 @@ def _search(found: Any, items: Sequence[Any], value: Any) -> Doubt:
     return unlike(other, value)
 
 
-def missed_name(_: Any, map: Any, name: str, *__: Any) -> Doubt:
+def _missed_name(_: Any, map: Any, name: str, *__: Any) -> Doubt:
     """What `Map.Get(row, "Score", 0)` missed: the map has `score`."""
     known = known_name(map, name)
     return (f'the map has no "{name}", but "{known}"', f'write "{known}"') if known not in ("", name) else None
@@ -249,7 +249,7 @@ def _twelve_hours(text: Any, moment: Any, pattern: str = "") -> Doubt:
     return f'"hh" counts 12 hours, so {moment:%H:%M} is in {shown(text)}', 'write "HH", or add "tt" for AM and PM'
 
 
-def unpaired(pairs: Any, *collections: Any) -> Doubt:
+def _unpaired(pairs: Any, *collections: Any) -> Doubt:
     """Why the last photos have no names."""
     longest = max(map(len, collections))
     if len(pairs) == longest:
@@ -269,7 +269,7 @@ def _named_twice(map: Any, *entries: Any) -> Doubt:
     return f"{shown(name)} has several values, of which a map keeps the last", "`Transform.GroupBy` keeps all"
 
 
-def empty_cell(result: Any, *values: Any) -> Doubt:
+def _empty_cell(result: Any, *values: Any) -> Doubt:
     """Why a letter thanks for `NULL`."""
     return joined_cells(result, "", None) if any(each is None for each in values) else None
 
@@ -314,9 +314,10 @@ OF_CALLS: Final[dict[str, Callable[..., Doubt]]] = {
     "Transform.Distinct": _twice,
     "DateTime.Format": _twelve_hours,
     "Map": _named_twice,
-    "Zip": unpaired,
+    "Text.Format": _empty_cell,
+    "Zip": _unpaired,
     "Table.Join": _join,
     "Table.Select": _lacking,
-    "Map.Get": missed_name,
-    "Map.Contains": missed_name,
+    "Map.Get": _missed_name,
+    "Map.Contains": _missed_name,
 }

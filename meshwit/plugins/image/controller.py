@@ -96,8 +96,8 @@ class Images(Controller):
 
     A changed photo keeps its date, place, camera, author, copyright, keywords and dots per inch, except as GIF or
     BMP. Fields of IPTC become XMP, unless XMP has no such field, or the photo's XMP has it already.
-    Sizes and parts keep 16 bits per channel, as PNG and TIFF; everything else has 8, and is converted to sRGB by the
-    colour profile of the photo. Of a RAW file only the preview is read.
+    Sizes and parts of a photo of 16 bits per channel keep these and its colour profile, as PNG and TIFF. All other
+    results have 8 bits in sRGB, also a part of a photo of 8 bits in Adobe RGB. Of a RAW file only the preview is read.
     """
 
     prefix = "Image"

@@ -13,6 +13,9 @@ from meshwit.plugins.tables.column_dates import may_be_code, stray_date
 
 _MONTH = re.compile(r"(?:19|20)\d\d\.[0-5]\d|[01]?\d\.(?:19|20)\d\d")
 """A month or week with its year."""
+_ENTRY = re.compile(r"(?:1[6-9]|20)\d\d\.\d+|\d{3}(?:\.\d{3,6})?")
+"""A number of an inventory, or of a library's shelves."""
+_SHORTENED = re.compile(r"\d[.,]\d{4,5}E\+1[1-9]")
 _YEARS_AHEAD = 10
 _NO_TIME = datetime.timedelta(0)
 
@@ -27,8 +30,11 @@ def tell_of_keys(column: Column, numbers: dict[str, Any]) -> None:
     ]
     if all(map(str.isalnum, numbers)):
         keys += [text for text in numbers if "E" in text]
-    if all(map(_MONTH.fullmatch, numbers)):
-        keys += [text for text in numbers if text.endswith("0")]
+    are_uneven = len({len(text.partition(".")[2]) for text in numbers}) > 1
+    if all(map(_MONTH.fullmatch, numbers)) or (are_uneven and all(map(_ENTRY.fullmatch, numbers))):
+        keys += [text for text in numbers if "." in text and text.endswith("0")]
+    if cut := min(filter(_SHORTENED.fullmatch, numbers), default=""):
+        print(f'{column.place(cut)}: "{cut}" may be a long number whose last digits a spreadsheet has cut off')
     if keys:
         text = min(keys)
         print(f'{column.place(text)}: "{text}" is read as {numbers[text]}: `texts: ["{column.name}"]` keeps it')

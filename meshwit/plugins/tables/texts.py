@@ -224,7 +224,7 @@ def named_rows(rows: Sequence[Row], what: str, spelling: Spelling, *, header: bo
     if header:
         first = _row_of_names(filled, first, what)
     body = filled[first + 1 :] if header else filled[first:]
-    if header and len(body) > 1 and _are_units(body[0].cells):
+    if header and len(body) > 1 and _are_units(body[0].cells) and _heads_values(body[:_EXAMINED_ROWS]):
         units = ", ".join(each for each in body[0].cells if each)
         print(f"{what}, line {body[0].line}: {units} are units of the columns, no values: they are left out")
         body = body[1:]
