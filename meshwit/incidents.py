@@ -37,6 +37,7 @@ class JobIncidents:
         rewritten: how often the script wrote the same file, by path; `rewritten_count` is the number of all.
         earlier_runs: ids of interrupted, held or paused jobs of the same script that had not ended.
         warnings: what the values of the run showed, by place in the script.
+        doubt: why this may not be the latest run or outcome; empty if it is.
         notes: what activities printed; `notes_count` is the number of all.
         left_out: peers that did no work for an activity, or stopped to, with the reason.
     """
@@ -53,6 +54,7 @@ class JobIncidents:
         self.earlier_runs: list[str] = []
         self.notes: list[events.Printed] = []
         self.notes_count = 0
+        self.doubt = ""
         self.warnings: dict[tuple[int, int], events.WarningFound] = {}
 
     def note(self, event: events.JobEvent) -> None:
@@ -158,6 +160,7 @@ class JobIncidents:
                 for each in self.notes
             ],
             "notes_count": self.notes_count,
+            "doubt": self.doubt,
             "rewritten": self.rewritten,
             "earlier_runs": self.earlier_runs,
             "left_out": [

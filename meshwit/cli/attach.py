@@ -8,7 +8,7 @@ import click
 
 from meshwit.cli.command_line import CommandLine
 from meshwit.cli.followed_job import follow_attached, of_no_leader, once_led
-from meshwit.cli.job_names import JobName, find_job
+from meshwit.cli.job_names import JobName, find_doubted_job
 from meshwit.cli.job_peer import peer_for_jobs
 from meshwit.cli.local_peer import Home, On, errors_reported
 from meshwit.cli.result_options import AsJsonEvents, Only, Out, Quiet, ResultOptions, Watch, checked
@@ -30,8 +30,9 @@ def attach(
     """Follow a job as `meshwit run` does, and write its results here. Ctrl-C stops following; the job continues."""
     options = checked(ResultOptions(tuple(only or ()), out, as_json, watch, quiet))
     with errors_reported(as_json), peer_for_jobs(home, on) as client:
-        meant = once_led(client, find_job(job, client))
+        meant, doubt = find_doubted_job(job, client)
+        meant = once_led(client, meant)
         if meant.state in ("interrupted", "held"):
             raise of_no_leader(meant)
-        code = follow_attached(client, meant, options, home)
+        code = follow_attached(client, meant, options, home, doubt=doubt)
     raise click.exceptions.Exit(code)

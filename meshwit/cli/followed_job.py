@@ -45,29 +45,37 @@ class AttachedScript(NamedTuple):
 
 
 def follow_attached(
-    client: ControlClient, view: JobView, options: ResultOptions, home: Path | None = None, *, resumed: bool = False
+    client: ControlClient,
+    view: JobView,
+    options: ResultOptions,
+    home: Path | None = None,
+    *,
+    resumed: bool = False,
+    doubt: str = "",
 ) -> ExitCode:
     """Follow the job to its end, then print and write its results; a signal ends the following, not the job.
 
     Args:
         resumed: the job had ended as `view` tells, and goes on; what it computed before is kept.
+        doubt: why it may not be the latest, for `--json`.
 
     Raises:
         CommandError: the job cannot be followed, or it has no result of a given name.
     """
     with in_process_peer() as block:
-        code = _followed(client, view, options, home, resumed=resumed)
+        code = _followed(client, view, options, home, resumed=resumed, doubt=doubt)
         block.patient = code is not ExitCode.CANCELLED
     return code
 
 
 def _followed(
-    client: ControlClient, view: JobView, options: ResultOptions, home: Path | None, *, resumed: bool
+    client: ControlClient, view: JobView, options: ResultOptions, home: Path | None, *, resumed: bool, doubt: str
 ) -> ExitCode:
     began = time.monotonic()
     with ExitStack() as stack:
         with watcher(options) as shown, Interrupts() as interrupts, peer_errors_reported():
             watching = Incidents(SinceThen(shown, view.elapsed_s))
+            watching.doubt = doubt
             check_kept(view)
             handle = attach_by_peer(client, view.id, options.only, watching, home)
             stack.callback(handle.close)

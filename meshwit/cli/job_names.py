@@ -26,6 +26,11 @@ TEXT_CHARS = 400
 
 def find_job(name: str, client: Lists) -> JobView:
     """The job of that name among all that the mesh knows. Raises as `pick_job` does, and PeerError."""
+    return find_doubted_job(name, client)[0]
+
+
+def find_doubted_job(name: str, client: Lists) -> tuple[JobView, str]:
+    """The same, and why it may not be the latest; that is printed too."""
     jobs, me = jobs_for(name, client)
     try:
         meant = pick_job(name, jobs, me)
@@ -35,7 +40,7 @@ def find_job(name: str, client: Lists) -> JobView:
         raise
     if doubt := doubt_of(meant, name, jobs, client):
         print(one_line(doubt, TEXT_CHARS), file=sys.stderr)
-    return meant
+    return meant, doubt
 
 
 def pick_job(name: str, jobs: Sequence[JobView], me: str = "") -> JobView:

@@ -10,7 +10,7 @@ import click
 from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.followed_job import follow_attached, of_no_leader, once_led
-from meshwit.cli.job_names import JobName, find_job
+from meshwit.cli.job_names import JobName, find_doubted_job
 from meshwit.cli.job_peer import peer_for_jobs
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 from meshwit.cli.result_options import Only, Out, Quiet, ResultOptions
@@ -32,7 +32,7 @@ def result(
 ) -> None:
     """Print the results of a finished job, and write those that are files."""
     with errors_reported(as_json), peer_for_jobs(home, on) as client:
-        meant = find_job(job, client)
+        meant, doubt = find_doubted_job(job, client)
         meant = once_led(client, meant) if wait else meant
         if meant.state in ("interrupted", "held"):
             raise of_no_leader(meant)
@@ -40,5 +40,6 @@ def result(
             far = f": {meant.done:,} of {meant.total:,} items" if meant.total else ""
             hint = f"wait for it: meshwit result {meant.id} --wait\nor follow it: meshwit attach {meant.id}"
             raise CommandError(f"{meant.name} has not ended{far}", hint, ExitCode.FAILED)
-        code = follow_attached(client, meant, ResultOptions(tuple(only or ()), out, as_json, quiet=quiet), home)
+        options = ResultOptions(tuple(only or ()), out, as_json, quiet=quiet)
+        code = follow_attached(client, meant, options, home, doubt=doubt)
     raise click.exceptions.Exit(code)

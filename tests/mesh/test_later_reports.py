@@ -203,6 +203,7 @@ def test_members_that_are_away_are_named_beside_what_may_be_old(tmp_path):
             for command in (["result", "Quick"], ["status", "Quick"], ["status", "Other"], ["jobs"]):
                 assert "d1 is out of reach" in here.run(*command).stderr, command
             assert "out of reach" not in here.run("result", job).stderr
+            assert "d1 is out of reach" in json.loads(here.tell("result", "Quick", "--json"))["doubt"]
             program = [sys.executable, "-c", "import meshwit; meshwit.attach('Quick').result()"]
             asked = here.host.popen(program, env=here.environment, stderr=subprocess.PIPE)
             assert b"d1 is out of reach" in asked.communicate(timeout=60)[1]

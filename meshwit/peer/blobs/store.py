@@ -154,6 +154,9 @@ class BlobStore:
         if self.promised is None:
             return
         place, second = self._place(hash), self.place_in(self.promised, hash)
+        with contextlib.suppress(OSError):
+            if second.stat().st_size < place.stat().st_size:  # a power cut has cut it short, and the cache got it anew
+                second.unlink()
         for source, name in ((place, second), (second, place)):
             with contextlib.suppress(OSError):  # the other name exists, there is no file yet, or no room
                 if source.exists() and not name.exists():

@@ -73,3 +73,14 @@ def test_a_pinned_file_is_found_for_other_peers_after_the_cache_was_emptied(tmp_
     store.pin(blob.hash)
     shutil.rmtree(tmp_path / "cache")
     assert store.find(blob.hash).read_bytes() == b"a result"
+
+
+def test_a_second_name_that_was_cut_short_is_made_anew(tmp_path):
+    store = BlobStore(tmp_path / "cache", promised=tmp_path / "results")
+    blob = store.put(b"a result")
+    store.pin(blob.hash)
+    os.truncate(store.path(blob), 2)
+    store.put(b"a result")
+    store.pin(blob.hash)
+    shutil.rmtree(tmp_path / "cache")
+    assert store.find(blob.hash).read_bytes() == b"a result"
