@@ -109,7 +109,7 @@ def test_a_new_run_names_an_interrupted_one_that_may_write_the_same_files(tmp_pa
             restart(desk)
             (tmp_path / "go").touch()
             assert f"meshwit cancel {id}" in desk.run("run", "wait.wit", "--n", "1").stderr
-            assert "interrupted run" not in desk.run("run", "wait.wit", "--n", "2").stderr
+            assert f"meshwit cancel {id}" in desk.run("run", "wait.wit", "--n", "2").stderr
             desk.tell("cancel", id)
             assert "interrupted run" not in desk.run("run", "wait.wit", "--n", "1").stderr
         finally:

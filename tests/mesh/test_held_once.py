@@ -105,6 +105,24 @@ def test_a_leader_dies_while_something_is_sent(studio, tmp_path, how, times, var
     assert notes.began()[PREPARED] == 1, "what was recorded is not run again"
 
 
+@pytest.mark.parametrize(
+    "call",
+    ["Grid.ForEach(x in [40]) => Studio.Send(x, notes, gate)", "Studio.Send(40, notes, gate)"],
+    ids=["step", "call"],
+)
+def test_a_failed_job_asks_before_it_repeats_what_must_not_run_twice(studio, tmp_path, call):
+    leader, script, notes = studio.sites[0], tmp_path / "job.wit", tmp_path / "later" / "notes"
+    script.write_text(f"Job:Main(String:notes, String:gate) {{ Object:sent = {call}; }}")
+    failed = leader.run("run", str(script), "--notes", str(notes), "--gate", str(script), "--json")
+    job = json.loads(failed.stdout)["id"]
+    notes.parent.mkdir()
+    refused = leader.run("resume", job, patience_s=30)
+    assert refused.returncode and "already: Studio.Send" in refused.stderr and "--again" in refused.stderr
+    assert json.loads(leader.tell("status", job, "--json"))["state"] == "failed" and not notes.exists()
+    assert json.loads(leader.tell("resume", job, "--again", "--json"))["variables"]["sent"] in (41, [41])
+    assert Notes(notes).began()[SENT] == 1
+
+
 def test_a_job_goes_on_by_itself_when_the_device_with_its_files_is_back(studio, tmp_path):
     notes, gate = Notes(tmp_path / "notes"), tmp_path / "gate"
     (tmp_path / "letter.txt").write_text("dear all")
@@ -160,21 +178,3 @@ def test_after_a_power_cut_of_all_a_job_goes_on_by_itself_though_one_device_stay
     other.up()
     wait_for(lambda: studio.jobs(leader).get(job, {}).get("state") == "completed", "it has gone on", *studio.sites)
     assert json.loads(leader.tell("result", job, "--json"))["variables"] == {"ready": 40, "waited": 40}
-
-
-@pytest.mark.parametrize(
-    "call",
-    ["Grid.ForEach(x in [40]) => Studio.Send(x, notes, gate)", "Studio.Send(40, notes, gate)"],
-    ids=["step", "call"],
-)
-def test_a_failed_job_asks_before_it_repeats_what_must_not_run_twice(studio, tmp_path, call):
-    leader, script, notes = studio.sites[0], tmp_path / "job.wit", tmp_path / "later" / "notes"
-    script.write_text(f"Job:Main(String:notes, String:gate) {{ Object:sent = {call}; }}")
-    failed = leader.run("run", str(script), "--notes", str(notes), "--gate", str(script), "--json")
-    job = json.loads(failed.stdout)["id"]
-    notes.parent.mkdir()
-    refused = leader.run("resume", job, patience_s=30)
-    assert refused.returncode and "already: Studio.Send" in refused.stderr and "--again" in refused.stderr
-    assert json.loads(leader.tell("status", job, "--json"))["state"] == "failed" and not notes.exists()
-    assert json.loads(leader.tell("resume", job, "--again", "--json"))["variables"]["sent"] in (41, [41])
-    assert Notes(notes).began()[SENT] == 1

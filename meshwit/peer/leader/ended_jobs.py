@@ -16,8 +16,8 @@ from meshwit.peer.leader.running_job import RunningJob
 ENDED_MAX: Final = 32
 ITEMS_MAX: Final = 1_000_000
 """In the Grid steps of all of them; their ledgers take some ten bytes an item."""
-CHARACTERS_AN_ITEM: Final = 2
-"""Scripts count too: compiled, each character takes some 60 bytes."""
+SHORT_CHARACTERS: Final = 100_000
+"""Beyond these, two characters of a script count as an item: compiled, each takes some 60 bytes."""
 
 
 class EndedJobs:
@@ -37,7 +37,7 @@ class EndedJobs:
         """Add a job, and drop the oldest beyond the limits. The last one stays, however large it is."""
         if not job.is_replicated:
             return
-        items = _items(job) + len(job.leader.program.text) // CHARACTERS_AN_ITEM
+        items = _items(job) + max(0, len(job.leader.program.text) - SHORT_CHARACTERS) // 2
         self._jobs.append((job, items))
         self._items += items
         while len(self._jobs) > 1 and (len(self._jobs) > ENDED_MAX or self._items > ITEMS_MAX):
