@@ -54,11 +54,11 @@ class WrittenFiles:
 
     def is_own(self, path: Path, blob: Blob) -> bool:
         """True if there is a file of the user's own with other bytes than a blob."""
-        return self._is_unknown(path) and not _holds(path, blob)
+        return self._is_unknown(path) and not holds(path, blob)
 
     def is_own_copy(self, path: Path, blob: Blob) -> bool:
         """True if there is a file of the user's own with the bytes of a blob. It must not be noted as written."""
-        return self._is_unknown(path) and _holds(path, blob)
+        return self._is_unknown(path) and holds(path, blob)
 
     def _is_unknown(self, path: Path) -> bool:
         return _state(path) not in (None, tuple(self._known.get(str(path.absolute()), ())))
@@ -100,7 +100,8 @@ def set_aside(path: Path) -> Path:
     return path.rename(other)
 
 
-def _holds(path: Path, blob: Blob) -> bool:
+def holds(path: Path, blob: Blob) -> bool:
+    """True if a file has the bytes of a blob."""
     try:
         return path.stat().st_size == blob.size and filecmp.cmp(path, blob.path, shallow=False)
     except OSError:  # it cannot even be read

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import filecmp
 from pathlib import Path
 
 from meshwit.blob import Blob
 from meshwit.plugins.image.coding import opened_image
 from meshwit.plugins.image.metadata import is_original, lasting_exif, taken_at
-from meshwit.written_files import set_aside
+from meshwit.written_files import holds, set_aside
 
 
 def spare_original(file: Path, path: str, image: Blob) -> None:
@@ -27,5 +26,5 @@ def spare_original(file: Path, path: str, image: Blob) -> None:
         return
     if is_other:
         print(f'"{path}" was another photo: it is kept as "{set_aside(file).name}"')
-    elif not filecmp.cmp(file, image.path, shallow=False):
+    elif not holds(file, image):
         print(f'"{path}" was the original, and is replaced by a picture that was made of it')

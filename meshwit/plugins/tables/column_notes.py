@@ -30,8 +30,8 @@ def tell_of_keys(column: Column, numbers: dict[str, Any]) -> None:
     ]
     if all(map(str.isalnum, numbers)):
         keys += [text for text in numbers if "E" in text]
-    are_uneven = len({len(text.partition(".")[2]) for text in numbers}) > 1
-    if all(map(_MONTH.fullmatch, numbers)) or (are_uneven and all(map(_ENTRY.fullmatch, numbers))):
+    are_entries = all(map(_ENTRY.fullmatch, numbers)) and len({len(text.partition(".")[2]) for text in numbers}) > 1
+    if are_entries or all(map(_MONTH.fullmatch, numbers)):
         keys += [text for text in numbers if "." in text and text.endswith("0")]
     if cut := min(filter(_SHORTENED.fullmatch, numbers), default=""):
         print(f'{column.place(cut)}: "{cut}" may be a long number whose last digits a spreadsheet has cut off')

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import filecmp
 from pathlib import Path
 
 from meshwit.blob import Blob
 from meshwit.plugins.video.decoding import opened_film
 from meshwit.plugins.video.metadata import is_made_here, started_at
-from meshwit.written_files import set_aside
+from meshwit.written_files import holds, set_aside
 
 
 def spare_original(file: Path, path: str, video: Blob) -> None:
@@ -27,5 +26,5 @@ def spare_original(file: Path, path: str, video: Blob) -> None:
         return
     if is_other:
         print(f'"{path}" was another film, as a camera wrote it: it is kept as "{set_aside(file).name}"')
-    elif not filecmp.cmp(file, video.path, shallow=False):
+    elif not holds(file, video):
         print(f'"{path}" was the original from the camera, and is replaced by a film that was made of it')
