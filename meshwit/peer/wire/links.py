@@ -24,10 +24,11 @@ from meshwit.peer.wire.frames import Channel
 from meshwit.peer.wire.handshake import Authority, Proved
 from meshwit.peer.wire.handshake_factory import HandshakeFactory
 from meshwit.peer.wire.handshake_runner import HandshakeRunner
+from meshwit.peer.wire.identity_guard import IdentityGuard
 from meshwit.peer.wire.join_stream import JoinStream
 from meshwit.peer.wire.link import FrameHandler, Handler, Link, TargetFinder
 from meshwit.peer.wire.link_dialer import LinkDialer
-from meshwit.peer.wire.link_errors import CHECKING, DOUBLED, LinkEnd, LinkError
+from meshwit.peer.wire.link_errors import DOUBLED, LinkEnd, LinkError
 from meshwit.peer.wire.peer_info import PeerInfo
 from meshwit.peer.wire.redialer import Redialer
 from meshwit.peer.wire.settings import DEFAULTS, LinkSettings
@@ -52,9 +53,6 @@ __all__ = [
 _LOG: Final = logging.getLogger(__name__)
 _GONE_MAX: Final = 4096
 """Peers whose last lost connection is remembered."""
-TELL_EVERY_S: Final = 600.0
-"""Pause between two messages to a linked device that another one has its identity: each costs it the link for a
-moment."""
 
 
 class LinkObserver(Protocol):
@@ -115,7 +113,7 @@ class Links:
         self._links: dict[PeerId, Link] = {}
         self.links: Mapping[PeerId, Link] = MappingProxyType(self._links)
         self._gone: OrderedDict[PeerId, bytes] = OrderedDict()
-        self._told_at: dict[PeerId, float] = {}
+        self._guard = IdentityGuard(self._links, lambda peer: self.on_double(peer))
         self._dialer = LinkDialer(
             self._handshakes,
             settings,
@@ -296,7 +294,7 @@ class Links:
         def ready(connection: Connection) -> None:
             HandshakeRunner(
                 connection,
-                self._handshakes.server(self._joins_now(), self._objection),
+                self._handshakes.server(self._joins_now(), self._guard.objection),
                 self._settings.handshake_s,
                 proved,
                 failed,
@@ -334,25 +332,6 @@ class Links:
             self._redialers[info.id].link_up(address)
         self._report(lambda observer: observer.link_up(link))
         return link
-
-    def _objection(self, peer: PeerId, instance: bytes) -> str:
-        """The reason to refuse a member for now; empty if there is none.
-
-        Each start of a peer has an instance. After a restart the earlier one answers no more. If it does, both run, as
-        after a copied home folder: the one that was here first stays, and both are told.
-        """
-        link = self._links.get(peer)
-        answers = link is not None and link.info.instance != instance and link.answers()
-        if link is None or answers is False:
-            return ""
-        if answers is None:
-            return CHECKING
-        now = asyncio.get_running_loop().time()
-        if now - self._told_at.get(peer, -TELL_EVERY_S) >= TELL_EVERY_S:
-            self._told_at[peer] = now
-            self.on_double(peer)
-            link.close(DOUBLED)
-        return DOUBLED
 
     def second_may_come(self, link: Link) -> bool:
         """For `Link`: True if a second connection, dialled here, may still be proved."""

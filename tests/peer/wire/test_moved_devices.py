@@ -8,6 +8,7 @@ import sys
 import pytest
 from wire_mesh import peers, run
 
+from meshwit.peer.wire.link_errors import LinkError
 from meshwit.peer.wire.sockets import SEGMENT_BYTES, UNCONFIRMED_S, limit_segments, prepare_for_links
 
 
@@ -64,5 +65,34 @@ def test_of_two_devices_with_one_key_the_first_stays_linked_and_both_are_told(tm
             await first.until(lambda: first.ups() == 2 and len(second.failed) >= 3)
             assert second.ups() == 0
             assert b.ups() == 2, "the first lost its link once, by the message that told it"
+
+    run(main)
+
+
+def test_a_copy_does_not_get_in_while_the_first_device_is_told(tmp_path):
+    async def main():
+        async with peers(tmp_path, "b", "twin", "twin") as (b, first, second):
+            await first.links.connect(b.id, [b.address])
+            with pytest.raises(LinkError, match="same identity"):
+                await second.links.connect(b.id, [b.address])
+            await first.until(first.downs)
+            with pytest.raises(LinkError, match="in a moment"):
+                await second.links.connect(b.id, [b.address])
+            await first.links.connect(b.id, [b.address])
+            assert (first.ups(), second.ups()) == (2, 0)
+
+    run(main)
+
+
+def test_a_copy_that_got_the_link_is_told_when_the_first_device_is_back(tmp_path):
+    async def main():
+        async with peers(tmp_path, "b", "twin", "twin") as (b, first, second):
+            await first.links.connect(b.id, [b.address])
+            second.links.keep(b.id, [b.address])
+            await second.until(second.ups)
+            told: list = []
+            second.links.on_double = told.append
+            first.links.keep(b.id, [b.address])
+            await second.until(lambda: told)
 
     run(main)

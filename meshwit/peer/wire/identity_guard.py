@@ -1,0 +1,57 @@
+"""Decides which of two devices with one key keeps the link: the one that was here first. Shell.
+
+Each start of a peer has an instance. After a restart the earlier one answers no more. If it does, both run, as after a
+copied home folder. The newcomer is told by its refusal. The linked one is told by a goodbye, and its place is kept
+until it has dialled again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+from typing import Final, NamedTuple
+
+from meshwit.ids import PeerId
+from meshwit.peer.wire.link import ANSWER_S, Link
+from meshwit.peer.wire.link_errors import CHECKING, DOUBLED
+
+TELL_EVERY_S: Final = 600.0
+"""Pause between two messages to a linked device that another one has its identity: each costs it the link for a
+moment."""
+PLACE_KEPT_S: Final = 2 * ANSWER_S
+"""Time for that device to link again."""
+
+
+class _ToldInstance(NamedTuple):
+    instance: bytes
+    at: float
+
+
+class IdentityGuard:
+    """Judges the members that dial this peer.
+
+    Args:
+        links: the links that are up.
+        doubled: called with a peer that runs on two devices.
+    """
+
+    def __init__(self, links: Mapping[PeerId, Link], doubled: Callable[[PeerId], None]) -> None:
+        self._links = links
+        self._doubled = doubled
+        self._told: dict[PeerId, _ToldInstance] = {}
+
+    def objection(self, peer: PeerId, instance: bytes) -> str:
+        """The reason to refuse this start of a member for now; empty if there is none."""
+        now = asyncio.get_running_loop().time()
+        link, told = self._links.get(peer), self._told.get(peer)
+        if link is None:
+            is_taken = told is not None and told.instance != instance and now - told.at < PLACE_KEPT_S
+            return CHECKING if is_taken else ""
+        answers = link.info.instance != instance and link.answers()
+        if not answers:
+            return CHECKING if answers is None else ""
+        if told is None or told.instance != link.info.instance or now - told.at >= TELL_EVERY_S:
+            self._told[peer] = _ToldInstance(link.info.instance, now)
+            self._doubled(peer)
+            link.close(DOUBLED)
+        return DOUBLED
