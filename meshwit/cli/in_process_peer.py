@@ -26,6 +26,8 @@ from meshwit.peer.control import runtime_file
 from meshwit.peer.control.api import MeshView, PeerError
 from meshwit.peer.control.options import UpError, UpOptions
 from meshwit.peer.system.home import MEMBERSHIP_FILE
+from meshwit.peer.trust.errors import ProfileHeldError, TrustError
+from meshwit.peer.trust.file_lock import FileLock
 
 if TYPE_CHECKING:
     import asyncio
@@ -37,6 +39,8 @@ else:  # a command that finds a running peer needs none of them
     asyncio = lazy_module("asyncio")
     control_client = lazy_module("meshwit.peer.control.client")
 
+TURN_FILE: Final = "turn"
+"""Locked in the folder of a member while a command is its peer, or `meshwit up` starts; see `up_waiting`."""
 START_WITHIN_S: Final = 20.0
 """Limit for a busy device; usually the start takes one second."""
 MEET_WITHIN_S: Final = 2.0
@@ -165,7 +169,7 @@ class InProcessPeer:
 
     def _main(self) -> None:
         try:
-            with _silenced():
+            with _silenced(), _turn(self.folder):
                 asyncio.run(self._live())
         except BaseException as reason:
             if not self._ready.done():
@@ -293,15 +297,29 @@ def ensure_peer(say: Callable[[str], None] = lambda _text: None) -> ControlClien
 
 
 def _is_held(error: Exception) -> bool:
-    errors: Any = importlib.import_module("meshwit.peer.trust.errors")
-    return isinstance(error.__cause__, errors.ProfileHeldError)
+    return isinstance(error.__cause__, ProfileHeldError)
 
 
-def member_folder() -> Path | None:
+@contextlib.contextmanager
+def _turn(folder: Path) -> Iterator[None]:
+    """Has the turn of a member. Raises UpError."""
+    try:
+        turn = FileLock.take(folder / TURN_FILE)
+        if turn is None:
+            raise ProfileHeldError("another peer of this device starts or stops", "try again")
+    except TrustError as error:
+        raise UpError(error.message, error.hint) from error
+    try:
+        yield
+    finally:
+        turn.release()
+
+
+def member_folder(home: Path | None = None) -> Path | None:
     """The first profile folder of this user that belongs to a member."""
     try:
-        home = runtime_file.home_folder()
-        return next((each for each in runtime_file.profile_folders(home) if (each / MEMBERSHIP_FILE).exists()), None)
+        folders = runtime_file.profile_folders(runtime_file.home_folder(home))
+        return next((each for each in folders if (each / MEMBERSHIP_FILE).exists()), None)
     except (OSError, RuntimeError):  # RuntimeError: a user without a home
         return None
 

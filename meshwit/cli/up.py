@@ -7,6 +7,7 @@ import importlib
 import shlex
 import sys
 import time
+from collections.abc import Callable
 from typing import Annotated, Final, Literal
 
 import msgspec
@@ -23,7 +24,7 @@ from meshwit.cli.up_join import PlainPrompt, TerminalPrompt
 from meshwit.cli.up_options import PORT_MAX, read_functions, read_host, read_properties
 from meshwit.cli.up_run import run_peer
 from meshwit.cli.up_screens import JsonScreen, LiveScreen, PlainScreen, Screen
-from meshwit.cli.up_waiting import commands_as_peers, wait_for_commands
+from meshwit.cli.up_waiting import turn_to_start
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.client import RunningPeer, find_all
 from meshwit.peer.control.options import JoinPrompt, MakePeer, UpOptions
@@ -134,23 +135,30 @@ def up(
         )
         if background and (plain or log):
             raise CommandError("--background always writes a log: leave out --plain and --log")
-        commands = {} if child else commands_as_peers(home)
-        if commands and not _is_another(options, find_all(home)[0]):
-            wait_for_commands(commands)
-        if not child:
+        if child:  # the command that started it has the turn
+            _run_with_log(options, lambda: None, child=True, asks=asks)
+            return
+        with turn_to_start(home, lambda: _is_another(options, find_all(home)[0])) as end_turn:
             _tell_of_dropped(options)
-        if background:
+            if log:
+                _run_with_log(options, end_turn, child=False, asks=asks)
+                return
             _warn_of_others(options)
+            if not background:
+                run_peer(_make(), options, _prompt(as_json=as_json), _screen(plain=plain, as_json=as_json), end_turn)
+                return
             started = start_in_background(options, asks=_is_answered(as_json=as_json))
-            _show_started(started, options, as_json=as_json)
-            return
-        if child or log:
-            inside = Child(home_folder(home), started_by_command=child)
-            prompt = AskingChildPrompt(inside) if asks else ChildPrompt(inside)
-            run_peer(_make(), options, prompt, PlainScreen(), inside.ready)
-            return
-        _warn_of_others(options)
-        run_peer(_make(), options, _prompt(as_json=as_json), _screen(plain=plain, as_json=as_json))
+        _show_started(started, options, as_json=as_json)
+
+
+def _run_with_log(options: UpOptions, end_turn: Callable[[], None], *, child: bool, asks: bool) -> None:
+    inside = Child(home_folder(options.home), started_by_command=child)
+
+    def ready() -> None:
+        end_turn()
+        inside.ready()
+
+    run_peer(_make(), options, AskingChildPrompt(inside) if asks else ChildPrompt(inside), PlainScreen(), ready)
 
 
 def _make() -> MakePeer:

@@ -342,6 +342,20 @@ def test_up_takes_the_place_of_the_command_and_is_no_second_member(tmp_path, ins
         alone.end()
 
 
+@pytest.mark.parametrize("order", [1, -1], ids=["up first", "command first"])
+def test_up_and_a_command_that_start_at_once_are_one_member(tmp_path, installed, order):
+    alone = Device(tmp_path / "alone", "alone", installed)
+    alone.up("--new")
+    try:
+        for _ in range(3):
+            alone.tell("down")
+            both = [alone.begin(*each) for each in (("up", "--background"), ("jobs",))[::order]]
+            assert [ended(each)[0] for each in both] == [0, 0]
+            assert len(list(alone.profile.parent.iterdir())) == 1
+    finally:
+        alone.end()
+
+
 def test_a_device_in_no_mesh_is_unaffected(tmp_path, installed, work):
     stranger = Device(tmp_path / "stranger", "stranger", installed)
     work.gate.touch()
