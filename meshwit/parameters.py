@@ -94,14 +94,20 @@ def _plain(value: Any, *, is_table: bool) -> Any:
     if origin == "pandas" and kind.__name__ == "Timedelta":
         return value.to_pytimedelta()
     if origin == "numpy" and getattr(value, "ndim", 1) == 0:
-        value = value.astype("datetime64[us]") if kind.__name__ == "datetime64" else value  # finer ones are numbers
-        value = value.item()
+        value = _in_microseconds(value).item()
     return None if is_table and isinstance(value, float) and math.isnan(value) else value
+
+
+def _in_microseconds(value: Any) -> Any:
+    """Dates and time spans of numpy as fine as Python's: it would make numbers of finer ones."""
+    return value.astype(f"{value.dtype.kind}8[us]") if value.dtype.kind in "Mm" else value
 
 
 def _converted(kind: ScriptType, value: Any, blobs: BlobSource) -> Any:
     is_list = isinstance(kind, CollectionType) or kind.name == "Array"
     if type(value).__module__ == "numpy" and value.ndim == 1 and is_list:
+        value = _in_microseconds(value).tolist()
+    elif type(value).__module__.startswith("pandas") and getattr(value, "ndim", 0) == 1 and is_list:
         value = value.tolist()
     value = _plain(value, is_table=kind.name in _TABLES)
     if value is None:

@@ -100,7 +100,7 @@ class ExpressionCompiler:
                 if node.apply is None:
                     both = self.warnings.operation(node, both)
                     both = self._with_written_date(both, node.symbol, node.left, node.right)
-                both = self.warnings.joining(node, both)
+                both = self.warnings.any_operation(node, both)
                 if changes_by_name(node):
                     both = changing(both)
                 if self.may_be_large(node.left.type) or self.may_be_large(node.right.type):

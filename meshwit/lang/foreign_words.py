@@ -85,7 +85,6 @@ PARTS = {
     "{0} + TimeSpan(1, 0, 0, 0)": "adddays plusdays",
     "{0} + TimeSpan(1, 0, 0)": "addhours plushours",
     'DateTime.Format({0}, "dddd")': "dayofweek weekday dayname",
-    "DateTime({0}.Year, {0}.Month, {0}.Day)": "date",
     "({0} - DateTime({0}.Year, 1, 1)).TotalDays + 1": "dayofyear",
     "Math.Log({0}, 10)": "log10",
     "Math.Log({0}, 2)": "log2",

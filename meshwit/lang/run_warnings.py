@@ -21,12 +21,14 @@ from meshwit.lang.value_doubts import (
     by_letters,
     cut_by_a_trace,
     joined_cells,
+    past_midnight,
     shown,
     unlike,
 )
 
 Tell = Callable[[Diagnostic], object]
 _QUOTED_MAX: Final = 80
+_MOMENTS: Final = ("Object", "DateTime", "DateTimeOffset")
 _WHOLE: Final = frozenset(("Byte", "SByte", "Short", "UShort", "Int", "UInt", "Long", "ULong"))
 
 
@@ -67,8 +69,12 @@ class RunWarnings:
             return self._watched(function, by_letters, "WIT906", node)
         return function
 
-    def joining(self, node: ir.Operate, function: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
-        """The function of any operator; it is watched if it puts a cell of a row into a text."""
+    def any_operation(self, node: ir.Operate, function: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+        """The function of any operator; it is watched if it puts a cell into a text, or ends a time at a day."""
+        moment, day = (node.right, node.left) if node.symbol == ">=" else (node.left, node.right)
+        if moment is not None and day is not None and moment.type in _MOMENTS and _may_be_day(day, node.symbol):
+            order = -1 if node.symbol == ">=" else 1
+            return self._watched(function, lambda _, *values: past_midnight(*values[::order]), "WIT906", node)
         has_cell = _is_cell(node.left) or _is_cell(node.right)
         return self._watched(function, joined_cells, "WIT906", node) if has_cell and node.symbol == "+" else function
 
@@ -153,6 +159,16 @@ def _is_cell(node: ir.Expression | None) -> bool:
     return isinstance(node, ir.MemberOf) and node.type == "Object"
 
 
+def _may_be_day(node: ir.Expression, symbol: str) -> bool:
+    """True for a date that ends a time, or that is written out and looked for: others are moments, also at midnight."""
+    if symbol not in ("<=", ">=", "=="):
+        return False
+    if isinstance(node, ir.Constant) and isinstance(node.value, str):
+        return node.value[:4].isdecimal()
+    parts = node.arguments if isinstance(node, ir.Invoke) and node.activity.name == "DateTime" else [node]
+    return node.type in _MOMENTS[1:] and (symbol != "==" or all(isinstance(each, ir.Constant) for each in parts))
+
+
 def _is_cut(node: ir.Expression) -> bool:
     """True for a collection whose length the script has chosen."""
     while isinstance(node, ir.Convert):
@@ -161,7 +177,16 @@ def _is_cut(node: ir.Expression) -> bool:
 
 
 def _is_open_sum(arguments: Sequence[ir.Expression]) -> bool:
-    return len(arguments) == 1 and isinstance(arguments[0], ir.Operate) and arguments[0].type == "Object"
+    """True for a calculation with cells, or one that makes cents or per cent of a number."""
+    if len(arguments) != 1 or not isinstance(sum := arguments[0], ir.Operate):
+        return False
+    return sum.type == "Object" or (sum.symbol == "*" and (_is_hundred(sum.left) or _is_hundred(sum.right)))
+
+
+def _is_hundred(node: ir.Expression | None) -> bool:
+    while isinstance(node, ir.Convert):
+        node = node.operand
+    return isinstance(node, ir.Constant) and node.value in (100, 1000)
 
 
 def _has_written_name(arguments: Sequence[ir.Expression]) -> bool:

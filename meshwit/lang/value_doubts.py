@@ -18,15 +18,18 @@ Doubt: TypeAlias = tuple[str, str] | None
 """A message and its help; None if all is well."""
 _NUMBER: Final = re.compile(r"-?\d{1,15}([.,]\d{1,15})?")
 _AMOUNT: Final = re.compile(r"\d{1,15}(:\d\d){0,2}(\.\d{1,15})?")
+_CLOCK: Final = re.compile(r"\d{1,15}(:\d\d){1,2}(\.\d{1,15})?")
 _DATE: Final = re.compile(r"\d\d?([./-])\d\d?\1\d{4}(?: \d.{3,11})?")
 _GROUPED: Final = re.compile(r"\D{0,4}\d{1,3}(?:(?:[,' ]\d{3})+\.|(?:[. ]\d{3})+,)\d\d\D{0,4}|-?\d+,\d+")
 _MOMENT: Final = re.compile(r"\d{4}[-/]\d\d[-/]\d\d(?:[ T]\d\d:\d\d(?::\d\d)?(\.\d+)?(Z|[+-][\d:]{2,5})?)?")
+_DAY: Final = re.compile(r"\d{4}[-/]\d\d[-/]\d\d")
 _FRACTION: Final = re.compile(r"-?\d{1,15}\.(\d{1,15})")
 _WORD: Final = re.compile(r"(?!(?:n/?a|nan|null|none)$)[^\W\d]+", re.IGNORECASE)
 _ANSWERS: Final = frozenset({"yes", "no", "y", "n", "x", "ja", "nein", "oui", "non"})
 _PLACES_MAX: Final = 8
 _ORDERED_MAX: Final = 1000
 """Texts of one place in a script that are examined for their order."""
+_LATE_YEAR: Final = 2040
 _TRACE: Final = 1e-12
 
 
@@ -34,6 +37,8 @@ def unlike(one: Any, other: Any) -> Doubt:
     """Why two values that look equal are not: one of them is a text, or only one is exact."""
     if {type(one), type(other)} == {float, decimal.Decimal} and str(one) == str(other):
         return f"the Decimal {one} never equals the Double {one}", "`Decimal(…)` makes a Decimal of the Double"
+    if found := _with_and_without_offset([one, other]):
+        return found
     if type(one) is type(other) or not (isinstance(one, str) or isinstance(other, str)):
         return None
     text, value = (one, other) if isinstance(one, str) else (other, one)
@@ -49,6 +54,15 @@ def unlike(one: Any, other: Any) -> Doubt:
         return None
     help = "`String(…)` makes a text of a number, `Int(…)` a number of a text"
     return f"the number {describe(value)} never equals the text {shown(text)}", help
+
+
+def _with_and_without_offset(values: Sequence[Any]) -> Doubt:
+    """Why the days of two tables differ: those of one end with `Z`."""
+    kinds = {each.tzinfo is None: each for each in values if isinstance(each, datetime.datetime)}
+    if len(kinds) < 2:
+        return None
+    message = f"a date with an offset from UTC, as {shown(kinds[False])}, never equals one without"
+    return message, "`.DateTime` leaves the offset out, `.Date` the time too"
 
 
 def by_letters(_: Any, left: Any, right: Any) -> Doubt:
@@ -67,6 +81,27 @@ def by_letters(_: Any, left: Any, right: Any) -> Doubt:
         return None
     message = f"texts are compared letter by letter: {shown(min(left, right))} is less than {shown(max(left, right))}"
     return message, f"compare them as `{kind}(…)`"
+
+
+def past_midnight(moment: Any, day: Any) -> Doubt:
+    """Why the last day of a month is missing: `<= "2025-01-31"` ends when that day begins."""
+    if not isinstance(moment, datetime.datetime):
+        return None
+    if isinstance(day, str) and _DAY.fullmatch(day):
+        day = datetime.datetime.fromisoformat(day.replace("/", "-"))
+    if not isinstance(day, datetime.datetime) or day.date() != moment.date():
+        return None
+    if day.time() != datetime.time() or moment.time() == datetime.time():
+        return None
+    message = f"{day:%Y-%m-%d} is the start of that day, so {moment:%Y-%m-%d %H:%M:%S} is later"
+    return message, "compare its `.Date`, or write `<` and the next day"
+
+
+def _late_year(moment: Any, text: str, pattern: str) -> Doubt:
+    """Why somebody is not born yet."""
+    if "yy" not in pattern or "yyyy" in pattern or moment.year < _LATE_YEAR:
+        return None
+    return f"{shown(text)} is read as {moment:%Y-%m-%d}", "write years before 1970 in full"
 
 
 def _seconds(*texts: str) -> list[list[float]]:
@@ -102,6 +137,9 @@ class TextOrder:
             return f"the text {shown(value)} is put in order by its first number", "read it by `DateTime.Parse(…)`"
         if _GROUPED.fullmatch(value):
             return f"the text {shown(value)} is put in order by its first number", "make a number of it first"
+        if _CLOCK.fullmatch(value) and _CLOCK.fullmatch(before) and value.count(":") != before.count(":"):
+            message = f"the texts {shown(before)} and {shown(value)} are put in order by their first number"
+            return message, 'write all as hours, minutes and seconds: "0:45:10"'
         return _out_of_time(before, value) or self._as_versions(value)
 
     def _as_versions(self, text: str) -> Doubt:
@@ -195,14 +233,16 @@ def _join(joined: Any, left: Any, right: Any, column: str, *options: Any) -> Dou
             'read them by `Map.Get(row, "…", 0)`',
         )
     one, other = ([row.get(column) for row in rows] for rows in (left, right))
-    doubt = _unjoined(one, other, column) or _unjoined(other, one, column)
+    doubt = _unjoined(one, other, column) or _unjoined(other, one, column) or _with_and_without_offset(one + other)
     one, other = list(map(_join_key, one)), list(map(_join_key, other))
     doubt = doubt or _doubled(one, other, column) or _replaced(left, right, column)
     partners = Counter(other)
     found = len(joined) - sum(partners[key] - 1 for key in one if key is not None and partners[key] > 1)
     if doubt or options or found >= len(left):
         return doubt
-    message = f"rows without a partner are left out: {found:,} of {len(left):,} remain"
+    kept = {_join_key(row.get(column)) for row in joined}
+    first = next((f", not {shown(row.get(column))}" for row, key in zip(left, one, strict=True) if key not in kept), "")
+    message = f"rows without a partner are left out: {found:,} of {len(left):,} remain{first}"
     return message, "`all: true` keeps them, `all: false` says that it is meant"
 
 
@@ -286,9 +326,13 @@ def _lacking(_: Any, rows: Any, columns: Sequence[str]) -> Doubt:
 
 
 def _twice(keys: Sequence[Any], *_: Any) -> Doubt:
-    """What counts as two keys: the number 8010 of one table, and the text "8010" of another; also in rows."""
+    """What counts as two keys: the number 8010 of one table, and the text "8010" of another; also in their parts."""
     if keys and all(type(key) is dict for key in keys):
         return next(filter(None, (_twice([row.get(name) for row in keys]) for name in keys[0])), None)
+    if keys and all(type(key) in (tuple, list) for key in keys):
+        return next(filter(None, map(_twice, zip(*keys, strict=False))), None) if len(keys[0]) <= _PLACES_MAX else None
+    if found := _with_and_without_offset(keys):
+        return found
     texts = {key for key in keys if type(key) is str and not key.isascii()}
     for each in texts:
         if (composed := unicodedata.normalize("NFC", each)) != each and composed in texts:
@@ -313,6 +357,7 @@ OF_CALLS: Final[dict[str, Callable[..., Doubt]]] = {
     "Transform.IndexOf": _search,
     "Transform.Distinct": _twice,
     "DateTime.Format": _twelve_hours,
+    "DateTime.Parse": _late_year,
     "Map": _named_twice,
     "Text.Format": _empty_cell,
     "Zip": _unpaired,

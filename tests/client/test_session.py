@@ -459,3 +459,12 @@ Job:Main(Double:x, Int:n, String:t, IntCollection:ns, DateTime:day) { Return(x, 
         3.0, 4, "a", [1, 2], datetime.datetime(2026, 1, 2, 3, 4, 5, 500_000)
     ]  # fmt: skip
     assert session.run(text, *given[:4], datetime.date(2026, 1, 2)).returned[4] == datetime.datetime(2026, 1, 2)
+
+
+def test_columns_of_dates_are_taken(session):
+    moments = numpy.array(["2026-01-02T03:04"], "datetime64[ns]")
+    text = "Job:Main(Array:days, Array:spans) { Return(days, spans); }"
+    wanted = [[datetime.datetime(2026, 1, 2, 3, 4)], [datetime.timedelta(0)]]
+    assert session.run(text, moments, moments - moments).returned == wanted
+    column = pytest.importorskip("pandas").Series(moments)
+    assert session.run(text, column, column - column).returned == wanted

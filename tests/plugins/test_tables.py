@@ -625,6 +625,8 @@ def test_a_text_that_ends_within_a_row_is_told(desk: Desk, capsys: pytest.Captur
         ("v\n20\n21\0\0\00022\n", [{"v": 20}, {"v": 22}], "line 3: NUL"),
         ("Name,Ward\nAnn,A\nName,Ward\nBob,B\n", 2, "line 3 repeats the names"),
         ("Ward: ICU,,March,\nName,1,2,3\nAnn,F,S,F\n", 2, "line 1 names 2 of 4 columns"),
+        ("Name,Rate\nAnn,1\nBo,#DIV/0!\n", 2, '"#DIV/0!" is read as an empty cell'),
+        ("Name,Took\nAnn,45:10\nBo,1:02:03\n", 2, '"45:10" stands beside "1:02:03"'),
         ("Name,Born\nAnn,23.04.65\n", 1, "is read as 2065-04-23"),
         ("Tariff,,\n,2,5\nDE,3.5,4.5\n", [{"Column1": "DE", "2": 3.5, "5": 4.5}], "taken for names"),
         ("HS,N\n8471.30,1\n8471.3000,2\n", 2, "is read as 8471.3"),
@@ -653,6 +655,8 @@ def test_a_text_that_ends_within_a_row_is_told(desk: Desk, capsys: pytest.Captur
         "cut value",
         "pasted",
         "title",
+        "error",
+        "minutes",
         "born",
         "grid",
         "codes",
@@ -706,3 +710,8 @@ def test_a_date_that_has_lost_its_format_is_told(desk: Desk, capsys) -> None:
     desk("Table.Write", "days.xlsx", [{"Day": datetime.datetime(2026, 1, 7)}, {"Day": 46030}])
     desk("Table.Read", "days.xlsx")
     assert "46030 is a number among dates" in capsys.readouterr().out
+
+
+def test_a_negative_number_among_texts_is_no_formula(desk):
+    desk("Table.Write", "a.csv", [{"t": "-5.5"}, {"t": "-5+5"}])
+    assert (desk.root / "a.csv").read_text("utf-8-sig").split() == ["t", "-5.5", "'-5+5"]

@@ -92,6 +92,8 @@ class ForeignFiles:
         self._needed = tuple(_as_folder(each) for each in (*map(str, own), *packages, *others, *meshwit.__path__))
         temporary = _as_folder(tempfile.gettempdir()), os.path.join(tempfile.gettempdir(), "")
         self._free = (*self._needed, *temporary, *map(_as_folder, _SYSTEM))
+        self._free_at_home = (*self._needed, *(each for each in self._free if each.startswith(self._home)))
+        """A home may itself lie in a folder of the system, such as `/var/home`."""
         self._made_now: list[str] = []
         self._written_now: set[str] = set()
         self._tells_left = True
@@ -192,7 +194,7 @@ class ForeignFiles:
             return inside == self._folder or not self._exists(full)  # else the call has made it
         if full.startswith(self._modules):
             return lists or not self._exists(full)
-        if inside.startswith(self._free):
+        if inside.startswith(self._free_at_home if inside.startswith(self._home) else self._free):
             return False
         if _is_hidden(full):
             return inside.startswith(self._home) and self._is_asked_by_program()

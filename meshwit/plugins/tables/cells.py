@@ -18,8 +18,10 @@ from meshwit.plugins.tables.column_dates import dates_of, orders_of
 from meshwit.plugins.tables.column_notes import (
     tell_of_codes,
     tell_of_early_dates,
+    tell_of_errors,
     tell_of_keys,
     tell_of_late_years,
+    tell_of_minutes,
     tell_of_numbers_among_dates,
     tell_of_strays,
 )
@@ -63,8 +65,10 @@ def _read(column: Column, given: Spelling, points: set[str], orders: set[str]) -
         tell_of_codes(column, read, given)
         tell_of_late_years(column, read)
     if read:
+        tell_of_errors(column)
         return [read.get(text) for text in column.cells]
     tell_of_strays(column, given)
+    tell_of_minutes(column)
     return column.cells
 
 

@@ -16,6 +16,7 @@ _MONTH = re.compile(r"(?:19|20)\d\d\.[0-5]\d|[01]?\d\.(?:19|20)\d\d")
 _ENTRY = re.compile(r"(?:1[6-9]|20)\d\d\.\d+|\d{3}(?:\.\d{3,6})?")
 """A number of an inventory, or of a library's shelves."""
 _SHORTENED = re.compile(r"\d[.,]\d{4,5}E\+1[1-9]")
+_CLOCK = re.compile(r"\d+(?::[0-5]\d){1,2}(?:\.\d+)?")
 _YEARS_AHEAD = 10
 _NO_TIME = datetime.timedelta(0)
 
@@ -40,6 +41,12 @@ def tell_of_keys(column: Column, numbers: dict[str, Any]) -> None:
         print(f'{column.place(text)}: "{text}" is read as {numbers[text]}: `texts: ["{column.name}"]` keeps it')
 
 
+def tell_of_errors(column: Column) -> None:
+    """Prints that a formula's error, such as `#DIV/0!`, is read as an empty cell."""
+    if text := min((text for text in column.texts if text[:1] == "#" and text not in column.written), default=""):
+        print(f'{column.place(text)}: "{text}" is read as an empty cell')
+
+
 def tell_of_codes(column: Column, dates: dict[str, Any], given: Spelling) -> None:
     """Prints that keys such as `1.2.10` or `10-12-14` are read as dates, unless somebody has named their order."""
     text = min((text for text in dates if may_be_code(text)), default=None)
@@ -53,6 +60,16 @@ def tell_of_late_years(column: Column, dates: dict[str, Any]) -> None:
     text = min((text for text, date in dates.items() if date.year > ahead and str(date.year) not in text), default=None)
     if text is not None:
         print(f'{column.place(text)}: "{text}" is read as {dates[text]:%Y-%m-%d}: write years before 1970 in full')
+
+
+def tell_of_minutes(column: Column) -> None:
+    """Prints that times such as `45:10` stand beside `1:02:03`, as stopwatches write minutes and seconds."""
+    if all(map(_CLOCK.fullmatch, column.written)):
+        by_parts = {text.count(":"): text for text in sorted(column.written)}
+        if len(by_parts) > 1:
+            short, long = by_parts[1], by_parts[2]
+            how = f'`TimeSpan` reads it as hours and minutes, and "0:{short}" as minutes and seconds'
+            print(f'{column.place(short)}: "{short}" stands beside "{long}": {how}')
 
 
 def tell_of_early_dates(column: Column) -> None:

@@ -25,7 +25,8 @@ def numbers_of(column: Column, given: Spelling, points: set[str]) -> dict[str, A
             (point,) = points
             if point not in unclear and not given.decimal:
                 whole = _number(column.written[unclear], point)
-                print(f'{column.place(unclear)}: "{unclear}" is read as {whole}: other columns have "{point}" as point')
+                why = f'other columns have "{point}" as point; `texts: ["{column.name}"]` keeps it'
+                print(f'{column.place(unclear)}: "{unclear}" is read as {whole}: {why}')
         elif not (given.plain and "." in unclear):
             other = unclear.replace(".", "").replace(",", "")
             raise ValueError(

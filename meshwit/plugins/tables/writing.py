@@ -19,6 +19,7 @@ from meshwit.lang.value_text import text_of
 
 _COMPUTED = re.compile(r"'*[=+\-@\t\r]")
 """Spreadsheets compute texts that begin so. A quotation mark before them keeps them as they are."""
+_NEGATIVE = re.compile(r"-[0-9]+(?:[.,][0-9]+)?")
 
 
 def columns_of(rows: Sequence[dict[str, Any] | None]) -> list[str]:
@@ -113,4 +114,4 @@ def _cell(value: Any, point: str, *, clock: bool) -> str:
 
 
 def _guarded(text: str) -> str:
-    return f"'{text}" if _COMPUTED.match(text) and text.strip("- ") else text
+    return f"'{text}" if _COMPUTED.match(text) and text.strip("- ") and not _NEGATIVE.fullmatch(text) else text

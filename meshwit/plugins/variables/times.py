@@ -76,7 +76,7 @@ def parse_span(text: str) -> datetime.timedelta:
 _PARTS = {
     name: Member("Int", operator.attrgetter(name.lower()))
     for name in ("Year", "Month", "Day", "Hour", "Minute", "Second")
-}
+} | {"Date": Member("DateTime", lambda value: datetime.datetime(value.year, value.month, value.day))}
 _WITHOUT_OFFSET = Member("DateTime", lambda value: value.replace(tzinfo=None))
 
 
