@@ -13,6 +13,7 @@ from meshwit.lang.control import Failure
 _NOTE_CHARS = 2000
 _NAME_CHARS = 80
 _STEPS_KEPT = 200
+_NOTES_COUNTED = 10_000
 
 
 @dataclass
@@ -50,6 +51,7 @@ class ProgressState:
         paused: tasks are held back.
         alike_told: items that are told of those that fail with the same error and are tried again.
         failures: how many there were, by their error.
+        notes: how often each note on a picture came.
     """
 
     job: str = ""
@@ -59,6 +61,7 @@ class ProgressState:
     paused: bool = False
     alike_told: int = 3
     failures: Counter[str] = field(default_factory=Counter)
+    notes: Counter[str] = field(default_factory=Counter)
 
     def fold(self, event: events.JobEvent) -> str:
         """Apply an event; returns a text if the event deserves a line of its own, else an empty one."""
@@ -85,7 +88,7 @@ class ProgressState:
             case events.Traced():
                 return shortened(event.text)
             case events.Printed():
-                return "\n".join(f"[{_source(event)}] {line}" for line in shortened(event.text).splitlines())
+                return self._printed(event)
             case events.ItemFailed():
                 return self._failed(event)
             case events.WorkerDied():
@@ -93,6 +96,17 @@ class ProgressState:
             case _:
                 pass
         return ""
+
+    def _printed(self, event: events.Printed) -> str:
+        """The lines of an activity. A note on pictures that is the same for a whole folder is told a few times only."""
+        text = shortened(event.text)
+        if event.activity.startswith("Image.") and len(self.notes) < _NOTES_COUNTED:
+            self.notes[text] += 1
+        if self.notes[text] > self.alike_told:
+            return ""
+        if self.notes[text] == self.alike_told:
+            text = f"{text.rstrip()}; further ones are not shown"
+        return "\n".join(f"[{_source(event)}] {line}" for line in text.splitlines())
 
     def _failed(self, event: events.ItemFailed) -> str:
         """A failed item. Of those that are tried again with the same error only the first ones are told."""

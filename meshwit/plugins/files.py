@@ -10,8 +10,10 @@ from __future__ import annotations
 import hashlib
 import re
 from datetime import datetime
+from typing import TYPE_CHECKING
 
 from meshwit.blob import size_text
+from meshwit.lazy import is_installed, lazy_module
 from meshwit.plugins import moved_files
 from meshwit.plugins.annotations import Blob, Bool, DateTime, Long, String, StringCollection
 from meshwit.plugins.context import Context
@@ -19,6 +21,13 @@ from meshwit.plugins.controller import Controller, activity
 from meshwit.plugins.file_patterns import listed_files
 from meshwit.plugins.owned_files import existing_file, found_path, media_type_of, save
 from meshwit.plugins.text import TEXT_BYTES_MAX, decode_text
+
+if TYPE_CHECKING:
+    from meshwit.plugins.image import originals as photos
+    from meshwit.plugins.video import originals as films
+else:
+    photos = lazy_module("meshwit.plugins.image.originals")
+    films = lazy_module("meshwit.plugins.video.originals")
 
 READ_BYTES = 1 << 16
 """Bytes that are hashed at a time: more are slower for small files, and no faster for large ones."""
@@ -61,10 +70,17 @@ class Files(Controller):
 
     @activity(local=True, effect=True)
     def Write(self, context: Context, path: String, blob: Blob) -> String:
-        """Writes a blob to a file and returns its path. Creates folders, and replaces an existing file as a whole."""
+        """Writes a blob to a file and returns its path. Creates folders, and replaces an existing file as a whole.
+
+        Photos and films are kept as by `Image.Save`.
+        """
         named = media_type_of(path)
         if named != blob.media_type and named.startswith("image/") and blob.media_type.startswith("image/"):
             print(f'"{path}" holds {blob.media_type} in spite of its name: `Image.Save` converts a picture')
+        if blob.media_type.startswith("image/") and is_installed("PIL"):
+            return save(context, path, blob, lambda file: photos.spare_original(file, path, blob))
+        if blob.media_type.startswith("video/") and is_installed("av"):
+            return save(context, path, blob, lambda file: films.spare_original(file, path, blob))
         return save(context, path, blob)
 
     @activity(local=True, effect=True)

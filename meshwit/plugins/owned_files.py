@@ -11,7 +11,9 @@ from typing import BinaryIO
 
 from meshwit.blob import SUFFIXES, Blob, usual_types
 from meshwit.plugins.context import Context
+from meshwit.plugins.saved_files import Replaced, SavedFile
 from meshwit.whole_files import whole_file
+from meshwit.written_files import set_aside
 
 DEFAULT_MEDIA_TYPE = "application/octet-stream"
 _TYPES = {".wit": "text/plain", ".m2ts": "video/mp2t", ".m4v": "video/mp4"}
@@ -110,8 +112,35 @@ def shown_path(context: Context, file: Path) -> str:
     return (file.relative_to(first) if file.is_relative_to(first) else file).as_posix()
 
 
-def save(context: Context, path: str, content: Blob | bytes) -> str:
-    """Writes a blob or bytes to a file, see `write_file`."""
+def save(
+    context: Context, path: str, content: Blob | bytes, spare: Callable[[Path], bool] = lambda _file: False
+) -> str:
+    """Writes a blob or bytes to a file, see `write_file`, and prints if that replaces the work of a person.
+
+    A picture or film that was changed since a script wrote it gets another name first. Texts and tables do not: scripts
+    update these, and a second one in a folder would be counted twice.
+
+    Args:
+        spare: deals with a file of a person before that; returns True if it has told what becomes of it.
+    """
+    file = inside(context, path)
+    saved = SavedFile(file, content)
+    replaced = saved.replaces()
+    if file.is_file() and spare(file):
+        replaced = Replaced.NOTHING
+    elif replaced is Replaced.CHANGED and media_type_of(file.name).startswith(("image/", "video/")):
+        print(f'"{path}" was changed since a script wrote it: it is kept as "{set_aside(file).name}"')
+        replaced = Replaced.NOTHING
+    shown = _write(context, path, content)
+    saved.written()
+    if replaced is Replaced.CHANGED:
+        print(f'"{path}" was changed since a script wrote it, and is replaced')
+    elif replaced is Replaced.UNKNOWN:
+        print(f'"{path}" was there already, and is replaced')
+    return shown
+
+
+def _write(context: Context, path: str, content: Blob | bytes) -> str:
     if isinstance(content, bytes):
         return write_file(context, path, lambda file: file.write(content))
     with content.open() as source:

@@ -10,10 +10,13 @@ pytest.importorskip("PIL")
 
 from calling import Desk
 from PIL import Image as Pillow
-from PIL import PngImagePlugin, TiffImagePlugin
+from PIL import ImageCms, PngImagePlugin, TiffImagePlugin
 
-from meshwit.plugins.image import fonts, load_image, store_image
+from meshwit.plugins.files import Files
+from meshwit.plugins.image import fonts, load_image, profiles, store_image
+from meshwit.plugins.image.coding import load_deep_image
 from meshwit.plugins.image.controller import Images
+from meshwit.plugins.image.deep import DeepImage
 from meshwit.plugins.image.filters import FILTERS
 
 EXIF, INTEROPERABILITY, COLOR_SPACE = 0x8769, 0xA005, 0xA001
@@ -21,7 +24,7 @@ EXIF, INTEROPERABILITY, COLOR_SPACE = 0x8769, 0xA005, 0xA001
 
 @pytest.fixture
 def desk(tmp_path):
-    return Desk(tmp_path, Images())
+    return Desk(tmp_path, Images(), Files())
 
 
 def photo(desk, details=None, kind="JPEG", tags=None, **options):
@@ -152,3 +155,71 @@ def test_captions_that_look_alike_when_shortened_are_told(desk, capsys, cell, is
     captions = [f"2026-06-20_{camera}_14-00-00.jpg" for camera in "AB"]
     desk("Image.ContactSheet", [photo(desk)] * 2, 2, cell, captions)
     assert ("a larger `cell`" in capsys.readouterr().out) is is_told
+
+
+def test_a_quarter_turn_keeps_16_bits_and_other_changes_tell_of_their_loss(desk, capsys):
+    values = np.arange(24).reshape(2, 4, 3) * 2001
+    image = desk("Image.FromBlob", desk.blobs.put(DeepImage.of(values, {}).encoded("PNG")))
+    turned = load_deep_image(desk("Image.Rotate", image, -90.0))
+    assert np.array_equal(turned.pixels(), np.rot90(values, -1)) and not capsys.readouterr().out
+    desk("Image.Brightness", image, 1.1)
+    assert "16 bits per channel keeps 8" in capsys.readouterr().out
+
+
+def test_the_end_of_a_colour_space_for_prints_is_told(desk, capsys):
+    desk("Image.Crop", photo(desk, icc_profile=profiles._adobe_rgb()), 0, 0, 4, 4)
+    assert "Adobe RGB is converted to sRGB" in capsys.readouterr().out
+    ordinary = ImageCms.ImageCmsProfile(ImageCms.createProfile("sRGB")).tobytes()
+    desk("Image.Crop", photo(desk, icc_profile=ordinary), 0, 0, 4, 4)
+    assert not capsys.readouterr().out
+
+
+def test_a_stretched_photo_is_told(desk, capsys):
+    desk("Image.Resize", photo(desk), 8, 4)
+    assert not capsys.readouterr().out
+    desk("Image.Resize", photo(desk), 8, 8)
+    assert "is stretched from 16 x 8 to 8 x 8" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("name", ["a.xmp", "a.jpg.xmp"])
+def test_metadata_beside_a_photo_is_named(desk, capsys, name):
+    desk("Image.Save", photo(desk), "a.jpg")
+    (desk.root / name).write_text("<x:xmpmeta/>")
+    desk("Image.Open", "a.jpg")
+    assert f'"{name}" beside "a.jpg" is not read' in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("mode", ["RGB", "L"])
+def test_a_rescued_jpeg_without_its_lower_part_is_refused_and_a_grey_one_is_not(desk, mode):
+    pixels = np.random.default_rng(1).integers(0, 256, (128, 64, 3), np.uint8)
+    pixels[96:] = 128
+    file = io.BytesIO()
+    Pillow.fromarray(pixels).convert(mode).save(file, "JPEG")
+    whole = file.getvalue()
+    assert desk("Image.Height", desk("Image.FromBlob", desk.blobs.put(whole))) == 128
+    with pytest.raises(ValueError, match="lower part is missing"):
+        desk("Image.FromBlob", desk.blobs.put(whole[: len(whole) // 2] + b"\xff\xd9"))
+
+
+def test_the_date_of_an_edit_is_told(desk, capsys):
+    desk("Image.Taken", photo(desk, {0x9003: "2024:05:01 07:08:09"}))
+    assert not capsys.readouterr().out
+    assert desk("Image.Taken", photo(desk, tags={0x0132: "2026:01:02 03:04:05"})).year == 2026
+    assert "the date of its last edit is used" in capsys.readouterr().out
+
+
+def test_photos_of_one_name_do_not_replace_each_other_in_silence(desk, capsys):
+    one, other = (photo(desk, {0x9003: f"2024:05:0{day} 07:08:09"}) for day in (1, 2))
+    for each in (one, other):
+        desk("Image.Save", desk("Image.Thumbnail", each, 4), "small.jpg")
+        desk("Files.Write", "large.jpg", each)
+    assert '"small.jpg" was made of another photo, taken 2024-05-01' in capsys.readouterr().out
+    assert (desk.root / "large.own1.jpg").read_bytes() == one.read()
+
+
+def test_lost_transparency_is_told_and_a_quality_counts(desk, capsys):
+    desk("Image.Save", desk("Image.Color", 4, 4, "#00ffffff"), "logo.jpg")
+    assert "so these become white" in capsys.readouterr().out
+    desk("Image.Save", photo(desk), "poor.jpg", 1)
+    with Pillow.open(desk.root / "poor.jpg") as poor:
+        assert min(poor.quantization[0]) == 255

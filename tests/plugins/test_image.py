@@ -703,6 +703,12 @@ def test_a_second_caption_is_told(desk, capsys, older, told):
     assert ("has two captions" in capsys.readouterr().out) is told
 
 
+def test_keywords_that_only_iptc_has_are_told(desk, capsys):
+    xmp = load_image(with_iptc(desk, {25: b"sea"})).info["xmp"]
+    desk("Image.FromBlob", with_iptc(desk, {25: b"travel"}, xmp=xmp))
+    assert 'two lists of keywords: that of XMP counts, not "travel"' in capsys.readouterr().out
+
+
 def test_a_text_stands_in_any_corner(desk, capsys):
     signed = desk("Image.Text", desk("Image.Color", 200, 100, "#000000"), "Ada", corner="BottomRight")
     left, top, right, bottom = load_image(signed).getbbox()

@@ -461,6 +461,7 @@ def test_a_part_of_a_film_has_its_own_images_and_sound(desk, tmp_path, name, cap
     assert [number_of(image) for image in desk("Video.ExtractFrames", part)] == list(range(40, 52))
     assert desk("Video.Probe", part).duration_seconds == pytest.approx(1.2, abs=0.002)
     assert [tone_at(part, at) for at in (0.15, 0.9)] == [440, 0]
+    assert desk("Video.Probe", desk("Video.Trim", film, 3.99, 5.01)).frames == 10, "no slivers of images"
     assert desk("Video.Probe", desk("Video.Trim", film, 5.5, 9.0)).frames == 5
     assert "ends after 6.0 s, so the part is shorter" in capsys.readouterr().out
     with pytest.raises(ValueError, match="ends before 7 s"):

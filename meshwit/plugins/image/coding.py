@@ -23,10 +23,10 @@ from meshwit.blob import Blob, BlobSource, size_text
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image import deep
 from meshwit.plugins.image.deep import DeepImage
-from meshwit.plugins.image.jpeg_holes import refuse_holes
-from meshwit.plugins.image.keywords import other_caption
+from meshwit.plugins.image.jpeg_holes import refuse_early_end, refuse_holes
+from meshwit.plugins.image.keywords import overruled_fields
 from meshwit.plugins.image.metadata import dots_per_inch, is_camera_raw, lasting_info, orientation_of, tiff_tags
-from meshwit.plugins.image.profiles import in_ordinary_colors, in_srgb, profile_of
+from meshwit.plugins.image.profiles import in_ordinary_colors, in_srgb, print_space_of, profile_of
 
 if TYPE_CHECKING:
     import numpy as np
@@ -58,6 +58,7 @@ PIXELS_MAX = 178_956_970
 """Pillow's own limit against decompression bombs: half a gigabyte of RGB."""
 _WITH_EXIF = ("PNG", "JPEG", "WEBP", "TIFF")
 QUALITY = {"JPEG": 90, "WEBP": 90}
+_STRETCH_UNSEEN = 0.02
 
 
 def checked_size(width: int, height: int, what: str = "an image") -> tuple[int, int]:
@@ -67,6 +68,13 @@ def checked_size(width: int, height: int, what: str = "an image") -> tuple[int, 
     if width * height > PIXELS_MAX:
         raise ValueError(f"{what} of {width} x {height} pixels: at most {PIXELS_MAX:,} pixels are allowed")
     return width, height
+
+
+def stretch_note(old: tuple[int, int], new: tuple[int, int]) -> str:
+    """Says that images change their proportions visibly; empty if they do not."""
+    off = abs(new[0] * old[1] - new[1] * old[0])
+    is_kept = off <= max(*old, _STRETCH_UNSEEN * new[0] * old[1])
+    return "" if is_kept else f"is stretched from {old[0]} x {old[1]} to {new[0]} x {new[1]} pixels"
 
 
 @contextlib.contextmanager
@@ -153,12 +161,30 @@ def load_image(source: Blob | Path, scale_to: int | None = None) -> Picture:
     return pixels
 
 
+def load_edited_image(source: Blob) -> Picture:
+    """As `load_image`, for a result that is the same picture: prints what it loses of its depth and colours."""
+    with opened_image(source) as image:
+        if deep.has_deep_colors(image) or image.mode.startswith("I;16"):
+            print("a picture of 16 bits per channel keeps 8 of them")
+        _tell_of_colors(image)
+    return load_image(source)
+
+
+def _tell_of_colors(image: Picture) -> None:
+    if name := print_space_of(image):
+        print(f"a picture in {name} is converted to sRGB, which lacks its strongest colours")
+
+
 def _decode(image: Any) -> None:
     """Load the pixels of an opened image. Raises Pillow's errors, see `_reading`."""
-    if image.format in ("JPEG", "MPO"):
-        image.fp.seek(0)
-        refuse_holes(image.fp.read())
+    if image.format not in ("JPEG", "MPO"):
+        image.load()
+        return
+    image.fp.seek(0)
+    data = image.fp.read()
+    refuse_holes(data)
     image.load()
+    refuse_early_end(data, image)
 
 
 def load_deep_image(source: Blob, scale_to: int | None = None) -> Picture | DeepImage:
@@ -180,6 +206,7 @@ def load_deep_image(source: Blob, scale_to: int | None = None) -> Picture | Deep
                 found = DeepImage.of(pixels, info)
                 return found if turn is None else found.transpose(Image.Transpose[turn])
             print(f"{label_of(source)} is read with 8 of its 16 bits per channel", file=sys.stderr)
+        _tell_of_colors(image)
     return load_image(source, scale_to)
 
 
@@ -302,8 +329,8 @@ def identify(source: Blob | BinaryIO, name: str = "") -> str:
                 file=sys.stderr,
             )
         _decode(image)
-        if caption := other_caption(image):
-            print(f'{name or label_of(source)} has two captions: that of XMP counts, not "{caption[:80]}" of IPTC')
+        for what, text in overruled_fields(image):
+            print(f'{name or label_of(source)} has two {what}: that of XMP counts, not "{text[:80]}" of IPTC')
     # An MPO is a JPEG followed by further images.
     return (
         "image/jpeg"
@@ -344,6 +371,8 @@ def encode_image(image: Picture | DeepImage, kind: str, quality: int | None = No
     if kind in _WITH_EXIF:
         options |= _metadata_options(kind, image.info)
     if kind in ("JPEG", "BMP"):
+        if image.mode == "RGBA" and any(image.getchannel("A").histogram()[:240]):
+            print(f"a {kind} has no transparent pixels, so these become white: PNG and WEBP keep them")
         image = flattened(image)
     if kind == "GIF" and image.mode == "RGBA" and any(image.getchannel("A").histogram()[16:240]):
         print("a GIF has no half-transparent pixels, so shadows and soft edges become solid: PNG and WEBP keep them")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import os
 from collections.abc import Callable, Sequence
 from datetime import datetime
 from pathlib import Path, PurePath
@@ -32,8 +33,10 @@ from meshwit.plugins.image.coding import (
     identify,
     label_of,
     load_deep_image,
+    load_edited_image,
     load_image,
     opened_image,
+    stretch_note,
 )
 from meshwit.plugins.image.deep import FORMATS as DEEP_FORMATS
 from meshwit.plugins.image.deep import DeepImage
@@ -43,7 +46,7 @@ from meshwit.plugins.image.metadata import common_info, taken_at, upright_size
 from meshwit.plugins.image.originals import spare_original
 from meshwit.plugins.image.sheet import contact_sheet, write_text
 from meshwit.plugins.image.types import IMAGE, Image, ImageCollection
-from meshwit.plugins.owned_files import existing_file, inside, media_type_of, save
+from meshwit.plugins.owned_files import existing_file, media_type_of, save
 from meshwit.plugins.variables.controller import ColorValue
 from meshwit.plugins.variables.simple import Color
 from meshwit.plugins.video.decoding import filmed_at
@@ -78,9 +81,18 @@ def _taken(source: BlobHandle | Path) -> datetime:
     else:
         with opened_image(source) as image:
             found = taken_at(image)
+            if found is not None and taken_at(image, or_edited=False) is None:
+                print(f"{label_of(source)} does not tell when it was taken: the date of its last edit is used")
     if found is None:
         raise ValueError(f"{label_of(source)} does not tell when it was taken: Files.Changed tells its file's time")
     return found
+
+
+def _tell_of_sidecar(file: Path, path: str) -> None:
+    """Prints that a photo's program keeps keywords, ratings or a corrected date beside it."""
+    names = (f"{stem}{ending}" for stem in (file.name, file.stem) for ending in (".xmp", ".XMP"))
+    if name := next((each for each in names if os.path.exists(file.with_name(each))), ""):
+        print(f'"{name}" beside "{path}" is not read: have its program write the metadata into the photo')
 
 
 def _bytes_of(image: Any, *_: Any) -> float:
@@ -96,8 +108,9 @@ class Images(Controller):
 
     A changed photo keeps its date, place, camera, author, copyright, keywords and dots per inch, except as GIF or
     BMP. Fields of IPTC become XMP, unless XMP has no such field, or the photo's XMP has it already.
-    Sizes and parts of a photo of 16 bits per channel keep these and its colour profile, as PNG and TIFF. All other
-    results have 8 bits in sRGB, also a part of a photo of 8 bits in Adobe RGB. Of a RAW file only the preview is read.
+    Sizes, parts and quarter turns of a photo of 16 bits per channel keep these and its colour profile, as PNG and TIFF.
+    All other results have 8 bits in sRGB; a note tells of lost bits, and of Adobe RGB and ProPhoto. Of a RAW file only
+    the preview is read.
     """
 
     prefix = "Image"
@@ -109,6 +122,7 @@ class Images(Controller):
     def Open(self, context: Context, path: String) -> Image:
         """The image in a file on the leading device, unchanged; the file must be in an allowed folder."""
         file = existing_file(context, path)
+        _tell_of_sidecar(file, path)
         with file.open("rb") as content:
             media_type = identify(content, str(file))
         return context.blobs.put_file(file, media_type, path)
@@ -140,7 +154,9 @@ class Images(Controller):
         An `.xmp` file beside a photo is not read, here and elsewhere: have its program write into the photo. Films of
         Android phones, and of cameras that know their time zone, tell the time in UTC.
         """
-        return _taken(existing_file(context, path))
+        file = existing_file(context, path)
+        _tell_of_sidecar(file, path)
+        return _taken(file)
 
     @activity(work=_bytes_of)
     def Resize(self, image: Image, width: Int, height: Int | None = None) -> Image:
@@ -148,7 +164,10 @@ class Images(Controller):
         pixels = load_deep_image(image)
         if height is None:
             height = max(1, round(pixels.height * width / pixels.width))
-        return pixels.resize(checked_size(width, height), Pillow.Resampling.LANCZOS)
+        size = checked_size(width, height)
+        if stretch := stretch_note(pixels.size, size):
+            print(f"the image {stretch}: `Image.Thumbnail`, or a width alone, keeps the proportions")
+        return pixels.resize(size, Pillow.Resampling.LANCZOS)
 
     @activity(work=_bytes_of)
     def Thumbnail(self, image: Image, size: Int) -> Image:
@@ -181,7 +200,9 @@ class Images(Controller):
         """
         if not math.isfinite(degrees):
             raise ValueError(f"degrees must be a finite number, got {degrees}")
-        pixels = load_image(image)
+        pixels = load_deep_image(image) if expand and degrees % 90 == 0 else load_edited_image(image)
+        if isinstance(pixels, DeepImage):
+            return pixels.turned(int(degrees // 90))
         if background is None:
             is_cut_out = pixels.mode == "RGBA" and pixels.getchannel("A").getextrema() != (255, 255)
             background = Color(0, 0, 0, 0) if is_cut_out else _BLACK
@@ -275,7 +296,7 @@ class Images(Controller):
         lower one. `opacity` goes from 0, not to be seen, to 1. A picture that fills a tenth or more of a ground
         without metadata, mostly of one colour, keeps its own.
         """
-        ground, front = load_image(image), load_image(picture)
+        ground, front = load_edited_image(image), load_image(picture)
         whole = overlaid(ground, front, x, y, width, opacity)
         area = (width or front.width) ** 2 * front.height / front.width
         is_framed = not ground.info and 10 * area >= ground.width * ground.height and _is_plain(ground)
@@ -334,24 +355,25 @@ class Images(Controller):
 
         It keeps the metadata that all have alike, but for tiles without any, such as a strip for a caption.
         """
-        pictures = [load_image(tile) for tile in tiles]
+        pictures = [load_edited_image(tile) for tile in tiles]
         whole = joined(pictures, columns)
         whole.info = dict(common_info([each.info for each in pictures if each.info] or [{}]))
         return whole
 
     @activity(local=True, effect=True)
-    def Save(self, context: Context, image: Image, path: String) -> None:
+    def Save(self, context: Context, image: Image, path: String, quality: Int | None = None) -> None:
         """Writes the image to a file on the leading device, in the format of the file name's ending.
 
-        A file of that name is replaced, also the image's own original, with a note. Another photo, which names its
-        camera or date and was not made by meshwit, gets the name `NAME.own1.jpg` first.
+        A file of that name is replaced, with a note unless it is an earlier result of the same photo. Another photo,
+        which names its camera or date and was not made by meshwit, gets the name `NAME.own1.jpg` first; so does a
+        retouched result. `quality` is that of `Image.Convert`.
         """
         kind = _FORMATS.get(PurePath(path).suffix.lower())
         if kind is None:
             raise ValueError(f'"{path}" does not end like an image file: {", ".join(_FORMATS)}')
-        content = image if image.media_type == MEDIA_TYPES[kind] else encode_image(_loaded_for(kind, image), kind)
-        spare_original(inside(context, path), path, image)
-        save(context, path, content)
+        is_ready = image.media_type == MEDIA_TYPES[kind] and quality is None
+        content = image if is_ready else encode_image(_loaded_for(kind, image), kind, quality)
+        save(context, path, content, lambda file: spare_original(file, path, image))
 
 
 def _is_plain(ground: Picture) -> bool:
@@ -384,7 +406,7 @@ def _enhanced(image: BlobHandle, change: Callable[[Picture], Picture], factor: f
 
 def _changed(image: BlobHandle, change: Callable[[Picture], Picture]) -> Picture:
     """The image after a change that makes new pixels; it is still the same photo, with its metadata."""
-    pixels = load_image(image)
+    pixels = load_edited_image(image)
     metadata = pixels.info
     changed = change(pixels)
     changed.info = metadata

@@ -91,6 +91,10 @@ class DeepImage:
         """The image turned or mirrored."""
         return DeepImage([channel.transpose(turn) for channel in self._channels], self.info)
 
+    def turned(self, quarters: int) -> DeepImage:
+        """The image turned counterclockwise by so many right angles."""
+        return DeepImage.of(np.rot90(self.pixels(), quarters % 4), self.info)
+
     def pixels(self) -> NDArray[np.uint16]:
         """An array of shape (h, w, channels)."""
         return np.dstack([np.asarray(channel) for channel in self._channels])

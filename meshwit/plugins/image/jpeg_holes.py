@@ -1,14 +1,25 @@
-"""Finds the zeros that a faulty card or a copy that broke off leaves in a JPEG: decoders take them for pixels."""
+"""Finds the gaps that a faulty card or a copy that broke off leaves in a JPEG: decoders make pixels of them."""
 
 from __future__ import annotations
 
+import io
 import re
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+from meshwit.lazy import lazy_module
+
+if TYPE_CHECKING:
+    from PIL import Image
+else:
+    Image = lazy_module("PIL.Image")
 
 _END: Final = b"\xff\xd9"
 _LAST_ZEROS: Final = bytes(16)
 _SECTOR: Final = bytes(512)
 _ZEROS: Final = re.compile(b"\0+")
+_MISSING: Final = (128, (128, 128, 128))
+"""The grey that decoders give pixels without data."""
+_MORE: Final = b"\x55\xaa" * 128
 _SEQUENTIAL, _TABLES, _SCAN = (0xC0, 0xC1), 0xC4, 0xDA
 _FIRST_AC_TABLE, _END_OF_BLOCK = 0x10, 0
 
@@ -23,6 +34,23 @@ def refuse_holes(data: bytes) -> None:
     is_padding = hole is not None and data[hole.end() : hole.end() + 1] in (b"\xff", b"")  # before a marker
     if hole is not None and not is_padding and not may_be_flat:
         raise OSError(f"{len(hole[0]):,} bytes in it are filled with zeros")
+
+
+def refuse_early_end(data: bytes, decoded: Image.Image) -> None:
+    """Raises OSError for a JPEG that has its last marker before its last pixels, as programs for rescue leave it.
+
+    Its last pixel is grey then. More bytes before that marker change such a picture, and none that is whole.
+    """
+    if decoded.getpixel((decoded.width - 1, decoded.height - 1)) not in _MISSING:
+        return
+    end = data.find(_END, _head(data)[0])
+    if end >= 0 and _pixels(data) != _pixels(data[:end] + _MORE + _END):
+        raise OSError("its lower part is missing")
+
+
+def _pixels(data: bytes) -> bytes:
+    with Image.open(io.BytesIO(data), formats=["JPEG"]) as image:
+        return image.tobytes()
 
 
 def _head(data: bytes) -> tuple[int, bool]:

@@ -62,7 +62,7 @@ _IPTC: Final = {
     122: ("photoshop", "CaptionWriter", ""),
 }
 """Namespace, name and kind of list in XMP, by the number of a field."""
-_CAPTION: Final = f"{{{_KEPT['dc']}}}description"
+_TOLD: Final = {f"{{{_KEPT['dc']}}}description": "captions", f"{{{_KEPT['dc']}}}subject": "lists of keywords"}
 _DAY, _TIME = (2, 55), (2, 60)
 _ANY_LANGUAGE: Final = {"{http://www.w3.org/XML/1998/namespace}lang": "x-default"}
 
@@ -92,14 +92,14 @@ def common_xmp(packets: Sequence[bytes]) -> bytes:
     return _packet(made)
 
 
-def other_caption(image: Image.Image) -> str:
-    """The caption of IPTC if XMP has another one, as after an edit by an older program; else empty."""
-    own = dict(_fields(_descriptions(image))).get(_CAPTION)
-    older = next((part for part in _from_iptc(image) if part.tag == _CAPTION), None) if own is not None else None
-    if own is None or older is None:
-        return ""
-    text = " ".join(_words(older))
-    return "" if _letters(text) in _letters(" ".join(_words(own))) else text
+def overruled_fields(image: Image.Image) -> Iterator[tuple[str, str]]:
+    """Kind and text of captions and keywords of IPTC that those of XMP lack, as after an edit by an older program."""
+    fields = dict(_fields(_descriptions(image)))
+    for older in _from_iptc(image) if fields.keys() & _TOLD else ():
+        if older.tag in _TOLD and older.tag in fields:
+            own = _letters(" ".join(_words(fields[older.tag])))
+            if lost := [" ".join(text.split()) for text in older.itertext() if _letters(text) not in own]:
+                yield _TOLD[older.tag], ", ".join(lost)
 
 
 def _letters(text: str) -> str:

@@ -161,13 +161,13 @@ def dots_per_inch(exif: bytes) -> tuple[float, float] | None:
     return (across, down) if across > 0 and down > 0 else None
 
 
-def taken_at(image: Image.Image) -> datetime | None:
+def taken_at(image: Image.Image, *, or_edited: bool = True) -> datetime | None:
     """When a photo was taken, by the clock of its camera; None if its metadata does not tell."""
     try:
         found = image.getexif()
         details = found.get_ifd(_EXIF)
         exact = [f"{_text(details.get(tag))}.{_text(details.get(fraction))}" for tag, fraction in _FRACTIONS.items()]
-        texts = [*exact, *dates_in_xmp(image), _created_by_png(image), found.get(_CHANGED)]
+        texts = [*exact, *dates_in_xmp(image), _created_by_png(image), found.get(_CHANGED) if or_edited else ""]
     except Exception:
         return None  # the image is usable even with damaged metadata
     for text in texts:

@@ -10,21 +10,23 @@ from meshwit.plugins.image.metadata import is_original, lasting_exif, taken_at
 from meshwit.written_files import holds, set_aside
 
 
-def spare_original(file: Path, path: str, image: Blob) -> None:
+def spare_original(file: Path, path: str, image: Blob) -> bool:
     """Give an original photo another name if the image that is to replace it has another time, camera or exposure.
 
-    Prints that the image's own original is replaced. Raises OSError if it cannot be renamed.
+    Prints that the image's own original is replaced. Returns False for a file that is no original. Raises
+    OSError if it cannot be renamed.
     """
-    if not file.is_file():
-        return
     try:
         with opened_image(file) as there, opened_image(image) as new:
             if not is_original(there):
-                return
+                if (old := taken_at(there)) and taken_at(new) not in (old, None):
+                    print(f'"{path}" was made of another photo, taken {old:%Y-%m-%d %H:%M:%S}, and is replaced')
+                return False
             is_other = (taken_at(there), lasting_exif(there)) != (taken_at(new), lasting_exif(new))
     except (ValueError, OSError):
-        return
+        return False
     if is_other:
         print(f'"{path}" was another photo: it is kept as "{set_aside(file).name}"')
     elif not holds(file, image):
         print(f'"{path}" was the original, and is replaced by a picture that was made of it')
+    return True

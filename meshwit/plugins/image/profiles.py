@@ -26,12 +26,22 @@ _ADOBE_RGB: Final = {
 _ADOBE_GAMMA: Final = 563
 """In 256ths."""
 _HEAD_BYTES: Final = 128
+_PRINT_SPACES: Final = ("Adobe RGB", "ProPhoto", "ROMM", "eciRGB")
 
 
 def profile_of(image: Image.Image) -> bytes | None:
     """The ICC profile of an opened image. Cameras that are set to Adobe RGB embed none, and say so in EXIF."""
     embedded: bytes | None = image.info.get("icc_profile")
     return embedded or (_adobe_rgb() if is_adobe_rgb(image) else None)
+
+
+def print_space_of(image: Image.Image) -> str:
+    """The name of the wide colour space of an opened image, if it is one that people choose for prints; else empty."""
+    profile = profile_of(image) or b""
+    if profile == _adobe_rgb():
+        return "Adobe RGB"
+    names = (name for name in _PRINT_SPACES if name.encode() in profile or name.encode("utf-16-be") in profile)
+    return next(names, "")
 
 
 def in_ordinary_colors(pixels: Image.Image, image: Image.Image) -> Image.Image:

@@ -19,7 +19,7 @@ from meshwit.plugins.annotations import Bool, Script, String, StringCollection
 from meshwit.plugins.collections.comparing import identity
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
-from meshwit.plugins.owned_files import existing_file, inside, save
+from meshwit.plugins.owned_files import existing_file, save
 from meshwit.plugins.tables.column import Spelling
 from meshwit.plugins.tables.column_dates import ORDERS, YEAR_FIRST
 from meshwit.plugins.tables.sheets import KINDS, read_sheet, spare_workbook, write_sheet
@@ -119,8 +119,7 @@ class Tables(Controller):
         if kind == ".xlsx":
             book = io.BytesIO()
             write_sheet(book, names, cells_of(names, rows))
-            spare_workbook(inside(context, path), path)
-            return save(context, path, book.getvalue())
+            return save(context, path, book.getvalue(), lambda file: spare_workbook(file, path))
         if kind in _LINES:
             return save(context, path, "".join(f"{_json(row)}\n" for row in rows).encode())
         if kind == ".json":

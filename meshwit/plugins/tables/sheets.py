@@ -114,23 +114,25 @@ def _cell(value: Any) -> Any:
     return value
 
 
-def spare_workbook(file: Path, what: str) -> None:
+def spare_workbook(file: Path, what: str) -> bool:
     """Give a workbook another name if another program has saved it: a table has no titles, formulas or comments.
+
+    Returns:
+        True if it has another name now.
 
     Raises:
         ValueError: it has several sheets.
         OSError: it cannot be renamed.
     """
-    if not file.is_file():
-        return
     if is_installed("python_calamine"):
         with suppress(calamine.CalamineError, OSError), calamine.load_workbook(file) as book:
             if len(names := book.sheet_names) > 1:
                 raise ValueError(f"{what} has the sheets {', '.join(names)}, which would be lost: write another file")
     with suppress(zipfile.BadZipFile, KeyError), zipfile.ZipFile(file) as parts:
         if _AS_WRITTEN.search(parts.read("docProps/core.xml")):
-            return
+            return False
     print(f'"{what}" was saved by another program: it is kept as "{set_aside(file).name}"')
+    return True
 
 
 def _shown_length(value: Any, *, clock: bool) -> int:

@@ -11,7 +11,7 @@ from meshwit.plugins.annotations import Blob, Bool, Double, Int, Script, String
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
 from meshwit.plugins.image import Image, ImageCollection, store_image
-from meshwit.plugins.owned_files import existing_file, inside, save
+from meshwit.plugins.owned_files import existing_file, save
 from meshwit.plugins.video import decoding, encoding
 from meshwit.plugins.video.composing import compose, new_film
 from meshwit.plugins.video.originals import spare_original
@@ -132,7 +132,10 @@ class Videos(Controller):
 
     @activity(work=_bytes_of)
     def Trim(self, context: Context, video: Video, start: Double, stop: Double | None = None, crf: Int = 18) -> Video:
-        """The part of the video from `start` to `stop`, in seconds, or to its end; with its sound, encoded again."""
+        """The part of the video from `start` to `stop`, in seconds, or to its end; with its sound, encoded again.
+
+        It is cut at the nearest images.
+        """
         if not 0 <= start < (math.inf if stop is None else stop) or stop == math.inf:
             raise ValueError(f"a part begins at 0 s or later and ends after that, not from {start} to {stop}")
         part = Fraction(str(start)), None if stop is None else Fraction(str(stop))
@@ -170,10 +173,10 @@ class Videos(Controller):
     def Save(self, context: Context, video: Video, path: String) -> None:
         """Writes the video to a file on the leading device; its name must end as its format does.
 
-        A file of that name is replaced. Another film, as a camera wrote it, gets the name `NAME.own1.mp4` first.
+        A file of that name is replaced. Another film, as a camera wrote it, gets the name `NAME.own1.mp4` first; so
+        does a result that was changed since.
         """
         endings = _SUFFIXES.get(video.media_type, (video.suffix,))
         if PurePath(path).suffix.lower() not in endings:
             raise ValueError(f'"{path}" does not end like a file of type {video.media_type}: {", ".join(endings)}')
-        spare_original(inside(context, path), path, video)
-        save(context, path, video)
+        save(context, path, video, lambda file: spare_original(file, path, video))

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from meshwit.lazy import lazy_module
-from meshwit.plugins.image.coding import Picture, checked_size, flattened
+from meshwit.plugins.image.coding import Picture, checked_size, flattened, stretch_note
 
 if TYPE_CHECKING:
     import av
@@ -42,7 +42,6 @@ MUXING = {"movflags": "+faststart", "fflags": "+bitexact"}
 _BT709, _LIMITED, _FULL = 1, 1, 2
 _ENCODERS = ("libx264", "libopenh264", "mpeg4")
 _MPEG4_QUANTISER_MAX = 31
-_STRETCH_UNSEEN = 0.02
 
 
 def checked_fps(fps: float) -> Fraction:
@@ -121,13 +120,6 @@ def film_size(size: tuple[int, int], width: int | None, height: int | None) -> t
     return width, height or 0
 
 
-def stretch_note(old: tuple[int, int], new: tuple[int, int]) -> str:
-    """Says that images change their proportions visibly; empty if they do not."""
-    off = abs(new[0] * old[1] - new[1] * old[0])
-    is_kept = off <= max(*old, _STRETCH_UNSEEN * new[0] * old[1])
-    return "" if is_kept else f"is stretched from {old[0]} x {old[1]} to {new[0]} x {new[1]} pixels"
-
-
 def film_stream(
     container: Any, fps: Fraction, crf: int, size: tuple[int, int], time_base: Fraction | None = None
 ) -> Any:
@@ -151,6 +143,8 @@ def film_stream(
         raise RuntimeError(f"this build of PyAV ({av.__version__}) has none of the encoders {', '.join(_ENCODERS)}")
     stream = container.add_stream(encoder, rate=fps)
     stream.width, stream.height = size[0] + size[0] % 2, size[1] + size[1] % 2
+    if (stream.width, stream.height) != size:
+        print(f"a video has even sides: {size[0]} x {size[1]} pixels become {stream.width} x {stream.height}")
     stream.pix_fmt = "yuv420p"
     context = stream.codec_context
     if time_base is not None:

@@ -10,21 +10,21 @@ from meshwit.plugins.video.metadata import is_made_here, started_at
 from meshwit.written_files import holds, set_aside
 
 
-def spare_original(file: Path, path: str, video: Blob) -> None:
+def spare_original(file: Path, path: str, video: Blob) -> bool:
     """Give a film from a camera another name if it was taken at another time than the one that is to replace it.
 
-    Prints that the film's own original is replaced. Raises OSError if it cannot be renamed.
+    Prints that the film's own original is replaced. Returns False for a file that is no original. Raises
+    OSError if it cannot be renamed.
     """
-    if not file.is_file():
-        return
     try:
         with opened_film(file) as (there, _), opened_film(video) as (new, _):
             if started_at(there) is None or is_made_here(there):
-                return
+                return False
             is_other = started_at(there) != started_at(new)
     except (ValueError, OSError):
-        return
+        return False
     if is_other:
         print(f'"{path}" was another film, as a camera wrote it: it is kept as "{set_aside(file).name}"')
     elif not holds(file, video):
         print(f'"{path}" was the original from the camera, and is replaced by a film that was made of it')
+    return True

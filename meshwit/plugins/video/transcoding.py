@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
-from meshwit.plugins.image.coding import Picture, label_of
+from meshwit.plugins.image.coding import Picture, label_of, stretch_note
 from meshwit.plugins.video.decoding import first_frame, frame_rate, frame_times, opened_film
 from meshwit.plugins.video.display import Display
-from meshwit.plugins.video.encoding import MUXING, film_frame, film_size, film_stream, stretch_note
+from meshwit.plugins.video.encoding import MUXING, film_frame, film_size, film_stream
 from meshwit.plugins.video.metadata import lasting_metadata
 from meshwit.plugins.video.sound import RATE, HeardTime, Resampler, SoundTrack, heard_track
 from meshwit.plugins.video.splices import packets
@@ -32,6 +32,7 @@ TICKS = 60_000
 """Per second: images at 24, 25, 30, 48, 50, 60 and 29.97 per second begin with one. MPEG-4 counts to 65,535."""
 _PACE_OFF_S = 0.01
 _PART_OFF_S = 0.1
+_SLIVER_S = 0.025
 _SHAPE_OFF = 0.02
 """Of width over height. A recording of a stream changes its size, and is scaled to that of its beginning."""
 
@@ -144,7 +145,7 @@ def _pieces(source: Blob, track: int | None, part: TimeRange | None) -> Iterator
     if part is None:
         yield from _parts(source, track)
         return
-    start, stop = part
+    start, stop = _at_images(source, part)
     for time, lasts, piece in _parts(source, track, start):
         if stop is not None and time > stop + _APART_S:
             return
@@ -152,6 +153,23 @@ def _pieces(source: Blob, track: int | None, part: TimeRange | None) -> Iterator
         if end > start and (stop is None or time < stop):
             begin = time if lasts is None else max(time, start)
             yield begin - start, None if lasts is None else min(end, stop or end) - begin, piece
+
+
+def _at_images(source: Blob, part: TimeRange) -> TimeRange:
+    """The part with its ends where images begin, if that is near: a sliver of an image would change the frame rate."""
+    with opened_film(source) as (_, stream):
+        begin, unit = stream.start_time or 0, stream.time_base
+    times = frame_times(source)
+    if not times.exact or not times.shown:
+        return part
+
+    def nearest(time: Fraction) -> Fraction:
+        wanted = float(time / unit + begin)
+        found: Fraction = (min((at for at, _ in times.shown), key=lambda at: abs(at - wanted)) - begin) * unit
+        return found if abs(found - time) <= _SLIVER_S else time
+
+    start, stop = nearest(part[0]), None if part[1] is None else nearest(part[1])
+    return (start, stop) if stop is None or start < stop else part
 
 
 def _parts(

@@ -1,0 +1,59 @@
+"""Files that a script replaces: its own old results go without a word, the work of a person does not."""
+
+import os
+
+import pytest
+from calling import Desk
+from PIL import Image as Pillow
+
+from meshwit.plugins.files import Files
+from meshwit.plugins.image.controller import Images
+from meshwit.plugins.tables.controller import Tables
+
+
+@pytest.fixture
+def desk(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    return Desk(tmp_path, Files(), Images(), Tables())
+
+
+def test_an_old_result_is_replaced_in_silence_also_after_a_backup_has_touched_it(desk, capsys):
+    for color in ("#000000", "#ff0000", "#00ff00"):
+        desk("Image.Save", desk("Image.Color", 4, 4, color), "a.png")
+        desk("Files.WriteText", "a.txt", color)
+        os.utime(desk.root / "a.png", (1, 1))
+    assert not capsys.readouterr().out and not list(desk.root.glob("*.own*"))
+
+
+def test_a_retouched_result_is_kept(desk, capsys):
+    black = desk("Image.Color", 4, 4, "#000000")
+    desk("Image.Save", black, "a.bmp")
+    Pillow.new("RGB", (4, 4), "red").save(desk.root / "a.bmp")
+    retouched = (desk.root / "a.bmp").read_bytes()
+    desk("Image.Save", black, "a.bmp")
+    assert 'kept as "a.own1.bmp"' in capsys.readouterr().out
+    assert (desk.root / "a.own1.bmp").read_bytes() == retouched != (desk.root / "a.bmp").read_bytes()
+
+
+def test_a_table_of_a_person_is_replaced_with_a_note(desk, capsys):
+    file = desk.root / "a.csv"
+    file.write_text("N\n1\n")
+    desk("Table.Write", "a.csv", [{"N": 2}])
+    assert '"a.csv" was there already, and is replaced' in capsys.readouterr().out
+    file.write_bytes(file.read_bytes().replace(b"2", b"3"))
+    desk("Table.Write", "a.csv", [{"N": 2}])
+    assert "was changed since a script wrote it" in capsys.readouterr().out
+    assert [each.name for each in desk.root.glob("*.csv")] == ["a.csv"]
+
+
+def test_the_same_content_again_is_no_loss(desk, capsys):
+    (desk.root / "a.txt").write_text("same")
+    desk("Files.WriteText", "a.txt", "same")
+    assert not capsys.readouterr().out
+
+
+def test_files_are_written_without_a_cache(desk, tmp_path):
+    (tmp_path / "cache").write_text("no folder")
+    for text in ("one", "two"):
+        desk("Files.WriteText", "a.txt", text)
+    assert (desk.root / "a.txt").read_text() == "two"
