@@ -55,7 +55,7 @@ class JobIncidents:
         self.notes: list[events.Printed] = []
         self.notes_count = 0
         self.doubt = ""
-        self.warnings: dict[tuple[int, int], events.WarningFound] = {}
+        self.warnings: dict[tuple[tuple[int, int], str], events.WarningFound] = {}
 
     def note(self, event: events.JobEvent) -> None:
         """Take the next event."""
@@ -78,8 +78,8 @@ class JobIncidents:
                 self.notes_count += 1
                 if len(self.notes) < NOTES_MAX:
                     self.notes.append(msgspec.structs.replace(event, text=text[:NOTE_CHARS_MAX].rstrip()))
-            case events.WarningFound(span=span):
-                self.warnings.setdefault(span, event)
+            case events.WarningFound(span=span, message=message):
+                self.warnings.setdefault((span, message), event)
             case events.FilesRewritten(files=files, count=count):
                 self.rewritten, self.rewritten_count = files, count
             case events.EarlierRunFound(job=job):

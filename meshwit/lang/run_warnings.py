@@ -24,10 +24,13 @@ from meshwit.lang.value_doubts import (
     past_midnight,
     shown,
     unlike,
+    without_partner,
 )
 
 Tell = Callable[[Diagnostic], object]
 _QUOTED_MAX: Final = 80
+_TIMES: Final[dict[object, int]] = {without_partner: 12}
+"""Doubts that one place tells more than once, as in a loop over the files of a year."""
 _MOMENTS: Final = ("Object", "DateTime", "DateTimeOffset")
 _WHOLE: Final = frozenset(("Byte", "SByte", "Short", "UShort", "Int", "UInt", "Long", "ULong"))
 
@@ -81,10 +84,13 @@ class RunWarnings:
     def call(self, node: ir.Invoke, function: Callable[..., Any]) -> Callable[..., Any]:
         """The function of an activity that compares values."""
         name = node.activity.name
-        remark, is_open = (cut_by_a_trace, _is_open_sum) if name in _WHOLE else (OF_CALLS.get(name), _ONLY_IF.get(name))
-        if remark is None or (is_open is not None and not is_open(node.arguments)):
+        remarks = (cut_by_a_trace,) if name in _WHOLE else OF_CALLS.get(name)
+        is_open = _is_open_sum if name in _WHOLE else _ONLY_IF.get(name)
+        if remarks is None or (is_open is not None and not is_open(node.arguments)):
             return function
-        return self._watched(function, remark, "WIT906", node)
+        for remark in remarks:
+            function = self._watched(function, remark, "WIT906", node, _TIMES.get(remark, 1))
+        return function
 
     def keys(self, node: ir.InvokeControl) -> Callable[[Any], Any] | None:
         """The function through which each value behind `=>` passes; None if they are not watched."""
@@ -106,21 +112,21 @@ class RunWarnings:
         remark: Callable[..., Doubt],
         code: str,
         node: ir.Operate | ir.Invoke | ir.InvokeControl,
+        times: int = 1,
     ) -> Callable[..., Any]:
-        """The function, which warns once: when `remark` finds a message and its help for a result and its values."""
-        told = False
+        """The function, which warns so many `times`: when `remark` finds a doubt in a result and its values."""
+        told: set[str] = set()
 
         def watched(*values: Any) -> Any:
-            nonlocal told
             result = function(*values)
-            if told:
+            if len(told) >= times:
                 return result
             try:
                 found = remark(result, *values)
             except (ValueError, TypeError, ArithmeticError):  # values that cannot be compared are no fault here
                 return result
-            if found:
-                told = True
+            if found and found[0] not in told:
+                told.add(found[0])
                 self._tell(Diagnostic(code, found[0], node.span, help=found[1], severity=Severity.WARNING))
             return result
 

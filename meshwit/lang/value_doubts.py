@@ -225,24 +225,31 @@ def _missed_name(_: Any, map: Any, name: str, *__: Any) -> Doubt:
     return (f'the map has no "{name}", but "{known}"', f'write "{known}"') if known not in ("", name) else None
 
 
-def _join(joined: Any, left: Any, right: Any, column: str, *options: Any) -> Doubt:
-    """What `Table.Join` missed, doubled or lost: the number 1 in one table is the text "01" in the other."""
-    if left and not right and joined:
-        return (
-            "the right table has no rows, so the result has none of its columns",
-            'read them by `Map.Get(row, "…", 0)`',
-        )
+def _without_columns(joined: Any, left: Any, right: Any, *_: Any) -> Doubt:
+    """Why `Table.Join` has added no column."""
+    if not (left and not right and joined):
+        return None
+    return "the right table has no rows, so the result has none of its columns", 'read them by `Map.Get(row, "…", 0)`'
+
+
+def _of_join_keys(_: Any, left: Any, right: Any, column: str, *__: Any) -> Doubt:
+    """What `Table.Join` missed or doubled: the number 1 in one table is the text "01" in the other."""
     one, other = ([row.get(column) for row in rows] for rows in (left, right))
     doubt = _unjoined(one, other, column) or _unjoined(other, one, column) or _with_and_without_offset(one + other)
-    one, other = list(map(_join_key, one)), list(map(_join_key, other))
-    doubt = doubt or _doubled(one, other, column) or _replaced(left, right, column)
-    partners = Counter(other)
-    found = len(joined) - sum(partners[key] - 1 for key in one if key is not None and partners[key] > 1)
-    if doubt or options or found >= len(left):
-        return doubt
-    kept = {_join_key(row.get(column)) for row in joined}
-    first = next((f", not {shown(row.get(column))}" for row, key in zip(left, one, strict=True) if key not in kept), "")
-    message = f"rows without a partner are left out: {found:,} of {len(left):,} remain{first}"
+    return doubt or _doubled(list(map(_join_key, one)), list(map(_join_key, other)), column)
+
+
+def without_partner(joined: Any, left: Any, _: Any, column: str, *options: Any) -> Doubt:
+    """The rows that `Table.Join` has left out without being told to."""
+    if options or not left:
+        return None
+    own, found = (known_name(rows[0], column) if rows else column for rows in (left, joined))
+    kept = {_join_key(row.get(found)) for row in joined}
+    lost = [key for row in left if _join_key(key := row.get(own)) not in kept]
+    if not lost:
+        return None
+    first = f"the first has {shown(lost[0])} as {column}"
+    message = f"rows without a partner are left out: {len(left) - len(lost):,} of {len(left):,} remain; {first}"
     return message, "`all: true` keeps them, `all: false` says that it is meant"
 
 
@@ -261,7 +268,7 @@ def _doubled(left: Sequence[Any], right: Sequence[Any], column: str) -> Doubt:
     return message, f'keep one of each first: `Transform.Distinct(row in …) => row["{column}"]`'
 
 
-def _replaced(left: Any, right: Any, column: str) -> Doubt:
+def _replaced(_: Any, left: Any, right: Any, column: str, *__: Any) -> Doubt:
     """Why a price is gone: the right table has that column too, with another value."""
     for name in [name for name in left[0] if name != column and name in right[0]] if left and right else ():
         theirs = {_join_key(row.get(column)): row.get(name) for row in right if row.get(column) is not None}
@@ -351,18 +358,19 @@ OF_RESULTS: Final[dict[str, Callable[..., Doubt]]] = {
     "Transform.Distinct": _twice,
 }
 ORDERING: Final = ("Transform.Sort", "Transform.Min", "Transform.Max")
-OF_CALLS: Final[dict[str, Callable[..., Doubt]]] = {
-    **dict.fromkeys(ORDERING, _ordered),
-    "Transform.Contains": _search,
-    "Transform.IndexOf": _search,
-    "Transform.Distinct": _twice,
-    "DateTime.Format": _twelve_hours,
-    "DateTime.Parse": _late_year,
-    "Map": _named_twice,
-    "Text.Format": _empty_cell,
-    "Zip": _unpaired,
-    "Table.Join": _join,
-    "Table.Select": _lacking,
-    "Map.Get": _missed_name,
-    "Map.Contains": _missed_name,
+OF_CALLS: Final[dict[str, tuple[Callable[..., Doubt], ...]]] = {
+    **dict.fromkeys(ORDERING, (_ordered,)),
+    "Transform.Contains": (_search,),
+    "Transform.IndexOf": (_search,),
+    "Transform.Distinct": (_twice,),
+    "DateTime.Format": (_twelve_hours,),
+    "DateTime.Parse": (_late_year,),
+    "Map": (_named_twice,),
+    "Text.Format": (_empty_cell,),
+    "Zip": (_unpaired,),
+    "Table.Join": (_without_columns, _of_join_keys, _replaced, without_partner),
+    "Table.Select": (_lacking,),
+    "Map.Get": (_missed_name,),
+    "Map.Contains": (_missed_name,),
 }
+"""Each doubt of a call is told by itself: one must not hide another."""

@@ -176,7 +176,9 @@ def check_warnings(example: Example, warnings: Sequence[Any]) -> None:
 
 def check_told(example: Example, warnings: Sequence[events.WarningFound]) -> None:
     """The run warns about exactly the expected lines."""
-    found = {one.line: f"{one.message}\n{one.help}" for one in warnings}
+    found = {one.line: "" for one in warnings}
+    for one in warnings:
+        found[one.line] += f"{one.message}\n{one.help}\n"
     expected = example.expected("told")
     assert sorted(found) == [each.line for each in expected], f"told: {found}"
     for each in expected:

@@ -16,6 +16,7 @@ from meshwit.plugins.files import Files
 from meshwit.plugins.image import fonts, load_image, profiles, store_image
 from meshwit.plugins.image.coding import load_deep_image
 from meshwit.plugins.image.controller import Images
+from meshwit.plugins.image.credits import credit_of
 from meshwit.plugins.image.deep import DeepImage
 from meshwit.plugins.image.filters import FILTERS
 
@@ -223,3 +224,31 @@ def test_lost_transparency_is_told_and_a_quality_counts(desk, capsys):
     desk("Image.Save", photo(desk), "poor.jpg", 1)
     with Pillow.open(desk.root / "poor.jpg") as poor:
         assert min(poor.quantization[0]) == 255
+
+
+def with_credit(desk, name):
+    return photo(desk, {0x9003: "2024:05:01 07:08:09"}, tags={0x8298: name})
+
+
+def test_a_template_with_the_date_of_its_export_takes_no_credit_away(desk, capsys):
+    xmp = (
+        '<x:xmpmeta xmlns:x="adobe:ns:meta/"><RDF xmlns="http://www.w3.org/1999/02/22-rdf-syntax-ns#">'
+        '<Description xmlns:xmp="http://ns.adobe.com/xap/1.0/" xmp:CreateDate="2025-03-01"/></RDF></x:xmpmeta>'
+    )
+    template, own = photo(desk, xmp=xmp.encode()), with_credit(desk, "(c) A")
+    assert load_image(template).info
+    for made in (
+        desk("Image.Overlay", template, own),
+        desk("Image.Join", [own, template], 1),
+        desk("Image.ContactSheet", [own, own]),
+    ):
+        assert credit_of(load_image(made).info) == "(c) A"
+    assert not capsys.readouterr().out
+
+
+def test_a_credit_that_a_collage_loses_is_told(desk, capsys):
+    own, guest = with_credit(desk, "(c) A"), with_credit(desk, "(c) B")
+    desk("Image.Overlay", own, guest)
+    assert 'lacks the credit "(c) B"' in capsys.readouterr().out
+    desk("Image.Join", [own, guest], 1)
+    assert 'lacks the credit "(c) A"' in capsys.readouterr().out

@@ -709,6 +709,11 @@ def test_keywords_that_only_iptc_has_are_told(desk, capsys):
     assert 'two lists of keywords: that of XMP counts, not "travel"' in capsys.readouterr().out
 
 
+def test_an_embargo_that_a_changed_photo_lacks_is_told(desk, capsys):
+    desk("Image.Brightness", with_iptc(desk, {30: b"20261221"}), 1.2)
+    assert "lacks this metadata of its original: release date" in capsys.readouterr().out
+
+
 def test_a_text_stands_in_any_corner(desk, capsys):
     signed = desk("Image.Text", desk("Image.Color", 200, 100, "#000000"), "Ada", corner="BottomRight")
     left, top, right, bottom = load_image(signed).getbbox()

@@ -21,12 +21,12 @@ from typing import TYPE_CHECKING, Any, BinaryIO, TypeAlias
 
 from meshwit.blob import Blob, BlobSource, size_text
 from meshwit.lazy import lazy_module
-from meshwit.plugins.image import deep
+from meshwit.plugins.image import deep, losses
 from meshwit.plugins.image.deep import DeepImage
 from meshwit.plugins.image.jpeg_holes import refuse_early_end, refuse_holes
 from meshwit.plugins.image.keywords import overruled_fields
 from meshwit.plugins.image.metadata import dots_per_inch, is_camera_raw, lasting_info, orientation_of, tiff_tags
-from meshwit.plugins.image.profiles import in_ordinary_colors, in_srgb, print_space_of, profile_of
+from meshwit.plugins.image.profiles import in_ordinary_colors, in_srgb, profile_of
 
 if TYPE_CHECKING:
     import numpy as np
@@ -162,17 +162,12 @@ def load_image(source: Blob | Path, scale_to: int | None = None) -> Picture:
 
 
 def load_edited_image(source: Blob) -> Picture:
-    """As `load_image`, for a result that is the same picture: prints what it loses of its depth and colours."""
+    """As `load_image`, for a result that is the same picture: prints what it loses."""
     with opened_image(source) as image:
-        if deep.has_deep_colors(image) or image.mode.startswith("I;16"):
-            print("a picture of 16 bits per channel keeps 8 of them")
-        _tell_of_colors(image)
+        losses.tell_of_bits(image)
+        losses.tell_of_colors(image)
+        losses.tell_of_fields(image)
     return load_image(source)
-
-
-def _tell_of_colors(image: Picture) -> None:
-    if name := print_space_of(image):
-        print(f"a picture in {name} is converted to sRGB, which lacks its strongest colours")
 
 
 def _decode(image: Any) -> None:
@@ -203,10 +198,12 @@ def load_deep_image(source: Blob, scale_to: int | None = None) -> Picture | Deep
                     pixels = deep.deep_grey(image)
                 turn = _ORIENTATIONS.get(orientation_of(image))  # Pillow may have turned it
             if pixels is not None:
+                losses.tell_of_fields(image)
                 found = DeepImage.of(pixels, info)
                 return found if turn is None else found.transpose(Image.Transpose[turn])
             print(f"{label_of(source)} is read with 8 of its 16 bits per channel", file=sys.stderr)
-        _tell_of_colors(image)
+        losses.tell_of_colors(image)
+        losses.tell_of_fields(image)
     return load_image(source, scale_to)
 
 

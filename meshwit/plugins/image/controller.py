@@ -38,11 +38,12 @@ from meshwit.plugins.image.coding import (
     opened_image,
     stretch_note,
 )
+from meshwit.plugins.image.credits import PictureInfo, joined_info, overlaid_info
 from meshwit.plugins.image.deep import FORMATS as DEEP_FORMATS
 from meshwit.plugins.image.deep import DeepImage
 from meshwit.plugins.image.filters import apply_filter, with_contrast
 from meshwit.plugins.image.making import joined, overlaid, picture_of
-from meshwit.plugins.image.metadata import common_info, taken_at, upright_size
+from meshwit.plugins.image.metadata import taken_at, upright_size
 from meshwit.plugins.image.originals import spare_original
 from meshwit.plugins.image.sheet import contact_sheet, write_text
 from meshwit.plugins.image.types import IMAGE, Image, ImageCollection
@@ -60,7 +61,6 @@ else:
     Pillow = lazy_module("PIL.Image")
     ImageEnhance = lazy_module("PIL.ImageEnhance")
 
-_PLAIN_COLORS_MAX = 4096
 _FORMATS = {
     ".png": "PNG",
     ".jpg": "JPEG",
@@ -254,16 +254,22 @@ class Images(Controller):
     ) -> Image:
         """All images on one sheet, in rows; each in a square of `cell` pixels. Without `columns` it is about square.
 
-        A NULL, from a skipped task, leaves its place empty. `font` is that of `Image.Text`.
+        A NULL, from a skipped task, leaves its place empty. `font` is that of `Image.Text`. Metadata is kept as by
+        `Image.Join`.
         """
+        infos: list[PictureInfo] = []
 
         def picture(position: int) -> Picture | None:
-            image = images[position]
-            return None if image is None else load_image(image, scale_to=2 * cell)
+            if (image := images[position]) is None:
+                return None
+            pixels = load_image(image, scale_to=2 * cell)
+            infos.append(pixels.info)
+            return pixels
 
-        return contact_sheet(
-            len(images), picture, columns, cell, captions or (), background, b"" if font is None else font.read()
-        )
+        letters = b"" if font is None else font.read()
+        sheet = contact_sheet(len(images), picture, columns, cell, captions or (), background, letters)
+        sheet.info = joined_info(infos)
+        return sheet
 
     @activity(work=_bytes_of)
     def Text(
@@ -294,13 +300,11 @@ class Images(Controller):
 
         x and y are the distance from the left and upper edge; negative ones, as in `x: -20, y: -20`, from the right and
         lower one. `opacity` goes from 0, not to be seen, to 1. A picture that fills a tenth or more of a ground
-        without metadata, mostly of one colour, keeps its own.
+        without EXIF and credit, mostly of one colour, keeps its own metadata. A note names a credit that is lost.
         """
         ground, front = load_edited_image(image), load_image(picture)
         whole = overlaid(ground, front, x, y, width, opacity)
-        area = (width or front.width) ** 2 * front.height / front.width
-        is_framed = not ground.info and 10 * area >= ground.width * ground.height and _is_plain(ground)
-        whole.info = front.info if is_framed else ground.info
+        whole.info = overlaid_info(ground, front, (width or front.width) ** 2 * front.height / front.width)
         return whole
 
     @activity
@@ -353,11 +357,11 @@ class Images(Controller):
     def Join(self, tiles: ImageCollection, columns: Int) -> Image:
         """The tiles as one image, in rows of so many, without gaps.
 
-        It keeps the metadata that all have alike, but for tiles without any, such as a strip for a caption.
+        It keeps the metadata that all have alike, but for tiles without EXIF and credit, such as a strip for a caption.
         """
         pictures = [load_edited_image(tile) for tile in tiles]
         whole = joined(pictures, columns)
-        whole.info = dict(common_info([each.info for each in pictures if each.info] or [{}]))
+        whole.info = joined_info([each.info for each in pictures])
         return whole
 
     @activity(local=True, effect=True)
@@ -376,11 +380,6 @@ class Images(Controller):
         save(context, path, content, lambda file: spare_original(file, path, image))
 
 
-def _is_plain(ground: Picture) -> bool:
-    """True if more than half of the pixels have one colour."""
-    return any(2 * count > ground.width * ground.height for count, _ in ground.getcolors(_PLAIN_COLORS_MAX) or ())
-
-
 def _size(image: BlobHandle) -> tuple[int, int]:
     with opened_image(image) as found:
         return upright_size(found)
@@ -388,7 +387,7 @@ def _size(image: BlobHandle) -> tuple[int, int]:
 
 def _loaded_for(kind: str, image: BlobHandle) -> Picture | DeepImage:
     """The pixels of an image, with as many bits as the format can hold."""
-    return load_deep_image(image) if kind in DEEP_FORMATS else load_image(image)
+    return load_deep_image(image) if kind in DEEP_FORMATS else load_edited_image(image)
 
 
 def _fitted(image: BlobHandle, width: int, height: int) -> Picture | DeepImage:

@@ -62,6 +62,8 @@ _IPTC: Final = {
     122: ("photoshop", "CaptionWriter", ""),
 }
 """Namespace, name and kind of list in XMP, by the number of a field."""
+_IPTC_ONLY: Final = {7: "edit status", 30: "release date", 37: "expiration date", 118: "contact", 121: "local caption"}
+_CREDITS: Final = (f"{{{_KEPT['dc']}}}rights", f"{{{_KEPT['dc']}}}creator")
 _TOLD: Final = {f"{{{_KEPT['dc']}}}description": "captions", f"{{{_KEPT['dc']}}}subject": "lists of keywords"}
 _DAY, _TIME = (2, 55), (2, 60)
 _ANY_LANGUAGE: Final = {"{http://www.w3.org/XML/1998/namespace}lang": "x-default"}
@@ -90,6 +92,23 @@ def common_xmp(packets: Sequence[bytes]) -> bytes:
         if all(name in each and _words(each[name]) == _words(part) for each in fields)
     )
     return _packet(made)
+
+
+def credit_in_xmp(packet: bytes) -> str:
+    """The copyright, else the author, in the result of `lasting_xmp`; empty if it has neither."""
+    fields = dict(_fields(_parsed(packet)))
+    return next(filter(None, (" ".join(_words(fields[name])) for name in _CREDITS if name in fields)), "")
+
+
+def passing_fields(image: Any) -> list[str]:
+    """The names of fields that people fill in, and that `lasting_xmp` has no place for."""
+    try:
+        given = IptcImagePlugin.getiptcinfo(image) or {}
+    except Exception:
+        given = {}  # the image is usable even with damaged metadata
+    tags = {part.tag.rpartition("}")[2] for each in _descriptions(image) for part in each}
+    names = [name for number, name in _IPTC_ONLY.items() if given.get((2, number))]
+    return names + ["names of faces"] * bool(tags & {"Regions", "RegionInfo"})
 
 
 def overruled_fields(image: Image.Image) -> Iterator[tuple[str, str]]:

@@ -94,6 +94,14 @@ def common_info(infos: Sequence[Mapping[Any, Any]]) -> dict[Any, bytes]:
     return {name: data for name, data in made.items() if data}
 
 
+def credit_in_exif(exif: bytes) -> str:
+    """The copyright, else the author, in the result of `lasting_exif`; empty if it has neither."""
+    found = Image.Exif()
+    found.load(exif)
+    texts = (_text(found.get(_PNG_TEXTS[name], "")).strip() for name in ("Copyright", "Author"))
+    return next(filter(None, texts), "")
+
+
 def _alike(maps: Sequence[Mapping[Any, Any]]) -> dict[Any, Any]:
     return {name: value for name, value in maps[0].items() if all(each.get(name) == value for each in maps)}
 

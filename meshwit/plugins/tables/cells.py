@@ -23,6 +23,7 @@ from meshwit.plugins.tables.column_notes import (
     tell_of_late_years,
     tell_of_minutes,
     tell_of_numbers_among_dates,
+    tell_of_other_signs,
     tell_of_strays,
 )
 from meshwit.plugins.tables.column_numbers import numbers_of
@@ -60,6 +61,7 @@ def _read(column: Column, given: Spelling, points: set[str], orders: set[str]) -
         )
     elif numbers and not given.typed:
         tell_of_keys(column, numbers)
+        tell_of_other_signs(column, numbers, given)
     read = numbers or dates_of(column, orders, is_told=bool(given.dates))
     if read and not numbers:
         tell_of_codes(column, read, given)

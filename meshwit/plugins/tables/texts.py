@@ -240,7 +240,8 @@ def named_rows(rows: Sequence[Row], what: str, spelling: Spelling, *, header: bo
     if unknown := sorted(spelling.texts - {*names}):
         print(f'{what} has no column "{unknown[0]}" to keep as texts: it has {", ".join(names)}')
     if first == 1 and filled[0].line + 1 == filled[1].line and not any(_has_values(row.cells) for row in body):
-        print(f'{what}, line {filled[0].line}: "{filled[0].cells[0]}" is taken for a title, and left out')
+        below = f"; the columns are {', '.join(names)}" if header else ""
+        print(f'{what}, line {filled[0].line}: "{filled[0].cells[0]}" is taken for a title, and left out{below}')
     if header and body:
         _tell_of_odd_rows(filled[first], body, what, has_title=first > 0)
     wide = next((row for row in body if len(row.cells) > len(names)), None)
@@ -288,7 +289,7 @@ def _row_of_names(rows: Sequence[Row], first: int, what: str) -> int:
             print(f"{what}, line {rows[first].line} is taken for a title, since an empty line follows, and left out")
         first += 1
     later = next((at for at in range(first + 1, min(len(rows), _TITLE_ROWS_MAX)) if _are_names(rows, at)), None)
-    if later is None:
+    if later is None or rows[later].cells == rows[first].cells:  # see `_without_repeated_names`
         return first
     above = rows[first:later]
     is_wider = len(rows[later].cells) > max(len(cells) for _, cells in above) and _may_be_title(above)

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import Picture, checked_size, flattened, stretch_note
+from meshwit.plugins.image.credits import tell_of_lost_credit
 
 if TYPE_CHECKING:
     import av
@@ -91,6 +92,7 @@ def encode_film(
                 if stretch := stretch_note(first, size):
                     print(f"each image {stretch}: `width` or `height` alone keeps the proportions")
                 stream = film_stream(container, fps, crf, size)
+                tell_of_lost_credit([picture.info], {}, "a video has none of its images")
             if picture.size != first:
                 raise ValueError(
                     f"{name} has {picture.width} x {picture.height} pixels, the first has {first[0]} x {first[1]}: "

@@ -1,0 +1,55 @@
+"""The metadata of a picture that is made of several, and the credits that it loses of them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+from meshwit.plugins.image.keywords import credit_in_xmp
+from meshwit.plugins.image.metadata import common_info, credit_in_exif
+
+if TYPE_CHECKING:
+    from meshwit.plugins.image.coding import Picture
+
+PictureInfo: TypeAlias = Mapping[Any, Any]
+"""`exif` and `xmp`, as `lasting_info` gives them."""
+_PLAIN_COLORS_MAX: Final = 4096
+_FRAMED_PART: Final = 0.1
+
+
+def credit_of(info: PictureInfo) -> str:
+    """The copyright of a picture, else its author; empty if it names none."""
+    return credit_in_xmp(info.get("xmp", b"")) or credit_in_exif(info.get("exif", b""))
+
+
+def _is_photo(info: PictureInfo) -> bool:
+    """False for a template or a strip, which has no more than the date of its export."""
+    return "exif" in info or bool(credit_of(info))
+
+
+def joined_info(parts: Sequence[PictureInfo]) -> dict[Any, bytes]:
+    """The metadata that all photos among these have alike. Prints a credit that is not among it."""
+    info = common_info([each for each in parts if _is_photo(each)] or [each for each in parts if each] or [{}])
+    tell_of_lost_credit(parts, info, "its pictures differ in that")
+    return info
+
+
+def overlaid_info(ground: Picture, front: Picture, front_area: float) -> dict[Any, Any]:
+    """The metadata of the ground, unless that is a plain frame for the other picture. Prints a credit that is lost."""
+    is_large = front_area >= _FRAMED_PART * ground.width * ground.height
+    is_frame = is_large and not _is_photo(ground.info) and bool(front.info) and _is_plain(ground)
+    info = front.info if is_frame else ground.info
+    tell_of_lost_credit([front.info], info, "it has the metadata of the picture below")
+    return info
+
+
+def tell_of_lost_credit(parts: Iterable[PictureInfo], result: PictureInfo, why: str) -> None:
+    """Prints the first credit of the parts that their result lacks."""
+    kept = ("", credit_of(result))
+    if lost := next((credit for credit in map(credit_of, parts) if credit not in kept), ""):
+        print(f'the metadata of the result lacks the credit "{lost[:80]}": {why}')
+
+
+def _is_plain(ground: Picture) -> bool:
+    """True if more than half of the pixels have one colour."""
+    return any(2 * count > ground.width * ground.height for count, _ in ground.getcolors(_PLAIN_COLORS_MAX) or ())

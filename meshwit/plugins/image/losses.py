@@ -1,0 +1,30 @@
+"""Notes on what an opened picture loses when it is changed. They name no file: a whole folder gets the same ones."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from meshwit.plugins.image.deep import has_deep_colors
+from meshwit.plugins.image.keywords import passing_fields
+from meshwit.plugins.image.profiles import print_space_of
+
+if TYPE_CHECKING:
+    from PIL import Image
+
+
+def tell_of_bits(image: Image.Image) -> None:
+    """Prints that it has more than 8 bits per channel."""
+    if has_deep_colors(image) or image.mode.startswith("I;16"):
+        print("a picture of 16 bits per channel keeps 8 of them")
+
+
+def tell_of_colors(image: Image.Image) -> None:
+    """Prints that it has more colours than sRGB, on purpose."""
+    if name := print_space_of(image):
+        print(f"a picture in {name} is converted to sRGB, which lacks its strongest colours")
+
+
+def tell_of_fields(image: Image.Image) -> None:
+    """Prints metadata that people have entered, and that is not kept."""
+    if names := passing_fields(image):
+        print(f"a changed picture lacks this metadata of its original: {', '.join(names)}")
