@@ -49,8 +49,13 @@ def free_in_parts(values: list[Any]) -> None:
     for at in range(len(values)):
         is_long = type(values[at]) is list and len(values[at]) > PART_ITEMS
         if is_long and sys.getrefcount(values[at]) == sys.getrefcount(values[-1]):
-            while values[at]:
-                del values[at][-PART_ITEMS // 4 :]
+            empty_in_parts(values[at])
+
+
+def empty_in_parts(values: list[Any]) -> None:
+    """As `clear`."""
+    while values:
+        del values[-PART_ITEMS // 4 :]
 
 
 def sorted_in_parts(values: Sequence[T], key: Callable[[T], Any], *, reverse: bool = False) -> list[T]:

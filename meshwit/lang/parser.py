@@ -14,6 +14,7 @@ from meshwit.lang.parser_recovery import BrokenStatementError, TooManyFaultsErro
 from meshwit.lang.statement_parser import StatementParser
 from meshwit.lang.tokens import END, NAME, SourceLimits, tokenize
 from meshwit.lang.tree import ArrayLiteralNode, Expression, FileNode, JobNode, LiteralNode, NameNode, ParameterNode
+from meshwit.long_lists import empty_in_parts
 
 DEFAULT_LIMITS = SourceLimits()
 
@@ -34,6 +35,8 @@ def parse(text: str, limits: SourceLimits = DEFAULT_LIMITS) -> tuple[FileNode, l
     if len(found) >= limits.diagnostics:
         last = found[-1].span
         found.append(Diagnostic("WIT153", f"more than {limits.diagnostics} faults; the rest is not shown", last))
+    for each in (tokens.texts, tokens.starts, tokens.ends):
+        empty_in_parts(each)
     return FileNode(tuple(jobs)), found
 
 

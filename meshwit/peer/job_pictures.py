@@ -68,7 +68,7 @@ class JobPictures:
             task.add_done_callback(self._tasks.discard)
 
     async def _keep(self, job: str, outcome: Outcome, ask: Ask) -> None:
-        views = await asyncio.to_thread(result_views, outcome)
+        views = await asyncio.to_thread(result_views, outcome, only_files=True)
         shown = [(view, file) for view in views for file in view.files if _is_picture(file)]
         chosen = [shown[at * len(shown) // KEPT_MAX] for at in range(KEPT_MAX)] if len(shown) > KEPT_MAX else shown
         pictures: dict[str, bytes] = {}

@@ -317,7 +317,7 @@ class Parts:
 
     def leader_changed(self, job: str, leader: PeerId, epoch: int) -> None:
         """Tell members that are not linked to it who leads a job now."""
-        self._memory.job_began()
+        self._memory.job_began(job)
         self._leader_lookup.led_by(job, leader, epoch)
 
     # --- as a `ContactListener` --------------------------------------------------------------------------------------

@@ -44,7 +44,7 @@ from meshwit.peer.replication.replay import Replay
 from meshwit.peer.replication.replication_service import ReplicationService
 from meshwit.peer.replication.takeover_handler import CannotLeadError, TakenOverJob, TakeoverHandler
 from meshwit.peer.stored_outcomes import StoredOutcomes
-from meshwit.peer.system import gradual_release
+from meshwit.peer.value_release import release_values
 
 SETTLE_S: Final = 0.1
 """Time for short tasks to end before this peer stops: the next leader would run them again, and they may have changed
@@ -396,11 +396,7 @@ class ReplicatedJobs:
         for running in self._leader_service.ended:
             if running.id == job and isinstance(running.leader, JobLeader):
                 running.released = True
-                steps = running.leader.explanations.values()
-                held = [*running.leader.variables().values(), *running.leader.returned, *(each.items for each in steps)]
-                if lists := gradual_release.long_lists(held):
-                    self._spawn(gradual_release.release(lists))
-                running.leader.release()
+                self._spawn(release_values(running.leader))
 
     def term_changed(self, job: str, term: Term, took_over: bool) -> None:
         """Pass a new term of a job on."""

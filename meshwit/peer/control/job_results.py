@@ -94,7 +94,7 @@ async def job_results(jobs: JobsApi, job: str) -> ResultsView:
     )
 
 
-def result_views(outcome: Outcome) -> list[ResultView]:
+def result_views(outcome: Outcome, *, only_files: bool = False) -> list[ResultView]:
     """The values of a job that has ended."""
     given = outcome.returned
     returned = {RETURNED: given[0] if len(given) == 1 else given or None}
@@ -103,6 +103,8 @@ def result_views(outcome: Outcome) -> list[ResultView]:
         returned = {f"{RETURNED} {place}": value for place, value in enumerate(given, 1)}
     unfinished = {f"{name} (unfinished)": items for name, items in outcome.partial.items()}
     named = {**outcome.variables, **returned, **unfinished}
+    if only_files:
+        named = {name: value for name, value in named.items() if next(places(value), None) is not None}
     return [_result(name, value) for name, value in named.items() if value is not None]
 
 

@@ -54,21 +54,21 @@ def split_inline(places: Sequence[Place], inline: memoryview) -> Iterator[memory
 class FrameReader:
     """Splits a stream of bytes into frames; does no I/O."""
 
-    __slots__ = ("_missing", "_pieces")
+    __slots__ = ("_begun", "_missing")
 
     def __init__(self) -> None:
-        self._pieces: list[bytes] = []
+        self._begun = bytearray()
+        """Of the next frame. It grows as pieces come: to join a long one at its end would hold up the loop."""
         self._missing = 0
 
-    def feed(self, data: bytes) -> list[tuple[memoryview, memoryview]]:
+    def feed(self, data: bytes | bytearray) -> list[tuple[memoryview, memoryview]]:
         """Return the frames that ``data`` completes: message and inline part. Raises FrameError."""
-        if self._pieces:
-            self._pieces.append(data)
+        if self._begun:
+            self._begun += data
             self._missing -= len(data)
             if self._missing > 0:
                 return []
-            data = b"".join(self._pieces)
-            self._pieces = []
+            data, self._begun = self._begun, bytearray()
         frames: list[tuple[memoryview, memoryview]] = []
         start, end = 0, len(data)
         while True:
@@ -83,11 +83,11 @@ class FrameReader:
                 self._missing = size - (end - start)
                 break
             body = start + PREFIX.size
-            inline = memoryview(data[body + message_size : start + size]) if inline_size else _EMPTY
+            inline = memoryview(bytes(memoryview(data)[body + message_size : start + size])) if inline_size else _EMPTY
             frames.append((memoryview(data)[body : body + message_size], inline))
             start += size
         if start < end:
-            self._pieces = [data[start:]]
+            self._begun = bytearray(memoryview(data)[start:])
         return frames
 
 

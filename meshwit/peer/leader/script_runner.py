@@ -12,6 +12,7 @@ from typing import Any, Final
 from meshwit.lang.control import Failure
 from meshwit.lang.interpreter import Interpreter, InterpreterState
 from meshwit.lang.wishes import Path, Request
+from meshwit.long_lists import PART_ITEMS
 from meshwit.peer.leader.long_values import LONG_PARTS, is_long
 
 TURNS_APART: Final = 20
@@ -31,7 +32,7 @@ class ScriptRunner:
     def __init__(self, interpreter: Interpreter, arguments: Sequence[Any]) -> None:
         self.may_leave = True
         self._interpreter = interpreter
-        self._has_long = is_long(arguments)
+        self._has_long = is_long(arguments) or len(interpreter.job.results) > PART_ITEMS
         self._is_away = False
         self._since = 0
         self._requests: list[Request] | None = None
@@ -78,6 +79,8 @@ class ScriptRunner:
             if requests or not self._interpreter.ready:
                 break
             requests = self._interpreter.advance()
+        if self._interpreter.state is not InterpreterState.RUNNING:
+            self._interpreter.variables()  # it keeps them for those that ask at the end
         return requests
 
     def came_back(self, requests: list[Request]) -> None:

@@ -15,15 +15,24 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
+from meshwit.codec import Buffer
 from meshwit.ids import PeerId
-from meshwit.peer.protocol.replication import RECORDS_MAX, LogId, LogPositions, StandbyRequest, SuccessionMessage, Term
+from meshwit.peer.protocol.replication import (
+    RECORDS_MAX,
+    AppendRecords,
+    LogId,
+    LogPositions,
+    StandbyRequest,
+    SuccessionMessage,
+    Term,
+)
 from meshwit.peer.protocol.sending import MessageSender
 from meshwit.peer.protocol.tasks import JobMessage
 from meshwit.peer.replication import effects as do
 from meshwit.peer.replication.job_store import StoreError
 from meshwit.peer.replication.log_recorder import LogRecorder
 from meshwit.peer.replication.record_batches import append_messages
-from meshwit.peer.replication.records import LogRecord, encode_spec
+from meshwit.peer.replication.records import AnswerRecord, LogRecord, encode_spec
 from meshwit.peer.replication.settings import APPEND_BYTES_MAX
 from meshwit.peer.replication.store_thread import StoreThread
 
@@ -33,6 +42,7 @@ UNACKNOWLEDGED_S: Final = 30.0
 """Time after which records count as received though their peer has not acknowledged them. It may not need them, and
 asks for those that it lacks."""
 _Key: TypeAlias = tuple[PeerId, str]
+_Messages: TypeAlias = list[tuple[AppendRecords, list[Buffer]]]
 
 
 class _Shipment:
@@ -40,7 +50,7 @@ class _Shipment:
 
     Attributes:
         queue: records to be sent, in order.
-        reading: true while the first of them are being read from disk.
+        reading: true while the first of them are being read from disk, or encoded.
         under_way: sent and not acknowledged, by message: log, count of its records up to there, and bytes.
         bytes: size of all messages under way.
         heard_at: when the peer last acknowledged records.
@@ -170,39 +180,49 @@ class LogShipper:
             effect = shipment.queue[0]
             stop = min(effect.stop, effect.first + RECORDS_MAX)
             records = self._recorder.recent(effect.job, effect.log, effect.first, stop)
-            if records is None:
+            if records is None or any(map(_is_long, records)):
                 shipment.reading = True
-                self._spawn(self._read(key, shipment, effect))
+                self._spawn(self._read(key, shipment, effect, records or []))
             elif records:
-                self._say_records(shipment, effect, records)
+                self._say_records(shipment, effect, len(records), _messages(effect, records))
             else:
                 shipment.queue.popleft()
         if not shipment.queue and not shipment.under_way:
             self._shipments.pop(key, None)
 
-    async def _read(self, key: _Key, shipment: _Shipment, effect: do.SendRecords) -> None:
-        records: list[LogRecord] = []
-        with contextlib.suppress(StoreError):
-            read = partial(
-                self._disk.store.read, effect.job, effect.log, effect.first, effect.stop, APPEND_BYTES_MAX
-            )  # fmt: skip
-            records = await self._disk.run(read)
+    async def _read(self, key: _Key, shipment: _Shipment, effect: do.SendRecords, records: Sequence[LogRecord]) -> None:
+        """Send records that take a while: they are on disk, unless they are given, or long."""
+        if not records:
+            read = partial(self._disk.store.read, effect.job, effect.log, effect.first, effect.stop, APPEND_BYTES_MAX)
+            with contextlib.suppress(StoreError):
+                records = await self._disk.run(read)
+        encode = partial(_messages, effect, records)
+        messages = await asyncio.to_thread(encode) if any(map(_is_long, records)) else encode()
         if self._shipments.get(key) is not shipment:
             return
         shipment.reading = False
         if records:
-            self._say_records(shipment, effect, records)
+            self._say_records(shipment, effect, len(records), messages)
         else:
             shipment.queue.popleft()
         self._send(key, shipment)
 
-    def _say_records(self, shipment: _Shipment, effect: do.SendRecords, records: Sequence[LogRecord]) -> None:
-        """Send as many of the records as may be under way."""
-        messages = list(append_messages(effect.job, effect.log, effect.first, records))
-        stops = [message.first for message, _ in messages[1:]] + [effect.first + len(records)]
+    def _say_records(self, shipment: _Shipment, effect: do.SendRecords, count: int, messages: _Messages) -> None:
+        """Send as many of the messages as may be under way; together they hold `count` records."""
+        stops = [message.first for message, _ in messages[1:]] + [effect.first + count]
         for (message, buffers), stop in zip(messages, stops, strict=True):
             self._say(effect.peer, message, buffers)
             size = len(message.header) + sum(memoryview(each).nbytes for each in buffers)
             shipment.sent(effect.log, stop, size)
             if shipment.bytes >= UNDER_WAY_BYTES_MAX:
                 return
+
+
+def _messages(effect: do.SendRecords, records: Sequence[LogRecord]) -> _Messages:
+    return list(append_messages(effect.job, effect.log, effect.first, records))
+
+
+def _is_long(record: LogRecord) -> bool:
+    """True for an answer such as a table, whose copies would hold up the loop."""
+    body = record.body
+    return isinstance(body, AnswerRecord) and body.content is not None and len(body.content.header) > APPEND_BYTES_MAX

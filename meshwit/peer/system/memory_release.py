@@ -30,6 +30,8 @@ _M_ARENA_MAX: Final = -8
 OBJECTS_WHILE_BUSY: Final = 1_000_000
 """New objects between two of Python's own searches for cycles while jobs run: each goes through all items of the new
 collections, which takes a fifth of a second for 10,000,000. Higher, and garbage may take more than 100 MB."""
+JOBS_WHILE_BUSY: Final = 16
+"""Jobs between two searches of a peer that is never idle. Lower: a search goes through the values of large jobs."""
 PAUSE_S: Final = 0.02
 """If a search for cycles takes longer, the next ones wait until nothing runs."""
 
@@ -95,7 +97,7 @@ def trim() -> None:
 
 class MemoryTrimmer:
     """Gives memory back while jobs begin, and for half a minute after the last one. Searches for cycles when nothing
-    runs, or when jobs have ended meanwhile: a single long one leaves nothing to find.
+    runs, or when many jobs have ended meanwhile: a few long ones leave little to find.
 
     Args:
         is_busy: tells whether this peer leads a job or works for one.
@@ -106,14 +108,16 @@ class MemoryTrimmer:
         self._timer: asyncio.TimerHandle | None = None
         self._collecting_s = 0.0
         self._left = 0
-        self._begun = 0
+        self._begun: set[str] = set()
         self._was_busy = False
         self._usual = gc.get_threshold()
 
-    def job_began(self) -> None:
+    def job_began(self, job: str = "") -> None:
         """Begin, or go on for longer."""
         self._left = TRIMS
-        self._begun += 1
+        if len(self._begun) < JOBS_WHILE_BUSY:
+            self._begun.add(job)
+        self._was_busy = True  # also if it ends before the next look
         if self._timer is None:
             gc.set_threshold(OBJECTS_WHILE_BUSY)
             self._soon()
@@ -144,9 +148,9 @@ class MemoryTrimmer:
         self._timer = None
         was_busy, self._was_busy = self._was_busy, self._is_busy()
         is_busy = was_busy or self._was_busy  # values of a job are held for some seconds after its end
-        if not is_busy or (self._begun > 1 and self._collecting_s < PAUSE_S):
+        if not is_busy or (len(self._begun) >= JOBS_WHILE_BUSY and self._collecting_s < PAUSE_S):
             self._collecting_s = collect()
-        self._begun = 0
+            self._begun.clear()
         if self._left > 0:
             asyncio.get_running_loop().run_in_executor(None, trim)
             self._left -= 1
