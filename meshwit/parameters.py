@@ -3,6 +3,7 @@ together."""
 
 from __future__ import annotations
 
+import datetime
 import difflib
 import math
 from collections.abc import Mapping, Sequence
@@ -88,6 +89,8 @@ def _plain(value: Any, *, is_table: bool) -> Any:
         return kind(_plain(one, is_table=is_table) for one in value)
     if kind is dict:
         return {name: _plain(one, is_table=is_table) for name, one in value.items()}
+    if kind is datetime.date and is_table:  # a day is its beginning
+        return datetime.datetime(value.year, value.month, value.day)
     origin = kind.__module__.partition(".")[0]
     if origin == "pandas" and kind.__name__ in ("Timestamp", "NaTType", "NAType"):
         return value.to_pydatetime() if kind.__name__ == "Timestamp" else None

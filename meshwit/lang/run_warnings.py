@@ -75,7 +75,7 @@ class RunWarnings:
     def any_operation(self, node: ir.Operate, function: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
         """The function of any operator; it is watched if it puts a cell into a text, or ends a time at a day."""
         moment, day = (node.right, node.left) if node.symbol == ">=" else (node.left, node.right)
-        if moment is not None and day is not None and moment.type in _MOMENTS and _may_be_day(day, node.symbol):
+        if moment is not None and day is not None and moment.type in _MOMENTS and _may_be_day(day, moment, node.symbol):
             order = -1 if node.symbol == ">=" else 1
             return self._watched(function, lambda _, *values: past_midnight(*values[::order]), "WIT906", node)
         has_cell = _is_cell(node.left) or _is_cell(node.right)
@@ -165,14 +165,15 @@ def _is_cell(node: ir.Expression | None) -> bool:
     return isinstance(node, ir.MemberOf) and node.type == "Object"
 
 
-def _may_be_day(node: ir.Expression, symbol: str) -> bool:
-    """True for a date that ends a time, or that is written out and looked for: others are moments, also at midnight."""
+def _may_be_day(day: ir.Expression, moment: ir.Expression, symbol: str) -> bool:
+    """True for a date that is written out, or that ends the time of a cell: others are moments, also at midnight."""
     if symbol not in ("<=", ">=", "=="):
         return False
-    if isinstance(node, ir.Constant) and isinstance(node.value, str):
-        return node.value[:4].isdecimal()
-    parts = node.arguments if isinstance(node, ir.Invoke) and node.activity.name == "DateTime" else [node]
-    return node.type in _MOMENTS[1:] and (symbol != "==" or all(isinstance(each, ir.Constant) for each in parts))
+    if isinstance(day, ir.Constant) and isinstance(day.value, str):
+        return day.value[:4].isdecimal()
+    parts = day.arguments if isinstance(day, ir.Invoke) and day.activity.name == "DateTime" else [day]
+    is_written = all(isinstance(each, ir.Constant) for each in parts)
+    return day.type in _MOMENTS[1:] and (is_written or (symbol == "<=" and _is_cell(moment)))
 
 
 def _is_cut(node: ir.Expression) -> bool:

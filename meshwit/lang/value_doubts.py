@@ -246,7 +246,7 @@ def without_partner(joined: Any, left: Any, _: Any, column: str, *options: Any) 
     own, found = (known_name(rows[0], column) if rows else column for rows in (left, joined))
     kept = {_join_key(row.get(found)) for row in joined}
     lost = [key for row in left if _join_key(key := row.get(own)) not in kept]
-    if not lost:
+    if not lost or len(kept) >= len({_join_key(row.get(own)) for row in left}):
         return None
     first = f"the first has {shown(lost[0])} as {column}"
     message = f"rows without a partner are left out: {len(left) - len(lost):,} of {len(left):,} remain; {first}"
@@ -254,8 +254,10 @@ def without_partner(joined: Any, left: Any, _: Any, column: str, *options: Any) 
 
 
 def _join_key(value: Any) -> Any:
-    """A whole number is joined with its text."""
-    return str(value) if type(value) is int else value
+    """The same text for values that are joined: a number with or without a fraction, and its text."""
+    if type(value) is float or type(value) is decimal.Decimal:
+        return format(decimal.Decimal(str(value)).normalize(), "f")
+    return None if value is None else unicodedata.normalize("NFC", value) if type(value) is str else text_of(value)
 
 
 def _doubled(left: Sequence[Any], right: Sequence[Any], column: str) -> Doubt:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import hashlib
 import re
 from datetime import datetime
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from meshwit.blob import size_text
@@ -20,6 +21,7 @@ from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
 from meshwit.plugins.file_patterns import listed_files
 from meshwit.plugins.owned_files import existing_file, found_path, media_type_of, save
+from meshwit.plugins.saved_files import Replaced
 from meshwit.plugins.text import TEXT_BYTES_MAX, decode_text
 
 if TYPE_CHECKING:
@@ -72,16 +74,12 @@ class Files(Controller):
     def Write(self, context: Context, path: String, blob: Blob) -> String:
         """Writes a blob to a file and returns its path. Creates folders, and replaces an existing file as a whole.
 
-        Photos and films are kept as by `Image.Save`.
+        Photos and films that no script has written are kept as by `Image.Save`.
         """
         named = media_type_of(path)
         if named != blob.media_type and named.startswith("image/") and blob.media_type.startswith("image/"):
             print(f'"{path}" holds {blob.media_type} in spite of its name: `Image.Save` converts a picture')
-        if blob.media_type.startswith("image/") and is_installed("PIL"):
-            return save(context, path, blob, lambda file: photos.spare_original(file, path, blob))
-        if blob.media_type.startswith("video/") and is_installed("av"):
-            return save(context, path, blob, lambda file: films.spare_original(file, path, blob))
-        return save(context, path, blob)
+        return save(context, path, blob, lambda file, was: was is not Replaced.RESULT and _spare(file, path, blob))
 
     @activity(local=True, effect=True)
     def WriteText(self, context: Context, path: String, text: String, encoding: String = "utf-8") -> String:
@@ -143,3 +141,10 @@ class Files(Controller):
     def Name(self, path: String) -> String:
         """The last part of a path: `cat.jpg` for `photos/cat.jpg`."""
         return re.split(r"[/\\]", path.rstrip("/\\"))[-1]
+
+
+def _spare(file: Path, path: str, blob: Blob) -> bool:
+    """Keeps a photo or film from a camera, see `owned_files.Spare`."""
+    if blob.media_type.startswith("image/"):
+        return is_installed("PIL") and photos.spare_original(file, path, blob)
+    return blob.media_type.startswith("video/") and is_installed("av") and films.spare_original(file, path, blob)

@@ -15,6 +15,7 @@ from pathlib import Path, PurePath
 
 from meshwit.plugins.context import Context
 from meshwit.plugins.owned_files import composed, existing_file, inside, make_folder, shown_path
+from meshwit.plugins.saved_files import SavedFile
 from meshwit.whole_files import rename_to_new, whole_file
 
 
@@ -100,6 +101,7 @@ def _new_file(context: Context, source: Path, target: str) -> Iterator[Path]:
         yield place
     except FileExistsError:
         raise FileExistsError(f'there is a file "{shown_path(context, place)}" already: it stays as it is') from None
+    SavedFile(place).forget()
 
 
 def _fill(source: Path, file: Path) -> None:

@@ -7,14 +7,16 @@ import shutil
 import unicodedata
 from collections.abc import Callable
 from pathlib import Path
-from typing import BinaryIO
+from typing import BinaryIO, TypeAlias
 
 from meshwit.blob import SUFFIXES, Blob, usual_types
 from meshwit.plugins.context import Context
-from meshwit.plugins.saved_files import Replaced, SavedFile
+from meshwit.plugins.saved_files import Replaced, SavedFile, checksum_of
 from meshwit.whole_files import whole_file
 from meshwit.written_files import set_aside
 
+Spare: TypeAlias = Callable[[Path, Replaced], bool]
+"""Deals with a file that is about to be replaced by other content; True if it has told what becomes of it."""
 DEFAULT_MEDIA_TYPE = "application/octet-stream"
 _TYPES = {".wit": "text/plain", ".m2ts": "video/mp2t", ".m4v": "video/mp4"}
 _TYPES |= {suffix: media_type for media_type, suffix in SUFFIXES.items()}
@@ -112,27 +114,22 @@ def shown_path(context: Context, file: Path) -> str:
     return (file.relative_to(first) if file.is_relative_to(first) else file).as_posix()
 
 
-def save(
-    context: Context, path: str, content: Blob | bytes, spare: Callable[[Path], bool] = lambda _file: False
-) -> str:
+def save(context: Context, path: str, content: Blob | bytes, spare: Spare = lambda _file, _replaced: False) -> str:
     """Writes a blob or bytes to a file, see `write_file`, and prints if that replaces the work of a person.
 
     A picture or film that was changed since a script wrote it gets another name first. Texts and tables do not: scripts
     update these, and a second one in a folder would be counted twice.
-
-    Args:
-        spare: deals with a file of a person before that; returns True if it has told what becomes of it.
     """
     file = inside(context, path)
-    saved = SavedFile(file, content)
-    replaced = saved.replaces()
-    if file.is_file() and spare(file):
+    saved, checksum = SavedFile(file), checksum_of(content)
+    replaced = saved.before(checksum)
+    if replaced is not Replaced.NOTHING and spare(file, replaced):
         replaced = Replaced.NOTHING
     elif replaced is Replaced.CHANGED and media_type_of(file.name).startswith(("image/", "video/")):
         print(f'"{path}" was changed since a script wrote it: it is kept as "{set_aside(file).name}"')
         replaced = Replaced.NOTHING
     shown = _write(context, path, content)
-    saved.written()
+    saved.note(checksum)
     if replaced is Replaced.CHANGED:
         print(f'"{path}" was changed since a script wrote it, and is replaced')
     elif replaced is Replaced.UNKNOWN:

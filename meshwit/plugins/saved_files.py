@@ -1,59 +1,60 @@
 """Remembers the content of files that scripts wrote, to tell a script's old result from the work of a person.
 
-The record is spread over small files by the hash of a path: each write of a script reads and writes one of them.
+The record is spread over small files by the hash of a path. Each write of a script appends an entry to one of them,
+which several processes can do at once; the last entry of a path counts.
 """
 
 from __future__ import annotations
 
 import contextlib
 import enum
+import hashlib
 import io
 import os
+import struct
 import zlib
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final, TypeAlias
 
-import msgspec
-
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
-from meshwit.whole_files import whole_file
 
 if TYPE_CHECKING:
     import platformdirs
 else:
     platformdirs = lazy_module("platformdirs")
 
-_PARTS: Final = 1024
-_PART_MAX: Final = 200
-"""Files in one part of the record; the oldest are forgotten."""
-_CHECKED_BYTES: Final = 64 << 20
-_READ_BYTES: Final = 1 << 20
 _Checksum: TypeAlias = tuple[int, int]
 """The size, and the CRC of the first `_CHECKED_BYTES`. Times would not do: backups and sync programs change them."""
+_ENTRY: Final = struct.Struct("<16sqI")
+"""The hash of a path, and a checksum."""
+_FORGOTTEN: Final = -1, 0
+_KEPT_MAX: Final = 1000
+"""Files in each of the 256 parts of the record; the oldest are forgotten."""
+_CHECKED_BYTES: Final = 64 << 20
+_READ_BYTES: Final = 1 << 20
 
 
 class Replaced(enum.Enum):
     """The file that a script is about to replace."""
 
-    NOTHING = "none, one with the new content, or an earlier result as it was"
+    NOTHING = "none, or one with the new content"
+    RESULT = "an earlier result as it was"
     CHANGED = "an earlier result that was changed since"
     UNKNOWN = "one that no script is known to have written"
 
 
 class SavedFile:
-    """One write of a script. Raises OSError if the content cannot be read."""
+    """A file in the record. A cache that cannot be read or written is no reason to fail."""
 
-    def __init__(self, file: Path, content: Blob | bytes) -> None:
+    def __init__(self, file: Path) -> None:
         self._file = file
-        self._name = os.fsencode(file)
-        with io.BytesIO(content) if isinstance(content, bytes) else content.open() as source:
-            self._checksum = _checksum(source)
+        self._key = hashlib.blake2b(os.fsencode(file), digest_size=16).digest()
         cache = Path(platformdirs.user_cache_dir("meshwit", appauthor=False))
-        self._part = cache / "saved-files" / f"{zlib.crc32(self._name) % _PARTS}.msgpack"
+        self._part = cache / "saved-files" / self._key[:1].hex()
 
-    def replaces(self) -> Replaced:
-        """The kind of file that lies in its place."""
+    def before(self, new: _Checksum) -> Replaced:
+        """The kind of file that such content would replace."""
         try:
             if not self._file.is_file():
                 return Replaced.NOTHING
@@ -61,29 +62,44 @@ class SavedFile:
                 there = _checksum(source)
         except OSError:
             return Replaced.UNKNOWN
-        known = self._read().get(self._name)
-        if there in (known, self._checksum):
+        if there == new:
             return Replaced.NOTHING
-        return Replaced.UNKNOWN if known is None else Replaced.CHANGED
+        known = self._read().get(self._key, _FORGOTTEN)
+        return Replaced.RESULT if there == known else Replaced.UNKNOWN if known == _FORGOTTEN else Replaced.CHANGED
 
-    def written(self) -> None:
-        """Notes that the file has its new content. A cache that cannot be written is no reason to fail."""
-        known = self._read()
-        known.pop(self._name, None)
-        known[self._name] = self._checksum
-        with contextlib.suppress(OSError):
+    def forget(self) -> None:
+        """Notes that a script has put another file in its place."""
+        if self._key in self._read():
+            self.note(_FORGOTTEN)
+
+    def note(self, content: _Checksum) -> None:
+        """Notes what a script has written."""
+        try:
             self._part.parent.mkdir(parents=True, exist_ok=True)
-            try:
-                with whole_file(self._part) as part:
-                    part.write(msgspec.msgpack.encode(dict(list(known.items())[-_PART_MAX:])))
-            except OSError:
+            with self._part.open("ab") as part:
+                part.write(_ENTRY.pack(self._key, *content))
+                size = part.tell()
+            if size > 2 * _KEPT_MAX * _ENTRY.size or size % _ENTRY.size:
+                kept = list(self._read().items())[-_KEPT_MAX:]
+                self._part.write_bytes(b"".join(_ENTRY.pack(key, *checksum) for key, checksum in kept))
+        except OSError:
+            with contextlib.suppress(OSError):
                 self._part.unlink()  # else this result would count as changed by somebody
 
     def _read(self) -> dict[bytes, _Checksum]:
-        try:
-            return msgspec.msgpack.decode(self._part.read_bytes(), type=dict[bytes, _Checksum])
-        except (OSError, msgspec.DecodeError):
-            return {}
+        """The entries of its part, the oldest first; none of a part that was cut off."""
+        known: dict[bytes, _Checksum] = {}
+        with contextlib.suppress(OSError, struct.error):
+            for key, size, crc in _ENTRY.iter_unpack(self._part.read_bytes()):
+                known.pop(key, None)
+                known[key] = size, crc
+        return known
+
+
+def checksum_of(content: Blob | bytes) -> _Checksum:
+    """What the record keeps of a content. Raises OSError."""
+    with io.BytesIO(content) if isinstance(content, bytes) else content.open() as source:
+        return _checksum(source)
 
 
 def _checksum(source: BinaryIO) -> _Checksum:

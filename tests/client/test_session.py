@@ -466,5 +466,7 @@ def test_columns_of_dates_are_taken(session):
     text = "Job:Main(Array:days, Array:spans) { Return(days, spans); }"
     wanted = [[datetime.datetime(2026, 1, 2, 3, 4)], [datetime.timedelta(0)]]
     assert session.run(text, moments, moments - moments).returned == wanted
+    rows = [{"Day": datetime.date(2026, 1, 2)}]
+    assert session.run("Job:Main(MapCollection:rows) { Return(rows[0].Day.Day); }", rows).returned == [2]
     column = pytest.importorskip("pandas").Series(moments)
     assert session.run(text, column, column - column).returned == wanted

@@ -211,9 +211,12 @@ def test_the_date_of_an_edit_is_told(desk, capsys):
 
 def test_photos_of_one_name_do_not_replace_each_other_in_silence(desk, capsys):
     one, other = (photo(desk, {0x9003: f"2024:05:0{day} 07:08:09"}) for day in (1, 2))
-    for each in (one, other):
+    (desk.root / "large.jpg").write_bytes(one.read())
+    for each in (one, other, one):
         desk("Image.Save", desk("Image.Thumbnail", each, 4), "small.jpg")
+    for each in (other, one, other):
         desk("Files.Write", "large.jpg", each)
+    assert len(list(desk.root.glob("*.own*"))) == 1
     assert '"small.jpg" was made of another photo, taken 2024-05-01' in capsys.readouterr().out
     assert (desk.root / "large.own1.jpg").read_bytes() == one.read()
 
@@ -224,6 +227,9 @@ def test_lost_transparency_is_told_and_a_quality_counts(desk, capsys):
     desk("Image.Save", photo(desk), "poor.jpg", 1)
     with Pillow.open(desk.root / "poor.jpg") as poor:
         assert min(poor.quantization[0]) == 255
+    (desk.root / "own.jpg").write_bytes(photo(desk, {0x9003: "2024:05:01 07:08:09"}).read())
+    desk("Image.Save", desk("Image.Open", "own.jpg"), "own.jpg", 20)
+    assert "was the original" in capsys.readouterr().out
 
 
 def with_credit(desk, name):

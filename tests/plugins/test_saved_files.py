@@ -8,6 +8,7 @@ from PIL import Image as Pillow
 
 from meshwit.plugins.files import Files
 from meshwit.plugins.image.controller import Images
+from meshwit.plugins.saved_files import Replaced, SavedFile, checksum_of
 from meshwit.plugins.tables.controller import Tables
 
 
@@ -57,3 +58,26 @@ def test_files_are_written_without_a_cache(desk, tmp_path):
     for text in ("one", "two"):
         desk("Files.WriteText", "a.txt", text)
     assert (desk.root / "a.txt").read_text() == "two"
+
+
+def test_a_picture_that_a_script_has_moved_there_is_not_retouched(desk):
+    for name, color in (("a.png", "#000000"), ("b.png", "#ff0000")):
+        desk("Image.Save", desk("Image.Color", 4, 4, color), name)
+    desk("Files.Delete", "a.png")
+    desk("Files.Move", "b.png", "a.png")
+    desk("Image.Save", desk("Image.Color", 4, 4, "#00ff00"), "a.png")
+    assert not list(desk.root.glob("*.own*"))
+
+
+def test_the_record_stays_small_and_survives_a_cut(desk, tmp_path):
+    (file := tmp_path / "a.txt").write_bytes(b"old")
+    saved = SavedFile(file)
+    for _ in range(5000):
+        saved.note(checksum_of(b"old"))
+    assert saved.before(checksum_of(b"new")) is Replaced.RESULT
+    assert saved._part.stat().st_size < 60_000
+    saved._part.write_bytes(saved._part.read_bytes()[:-1])
+    assert saved.before(checksum_of(b"new")) is Replaced.UNKNOWN
+    for _ in range(2):
+        saved.note(checksum_of(b"old"))
+    assert saved.before(checksum_of(b"new")) is Replaced.RESULT

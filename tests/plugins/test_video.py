@@ -466,3 +466,13 @@ def test_a_part_of_a_film_has_its_own_images_and_sound(desk, tmp_path, name, cap
     assert "ends after 6.0 s, so the part is shorter" in capsys.readouterr().out
     with pytest.raises(ValueError, match="ends before 7 s"):
         desk("Video.Trim", film, 7.0)
+
+
+def test_a_part_of_a_slide_show_keeps_its_last_slide(desk, tmp_path):
+    slides = [desk("Image.Color", 64, 64, f"#{50 * at:02x}0000") for at in range(5)]
+    film = desk("Video.Compose", slides, 1 / 3)
+    with av.open(str(desk("Video.Trim", film, 2.0).path)) as part:
+        assert float(part.streams.video[0].duration * part.streams.video[0].time_base) == pytest.approx(13)
+    film_of_others(tmp_path / "music.mp4", fps=1, count=15, sound=15)
+    with_music = desk("Video.AddSound", film, desk.blobs.put_file(tmp_path / "music.mp4"))
+    assert desk("Video.Probe", desk("Video.Trim", with_music, 0.0, 10.0)).frames == 4

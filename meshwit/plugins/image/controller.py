@@ -377,7 +377,7 @@ class Images(Controller):
             raise ValueError(f'"{path}" does not end like an image file: {", ".join(_FORMATS)}')
         is_ready = image.media_type == MEDIA_TYPES[kind] and quality is None
         content = image if is_ready else encode_image(_loaded_for(kind, image), kind, quality)
-        save(context, path, content, lambda file: spare_original(file, path, image))
+        save(context, path, content, lambda file, _: spare_original(file, path, image))
 
 
 def _size(image: BlobHandle) -> tuple[int, int]:

@@ -7,7 +7,7 @@ from pathlib import Path
 from meshwit.blob import Blob
 from meshwit.plugins.image.coding import opened_image
 from meshwit.plugins.image.metadata import is_original, lasting_exif, taken_at
-from meshwit.written_files import holds, set_aside
+from meshwit.written_files import set_aside
 
 
 def spare_original(file: Path, path: str, image: Blob) -> bool:
@@ -27,6 +27,6 @@ def spare_original(file: Path, path: str, image: Blob) -> bool:
         return False
     if is_other:
         print(f'"{path}" was another photo: it is kept as "{set_aside(file).name}"')
-    elif not holds(file, image):
+    else:
         print(f'"{path}" was the original, and is replaced by a picture that was made of it')
     return True

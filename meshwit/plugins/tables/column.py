@@ -105,6 +105,11 @@ class Spelling(NamedTuple):
     typed: bool = False
 
 
+def has_currency(text: str) -> bool:
+    """True for an amount with the sign of its currency."""
+    return _CURRENCY.search(text) is not None
+
+
 def _without_dress(text: str) -> str:
     """A number without currency, with plain digits, one before its point, and a minus for brackets or one behind."""
     if not text.isascii():

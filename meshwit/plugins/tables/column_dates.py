@@ -74,6 +74,10 @@ def dates_of(column: Column, orders: set[str], *, is_told: bool) -> dict[str, An
             continue
         if not is_told:
             _tell_of_years(column, written, dates.values())
+            if not own and (text := min((text for text, each in dates.items() if each.day != each.month), default="")):
+                print(
+                    f'{column.place(text)}: "{text}" is read as {dates[text]:%Y-%m-%d}, in the order of other columns'
+                )
         elif order not in orders:
             _check_order(column, order, *orders)
         return dates

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Any
 
-from meshwit.plugins.tables.column import NUMBERS, Column, Spelling
+from meshwit.plugins.tables.column import NUMBERS, Column, Spelling, has_currency
 from meshwit.plugins.tables.column_dates import may_be_code, stray_date
 
 _MONTH = re.compile(r"(?:19|20)\d\d\.[0-5]\d|[01]?\d\.(?:19|20)\d\d")
@@ -16,7 +16,7 @@ _MONTH = re.compile(r"(?:19|20)\d\d\.[0-5]\d|[01]?\d\.(?:19|20)\d\d")
 _ENTRY = re.compile(r"(?:1[6-9]|20)\d\d\.\d+|\d{3}(?:\.\d{3,6})?")
 """A number of an inventory, or of a library's shelves."""
 _SHORTENED = re.compile(r"\d[.,]\d{4,5}E\+1[1-9]")
-_LIST = re.compile(r"\d\d?,[1-9]\d?")
+_CHOICES = re.compile(r"1?\d(?:,(?:[1-9]|1[0-2]))?")
 _CLOCK = re.compile(r"\d+(?::[0-5]\d){1,2}(?:\.\d+)?")
 _YEARS_AHEAD = 10
 _NO_TIME = datetime.timedelta(0)
@@ -43,10 +43,12 @@ def tell_of_keys(column: Column, numbers: dict[str, Any]) -> None:
 
 
 def tell_of_other_signs(column: Column, numbers: dict[str, Any], given: Spelling) -> None:
-    """Prints that a mark in brackets is read as negative, or a list `1,3` in a file with commas as a fraction."""
+    """Prints that `(38)` is read as negative, `"1,3"` among commas as a fraction, or a lone `£200` as 200."""
     odd = [text for text, number in numbers.items() if number < 0 and text[-1] in ")-"]
-    if given.plain and not given.decimal and column.points == [","]:
-        odd += [text for text in numbers if _LIST.fullmatch(text)]
+    if given.plain and not given.decimal and all(map(_CHOICES.fullmatch, numbers)):
+        odd += [text for text in numbers if "," in text]
+    if column.currencies and 2 * len(signed := [text for text in numbers if has_currency(text)]) < len(numbers):
+        odd += signed
     if odd:
         text = min(odd)
         print(f'{column.place(text)}: "{text}" is read as {numbers[text]}: `texts: ["{column.name}"]` keeps it')

@@ -42,7 +42,12 @@ def numbers_of(column: Column, given: Spelling, points: set[str]) -> dict[str, A
         return {text: float(decimal.Decimal(str(value)) / 100) for text, value in found.items()}
     # A column has one type: otherwise `row.Price / 4` would cut the fraction in some rows only.
     with_fractions = any(isinstance(value, float) for value in found.values())
-    return {text: float(value) for text, value in found.items() if value is not None} if with_fractions else found
+    return {text: _as_double(value) for text, value in found.items() if value is not None} if with_fractions else found
+
+
+def _as_double(number: int | float) -> int | float:
+    """A long key stays whole: as a Double it would lose its last digits."""
+    return float(number) if float(number) == number else number
 
 
 def _are_thousands(column: Column) -> bool:

@@ -119,7 +119,7 @@ class Tables(Controller):
         if kind == ".xlsx":
             book = io.BytesIO()
             write_sheet(book, names, cells_of(names, rows))
-            return save(context, path, book.getvalue(), lambda file: spare_workbook(file, path))
+            return save(context, path, book.getvalue(), lambda file, _: spare_workbook(file, path))
         if kind in _LINES:
             return save(context, path, "".join(f"{_json(row)}\n" for row in rows).encode())
         if kind == ".json":

@@ -27,6 +27,7 @@ _VALUE = re.compile(r"[-(]?[$€£¥]? ?\d")
 _YEAR = re.compile(r"(19|20)\d\d")
 _UNIT = re.compile(r"\[[^\]]*\]|\((?![\d.,]+\))[^)]*\)|-")
 """What stands below a name: `[s]`, `(m/s)`. A number in parentheses is negative."""
+_DIGITS = re.compile(r"\d+")
 _TOTAL = re.compile(r"((grand )?totals?|sum|summe|gesamt(summe)?|totale|totaal):?", re.IGNORECASE)
 _COMMA_OF_TEXTS = re.compile(r"(?<!\d),|,(?!\d)")
 _PADDING = re.compile(r"(?<!\0)\0{1,64}(?=[,;\t|\"\r\n])")
@@ -270,7 +271,9 @@ def _tell_of_odd_rows(names: Row, body: Sequence[Row], what: str, *, has_title: 
     first, last = names.cells[0], body[-1]
     is_doubtful = has_title or _has_values([first]) or any(_FRACTION.fullmatch(str(cell)) for cell in names.cells)
     is_doubtful = is_doubtful or any(row.cells[0] == first for row in body[:_EXAMINED_ROWS] if first is not None)
-    if is_doubtful and _has_values(names.cells[1:]):
+    shapes = {_DIGITS.sub("0", str(row.cells[0])) for row in (names, *body[:_EXAMINED_ROWS])}
+    is_one_of_them = len(shapes) == 1 and "0" in min(shapes)  # `IMG_1.jpg` above `IMG_2.jpg`
+    if is_one_of_them or (is_doubtful and _has_values(names.cells[1:])):
         print(f"{what}, line {names.line}: these values are taken for names of columns: `header: false` keeps them")
     named = sum(cell is not None for cell in names.cells)
     if 2 * named <= len(body[0].cells) > 2 and None not in body[0].cells:

@@ -107,7 +107,7 @@ def _read(pattern: str) -> tuple[str | _Part, ...]:
         elif found[0] in _PARTS:
             parts.append(_PARTS[found[0]])
         elif (meant := _OTHER.sub(lambda each: _MEANT.get(each[1], each[0]), _small(pattern))) != pattern:
-            raise ValueError(f'"{pattern}" is written "{meant}" here')
+            raise ValueError(f'"{pattern}" is written "{_in_place(meant)}" here')
         else:
             raise ValueError(
                 f'"{found[0]}" in "{pattern}" stands for nothing: there are {", ".join(_PARTS)}; other letters stand '

@@ -134,7 +134,7 @@ class Videos(Controller):
     def Trim(self, context: Context, video: Video, start: Double, stop: Double | None = None, crf: Int = 18) -> Video:
         """The part of the video from `start` to `stop`, in seconds, or to its end; with its sound, encoded again.
 
-        It is cut at the nearest images.
+        A cut within 25 ms of the beginning of an image is moved there.
         """
         if not 0 <= start < (math.inf if stop is None else stop) or stop == math.inf:
             raise ValueError(f"a part begins at 0 s or later and ends after that, not from {start} to {stop}")
@@ -179,4 +179,4 @@ class Videos(Controller):
         endings = _SUFFIXES.get(video.media_type, (video.suffix,))
         if PurePath(path).suffix.lower() not in endings:
             raise ValueError(f'"{path}" does not end like a file of type {video.media_type}: {", ".join(endings)}')
-        save(context, path, video, lambda file: spare_original(file, path, video))
+        save(context, path, video, lambda file, _: spare_original(file, path, video))

@@ -7,7 +7,7 @@ from pathlib import Path
 from meshwit.blob import Blob
 from meshwit.plugins.video.decoding import opened_film
 from meshwit.plugins.video.metadata import is_made_here, started_at
-from meshwit.written_files import holds, set_aside
+from meshwit.written_files import set_aside
 
 
 def spare_original(file: Path, path: str, video: Blob) -> bool:
@@ -25,6 +25,6 @@ def spare_original(file: Path, path: str, video: Blob) -> bool:
         return False
     if is_other:
         print(f'"{path}" was another film, as a camera wrote it: it is kept as "{set_aside(file).name}"')
-    elif not holds(file, video):
+    else:
         print(f'"{path}" was the original from the camera, and is replaced by a film that was made of it')
     return True

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import Picture, label_of, stretch_note
-from meshwit.plugins.video.decoding import first_frame, frame_rate, frame_times, opened_film
+from meshwit.plugins.video.decoding import FrameTimes, first_frame, frame_rate, frame_times, opened_film
 from meshwit.plugins.video.display import Display
 from meshwit.plugins.video.encoding import MUXING, film_frame, film_size, film_stream
 from meshwit.plugins.video.metadata import lasting_metadata
@@ -70,7 +70,8 @@ def encode_again(
     with av.open(str(path), "w", format="mp4", container_options=MUXING) as target:
         stream = film_stream(target, rate, crf, size, Fraction(1, TICKS))
         target.metadata.update(metadata)
-        if not _has_one_pace(sources):  # an MP4 has durations in the order of decoding, which B-frames change
+        has_slivers = part is not None and 2 * _SLIVER_S * rate < 1
+        if has_slivers or not _has_one_pace(sources):  # an MP4 has durations in the order of decoding: no B-frames
             stream.codec_context.max_b_frames = 0
         sound = SoundTrack(target) if any(track is not None for track in tracks) else None
         begin, ticks = Fraction(0), -1
@@ -145,9 +146,10 @@ def _pieces(source: Blob, track: int | None, part: TimeRange | None) -> Iterator
     if part is None:
         yield from _parts(source, track)
         return
-    start, stop = _at_images(source, part)
-    for time, lasts, piece in _parts(source, track, start):
-        if stop is not None and time > stop + _APART_S:
+    times = frame_times(source)
+    start, stop = _at_images(source, times, part)
+    for time, lasts, piece in _parts(source, track, (start, times) if start else None):
+        if stop is not None and lasts is not None and time > stop + _APART_S:  # slides come long after their sound
             return
         end = time + (Fraction(piece.shape[1], RATE) if lasts is None else lasts)
         if end > start and (stop is None or time < stop):
@@ -155,12 +157,11 @@ def _pieces(source: Blob, track: int | None, part: TimeRange | None) -> Iterator
             yield begin - start, None if lasts is None else min(end, stop or end) - begin, piece
 
 
-def _at_images(source: Blob, part: TimeRange) -> TimeRange:
+def _at_images(source: Blob, times: FrameTimes, part: TimeRange) -> TimeRange:
     """The part with its ends where images begin, if that is near: a sliver of an image would change the frame rate."""
     with opened_film(source) as (_, stream):
         begin, unit = stream.start_time or 0, stream.time_base
-    times = frame_times(source)
-    if not times.exact or not times.shown:
+    if not times.exact:
         return part
 
     def nearest(time: Fraction) -> Fraction:
@@ -173,11 +174,11 @@ def _at_images(source: Blob, part: TimeRange) -> TimeRange:
 
 
 def _parts(
-    source: Blob, track: int | None, since: Fraction = Fraction(0)
+    source: Blob, track: int | None, since: tuple[Fraction, FrameTimes] | None = None
 ) -> Iterator[tuple[Fraction, Fraction | None, Any]]:
     """Images and the sound of a track in the order of the file, by time in seconds since the first image.
 
-    An image comes with the seconds that it lasts, sound with None. Much of what lies before `since` is skipped.
+    An image comes with the seconds that it lasts, sound with None. Much of what precedes `since` is skipped.
     """
     with opened_film(source) as (container, stream):
         rate = Fraction(frame_rate(container, stream) or 25)
@@ -187,9 +188,10 @@ def _parts(
         resampler, display, shown = Resampler(), Display(stream), 0
         times: deque[tuple[Fraction, Fraction]] = deque()
 
-        wanted = int((begin + since - _APART_S) / stream.time_base)
-        if since and (start := frame_times(source).start_before(wanted)) is not None:
-            container.seek(start, stream=stream)
+        if since is not None:
+            wanted = int((begin + since[0] - _APART_S) / stream.time_base)
+            if (start := since[1].start_before(wanted)) is not None:
+                container.seek(start, stream=stream)
 
         def images(frame: Any) -> Iterator[tuple[Fraction, Fraction, Picture]]:
             return ((*times.popleft(), display.picture(whole)) for whole in display.deinterlaced(frame))
