@@ -100,6 +100,12 @@ def set_aside(path: Path) -> Path:
     return path.rename(other)
 
 
+def keep_original(path: Path) -> Path:
+    """Give a file that is changed in its place a name that patterns such as `*.jpg` do not match. Raises OSError."""
+    kept = path.with_name(f"{path.name}_original")
+    return set_aside(path) if kept.exists() else path.rename(kept)
+
+
 def holds(path: Path, blob: Blob) -> bool:
     """True if a file has the bytes of a blob."""
     try:

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from meshwit.lang import program as ir
 from meshwit.lang.diagnostics import Diagnostic, Severity
+from meshwit.lang.join_doubts import OF_JOINS, without_partner
 from meshwit.lang.types import describe
 from meshwit.lang.value_doubts import (
     OF_CALLS,
@@ -20,11 +21,11 @@ from meshwit.lang.value_doubts import (
     TextOrder,
     by_letters,
     cut_by_a_trace,
+    joined_amounts,
     joined_cells,
     past_midnight,
     shown,
     unlike,
-    without_partner,
 )
 
 Tell = Callable[[Diagnostic], object]
@@ -33,6 +34,11 @@ _TIMES: Final[dict[object, int]] = {without_partner: 12}
 """Doubts that one place tells more than once, as in a loop over the files of a year."""
 _MOMENTS: Final = ("Object", "DateTime", "DateTimeOffset")
 _WHOLE: Final = frozenset(("Byte", "SByte", "Short", "UShort", "Int", "UInt", "Long", "ULong"))
+_DOUBTS: Final[dict[str, tuple[Callable[..., Doubt], ...]]] = {
+    **OF_CALLS,
+    **dict.fromkeys(_WHOLE, (cut_by_a_trace,)),
+    "Table.Join": OF_JOINS,
+}
 
 
 class RunWarnings:
@@ -78,13 +84,15 @@ class RunWarnings:
         if moment is not None and day is not None and moment.type in _MOMENTS and _may_be_day(day, moment, node.symbol):
             order = -1 if node.symbol == ">=" else 1
             return self._watched(function, lambda _, *values: past_midnight(*values[::order]), "WIT906", node)
-        has_cell = _is_cell(node.left) or _is_cell(node.right)
-        return self._watched(function, joined_cells, "WIT906", node) if has_cell and node.symbol == "+" else function
+        cells = _is_cell(node.left) + _is_cell(node.right) if node.symbol == "+" else 0
+        if not cells:
+            return function
+        return self._watched(function, joined_cells if cells == 1 else joined_amounts, "WIT906", node)
 
     def call(self, node: ir.Invoke, function: Callable[..., Any]) -> Callable[..., Any]:
         """The function of an activity that compares values."""
         name = node.activity.name
-        remarks = (cut_by_a_trace,) if name in _WHOLE else OF_CALLS.get(name)
+        remarks = _DOUBTS.get(name)
         is_open = _is_open_sum if name in _WHOLE else _ONLY_IF.get(name)
         if remarks is None or (is_open is not None and not is_open(node.arguments)):
             return function

@@ -37,7 +37,7 @@ def unlike(one: Any, other: Any) -> Doubt:
     """Why two values that look equal are not: one of them is a text, or only one is exact."""
     if {type(one), type(other)} == {float, decimal.Decimal} and str(one) == str(other):
         return f"the Decimal {one} never equals the Double {one}", "`Decimal(…)` makes a Decimal of the Double"
-    if found := _with_and_without_offset([one, other]):
+    if found := with_and_without_offset([one, other]):
         return found
     if type(one) is type(other) or not (isinstance(one, str) or isinstance(other, str)):
         return None
@@ -50,13 +50,13 @@ def unlike(one: Any, other: Any) -> Doubt:
     if isinstance(value, bool):
         is_same = text.strip().casefold() == str(value).casefold()
         return (f"true and false never equal the text {shown(text)}", "leave the quotes out") if is_same else None
-    if not isinstance(value, int | float | decimal.Decimal) or _number(text) != float(value):
+    if not isinstance(value, int | float | decimal.Decimal) or number_in(text) != float(value):
         return None
     help = "`String(…)` makes a text of a number, `Int(…)` a number of a text"
     return f"the number {describe(value)} never equals the text {shown(text)}", help
 
 
-def _with_and_without_offset(values: Sequence[Any]) -> Doubt:
+def with_and_without_offset(values: Sequence[Any]) -> Doubt:
     """Why the days of two tables differ: those of one end with `Z`."""
     kinds = {each.tzinfo is None: each for each in values if isinstance(each, datetime.datetime)}
     if len(kinds) < 2:
@@ -190,14 +190,22 @@ def joined_cells(result: Any, left: Any, right: Any) -> Doubt:
     return "an empty cell is written as `NULL` into a text", "ask for it first: `If(… != NULL)`"
 
 
-def _date_as_text(dates: Sequence[Any], texts: Sequence[Any]) -> Doubt:
+def joined_amounts(result: Any, left: Any, right: Any) -> Doubt:
+    """Why the sum of two cells reads `04100395`: a zero before them has kept their columns texts."""
+    if type(left) is type(right) is str and _NUMBER.fullmatch(left) and _NUMBER.fullmatch(right):
+        return f"`+` joins the texts {shown(left)} and {shown(right)}", "add them as `Double(…)`, or write `String(…)`"
+    return joined_cells(result, left, right)
+
+
+def date_as_text(dates: Sequence[Any], texts: Sequence[Any]) -> Doubt:
     """Why a date of a table has no partner: JSON has it as a text."""
     days = {each.date().isoformat() for each in dates if isinstance(each, datetime.datetime)}
     text = next((each for each in texts if isinstance(each, str) and each[:10] in days), None) if days else None
     return None if text is None else (f"a date never equals the text {shown(text)}", "`DateTime(…)` makes a date of it")
 
 
-def _number(text: str) -> float | None:
+def number_in(text: str) -> float | None:
+    """The number that a text stands for, with a point or a comma; None if it is none."""
     return float(text.replace(",", ".")) if _NUMBER.fullmatch(text) else None
 
 
@@ -212,7 +220,7 @@ def _search(found: Any, items: Sequence[Any], value: Any) -> Doubt:
         return None
     other = items[0]
     if isinstance(value, str) and isinstance(other, int | float | decimal.Decimal):
-        number = _number(value)
+        number = number_in(value)
         other = items[items.index(number)] if number in items else other
     elif isinstance(other, str) and str(value) in items:
         other = str(value)
@@ -223,72 +231,6 @@ def _missed_name(_: Any, map: Any, name: str, *__: Any) -> Doubt:
     """What `Map.Get(row, "Score", 0)` missed: the map has `score`."""
     known = known_name(map, name)
     return (f'the map has no "{name}", but "{known}"', f'write "{known}"') if known not in ("", name) else None
-
-
-def _without_columns(joined: Any, left: Any, right: Any, *_: Any) -> Doubt:
-    """Why `Table.Join` has added no column."""
-    if not (left and not right and joined):
-        return None
-    return "the right table has no rows, so the result has none of its columns", 'read them by `Map.Get(row, "…", 0)`'
-
-
-def _of_join_keys(_: Any, left: Any, right: Any, column: str, *__: Any) -> Doubt:
-    """What `Table.Join` missed or doubled: the number 1 in one table is the text "01" in the other."""
-    one, other = ([row.get(column) for row in rows] for rows in (left, right))
-    doubt = _unjoined(one, other, column) or _unjoined(other, one, column) or _with_and_without_offset(one + other)
-    return doubt or _doubled(list(map(_join_key, one)), list(map(_join_key, other)), column)
-
-
-def without_partner(joined: Any, left: Any, _: Any, column: str, *options: Any) -> Doubt:
-    """The rows that `Table.Join` has left out without being told to."""
-    if options or not left:
-        return None
-    own, found = (known_name(rows[0], column) if rows else column for rows in (left, joined))
-    kept = {_join_key(row.get(found)) for row in joined}
-    lost = [key for row in left if _join_key(key := row.get(own)) not in kept]
-    if not lost or len(kept) >= len({_join_key(row.get(own)) for row in left}):
-        return None
-    first = f"the first has {shown(lost[0])} as {column}"
-    message = f"rows without a partner are left out: {len(left) - len(lost):,} of {len(left):,} remain; {first}"
-    return message, "`all: true` keeps them, `all: false` says that it is meant"
-
-
-def _join_key(value: Any) -> Any:
-    """The same text for values that are joined: a number with or without a fraction, and its text."""
-    if type(value) is float or type(value) is decimal.Decimal:
-        return format(decimal.Decimal(str(value)).normalize(), "f")
-    return None if value is None else unicodedata.normalize("NFC", value) if type(value) is str else text_of(value)
-
-
-def _doubled(left: Sequence[Any], right: Sequence[Any], column: str) -> Doubt:
-    """Why sums grow: a value stands several times in both tables."""
-    ones, others = Counter(left), Counter(right)
-    key = next((key for key, count in others.items() if key is not None and count > 1 and ones[key] > 1), None)
-    if key is None:
-        return None
-    message = f"{ones[key]:,} left and {others[key]:,} right rows have {key}: each is joined with each"
-    return message, f'keep one of each first: `Transform.Distinct(row in …) => row["{column}"]`'
-
-
-def _replaced(_: Any, left: Any, right: Any, column: str, *__: Any) -> Doubt:
-    """Why a price is gone: the right table has that column too, with another value."""
-    for name in [name for name in left[0] if name != column and name in right[0]] if left and right else ():
-        theirs = {_join_key(row.get(column)): row.get(name) for row in right if row.get(column) is not None}
-        for row in left:
-            if (own := row.get(name)) is not None and (other := theirs.get(_join_key(row.get(column)), own)) != own:
-                message = f'both tables have "{name}": {shown(other)} of the right one replaces {shown(own)}'
-                return message, "give one another name, or leave it out by `Table.Select`"
-    return None
-
-
-def _unjoined(values: Sequence[Any], texts: Sequence[Any], column: str) -> Doubt:
-    known = {str(each): each for each in values if isinstance(each, int | float)}
-    numbers = set(known.values())
-    for text in texts if known else ():
-        if isinstance(text, str) and text not in known and (number := _number(text)) in numbers:
-            help = f'read both as texts: `Table.Read(…, texts: ["{column}"])`'
-            return f"the text {shown(text)} is not joined with the number {number:g}", help
-    return _date_as_text(values, texts)
 
 
 def _twelve_hours(text: Any, moment: Any, pattern: str = "") -> Doubt:
@@ -340,19 +282,22 @@ def _twice(keys: Sequence[Any], *_: Any) -> Doubt:
         return next(filter(None, (_twice([row.get(name) for row in keys]) for name in keys[0])), None)
     if keys and all(type(key) in (tuple, list) for key in keys):
         return next(filter(None, map(_twice, zip(*keys, strict=False))), None) if len(keys[0]) <= _PLACES_MAX else None
-    if found := _with_and_without_offset(keys):
+    if found := with_and_without_offset(keys):
         return found
     texts = {key for key in keys if type(key) is str and not key.isascii()}
     for each in texts:
         if (composed := unicodedata.normalize("NFC", each)) != each and composed in texts:
-            return f"{shown(composed)} counts twice: one has its accents apart, as Macs write them", "type it anew"
+            return (
+                f"{shown(composed)} counts twice: one has its accents apart, as Macs write them",
+                "write `Text.Normalize(…)`",
+            )
     exact = {str(key): key for key in keys if type(key) is decimal.Decimal}
     for key in keys if exact else ():
         if type(key) is float and exact.get(str(key), key) != key:
             return unlike(exact[str(key)], key)
-    numbers = {str(key): key for key in keys if type(key) is int}
-    text = next((key for key in keys if isinstance(key, str) and key in numbers), None)
-    return _date_as_text(keys, keys) if text is None else unlike(numbers[text], text)
+    numbers: dict[object, int] = {key: key for key in keys if type(key) is int}
+    text = next((key for key in keys if type(key) is str and number_in(key) in numbers), None) if numbers else None
+    return date_as_text(keys, keys) if text is None else unlike(numbers[number_in(text)], text)
 
 
 OF_RESULTS: Final[dict[str, Callable[..., Doubt]]] = {
@@ -370,7 +315,6 @@ OF_CALLS: Final[dict[str, tuple[Callable[..., Doubt], ...]]] = {
     "Map": (_named_twice,),
     "Text.Format": (_empty_cell,),
     "Zip": (_unpaired,),
-    "Table.Join": (_without_columns, _of_join_keys, _replaced, without_partner),
     "Table.Select": (_lacking,),
     "Map.Get": (_missed_name,),
     "Map.Contains": (_missed_name,),

@@ -89,6 +89,8 @@ def _hints(pattern: str, root: Path, paths: list[str], in_other_case: list[str])
             f'"{pattern}" leaves out {len(in_other_case):,} that differ in upper and lower case, such as {first}: '
             "choices such as `{jpg,JPG}` match both"
         )
+    if apart := next((path for path in paths if composed(path) != path), ""):
+        yield f"{apart} has its accents apart, as Macs write them: `Text.Normalize` makes it equal a typed name"
     late = next((pair for pair in pairwise(paths) if by_number(pair[0]) > by_number(pair[1])), None)
     if late is not None:
         yield (

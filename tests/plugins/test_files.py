@@ -413,3 +413,10 @@ def test_brackets_that_match_in_two_ways_are_told(desk: Desk, capsys: pytest.Cap
         (desk.root / name / "a.jpg").touch()
     assert desk("Files.Glob", "Flat [[]1]/*.jpg") == ["Flat [1]/a.jpg"] and not capsys.readouterr().out
     assert len(desk("Files.Glob", "Flat [1]/*.jpg")) == 2 and "as it is written" in capsys.readouterr().out
+
+
+def test_names_with_their_accents_apart_are_told(desk, capsys):
+    (desk.root / "cre\u0300me.jpg").touch()
+    (name,) = desk("Files.Glob", "cr*.jpg")
+    assert "`Text.Normalize` makes it equal" in capsys.readouterr().out
+    assert Text().Normalize(name) == "cr\u00e8me.jpg"

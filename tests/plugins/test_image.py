@@ -457,7 +457,7 @@ def test_a_saved_picture_destroys_no_other_photo_of_a_camera(desk, capsys):
     desk("Image.Save", desk("Image.Thumbnail", desk("Image.Open", "a.jpg"), 4), "a.jpg")
     for _ in range(2):
         desk("Image.Save", desk("Image.Color", 3, 2, "#000000"), "b.jpg")
-    assert sorted(each.name for each in desk.root.iterdir()) == ["a.jpg", "b.jpg", "b.own1.jpg"]
+    assert sorted(each.name for each in desk.root.iterdir()) == ["a.jpg", "a.jpg_original", "b.jpg", "b.own1.jpg"]
     assert (desk.root / "b.own1.jpg").read_bytes() == original and "b.own1.jpg" in capsys.readouterr().out
 
 
@@ -726,6 +726,9 @@ def test_an_original_that_is_replaced_is_told(desk, capsys):
     assert not capsys.readouterr().out
     desk("Image.Save", desk("Image.Thumbnail", desk("Image.Open", "own.jpg"), 4), "own.jpg")
     assert "was the original" in capsys.readouterr().out
+    desk("Image.Save", desk("Image.Thumbnail", desk("Image.Open", "own.jpg"), 2), "own.jpg")
+    assert sorted(each.name for each in desk.root.glob("own.*")) == ["own.jpg", "own.jpg_original"]
+    assert (desk.root / "own.jpg_original").read_bytes() == photo_with_metadata("JPEG")
 
 
 def test_an_exported_photo_is_an_original_too_and_a_picture_made_here_is_none(desk):

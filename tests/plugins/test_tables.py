@@ -727,3 +727,14 @@ def test_a_date_that_has_lost_its_format_is_told(desk: Desk, capsys) -> None:
 def test_a_negative_number_among_texts_is_no_formula(desk):
     desk("Table.Write", "a.csv", [{"t": "-5.5"}, {"t": "-5+5"}])
     assert (desk.root / "a.csv").read_text("utf-8-sig").split() == ["t", "-5.5", "'-5+5"]
+
+
+@pytest.mark.parametrize("shown", ["0%", "0.0%"])
+@pytest.mark.parametrize(("percentages", "told"), [({2}, True), ({1, 2, 3}, False)])
+def test_a_percentage_among_plain_numbers_of_a_workbook_is_told(desk, capsys, shown, percentages, told):
+    with pytest.importorskip("xlsxwriter").Workbook(desk.root / "fat.xlsx") as book:
+        sheet, style = book.add_worksheet(), book.add_format({"num_format": shown})
+        for line, value in enumerate(["Fat", 4.0, 0.041, 3.9]):
+            sheet.write(line, 0, value, style if line in percentages else None)
+    desk("Table.Read", "fat.xlsx")
+    assert ("A3 is a percentage among plain numbers" in capsys.readouterr().out) is told

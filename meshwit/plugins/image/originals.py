@@ -7,20 +7,21 @@ from pathlib import Path
 from meshwit.blob import Blob
 from meshwit.plugins.image.coding import opened_image
 from meshwit.plugins.image.metadata import is_original, lasting_exif, taken_at
-from meshwit.written_files import set_aside
+from meshwit.written_files import keep_original, set_aside
 
 
 def spare_original(file: Path, path: str, image: Blob) -> bool:
-    """Give an original photo another name if the image that is to replace it has another time, camera or exposure.
+    """Give an original photo another name before an image replaces it; False for a file that is no original.
 
-    Prints that the image's own original is replaced. Returns False for a file that is no original. Raises
-    OSError if it cannot be renamed.
+    Raises:
+        OSError: it cannot be renamed.
     """
     try:
         with opened_image(file) as there, opened_image(image) as new:
             if not is_original(there):
-                if (old := taken_at(there)) and taken_at(new) not in (old, None):
-                    print(f'"{path}" was made of another photo, taken {old:%Y-%m-%d %H:%M:%S}, and is replaced')
+                if (old := taken_at(there)) != taken_at(new):
+                    when = f"taken {old:%Y-%m-%d %H:%M:%S}" if old else "without a date"
+                    print(f'"{path}" was made of another photo, {when}, and is replaced')
                 return False
             is_other = (taken_at(there), lasting_exif(there)) != (taken_at(new), lasting_exif(new))
     except (ValueError, OSError):
@@ -28,5 +29,5 @@ def spare_original(file: Path, path: str, image: Blob) -> bool:
     if is_other:
         print(f'"{path}" was another photo: it is kept as "{set_aside(file).name}"')
     else:
-        print(f'"{path}" was the original, and is replaced by a picture that was made of it')
+        print(f'"{path}" was the original: it is kept as "{keep_original(file).name}"')
     return True

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Final
 from meshwit.lazy import is_installed, lazy_module
 from meshwit.plugins.tables.column import Spelling
 from meshwit.plugins.tables.formulas import with_errors, without_results
+from meshwit.plugins.tables.percent_cells import lone_percentage
 from meshwit.plugins.tables.texts import Row, named_rows
 from meshwit.plugins.tables.writing import cell_text, clocked
 from meshwit.written_files import set_aside
@@ -75,6 +76,8 @@ def read_sheet(file: Path, sheet: str, what: str, spelling: Spelling, *, header:
         raise ValueError(f"{what} cannot be read as a spreadsheet: {reason}") from None
     if any(None in row.cells for row in found):
         _tell_of_gaps(file, what, merged)
+    if cell := lone_percentage(file):
+        print(f"{what}: {cell} is a percentage among plain numbers, so it counts a hundredth of what it shows")
     return named_rows(found, what, spelling._replace(typed=True), header=header)
 
 

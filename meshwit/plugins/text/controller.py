@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import decimal
 import re
+import unicodedata
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Any
@@ -27,7 +28,7 @@ TEXT_BYTES_MAX = STRING_CHARS_MAX
 """Limit for a file that is read as a text; no encoding has more characters than bytes."""
 _LINE_END = re.compile(r"\r\n|\n|\r")
 _PLACE = re.compile(r"\{\{|\}\}|\{([^{}]*)\}|[{}]")
-_PLACE_INSIDE = re.compile(r"(\d{1,4})(?::(-?0?\d{0,3})(?:\.(\d{1,2}))?)?")
+_PLACE_INSIDE = re.compile(r"(\d{1,4})(?::(-?0?\d{0,3})(?:\.(\d{1,2}|0{3,9}))?)?")
 
 
 class Text(Controller):
@@ -120,8 +121,8 @@ class Text(Controller):
         """The template with `{0}`, `{1}` replaced by the values' texts.
 
         `{0:8}` makes a column of 8 characters, `{0:-8}` one whose texts begin at the left, `{0:04}` fills with zeros,
-        `{0:.2}` rounds to two digits, halves to the even one: for money write `Math.Round(x, 2)` as the value. `{{` and
-        `}}` stand for braces.
+        `{0:.2}` and `{0:0.00}` round to two digits, halves to the even one: for money write `Math.Round(x, 2)` as the
+        value. `{{` and `}}` stand for braces.
         """
         return _assembled(_filled(template, values))
 
@@ -151,6 +152,11 @@ class Text(Controller):
     def Lower(self, text: String) -> String:
         """The text in lower case."""
         return _bounded(text.lower())
+
+    @activity(inline=True)
+    def Normalize(self, text: String) -> String:
+        """The text with letters such as `é` in one piece, as they are typed. Macs write accents of file names apart."""
+        return unicodedata.normalize("NFC", text)
 
     @activity(inline=True)
     def Trim(self, text: String) -> String:
@@ -244,7 +250,8 @@ def _place_text(template: str, place: re.Match[str], values: tuple[Any, ...]) ->
     if digits is not None:
         if isinstance(value, bool) or not isinstance(value, (int, float, decimal.Decimal)):
             raise ValueError(f"{place[0]} at character {at} rounds numbers, {describe(value)} is none")
-        text = f"{value:.{_zeros(digits) or int(digits)}f}"
+        is_pattern = width.startswith("0") and not (width + digits).strip("0")  # `0.0`, as in a spreadsheet
+        text = f"{value:.{len(digits) if is_pattern else _zeros(digits) or int(digits)}f}"
     if width.startswith("-"):
         return text.ljust(int(width[1:] or "0"))
     if width.startswith("0"):

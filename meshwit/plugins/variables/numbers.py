@@ -176,6 +176,7 @@ class DecimalType(ScriptType):
 
     def coerce(self, value: object) -> object:
         if isinstance(value, bool) or not isinstance(value, (int, decimal.Decimal)):
+            _digits(value)  # raises if a comma is the cause
             raise ValueError(f"{describe(value)} is not a Decimal: write Decimal(...) if that is meant")
         return self.bounded(decimal.Decimal(value))
 

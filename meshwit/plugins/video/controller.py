@@ -174,7 +174,7 @@ class Videos(Controller):
         """Writes the video to a file on the leading device; its name must end as its format does.
 
         A file of that name is replaced. Another film, as a camera wrote it, gets the name `NAME.own1.mp4` first; so
-        does a result that was changed since.
+        does a result that was changed since. The video's own original is kept as `NAME.mp4_original`.
         """
         endings = _SUFFIXES.get(video.media_type, (video.suffix,))
         if PurePath(path).suffix.lower() not in endings:

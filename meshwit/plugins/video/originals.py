@@ -7,14 +7,14 @@ from pathlib import Path
 from meshwit.blob import Blob
 from meshwit.plugins.video.decoding import opened_film
 from meshwit.plugins.video.metadata import is_made_here, started_at
-from meshwit.written_files import set_aside
+from meshwit.written_files import keep_original, set_aside
 
 
 def spare_original(file: Path, path: str, video: Blob) -> bool:
-    """Give a film from a camera another name if it was taken at another time than the one that is to replace it.
+    """Give a film from a camera another name before a video replaces it; False for a file that is no original.
 
-    Prints that the film's own original is replaced. Returns False for a file that is no original. Raises
-    OSError if it cannot be renamed.
+    Raises:
+        OSError: it cannot be renamed.
     """
     try:
         with opened_film(file) as (there, _), opened_film(video) as (new, _):
@@ -26,5 +26,5 @@ def spare_original(file: Path, path: str, video: Blob) -> bool:
     if is_other:
         print(f'"{path}" was another film, as a camera wrote it: it is kept as "{set_aside(file).name}"')
     else:
-        print(f'"{path}" was the original from the camera, and is replaced by a film that was made of it')
+        print(f'"{path}" was the original from the camera: it is kept as "{keep_original(file).name}"')
     return True
