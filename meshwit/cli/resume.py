@@ -15,6 +15,7 @@ from meshwit.cli.followed_job import decide_hint, follow_attached, question, unt
 from meshwit.cli.job_names import JobName, find_job
 from meshwit.cli.job_peer import peer_for_jobs
 from meshwit.cli.local_peer import Home, On, errors_reported
+from meshwit.cli.result_folders import out_of
 from meshwit.cli.result_options import AsJsonEvents, Only, Out, Quiet, ResultOptions, Watch, checked
 from meshwit.peer.control.api import JobView
 from meshwit.peer.control.client import ControlClient
@@ -49,6 +50,7 @@ def resume(
             code = _go_on(client, meant, as_json)
         else:
             client.resume_job(meant.id, decision)
+            options = options._replace(out=out_of(meant.id, out, quiet=quiet))
             if meant.state == "held" and not meant.to_decide and not quiet:
                 print(f"{question(meant)}; {until_back(meant)}. Ctrl-C ends this wait only", file=sys.stderr)
             code = follow_attached(client, meant, options, home, resumed=meant.state in ("failed", "completed"))

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from meshwit.cli.exit_codes import ExitCode
+from meshwit.cli.result_folders import remember_out
 from meshwit.cli.result_options import ShownOptions
 from meshwit.cli.results import notes, results_json, text_lines
 from meshwit.cli.run_job import FinishedJob
@@ -57,6 +58,8 @@ def print_report(finished: FinishedJob, program: Program, job: CheckedJob, optio
     for error in finished.results.errors:
         print(f"{painted('error', 'red', sys.stderr)}: {error}", file=sys.stderr)
     incidents = finished.incidents
+    if outcome.state is not JobState.COMPLETED or (incidents is not None and incidents.skipped_count):
+        remember_out(finished.job_id, options.out)
     if incidents is not None and (not options.quiet or not options.as_json):
         for line in incidents.missing(None if outcome.error is None else outcome.error.failure):
             print(line, file=sys.stderr)

@@ -19,6 +19,8 @@ Doubt: TypeAlias = tuple[str, str] | None
 _NUMBER: Final = re.compile(r"-?\d{1,15}([.,]\d{1,15})?")
 _AMOUNT: Final = re.compile(r"\d{1,15}(:\d\d){0,2}(\.\d{1,15})?")
 _CLOCK: Final = re.compile(r"\d{1,15}(:\d\d){1,2}(\.\d{1,15})?")
+_WITH_UNIT: Final = re.compile(r"(\d{1,15}(?:\.\d{1,15})?) ?([^\W\d]{1,12}|%)")
+_HALF_DAY: Final = re.compile(r"\d\d?(?::\d\d){0,2} ?[AP]M", re.IGNORECASE)
 _DATE: Final = re.compile(r"\d\d?([./-])\d\d?\1\d{4}(?: \d.{3,11})?")
 _GROUPED: Final = re.compile(r"\D{0,4}\d{1,3}(?:(?:[,' ]\d{3})+\.|(?:[. ]\d{3})+,)\d\d\D{0,4}|-?\d+,\d+")
 _MOMENT: Final = re.compile(r"\d{4}[-/]\d\d[-/]\d\d(?:[ T]\d\d:\d\d(?::\d\d)?(\.\d+)?(Z|[+-][\d:]{2,5})?)?")
@@ -72,6 +74,9 @@ def by_letters(_: Any, left: Any, right: Any) -> Doubt:
     if _AMOUNT.fullmatch(left) and _AMOUNT.fullmatch(right):
         kind = "TimeSpan" if ":" in left else "Double"
         one, other = ([float(part) for part in each.split(":")] for each in (left, right))
+    elif (first := _WITH_UNIT.fullmatch(left)) and (second := _WITH_UNIT.fullmatch(right)) and first[2] == second[2]:
+        kind = "Double"
+        one, other = [float(first[1])], [float(second[1])]
     elif _MOMENT.fullmatch(left) and _MOMENT.fullmatch(right):
         kind = "DateTimeOffset" if re.search(r":.*[Z+-]", f"{left}\n{right}") else "DateTime"
         one, other = _seconds(left, right)
@@ -133,7 +138,7 @@ class TextOrder:
         if type(value) is not str:
             return None
         before, self._before = self._before, value
-        if _DATE.fullmatch(value) and before not in ("", value):
+        if (_DATE.fullmatch(value) or _HALF_DAY.fullmatch(value)) and before not in ("", value):
             return f"the text {shown(value)} is put in order by its first number", "read it by `DateTime.Parse(…)`"
         if _GROUPED.fullmatch(value):
             return f"the text {shown(value)} is put in order by its first number", "make a number of it first"
@@ -185,6 +190,8 @@ def joined_cells(result: Any, left: Any, right: Any) -> Doubt:
         and ":" in left + right
     ):
         return f"`+` joins the texts {shown(left)} and {shown(right)}", "add them as `TimeSpan(…)`"
+    if type(left) is str and isinstance(right, datetime.timedelta) and _CLOCK.fullmatch(left):
+        return f"`+` joins the text {shown(left)} and a time span", "put `TimeSpan(…)` around the text"
     if type(result) is not str or (left is not None and right is not None):
         return None
     return "an empty cell is written as `NULL` into a text", "ask for it first: `If(… != NULL)`"

@@ -162,6 +162,15 @@ def test_a_failed_job_is_resumed_on_another_device_unless_it_works_on_files(stud
     wait_for(lambda: studio.jobs(leader)[job]["state"] == "completed", "its first leader knows", *studio.sites)
 
 
+def test_a_resumed_job_writes_where_its_run_was_to_write(studio, tmp_path):
+    leader, script, out = studio.sites[0], tmp_path / "job.wit", tmp_path / "sunday"
+    script.write_text('Job:Main() { Blob:letter = Files.Read("letter.txt"); }')
+    job = json.loads(leader.run("run", str(script), "--root", str(tmp_path), "--out", str(out), "--json").stdout)["id"]
+    (tmp_path / "letter.txt").write_text("dear all")
+    leader.tell("resume", job)
+    assert (out / "letter.txt").read_text() == "dear all"
+
+
 def test_after_a_power_cut_of_all_a_job_goes_on_by_itself_though_one_device_stays_off(studio, tmp_path):
     notes, gate, script = Notes(tmp_path / "notes"), tmp_path / "gate", tmp_path / "wait.wit"
     script.write_text(WAIT)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Hashable, Sequence
+from dataclasses import dataclass
 from typing import Any, Final
 
 from meshwit.lang.equality import same
@@ -30,12 +31,32 @@ def in_order(items: Sequence[Any], keys: Sequence[Any], *, descending: bool = Fa
     for at, key in enumerate(keys):
         (missing if key is None or (isinstance(key, float) and math.isnan(key)) else given).append(at)
     try:
-        made = sort_keys(keys)
+        made = [_with_missing_last(key, descending) if type(key) is tuple else key for key in sort_keys(keys)]
         # In tuples, equal keys are not asked for their order, which maps and records do not have.
         places = sorted_in_parts(given, lambda at: (made[at],), reverse=descending)
     except TypeError:
         raise ValueError("only values of one kind can be put in order, such as numbers, dates or texts") from None
     return [items[at] for at in places + missing]
+
+
+def _with_missing_last(key: tuple[Any, ...], descending: bool) -> tuple[Any, ...]:
+    """A key of several parts in which NULL can be compared."""
+    if not any(part is None for part in key):
+        return key
+    return tuple(_NullPart(is_greatest=not descending) if part is None else part for part in key)
+
+
+@dataclass(frozen=True)
+class _NullPart:
+    """NULL as a part of a key."""
+
+    is_greatest: bool
+
+    def __lt__(self, other: object) -> bool:
+        return not self.is_greatest
+
+    def __gt__(self, other: object) -> bool:
+        return self.is_greatest
 
 
 def identity(value: Any) -> Hashable:

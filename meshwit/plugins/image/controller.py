@@ -368,10 +368,10 @@ class Images(Controller):
     def Save(self, context: Context, image: Image, path: String, quality: Int | None = None) -> None:
         """Writes the image to a file on the leading device, in the format of the file name's ending.
 
-        Folders are created. A photo of that name, which names its camera or date and was not made by meshwit, is kept
-        as `NAME.own1.jpg`, and so is a result that was changed since; the image's own original as `NAME.jpg_original`.
-        Other files are replaced, with a note unless they are earlier results with the same date. `quality` is that of
-        `Image.Convert`.
+        Folders are created. A photo of that name, which names its camera or date and was not made by meshwit, is kept:
+        as `NAME.jpg_original` if the image was made of it, else as `NAME.own1.jpg`, like a result that was changed
+        since. Other files are replaced, with a note unless they are earlier results with the same date. `quality` is
+        that of `Image.Convert`.
         """
         kind = _FORMATS.get(PurePath(path).suffix.lower())
         if kind is None:

@@ -61,7 +61,7 @@ def _read(column: Column, given: Spelling, points: set[str], orders: set[str]) -
         )
     elif numbers and not given.typed:
         tell_of_keys(column, numbers)
-        tell_of_other_signs(column, numbers, given)
+        tell_of_other_signs(column, numbers, given, points)
     read = numbers or dates_of(column, orders, is_told=bool(given.dates))
     if read and not numbers:
         tell_of_codes(column, read, given)

@@ -42,11 +42,13 @@ def tell_of_keys(column: Column, numbers: dict[str, Any]) -> None:
         print(f'{column.place(text)}: "{text}" is read as {numbers[text]}: `texts: ["{column.name}"]` keeps it')
 
 
-def tell_of_other_signs(column: Column, numbers: dict[str, Any], given: Spelling) -> None:
-    """Prints that `(38)` is read as negative, `"1,3"` among commas as a fraction, or a lone `£200` as 200."""
+def tell_of_other_signs(column: Column, numbers: dict[str, Any], given: Spelling, points: set[str]) -> None:
+    """Prints that marks may mean something else: `(38)`, `"1,3"` among commas, a lone `£200`, `9.10` beside `4,50`."""
     odd = [text for text, number in numbers.items() if number < 0 and text[-1] in ")-"]
     if given.plain and not given.decimal and all(map(_CHOICES.fullmatch, numbers)):
         odd += [text for text in numbers if "," in text]
+    if len(points) > 1 and column.points == ["."] and not given.plain:
+        odd += [text for text in numbers if "." in text]
     if column.currencies and 2 * len(signed := [text for text in numbers if has_currency(text)]) < len(numbers):
         odd += signed
     if odd:

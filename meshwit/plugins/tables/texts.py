@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 
 from meshwit.lang.gc_pause import without_collecting
 from meshwit.lang.types import STRING_CHARS_MAX
+from meshwit.plugins.tables.aligned import with_tabs
 from meshwit.plugins.tables.cells import read_columns
 from meshwit.plugins.tables.column import NOTHING, Column, Spelling
 
@@ -21,8 +22,6 @@ _EXAMINED_ROWS: Final = 200
 _TITLE_ROWS_MAX: Final = 12
 _HINT = re.compile(r"sep=(.)\s*", re.IGNORECASE)
 """The first line by which spreadsheets tell each other the separator."""
-_GAP, _BLANKS = re.compile(r" {2,}"), re.compile(r" +")
-_NUMBER = re.compile(r"-?\d+(\.\d+)?([eE][+-]?\d+)?")
 _VALUE = re.compile(r"[-(]?[$€£¥]? ?\d")
 _YEAR = re.compile(r"(19|20)\d\d")
 _UNIT = re.compile(r"\[[^\]]*\]|\((?![\d.,]+\))[^)]*\)|-")
@@ -70,7 +69,7 @@ def read_text(text: str, what: str, spelling: Spelling, *, header: bool = True) 
     elif any(each in lines for each in SEPARATORS):
         separator = _separator(lines, spelling.decimal, header=header)
     else:
-        lines, separator = _aligned(lines, what), "\t"
+        lines, separator = with_tabs(lines, what), "\t"
     with without_collecting():  # a large table would take twice as long
         rows = list(_rows(lines, separator, what, skipped))
         _tell_of_quoted_rows(rows, separator, what)
@@ -155,39 +154,6 @@ def _tell_of_short_rows(rows: Sequence[Row], what: str, *, is_open: bool) -> Non
 def _cell(text: str) -> str | None:
     text = text.strip()
     return (text[1:] if text[:1] == "'" and _GUARDED.match(text) else text) or None
-
-
-def _aligned(text: str, what: str) -> str:
-    """A text whose columns are aligned with blanks, with tabs between them; any other one unchanged."""
-    lines = [line.strip() for line in text.split("\n")]
-    for gap in (_GAP, _BLANKS):
-        rows = [gap.split(line) for line in lines if line]
-        below = [cell for row in rows[1:] for cell in row]
-        if len({*map(len, rows)}) == 1 and len(rows[0]) > 1 and (gap is _GAP or all(map(_NUMBER.fullmatch, below))):
-            return "\n".join(gap.sub("\t", line) for line in lines)
-    if (split := _split_at_common_gaps(text.split("\n"))) is not None:
-        return split
-    widths = {number: len(_GAP.split(line)) for number, line in enumerate(lines, 1) if line}
-    for width, count in Counter(widths.values()).most_common(1):
-        if width > 1 and 2 * count > len(widths):
-            odd = next(number for number, each in widths.items() if each != width)
-            print(
-                f"{what}, line {odd}: {widths[odd]} values where others have {width}, so each line counts as one text"
-            )
-    return text
-
-
-def _split_at_common_gaps(lines: Sequence[str]) -> str | None:
-    """The lines with tabs where all of them have a blank between two names of the first; None if they have none."""
-    filled = [line.rstrip() for line in lines if line.strip()]
-    gaps = [gap for gap in _GAP.finditer(filled[0]) if gap.start()] if len(filled) > 2 else []
-    cuts = [
-        next((at for at in range(*gap.span()) if not any(line[at : at + 1].strip() for line in filled)), None)
-        for gap in gaps
-    ]
-    if not cuts or None in cuts:
-        return None
-    return "\n".join("\t".join(line[start:end] for start, end in pairwise([0, *cuts, None])) for line in lines)
 
 
 def _separator(text: str, decimal: str, *, header: bool) -> str:

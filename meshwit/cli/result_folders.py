@@ -1,0 +1,52 @@
+"""Remembers the `--out` of jobs that may be resumed: in the current folder their files might replace another job's."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from meshwit.cli.terminal import harmless
+from meshwit.lazy import lazy_module
+from meshwit.whole_files import whole_file
+
+if TYPE_CHECKING:
+    import platformdirs
+else:
+    platformdirs = lazy_module("platformdirs")
+
+_JOBS_MAX: Final = 256
+
+
+def remember_out(job: str, out: Path) -> None:
+    """Note the folder that a command has named for a job. A cache that cannot be written is no reason to fail."""
+    if job and out != Path():
+        known = {**_read(), job: os.fsencode(out.absolute())}
+        with contextlib.suppress(OSError):
+            _file().parent.mkdir(parents=True, exist_ok=True)
+            with whole_file(_file()) as file:
+                file.write(msgspec.msgpack.encode(dict(list(known.items())[-_JOBS_MAX:])))
+
+
+def out_of(job: str, given: Path, *, quiet: bool) -> Path:
+    """The folder that is given; without one that of the job's run, which is said."""
+    if given != Path() or (known := _read().get(job)) is None:
+        return given
+    if not quiet:
+        print(harmless(f"its files go to {os.fsdecode(known)}, as its run said"), file=sys.stderr)
+    return Path(os.fsdecode(known))
+
+
+def _file() -> Path:
+    return Path(platformdirs.user_cache_dir("meshwit", appauthor=False)) / "result-folders.msgpack"
+
+
+def _read() -> dict[str, bytes]:
+    try:
+        return msgspec.msgpack.decode(_file().read_bytes(), type=dict[str, bytes])
+    except (OSError, msgspec.DecodeError, UnicodeDecodeError):
+        return {}

@@ -1,0 +1,64 @@
+"""Finds the columns of a text that is aligned with blanks, as a till or a measuring device prints it."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Sequence
+from itertools import groupby, pairwise
+
+_GAP, _BLANKS = re.compile(r" {2,}"), re.compile(r" +")
+_NUMBER = re.compile(r"-?\d+(\.\d+)?([eE][+-]?\d+)?")
+_RULE = re.compile(r"^ *+[-=]{3,}+(?: ++[-=]{2,}+)*+ *+\r?$", re.MULTILINE)
+"""A line below the names, or above the totals."""
+_BETWEEN_WORDS = re.compile(r"(?<=\S) +(?=\S)")
+
+
+def with_tabs(text: str, what: str) -> str:
+    """A text whose columns are aligned with blanks, with tabs between them; any other one unchanged."""
+    placed = _RULE.sub("", text).split("\n")
+    lines = [line.strip() for line in placed]
+    for gap in (_GAP, _BLANKS):
+        rows = [gap.split(line) for line in lines if line]
+        below = [cell for row in rows[1:] for cell in row]
+        if len({*map(len, rows)}) == 1 and len(rows[0]) > 1 and (gap is _GAP or all(map(_NUMBER.fullmatch, below))):
+            return "\n".join(gap.sub("\t", line) for line in lines)
+    if (split := _split_at_common_gaps(placed)) is not None:
+        return split
+    widths = {number: len(_GAP.split(line)) for number, line in enumerate(lines, 1) if line}
+    for width, count in Counter(widths.values()).most_common(1):
+        if width > 1 and 2 * count > len(widths):
+            odd = next(number for number, each in widths.items() if each != width)
+            print(
+                f"{what}, line {odd}: {widths[odd]} values where others have {width}, so each line counts as one text"
+            )
+    return text
+
+
+def _split_at_common_gaps(lines: Sequence[str]) -> str | None:
+    """The lines with tabs where all of them have a blank between two names of the first; None if they have none."""
+    filled = [line.rstrip() for line in lines if line.strip()]
+    cuts = []
+    for gap in _BETWEEN_WORDS.finditer(filled[0]) if len(filled) > 2 else ():
+        cut = _widest_blank(filled, range(*gap.span()))
+        if len(gap[0]) > 1 and cut is None:
+            return None
+        if cut is not None and (len(gap[0]) > 1 or _stand_apart(filled[1:], cut)):
+            cuts.append(cut)
+    if not cuts:
+        return None
+    return "\n".join("\t".join(line[start:end] for start, end in pairwise([0, *cuts, None])) for line in lines)
+
+
+def _widest_blank(lines: Sequence[str], places: range) -> int | None:
+    """Where the most places in a row begin at which all lines are blank: the words of titles may line up by chance."""
+    by_kind = groupby(places, lambda at: not any(line[at : at + 1].strip() for line in lines))
+    runs = [list(run) for is_blank, run in by_kind if is_blank]
+    return max(reversed(runs), key=len)[0] if runs else None
+
+
+def _stand_apart(lines: Sequence[str], at: int) -> bool:
+    """True if values lie on both sides of a single blank between two names, and never as near as words do."""
+    near = [line[at - 1 : at + 2] for line in lines]
+    has_both = any(line[:at].strip() and line[at + 1 : at + 2].strip() for line in lines)
+    return has_both and not any(map(_BETWEEN_WORDS.search, near))
