@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime
 import decimal
+import math
 import re
 import unicodedata
 from collections import Counter
@@ -21,6 +22,7 @@ _AMOUNT: Final = re.compile(r"\d{1,15}(:\d\d){0,2}(\.\d{1,15})?")
 _CLOCK: Final = re.compile(r"\d{1,15}(:\d\d){1,2}(\.\d{1,15})?")
 _WITH_UNIT: Final = re.compile(r"(\d{1,15}(?:\.\d{1,15})?) ?([^\W\d]{1,12}|%)")
 _HALF_DAY: Final = re.compile(r"\d\d?(?::\d\d){0,2} ?[AP]M", re.IGNORECASE)
+_MONTH: Final = re.compile(r"(Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)[a-z]{0,6}[- ](\d\d){1,2}")
 _DATE: Final = re.compile(r"\d\d?([./-])\d\d?\1\d{4}(?: \d.{3,11})?")
 _GROUPED: Final = re.compile(r"\D{0,4}\d{1,3}(?:(?:[,' ]\d{3})+\.|(?:[. ]\d{3})+,)\d\d\D{0,4}|-?\d+,\d+")
 _MOMENT: Final = re.compile(r"\d{4}[-/]\d\d[-/]\d\d(?:[ T]\d\d:\d\d(?::\d\d)?(\.\d+)?(Z|[+-][\d:]{2,5})?)?")
@@ -32,6 +34,8 @@ _PLACES_MAX: Final = 8
 _ORDERED_MAX: Final = 1000
 """Texts of one place in a script that are examined for their order."""
 _LATE_YEAR: Final = 2040
+_REST_MAX: Final = 1e-7
+_REST_STEPS: Final = 1 << 16
 _TRACE: Final = 1e-12
 
 
@@ -71,6 +75,9 @@ def by_letters(_: Any, left: Any, right: Any) -> Doubt:
     """Why `"10:30" < "9:00"`: both are texts."""
     if type(left) is not str or type(right) is not str:
         return None
+    for one_text, other_text in ((left, right), (right, left)) if left != right else ():
+        if _DATE.fullmatch(one_text) and (_DATE.fullmatch(other_text) or _MOMENT.fullmatch(other_text)):
+            return f"the text {shown(one_text)} is compared letter by letter", "read it by `DateTime.Parse(…)`"
     if _AMOUNT.fullmatch(left) and _AMOUNT.fullmatch(right):
         kind = "TimeSpan" if ":" in left else "Double"
         one, other = ([float(part) for part in each.split(":")] for each in (left, right))
@@ -140,6 +147,11 @@ class TextOrder:
         before, self._before = self._before, value
         if (_DATE.fullmatch(value) or _HALF_DAY.fullmatch(value)) and before not in ("", value):
             return f"the text {shown(value)} is put in order by its first number", "read it by `DateTime.Parse(…)`"
+        if _MONTH.fullmatch(value) and _MONTH.fullmatch(before) and before[:3] != value[:3]:
+            return (
+                f"months such as {shown(value)} are put in order by their letters",
+                "read them by `DateTime.Parse(…)`",
+            )
         if _GROUPED.fullmatch(value):
             return f"the text {shown(value)} is put in order by its first number", "make a number of it first"
         if _CLOCK.fullmatch(value) and _CLOCK.fullmatch(before) and value.count(":") != before.count(":"):
@@ -179,6 +191,13 @@ def cut_by_a_trace(whole: Any, value: Any) -> Doubt:
     if type(value) is not float or round(value) == whole or abs(round(value) - value) > _TRACE * abs(value):
         return None
     return f"{value!r} is cut to {whole}, not rounded to {round(value)}", "put `Math.Round(…)` around it"
+
+
+def _rest_of_rounding(total: Any, *_: Any) -> Doubt:
+    """Why an account that is paid is below zero. Such a rest has few binary digits, unlike a small measured value."""
+    if type(total) is not float or not 0 < abs(total) < _REST_MAX or (math.frexp(total)[0] * _REST_STEPS) % 1:
+        return None
+    return f"the sum {total!r} may be 0, but for the rounding of Doubles", "add `Decimal(…)` values, or round the sum"
 
 
 def joined_cells(result: Any, left: Any, right: Any) -> Doubt:
@@ -310,6 +329,7 @@ def _twice(keys: Sequence[Any], *_: Any) -> Doubt:
 OF_RESULTS: Final[dict[str, Callable[..., Doubt]]] = {
     "Transform.GroupBy": lambda groups, _: _twice([key for key, _ in groups]),
     "Transform.Distinct": _twice,
+    "Transform.Sum": _rest_of_rounding,
 }
 ORDERING: Final = ("Transform.Sort", "Transform.Min", "Transform.Max")
 OF_CALLS: Final[dict[str, tuple[Callable[..., Doubt], ...]]] = {
@@ -321,6 +341,7 @@ OF_CALLS: Final[dict[str, tuple[Callable[..., Doubt], ...]]] = {
     "DateTime.Parse": (_late_year,),
     "Map": (_named_twice,),
     "Text.Format": (_empty_cell,),
+    "Transform.Sum": (_rest_of_rounding,),
     "Zip": (_unpaired,),
     "Table.Select": (_lacking,),
     "Map.Get": (_missed_name,),

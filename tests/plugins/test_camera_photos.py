@@ -258,3 +258,13 @@ def test_a_credit_that_a_collage_loses_is_told(desk, capsys):
     assert 'lacks the credit "(c) B"' in capsys.readouterr().out
     desk("Image.Join", [own, guest], 1)
     assert 'lacks the credit "(c) A"' in capsys.readouterr().out
+
+
+def test_terms_of_use_that_a_pair_loses_are_told(desk, capsys):
+    xmp = (
+        '<x:xmpmeta xmlns:x="adobe:ns:meta/"><RDF xmlns="http://www.w3.org/1999/02/22-rdf-syntax-ns#">'
+        '<Description xmlns:r="http://ns.adobe.com/xap/1.0/rights/" r:UsageTerms="web only"/></RDF></x:xmpmeta>'
+    )
+    desk("Image.Overlay", with_credit(desk, "(c) A"), photo(desk, xmp=xmp.encode()))
+    assert 'lacks the terms "web only"' in capsys.readouterr().out
+    assert credit_of(load_image(with_credit(desk, "\u00a9 A".encode())).info) == "\u00a9 A"

@@ -746,3 +746,9 @@ def test_a_percentage_among_plain_numbers_of_a_workbook_is_told(desk, capsys, sh
             sheet.write(line, 0, value, style if line in percentages else None)
     desk("Table.Read", "fat.xlsx")
     assert ("A3 is a percentage among plain numbers" in capsys.readouterr().out) is told
+
+
+def test_a_text_among_the_numbers_of_a_workbook_is_told(desk, capsys):
+    desk("Table.Write", "a.xlsx", [{"Ref": "A", "Rent": rent} for rent in (1, 2, "Arrears", 30)])
+    desk("Table.Read", "a.xlsx")
+    assert '"Arrears" is a text among the numbers' in capsys.readouterr().out

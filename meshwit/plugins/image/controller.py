@@ -109,8 +109,8 @@ class Images(Controller):
     A changed photo keeps its date, place, camera, author, copyright, keywords and dots per inch, except as GIF or
     BMP. Fields of IPTC become XMP, unless XMP has no such field, or the photo's XMP has it already.
     Sizes, parts and quarter turns of a photo of 16 bits per channel keep these and its colour profile, as PNG and TIFF.
-    All other results have 8 bits in sRGB; a note tells of lost bits, and of Adobe RGB and ProPhoto. Of a RAW file only
-    the preview is read.
+    All other results have 8 bits in sRGB; a note tells of lost bits, and of CMYK, Adobe RGB and ProPhoto. Of a RAW file
+    only the preview is read.
     """
 
     prefix = "Image"

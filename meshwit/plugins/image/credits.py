@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from meshwit.plugins.image.keywords import credit_in_xmp
+from meshwit.plugins.image.keywords import credit_in_xmp, terms_in_xmp
 from meshwit.plugins.image.metadata import common_info, credit_in_exif
 
 if TYPE_CHECKING:
@@ -43,11 +43,12 @@ def overlaid_info(ground: Picture, front: Picture, front_area: float) -> dict[An
     return info
 
 
-def tell_of_lost_credit(parts: Iterable[PictureInfo], result: PictureInfo, why: str) -> None:
-    """Prints the first credit of the parts that their result lacks."""
-    kept = ("", credit_of(result))
-    if lost := next((credit for credit in map(credit_of, parts) if credit not in kept), ""):
-        print(f'the metadata of the result lacks the credit "{lost[:80]}": {why}')
+def tell_of_lost_credit(parts: Sequence[PictureInfo], result: PictureInfo, why: str) -> None:
+    """Prints the first credit of the parts that their result lacks, and the first terms of use."""
+    for what, text_of in (("credit", credit_of), ("terms", lambda info: terms_in_xmp(info.get("xmp", b"")))):
+        kept = ("", text_of(result))
+        if lost := next((text for text in map(text_of, parts) if text not in kept), ""):
+            print(f'the metadata of the result lacks the {what} "{lost[:80]}": {why}')
 
 
 def _is_plain(ground: Picture) -> bool:

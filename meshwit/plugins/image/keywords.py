@@ -64,6 +64,7 @@ _IPTC: Final = {
 """Namespace, name and kind of list in XMP, by the number of a field."""
 _IPTC_ONLY: Final = {7: "edit status", 30: "release date", 37: "expiration date", 118: "contact", 121: "local caption"}
 _CREDITS: Final = (f"{{{_KEPT['dc']}}}rights", f"{{{_KEPT['dc']}}}creator")
+_TERMS: Final = (f"{{{_KEPT['xmpRights']}}}UsageTerms", f"{{{_KEPT['photoshop']}}}Instructions")
 _TOLD: Final = {f"{{{_KEPT['dc']}}}description": "captions", f"{{{_KEPT['dc']}}}subject": "lists of keywords"}
 _DAY, _TIME = (2, 55), (2, 60)
 _ANY_LANGUAGE: Final = {"{http://www.w3.org/XML/1998/namespace}lang": "x-default"}
@@ -96,8 +97,17 @@ def common_xmp(packets: Sequence[bytes]) -> bytes:
 
 def credit_in_xmp(packet: bytes) -> str:
     """The copyright, else the author, in the result of `lasting_xmp`; empty if it has neither."""
+    return _first_text(packet, _CREDITS)
+
+
+def terms_in_xmp(packet: bytes) -> str:
+    """The terms of use in the result of `lasting_xmp`; empty if it has none."""
+    return _first_text(packet, _TERMS)
+
+
+def _first_text(packet: bytes, names: Sequence[str]) -> str:
     fields = dict(_fields(_parsed(packet)))
-    return next(filter(None, (" ".join(_words(fields[name])) for name in _CREDITS if name in fields)), "")
+    return next(filter(None, (" ".join(_words(fields[name])) for name in names if name in fields)), "")
 
 
 def passing_fields(image: Any) -> list[str]:

@@ -19,8 +19,10 @@ def tell_of_bits(image: Image.Image) -> None:
 
 
 def tell_of_colors(image: Image.Image) -> None:
-    """Prints that it has more colours than sRGB, on purpose."""
-    if name := print_space_of(image):
+    """Prints that it is in the colours of a press, or has more than sRGB on purpose."""
+    if image.mode == "CMYK":
+        print("a picture in CMYK is converted to sRGB")
+    elif name := print_space_of(image):
         print(f"a picture in {name} is converted to sRGB, which lacks its strongest colours")
 
 

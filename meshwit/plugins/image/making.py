@@ -62,7 +62,8 @@ def joined(tiles: Sequence[Picture], columns: int) -> Picture:
         wanted = widths[number % columns], heights[number // columns]
         if tile.size != wanted:
             raise ValueError(
-                f"tile {number} has {tile.width} x {tile.height} pixels, its row and column {wanted[0]} x {wanted[1]}: "
+                f"tiles[{number}] has {tile.width} x {tile.height} pixels, but its column is {wanted[0]} wide and its "
+                f"row {wanted[1]} high: "
                 "`Image.ContactSheet` takes images of any size"
             )
     mode = "RGBA" if any(tile.mode == "RGBA" for tile in tiles) else "RGB"

@@ -99,7 +99,10 @@ def credit_in_exif(exif: bytes) -> str:
     found = Image.Exif()
     found.load(exif)
     texts = (_text(found.get(_PNG_TEXTS[name], "")).strip() for name in ("Copyright", "Author"))
-    return next(filter(None, texts), "")
+    text = next(filter(None, texts), "")
+    with suppress(UnicodeError):  # Pillow reads all as Latin-1, and most programs write UTF-8
+        return text.encode("latin-1").decode()
+    return text
 
 
 def _alike(maps: Sequence[Mapping[Any, Any]]) -> dict[Any, Any]:

@@ -110,4 +110,6 @@ def _among_values(column: Column, given: Spelling, points: set[str], orders: set
         print(f'{column.place(text)}: texts such as "{text}" stay texts among the dates of their column')
     elif column.kinds <= {int, float} and column.points:
         print(f'{column.place(text)}: texts such as "{text}" stay texts among numbers: `decimal` says how to read them')
+    elif column.kinds <= {int, float} and 2 * len(column.written) <= len(column.cells):
+        print(f'{column.place(text)}: "{text}" is a text among the numbers of its column')
     return column.cells

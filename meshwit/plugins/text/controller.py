@@ -28,7 +28,7 @@ TEXT_BYTES_MAX = STRING_CHARS_MAX
 """Limit for a file that is read as a text; no encoding has more characters than bytes."""
 _LINE_END = re.compile(r"\r\n|\n|\r")
 _PLACE = re.compile(r"\{\{|\}\}|\{([^{}]*)\}|[{}]")
-_PLACE_INSIDE = re.compile(r"(\d{1,4})(?::(-?0?\d{0,3})(?:\.(\d{1,2}|0{3,9}))?)?")
+_PLACE_INSIDE = re.compile(r"(\d{1,4})(?::(-?0?\d{0,3})(?:\.(\d{1,2}|0{3,9}))?|:N(\d))?")
 
 
 class Text(Controller):
@@ -122,7 +122,7 @@ class Text(Controller):
 
         `{0:8}` makes a column of 8 characters, `{0:-8}` one whose texts begin at the left, `{0:04}` fills with zeros,
         `{0:.2}` and `{0:0.00}` round to two digits, halves to the even one: for money write `Math.Round(x, 2)` as the
-        value. `{{` and `}}` stand for braces.
+        value. `{0:N2}` puts commas between thousands too. `{{` and `}}` stand for braces.
         """
         return _assembled(_filled(template, values))
 
@@ -242,7 +242,7 @@ def _place_text(template: str, place: re.Match[str], values: tuple[Any, ...]) ->
             f"{place[0]} at character {at} of {describe(template)} is not a valid placeholder: write {{0}}, {{1}}, "
             "{0:04} or {0:.2}; a brace is written twice"
         )
-    number, width, digits = int(inside[1]), inside[2] or "", inside[3]
+    number, width, digits = int(inside[1]), inside[2] or "", inside[3] or inside[4]
     if number >= len(values):
         raise ValueError(f"{place[0]} at character {at} of {describe(template)}: only {len(values)} values were given")
     value = values[number]
@@ -251,7 +251,7 @@ def _place_text(template: str, place: re.Match[str], values: tuple[Any, ...]) ->
         if isinstance(value, bool) or not isinstance(value, (int, float, decimal.Decimal)):
             raise ValueError(f"{place[0]} at character {at} rounds numbers, {describe(value)} is none")
         is_pattern = width.startswith("0") and not (width + digits).strip("0")  # `0.0`, as in a spreadsheet
-        text = f"{value:.{len(digits) if is_pattern else _zeros(digits) or int(digits)}f}"
+        text = f"{value:{',' if inside[4] else ''}.{len(digits) if is_pattern else _zeros(digits) or int(digits)}f}"
     if width.startswith("-"):
         return text.ljust(int(width[1:] or "0"))
     if width.startswith("0"):
