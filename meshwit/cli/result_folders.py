@@ -32,10 +32,10 @@ def remember_out(job: str, out: Path) -> None:
                 file.write(msgspec.msgpack.encode(dict(list(known.items())[-_JOBS_MAX:])))
 
 
-def out_of(job: str, given: Path, *, quiet: bool) -> Path:
+def out_of(job: str, given: Path | None, *, quiet: bool) -> Path:
     """The folder that is given; without one that of the job's run, which is said."""
-    if given != Path() or (known := _read().get(job)) is None:
-        return given
+    if given is not None or (known := _read().get(job)) is None:
+        return given or Path()
     if not quiet:
         print(harmless(f"its files go to {os.fsdecode(known)}, as its run said"), file=sys.stderr)
     return Path(os.fsdecode(known))

@@ -16,7 +16,7 @@ from meshwit.cli.job_names import JobName, find_job
 from meshwit.cli.job_peer import peer_for_jobs
 from meshwit.cli.local_peer import Home, On, errors_reported
 from meshwit.cli.result_folders import out_of
-from meshwit.cli.result_options import AsJsonEvents, Only, Out, Quiet, ResultOptions, Watch, checked
+from meshwit.cli.result_options import AsJsonEvents, Only, Quiet, ResultOptions, Watch, checked
 from meshwit.peer.control.api import JobView
 from meshwit.peer.control.client import ControlClient
 from meshwit.peer.control.job_names import UNFINISHED
@@ -29,7 +29,7 @@ def resume(
     job: JobName,
     again: Annotated[bool, Option("--again", help="Run items again that may already have run.")] = False,
     skip: Annotated[bool, Option("--skip", help="Count items as failed that may already have run.")] = False,
-    out: Out = Path(),
+    out: Annotated[Path | None, Option(metavar="FOLDER", help="Folder for files; else that of its run.")] = None,
     only: Only = None,
     as_json: AsJsonEvents = False,
     watch: Watch = False,
@@ -39,7 +39,7 @@ def resume(
 ) -> None:
     """Continue a paused job. An interrupted, held or failed job is continued from this device, and followed. A failed
     one computes only what failed, and what comes after it; a completed one does so if items were skipped."""
-    options = checked(ResultOptions(tuple(only or ()), out, as_json, watch, quiet))
+    options = checked(ResultOptions(tuple(only or ()), out or Path(), as_json, watch, quiet))
     if again and skip:
         raise CommandError("--again and --skip exclude each other")
     with errors_reported(as_json), peer_for_jobs(home, on) as client:

@@ -74,12 +74,12 @@ class Files(Controller):
     def Write(self, context: Context, path: String, blob: Blob) -> String:
         """Writes a blob to a file and returns its path. Creates folders, and replaces an existing file as a whole.
 
-        Photos and films that no script has written are kept as by `Image.Save`.
+        Photos and films that no script has written are kept as by `Image.Save`. `Files.Copy` never replaces one.
         """
         named = media_type_of(path)
         if named != blob.media_type and named.startswith("image/") and blob.media_type.startswith("image/"):
             print(f'"{path}" holds {blob.media_type} in spite of its name: `Image.Save` converts a picture')
-        return save(context, path, blob, lambda file, was: was is not Replaced.RESULT and _spare(file, path, blob))
+        return save(context, path, blob, lambda file, was: _spare(file, path, blob, keeps=was is not Replaced.RESULT))
 
     @activity(local=True, effect=True)
     def WriteText(self, context: Context, path: String, text: String, encoding: String = "utf-8") -> String:
@@ -143,8 +143,9 @@ class Files(Controller):
         return re.split(r"[/\\]", path.rstrip("/\\"))[-1]
 
 
-def _spare(file: Path, path: str, blob: Blob) -> bool:
-    """Keeps a photo or film from a camera, see `owned_files.Spare`."""
+def _spare(file: Path, path: str, blob: Blob, *, keeps: bool) -> bool:
+    """Keeps a photo or film from a camera, or tells that it is replaced; see `owned_files.Spare`."""
     if blob.media_type.startswith("image/"):
-        return is_installed("PIL") and photos.spare_original(file, path, blob)
-    return blob.media_type.startswith("video/") and is_installed("av") and films.spare_original(file, path, blob)
+        return is_installed("PIL") and photos.spare_original(file, path, blob, keeps=keeps)
+    is_film = blob.media_type.startswith("video/") and is_installed("av")
+    return is_film and films.spare_original(file, path, blob, keeps=keeps)

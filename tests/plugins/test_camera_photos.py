@@ -217,7 +217,9 @@ def test_photos_of_one_name_do_not_replace_each_other_in_silence(desk, capsys):
     for each in (other, one, other):
         desk("Files.Write", "large.jpg", each)
     assert len(list(desk.root.glob("*.own*"))) == 1
-    assert '"small.jpg" was made of another photo, taken 2024-05-01' in capsys.readouterr().out
+    said = capsys.readouterr().out
+    assert '"small.jpg" was made of another photo, taken 2024-05-01' in said
+    assert '"large.jpg" was another photo, and is replaced' in said
     assert (desk.root / "large.own1.jpg").read_bytes() == one.read()
 
 

@@ -370,8 +370,8 @@ class Images(Controller):
 
         Folders are created. A photo of that name, which names its camera or date and was not made by meshwit, is kept:
         as `NAME.jpg_original` if the image was made of it, else as `NAME.own1.jpg`, like a result that was changed
-        since. Other files are replaced, with a note unless they are earlier results with the same date. `quality` is
-        that of `Image.Convert`.
+        since. Other files are replaced, with a note unless they are earlier results, of this date or none.
+        `quality` is that of `Image.Convert`.
         """
         kind = _FORMATS.get(PurePath(path).suffix.lower())
         if kind is None:

@@ -38,12 +38,12 @@ def with_tabs(text: str, what: str) -> str:
 def _split_at_common_gaps(lines: Sequence[str]) -> str | None:
     """The lines with tabs where all of them have a blank between two names of the first; None if they have none."""
     filled = [line.rstrip() for line in lines if line.strip()]
-    cuts = []
+    cuts: list[int] = []
     for gap in _BETWEEN_WORDS.finditer(filled[0]) if len(filled) > 2 else ():
         cut = _widest_blank(filled, range(*gap.span()))
         if len(gap[0]) > 1 and cut is None:
             return None
-        if cut is not None and (len(gap[0]) > 1 or _stand_apart(filled[1:], cut)):
+        if cut is not None and (len(gap[0]) > 1 or _stand_apart(filled[1:], cuts[-1] if cuts else 0, cut)):
             cuts.append(cut)
     if not cuts:
         return None
@@ -57,8 +57,8 @@ def _widest_blank(lines: Sequence[str], places: range) -> int | None:
     return max(reversed(runs), key=len)[0] if runs else None
 
 
-def _stand_apart(lines: Sequence[str], at: int) -> bool:
+def _stand_apart(lines: Sequence[str], start: int, at: int) -> bool:
     """True if values lie on both sides of a single blank between two names, and never as near as words do."""
     near = [line[at - 1 : at + 2] for line in lines]
-    has_both = any(line[:at].strip() and line[at + 1 : at + 2].strip() for line in lines)
+    has_both = any(line[start:at].strip() and line[at + 1 : at + 2].strip() for line in lines)
     return has_both and not any(map(_BETWEEN_WORDS.search, near))

@@ -14,7 +14,7 @@ from contextlib import suppress
 from typing import Any
 
 from meshwit.plugins.tables.column import Column, Spelling
-from meshwit.plugins.tables.column_dates import dates_of, orders_of
+from meshwit.plugins.tables.column_dates import dates_of, orders_of, tell_of_borrowed_orders
 from meshwit.plugins.tables.column_notes import (
     tell_of_codes,
     tell_of_early_dates,
@@ -37,8 +37,10 @@ _NEGATIVE_SPAN = re.compile(r"-(\d{1,5}\.)?([01]\d|2[0-3]):[0-5]\d:[0-5]\d")
 def read_columns(columns: Sequence[Column], given: Spelling) -> list[Sequence[object]]:
     """The values of all columns. Raises ValueError where a spelling has two meanings."""
     points = {given.decimal} - {""} or {column.points[0] for column in columns if len(column.points) == 1}
-    orders = {given.dates} - {""} or {order for column in columns for order in orders_of(column)}
-    return [_read(column, given, points, orders) for column in columns]
+    shown = {} if given.dates else {order: text for each in columns for order, text in orders_of(each).items()}
+    read = [_read(column, given, points, set(shown) or {given.dates} - {""}) for column in columns]
+    tell_of_borrowed_orders(columns, read, shown.values())
+    return read
 
 
 def _read(column: Column, given: Spelling, points: set[str], orders: set[str]) -> Sequence[object]:
@@ -72,6 +74,11 @@ def _read(column: Column, given: Spelling, points: set[str], orders: set[str]) -
     tell_of_strays(column, given)
     tell_of_minutes(column)
     return column.cells
+
+
+def _has_few_texts(column: Column) -> bool:
+    texts = sum(cell in column.written for cell in column.cells)
+    return 2 * texts < sum(cell is not None for cell in column.cells)
 
 
 def _as_spans(column: Column) -> list[object] | None:
@@ -110,6 +117,6 @@ def _among_values(column: Column, given: Spelling, points: set[str], orders: set
         print(f'{column.place(text)}: texts such as "{text}" stay texts among the dates of their column')
     elif column.kinds <= {int, float} and column.points:
         print(f'{column.place(text)}: texts such as "{text}" stay texts among numbers: `decimal` says how to read them')
-    elif column.kinds <= {int, float} and 2 * len(column.written) <= len(column.cells):
+    elif column.kinds <= {int, float} and _has_few_texts(column):
         print(f'{column.place(text)}: "{text}" is a text among the numbers of its column')
     return column.cells

@@ -74,14 +74,20 @@ def dates_of(column: Column, orders: set[str], *, is_told: bool) -> dict[str, An
             continue
         if not is_told:
             _tell_of_years(column, written, dates.values())
-            if not own and (text := min((text for text, each in dates.items() if each.day != each.month), default="")):
-                print(
-                    f'{column.place(text)}: "{text}" is read as {dates[text]:%Y-%m-%d}, in the order of other columns'
-                )
         elif order not in orders:
             _check_order(column, order, *orders)
         return dates
     return None
+
+
+def tell_of_borrowed_orders(columns: Sequence[Column], read: Sequence[Sequence[object]], clear: Iterable[str]) -> None:
+    """Prints that dates which may begin with the day or the month follow `clear` ones with other marks."""
+    marks = {text.lstrip("0123456789")[:1] for text in clear}
+    for column, values in zip(columns, read, strict=True) if marks else ():
+        text, date = next(((one, other) for one, other in zip(column.cells, values, strict=True) if one), ("", None))
+        found = _YEAR_LAST.fullmatch(text) if isinstance(text, str) else None
+        if found and isinstance(date, datetime.datetime) and found[2] not in marks and not orders_of(column):
+            print(f'{column.place(text)}: "{text}" is read as {date:%Y-%m-%d}, in the order of other columns')
 
 
 def _check_order(column: Column, own: str, told: str) -> None:

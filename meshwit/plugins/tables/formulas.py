@@ -7,7 +7,7 @@ import zipfile
 from pathlib import Path
 from typing import Any
 
-SHEET = re.compile(r"xl/worksheets/[^/]+\.xml")
+_SHEET = re.compile(r"xl/worksheets/[^/]+\.xml")
 _FORMULA = re.compile(rb'<c r="([A-Z]+\d+)"[^>]*><f[^>]*(?:/>|>[^<]*</f>)(?:<v ?/>|<v></v>)?</c>')
 _ERROR = re.compile(rb'<c r="([A-Z]+\d+)"[^>]* t="e"[^>]*>(?:<f[^>]*(?:/>|>[^<]*</f>))?<v>([^<]{1,20})</v>')
 
@@ -26,5 +26,5 @@ def _found(file: Path, pattern: re.Pattern[bytes]) -> list[Any]:
     if not zipfile.is_zipfile(file):
         return []
     with zipfile.ZipFile(file) as parts:
-        sheets = [name for name in parts.namelist() if SHEET.fullmatch(name)]
+        sheets = [name for name in parts.namelist() if _SHEET.fullmatch(name)]
         return [each for name in sheets for each in pattern.findall(parts.read(name))]

@@ -8,8 +8,6 @@ from collections import Counter
 from pathlib import Path
 from typing import Final
 
-from meshwit.plugins.tables.formulas import SHEET
-
 _STYLES: Final = "xl/styles.xml"
 _BUILT_IN: Final = (b"9", b"10")
 _OWN_FORMAT: Final = re.compile(rb'<numFmt (?=[^>]*numFmtId="(\d+)")[^>]*formatCode="[^"&\\]*%')
@@ -18,14 +16,18 @@ _STYLE: Final = re.compile(rb'<xf\b(?:[^>]*numFmtId="(\d+)")?')
 _NUMBER: Final = re.compile(rb'<c r="([A-Z]+)(\d+)"(?: s="(\d+)")?(?: t="n")?><v>')
 
 
-def lone_percentage(file: Path) -> str:
-    """A typed percentage in a column in which most typed numbers are none, such as `B3`; empty if there is none."""
-    if not zipfile.is_zipfile(file):
+def lone_percentage(file: Path, sheet: int) -> str:
+    """A typed percentage in a column in which most typed numbers are none, such as `B3`; empty if there is none.
+
+    Args:
+        sheet: its place in the workbook, from 0; programs number the files of the sheets in that order.
+    """
+    try:
+        with zipfile.ZipFile(file) as parts:
+            styles = _percent_styles(parts.read(_STYLES))
+            return _lone_in(parts.read(f"xl/worksheets/sheet{sheet + 1}.xml"), styles) if styles else ""
+    except (zipfile.BadZipFile, KeyError):  # another format
         return ""
-    with zipfile.ZipFile(file) as parts:
-        styles = _percent_styles(parts.read(_STYLES)) if _STYLES in parts.namelist() else set()
-        sheets = (parts.read(name) for name in parts.namelist() if styles and SHEET.fullmatch(name))
-        return next(filter(None, (_lone_in(sheet, styles) for sheet in sheets)), "")
 
 
 def _percent_styles(styles: bytes) -> set[bytes]:

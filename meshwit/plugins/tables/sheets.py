@@ -76,7 +76,7 @@ def read_sheet(file: Path, sheet: str, what: str, spelling: Spelling, *, header:
         raise ValueError(f"{what} cannot be read as a spreadsheet: {reason}") from None
     if any(None in row.cells for row in found):
         _tell_of_gaps(file, what, merged)
-    if cell := lone_percentage(file):
+    if found and (cell := lone_percentage(file, book.sheet_names.index(name))):
         print(f"{what}: {cell} is a percentage among plain numbers, so it counts a hundredth of what it shows")
     return named_rows(found, what, spelling._replace(typed=True), header=header)
 

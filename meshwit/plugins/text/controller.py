@@ -250,8 +250,8 @@ def _place_text(template: str, place: re.Match[str], values: tuple[Any, ...]) ->
     if digits is not None:
         if isinstance(value, bool) or not isinstance(value, (int, float, decimal.Decimal)):
             raise ValueError(f"{place[0]} at character {at} rounds numbers, {describe(value)} is none")
-        is_pattern = width.startswith("0") and not (width + digits).strip("0")  # `0.0`, as in a spreadsheet
-        text = f"{value:{',' if inside[4] else ''}.{len(digits) if is_pattern else _zeros(digits) or int(digits)}f}"
+        is_pattern = width == digits == "0"  # `0.0`, as in a spreadsheet
+        text = f"{value:{',' if inside[4] else ''}.{1 if is_pattern else _zeros(digits) or int(digits)}f}"
     if width.startswith("-"):
         return text.ljust(int(width[1:] or "0"))
     if width.startswith("0"):

@@ -10,8 +10,11 @@ from meshwit.plugins.video.metadata import is_made_here, started_at
 from meshwit.written_files import keep_original, set_aside
 
 
-def spare_original(file: Path, path: str, video: Blob) -> bool:
+def spare_original(file: Path, path: str, video: Blob, *, keeps: bool = True) -> bool:
     """Give a film from a camera another name before a video replaces it; False for a file that is no original.
+
+    Args:
+        keeps: False only tells that it is replaced.
 
     Raises:
         OSError: it cannot be renamed.
@@ -23,7 +26,9 @@ def spare_original(file: Path, path: str, video: Blob) -> bool:
             is_other = started_at(there) != started_at(new)
     except (ValueError, OSError):
         return False
-    if is_other:
+    if not keeps:
+        print(f'"{path}" was {"another" if is_other else "the original of this"} film, and is replaced')
+    elif is_other:
         print(f'"{path}" was another film, as a camera wrote it: it is kept as "{set_aside(file).name}"')
     else:
         print(f'"{path}" was the original from the camera: it is kept as "{keep_original(file).name}"')
