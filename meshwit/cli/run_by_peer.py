@@ -211,9 +211,12 @@ def _asked(
     except job_client.ArgumentsRefusedError as error:
         raise parameters.ParameterError(error.message) from None
     except ScriptError:  # compiled here, the script had no errors
+        refusing = client.runtime
         newer = peer_controllers.newer_than_peer(
             client.peers(), compiling.installed_registry(), job_analysis.names_used(program, job.name)
         )
+        if client.runtime != refusing:  # it has started again meanwhile
+            return _asked(program, job, params, options, ask)
         if not newer:
             print(OTHERS, file=sys.stderr)
             raise

@@ -47,11 +47,8 @@ def open_stream(client: ControlClient, asked: OpenStream, codec: Codec) -> Strea
         PeerError: the peer refuses, or is gone before it answers.
         ValueError: the activity cannot be called like this.
     """
-    connection = job_client.opened(client)
+    connection, answer = job_client.granted(client, asked, Accepted)
     try:
-        answer = job_client.answer(connection, asked)
-        if not isinstance(answer, Accepted):
-            raise job_client.refused(answer)
         stream = RemoteStream(connection, codec, answer.slots, answer.bytes_max)
         stream.takes_blobs, stream.device = answer.takes_blobs, answer.device
         return stream

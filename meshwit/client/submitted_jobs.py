@@ -62,7 +62,10 @@ def start(
         _log.info("the local peer of this process runs the job: %s", reason)
         return None
     except ScriptError:
+        refusing = peer.runtime
         newer = newer_than_peer(peer.peers(), installed(), names_used(program, asked.job))
+        if peer.runtime != refusing:  # it has started again meanwhile
+            return start(program, job, args, params, on_event)
         if not newer:
             raise
         _log.warning(

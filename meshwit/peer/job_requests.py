@@ -77,10 +77,12 @@ class JobRequests:
 
     Attributes:
         known_jobs: all jobs that this peer knows without asking others.
+        refuses: the peer ends to start again, and starts nothing that this would cut off.
     """
 
     def __init__(self, engine: JobEngine, roster: Roster, folder: Path | None = None) -> None:
         self.engine = engine
+        self.refuses = False
         self._compiling = 0
         self.known_jobs = engine.services.known_jobs
         self._remote_jobs = engine.services.remote_jobs
@@ -143,6 +145,7 @@ class JobRequests:
             arguments = [one.default for one in parameters]
         if len(arguments) != len(parameters):
             raise PeerError(f"`{name}` takes {len(parameters)} values, not {len(arguments)}")
+        self._check_takes_work()
         self.engine.mesh.need_rates(activities_used(program, name))
         job = self.engine.start(
             program, name, arguments, on_event,
@@ -159,6 +162,7 @@ class JobRequests:
         self, asked: OpenStream, on_outcomes: OnOutcomes, on_event: Callable[[StreamEvent], None]
     ) -> LedStream:
         """Lead a new stream."""
+        self._check_takes_work()
         task = item_call(self.engine.registry.offer, asked.activity, asked.arguments)
         self.engine.mesh.need_rates([task.activity.name])
         job = self.engine.open_stream(
@@ -181,6 +185,10 @@ class JobRequests:
             job.feed.watch(tell, after=0)  # the first ones came as it started
             self.known_jobs.programs.opened(job)
         return stream
+
+    def _check_takes_work(self) -> None:
+        if self.refuses:
+            raise PeerError("the peer starts again, to use what was installed", "try again in some seconds")
 
     async def check(self, asked: TypedScript) -> CheckedScript:
         """The faults of a script, its jobs and their parameters."""

@@ -18,6 +18,7 @@ import numpy  # noqa: F401  (loaded on first use, it would hold the loop of a ru
 
 from meshwit.gossip.members import NEVER, KnownMember, MemberState
 from meshwit.ids import PeerId, short
+from meshwit.peer.control import runtime_file
 from meshwit.peer.control.api import (
     Finding,
     InviteKind,
@@ -136,7 +137,7 @@ class MeshPeer:
                 self._parts = parts
                 if not self._options.for_command:
                     parts.spawn(self._interrupted_jobs(parts, profile.folder).run())
-                    parts.spawn(self._follow_installs(parts))
+                    parts.spawn(self._follow_installs(parts, profile.folder))
                 if not self._is_ready:
                     self._is_ready = True
                     ready(self)
@@ -152,7 +153,7 @@ class MeshPeer:
         self._event_feed.tell("merged", f"joined {self._merged.membership.mesh_name}, which was made at the same time")
         return self._merged.addresses
 
-    async def _follow_installs(self, parts: Parts) -> None:
+    async def _follow_installs(self, parts: Parts, folder: Path) -> None:
         """Stop to start again when other controllers are installed than were loaded, once there is no work."""
         watch, services = InstallWatch(parts.jobs.engine.registry.packages), parts.jobs.engine.services
         while sys.platform != "win32":  # there a process cannot take the place of another one
@@ -160,7 +161,8 @@ class MeshPeer:
             changes = "" if services.busy_jobs else await asyncio.to_thread(watch.look)
             if changes and not services.busy_jobs and not self.irreplaceable_for():
                 self._event_feed.tell("installed", f"{changes}: starts again to use it")
-                self.starts_again = True
+                self.starts_again = parts.jobs.refuses = True
+                runtime_file.write(folder, runtime_file.starting())  # before a client is refused: it then asks again
                 self.end()
                 return
 

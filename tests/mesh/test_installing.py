@@ -26,6 +26,20 @@ Job:Main()
     IntCollection:counted = Grid.ForEach(i in [1], ProcessingOptions(Requires: "peer == \\"d1\\"")) => Lottery.Count();
 }
 """
+ASKS_TOO_LATE = """
+import subprocess, sys, time
+from meshwit.peer.control import job_client, job_submission
+from meshwit.peer.control.client import first_peer
+from meshwit.peer.control.job_messages import Submit
+from meshwit.codec import Codec
+
+submitting, looking = first_peer(), first_peer()
+subprocess.run([sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", sys.argv[1]], check=True)
+while not submitting.stopped_serving():
+    time.sleep(0.001)
+asked = job_client.asked_of(Submit, text=sys.argv[2], filename="draw.wit", job="Main", arguments=(), codec=Codec())
+print(job_submission.leave(submitting, asked, Codec()), *looking.peers()[0].controllers)
+"""
 
 
 def environment_of_its_own(device: Device) -> None:
@@ -98,6 +112,20 @@ def test_a_job_that_is_started_just_after_an_installation_uses_the_mesh(tmp_path
         assert (done.returncode, done.stdout) == (0, "returned = 21\n"), done.stderr
         assert "alone" not in done.stderr and "cannot take part" not in done.stderr
         assert "Main  completed" in made[1].tell("jobs")
+
+
+def test_requests_to_a_peer_that_has_just_begun_to_start_again_are_repeated(tmp_path: Path) -> None:
+    require_netlab()
+    with devices(1, tmp_path) as (_, made):
+        (device,) = made
+        environment_of_its_own(device)
+        open_mesh(made)
+        command = [device.python, "-c", ASKS_TOO_LATE, str(wheel(tmp_path, "1.0", 7)), SCRIPT]
+        with device.host.popen(command, env=device.environment, stdout=subprocess.PIPE, text=True) as program:
+            told = program.communicate(timeout=90)[0].split()
+        assert "lottery:Lottery" in told, device.said()
+        wait_for(lambda: "Main  completed" in device.tell("jobs"), "the job has run", device)
+        assert device.tell("jobs").count("Main") == 1
 
 
 def test_a_controller_is_installed_and_upgraded_on_all_devices_of_a_person(tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 from urllib.parse import quote
@@ -226,6 +226,18 @@ class ControlClient:
                 socket.settimeout(idle_s)
                 yield from reader.receive(text)
 
+    def across_restart(self, ask: Callable[[], A]) -> A:
+        """The answer to a request, which is repeated if it failed since the peer started again, to use what was
+        installed. A peer does that only while it has no work, and starts none from then on."""
+        while True:
+            try:
+                return ask()
+            except PeerError:
+                runtime = runtime_file.after_restart(self.folder, self.runtime)
+                if runtime is None:
+                    raise
+                self.runtime = runtime
+
     def stopped_serving(self) -> bool:
         """True if the peer has removed its `control.json`, or its process has ended."""
         return runtime_file.read(self.folder) != self.runtime or not self.process_lives()
@@ -242,7 +254,7 @@ class ControlClient:
     # --- HTTP ----------------------------------------------------------------------------------------------------
 
     def _get(self, name: str, form: type[A], timeout_s: float = ANSWER_TIMEOUT_S) -> A:
-        return self._called("GET", name, None, form, timeout_s)
+        return self.across_restart(lambda: self._called("GET", name, None, form, timeout_s))
 
     def _post(self, name: str, body: dict[str, Any], form: type[A], timeout_s: float = ANSWER_TIMEOUT_S) -> A:
         return self._called("POST", name, json.dumps(body).encode(), form, timeout_s)

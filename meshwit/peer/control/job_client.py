@@ -49,6 +49,7 @@ from meshwit.peer.control.job_messages import (
 from meshwit.peer.control.web_socket import OPEN_TIMEOUT_S, ClosedError, NotOpenedError, WebSocket
 from meshwit.surroundings import own_surroundings
 
+R = TypeVar("R", Accepted, Planned)
 A = TypeVar("A", bound=Asked)
 OnEvent = Callable[[JobEvent], None]
 OnNotDone = Callable[[str, str], None]
@@ -269,11 +270,8 @@ def _accepted(
     on_event: OnEvent | None,
     on_not_done: OnNotDone | None,
 ) -> RemoteJob:
-    connection = opened(client)
+    connection, reply = granted(client, asked, Accepted)
     try:
-        reply = answer(connection, asked)
-        if not isinstance(reply, Accepted):
-            raise refused(reply, asked)
         return RemoteJob(connection, reply, codec, on_event, on_not_done)
     except BaseException:
         connection.close()
@@ -282,13 +280,8 @@ def _accepted(
 
 def plan_job(client: ControlClient, plan: Plan) -> list[str]:
     """The shares of the peers in a job, as lines for people. Raises what `start_job` raises."""
-    connection = opened(client)
-    try:
-        reply = answer(connection, plan)
-    finally:
-        connection.close()
-    if not isinstance(reply, Planned):
-        raise refused(reply, plan)
+    connection, reply = granted(client, plan, Planned)
+    connection.close()
     return reply.lines
 
 
@@ -311,6 +304,23 @@ def asked_of(
 
 
 # --- the connection ----------------------------------------------------------------------------------------------
+
+
+def granted(client: ControlClient, asked: Submit | Attach | Plan | OpenStream, form: type[R]) -> tuple[WebSocket, R]:
+    """The connection of a request that the peer has granted, and its answer. Raises what `start_job` raises."""
+
+    def ask() -> tuple[WebSocket, R]:
+        connection = opened(client)
+        try:
+            reply = answer(connection, asked)
+            if not isinstance(reply, form):
+                raise refused(reply, None if isinstance(asked, OpenStream) else asked)
+            return connection, reply
+        except BaseException:
+            connection.close()
+            raise
+
+    return client.across_restart(ask)
 
 
 def opened(client: ControlClient) -> WebSocket:

@@ -108,6 +108,13 @@ def running(home: Path | None = None, *, patient: bool = True) -> Iterator[tuple
             yield folder, found
 
 
+def after_restart(folder: Path, before: RuntimeFile) -> RuntimeFile | None:
+    """The new content of the file if the peer has started again in its process; waits if it is starting."""
+    _wait_for_start(folder)
+    found = read(folder)
+    return found if found is not None and found != before and found.pid == before.pid else None
+
+
 def _wait_for_start(folder: Path) -> None:
     began, told = time.monotonic(), False
     while (found := _read(folder)) is not None and not found.port and found.pid != os.getpid():

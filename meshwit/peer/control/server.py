@@ -172,8 +172,6 @@ class ControlServer:
     async def close(self) -> None:
         """Remove `control.json`, let running requests end, then close all connections."""
         if self._content is not None:
-            if self.api.starts_again:
-                runtime_file.write(self.folder, runtime_file.starting())
             runtime_file.remove(self.folder, self._content)
             self._content = None
         if self.ends is not None:

@@ -39,7 +39,6 @@ _PATHS_IN: Final[dict[str, int]] = {
 }  # fmt: skip
 """Audit events of Python, with the number of their leading arguments that are paths."""
 _LISTS: Final = frozenset({"os.listdir", "os.scandir", "glob.glob", "pathlib.Path.glob", "pathlib.Path.rglob"})
-_MAKES: Final = frozenset({"tempfile.mkstemp", "tempfile.mkdtemp"})
 _PROGRAMS: Final = frozenset({"subprocess.Popen", "os.system", "os.exec", "os.posix_spawn", "os.spawn"})
 _SYSTEM: Final = (
     "/usr", "/etc", "/lib", "/lib32", "/lib64", "/bin", "/sbin", "/proc", "/sys", "/dev", "/opt", "/var", "/run",
@@ -153,7 +152,7 @@ class ForeignFiles:
             raise ForeignFileError(_told(left[0]))
 
     def _audit(self, event: str, arguments: tuple[Any, ...]) -> None:
-        if event in _MAKES:
+        if event in ("tempfile.mkstemp", "tempfile.mkdtemp"):  # no constant: at exit, those of a module are gone
             self._made_now.append(os.fsdecode(arguments[0]))
         if not self._calls:
             return
