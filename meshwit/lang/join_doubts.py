@@ -6,11 +6,14 @@ import decimal
 import unicodedata
 from collections import Counter
 from collections.abc import Callable, Sequence
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from meshwit.lang.map_names import known_name
 from meshwit.lang.value_doubts import Doubt, date_as_text, number_in, shown, with_and_without_offset
 from meshwit.lang.value_text import text_of
+
+_Columns: TypeAlias = str | Sequence[str]
+"""The column by which tables are joined, or several."""
 
 
 def _without_columns(joined: Any, left: Any, right: Any, *_: Any) -> Doubt:
@@ -20,65 +23,104 @@ def _without_columns(joined: Any, left: Any, right: Any, *_: Any) -> Doubt:
     return "the right table has no rows, so the result has none of its columns", 'read them by `Map.Get(row, "…", 0)`'
 
 
-def _of_join_keys(_: Any, left: Any, right: Any, column: str, *__: Any) -> Doubt:
-    """What `Table.Join` missed or doubled: the number 1 in one table is the text "01" in the other."""
-    one, other = ([row.get(column) for row in rows] for rows in (left, right))
-    doubt = _unjoined(one, other, column) or _unjoined(other, one, column) or with_and_without_offset(one + other)
-    one, other = list(map(_join_key, one)), list(map(_join_key, other))
-    return doubt or _doubled(one, other, column) or _listed_twice(one, other, right, column)
+def _missed(_: Any, left: Any, right: Any, columns: _Columns, *__: Any) -> Doubt:
+    """Why rows that belong together are not joined: the number 1 in one table is the text "01" in the other."""
+    for name in _names(columns):
+        one, other = _cells(left, name), _cells(right, name)
+        doubt = _unjoined(one, other, name) or _unjoined(other, one, name) or with_and_without_offset(one + other)
+        if doubt := doubt or _spelled_otherwise(one, other):
+            return doubt
+    return None
 
 
-def without_partner(joined: Any, left: Any, _: Any, column: str, *options: Any) -> Doubt:
+def _multiplied(_: Any, left: Any, right: Any, columns: _Columns, *__: Any) -> Doubt:
+    """Why sums grow: a key stands several times in both tables, or in a right one that lists most keys once."""
+    keys = _keys(right, columns)
+    ones, others = Counter(_keys(left, columns)), Counter(keys)
+    repeated = [key for key, count in others.items() if key is not None and count > 1 and key in ones]
+    cells = ", ".join(f'row["{name}"]' for name in _names(columns))
+    distinct = f"`Transform.Distinct(row in …) => {f'Tuple({cells})' if len(_names(columns)) > 1 else cells}`"
+    if (key := next((each for each in repeated if ones[each] > 1), None)) is not None:
+        message = f"{ones[key]:,} left and {others[key]:,} right rows have {key}: each is joined with each"
+        return message, f'join by several columns, `["…", "…"]`, or keep one of each first: {distinct}'
+    first: dict[str | None, int] = {}
+    for at, key in enumerate(keys) if repeated else ():
+        if key is not None and key in ones and first.setdefault(key, at) != at and right[first[key]] == right[at]:
+            message = f"the right table has the row of {key} twice, so its partner comes twice"
+            return message, f"keep one of each first: {distinct}"
+    if not repeated or 2 * sum(count > 1 for count in others.values()) > len(others):
+        return None
+    message = f"the right table has {others[repeated[0]]:,} rows for {repeated[0]}, so its partner comes as often"
+    return message, f"keep one of each first, {distinct}; if it is meant, make this table the left one"
+
+
+def without_partner(joined: Any, left: Any, _: Any, columns: _Columns, *options: Any) -> Doubt:
     """The rows that `Table.Join` has left out without being told to."""
     if options or not left:
         return None
-    own, found = (known_name(rows[0], column) if rows else column for rows in (left, joined))
-    kept = {_join_key(row.get(found)) for row in joined}
-    lost = [key for row in left if _join_key(key := row.get(own)) not in kept]
-    if not lost or len(kept) >= len({_join_key(row.get(own)) for row in left}):
+    kept, keys = set(_keys(joined, columns)), _keys(left, columns)
+    lost = [row for row, key in zip(left, keys, strict=True) if key not in kept]
+    if not lost or len(kept) >= len(set(keys)):
         return None
-    first = f"the first has {shown(lost[0])} as {column}"
-    message = f"rows without a partner are left out: {len(left) - len(lost):,} of {len(left):,} remain; {first}"
+    first = " and ".join(f"{shown(_cells(lost[:1], name)[0])} as {name}" for name in _names(columns))
+    counts = f"{len(left) - len(lost):,} of {len(left):,} remain"
+    message = f"rows without a partner are left out: {counts}; the first has {first}"
     return message, "`all: true` keeps them, `all: false` says that it is meant"
 
 
-def _join_key(value: Any) -> Any:
-    """The same text for values that are joined: a number with or without a fraction, and its text."""
-    if type(value) is float or type(value) is decimal.Decimal:
-        return format(decimal.Decimal(str(value)).normalize(), "f")
-    return None if value is None else unicodedata.normalize("NFC", value) if type(value) is str else text_of(value)
-
-
-def _doubled(left: Sequence[Any], right: Sequence[Any], column: str) -> Doubt:
-    """Why sums grow: a value stands several times in both tables."""
-    ones, others = Counter(left), Counter(right)
-    key = next((key for key, count in others.items() if key is not None and count > 1 and ones[key] > 1), None)
-    if key is None:
-        return None
-    message = f"{ones[key]:,} left and {others[key]:,} right rows have {key}: each is joined with each"
-    return message, f'keep one of each first: `Transform.Distinct(row in …) => row["{column}"]`'
-
-
-def _listed_twice(left: Sequence[Any], right: Sequence[Any], rows: Any, column: str) -> Doubt:
-    """Why somebody is paid twice: the right table has a row twice."""
-    wanted = set(left) - {None}
-    first: dict[Any, int] = {}
-    for at, key in enumerate(right):
-        if key in wanted and first.setdefault(key, at) != at and rows[first[key]] == rows[at]:
-            help = f'keep one of each first: `Transform.Distinct(row in …) => row["{column}"]`'
-            return f"the right table has the row of {key} twice, so its partner comes twice", help
-    return None
-
-
-def _replaced(_: Any, left: Any, right: Any, column: str, *__: Any) -> Doubt:
+def _replaced(_: Any, left: Any, right: Any, columns: _Columns, *__: Any) -> Doubt:
     """Why a price is gone: the right table has that column too, with another value."""
-    for name in [name for name in left[0] if name != column and name in right[0]] if left and right else ():
-        theirs = {_join_key(row.get(column)): row.get(name) for row in right if row.get(column) is not None}
-        for row in left:
-            if (own := row.get(name)) is not None and (other := theirs.get(_join_key(row.get(column)), own)) != own:
-                message = f'both tables have "{name}": {shown(other)} of the right one replaces {shown(own)}'
+    if not (left and right):
+        return None
+    joining = {known_name(left[0], name) for name in _names(columns)}
+    for name in [name for name in left[0] if name not in joining and name in right[0]]:
+        theirs = {key: row.get(name) for row, key in zip(right, _keys(right, columns), strict=True) if key is not None}
+        for row, key in zip(left, _keys(left, columns), strict=True):
+            if key in theirs and (own := row.get(name)) is not None and theirs[key] != own:
+                message = f'both tables have "{name}": {shown(theirs[key])} of the right one replaces {shown(own)}'
                 return message, "give one another name, or leave it out by `Table.Select`"
     return None
+
+
+def _names(columns: _Columns) -> Sequence[str]:
+    return [columns] if isinstance(columns, str) else columns
+
+
+def _cells(rows: Any, name: str) -> list[Any]:
+    """The values of a column, also where a table spells its name otherwise."""
+    known = known_name(rows[0], name) if rows else name
+    return [row.get(known) if known in row else row.get(known_name(row, name)) for row in rows]
+
+
+def _keys(rows: Any, columns: _Columns) -> list[str | None]:
+    """For each row a text that rows share which are joined; None for one with an empty cell."""
+    texts = [[None if cell is None else _key_text(cell) for cell in _cells(rows, name)] for name in _names(columns)]
+    if len(texts) == 1:
+        return texts[0]
+    return [None if None in parts else f"({', '.join(parts)})" for parts in zip(*texts, strict=True)]
+
+
+def _key_text(value: Any) -> str:
+    """The same text for a number with or without a fraction, and for its text."""
+    if type(value) is float or type(value) is decimal.Decimal:
+        return format(decimal.Decimal(str(value)).normalize(), "f")
+    return unicodedata.normalize("NFC", value) if type(value) is str else text_of(value)
+
+
+def _spelled_otherwise(left: Sequence[Any], right: Sequence[Any]) -> Doubt:
+    """A left text without a partner that has one but for capitals and blanks."""
+    theirs = {_key_text(each) for each in {each for each in right if type(each) is str}}
+    ours = dict.fromkeys(each for each in left if type(each) is str)
+    alone = [each for each in ours if _key_text(each) not in theirs]
+    alike = {_letters(each): each for each in sorted(theirs)} if alone else {}
+    for text in alone:
+        if other := alike.get(_letters(_key_text(text))):
+            return f"{shown(text)} is not joined with {shown(other)}", "write both alike first, as by `Text.Upper(…)`"
+    return None
+
+
+def _letters(text: str) -> str:
+    return "".join(text.casefold().split())
 
 
 def _unjoined(values: Sequence[Any], texts: Sequence[Any], column: str) -> Doubt:
@@ -91,4 +133,4 @@ def _unjoined(values: Sequence[Any], texts: Sequence[Any], column: str) -> Doubt
     return date_as_text(values, texts)
 
 
-OF_JOINS: Final[tuple[Callable[..., Doubt], ...]] = _without_columns, _of_join_keys, _replaced, without_partner
+OF_JOINS: Final[tuple[Callable[..., Doubt], ...]] = _without_columns, _missed, _multiplied, _replaced, without_partner

@@ -34,6 +34,7 @@ _TIMES: Final[dict[object, int]] = {without_partner: 12}
 """Doubts that one place tells more than once, as in a loop over the files of a year."""
 _MOMENTS: Final = ("Object", "DateTime", "DateTimeOffset")
 _WHOLE: Final = frozenset(("Byte", "SByte", "Short", "UShort", "Int", "UInt", "Long", "ULong"))
+_NUMBERS: Final = _WHOLE | {"Float", "Double", "Decimal"}
 _DOUBTS: Final[dict[str, tuple[Callable[..., Doubt], ...]]] = {
     **OF_CALLS,
     **dict.fromkeys(_WHOLE, (cut_by_a_trace,)),
@@ -87,7 +88,8 @@ class RunWarnings:
         cells = _is_cell(node.left) + _is_cell(node.right) if node.symbol == "+" else 0
         if not cells:
             return function
-        return self._watched(function, joined_cells if cells == 1 else joined_amounts, "WIT906", node)
+        adds = cells == 2 or any(each is not None and each.type in _NUMBERS for each in (node.left, node.right))
+        return self._watched(function, joined_amounts if adds else joined_cells, "WIT906", node)
 
     def call(self, node: ir.Invoke, function: Callable[..., Any]) -> Callable[..., Any]:
         """The function of an activity that compares values."""

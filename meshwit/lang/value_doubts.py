@@ -20,6 +20,7 @@ Doubt: TypeAlias = tuple[str, str] | None
 _NUMBER: Final = re.compile(r"-?\d{1,15}([.,]\d{1,15})?")
 _AMOUNT: Final = re.compile(r"\d{1,15}(:\d\d){0,2}(\.\d{1,15})?")
 _CLOCK: Final = re.compile(r"\d{1,15}(:\d\d){1,2}(\.\d{1,15})?")
+_WITH_DAYS: Final = re.compile(r"\d{1,9}\.\d\d:\d\d:\d\d(\.\d{1,15})?")
 _WITH_UNIT: Final = re.compile(r"(\d{1,15}(?:\.\d{1,15})?) ?([^\W\d]{1,12}|%)")
 _HALF_DAY: Final = re.compile(r"\d\d?(?::\d\d){0,2} ?[AP]M", re.IGNORECASE)
 _MONTH: Final = re.compile(r"(Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)[a-z]{0,6}[- ](\d\d){1,2}")
@@ -154,6 +155,8 @@ class TextOrder:
             )
         if _GROUPED.fullmatch(value):
             return f"the text {shown(value)} is put in order by its first number", "make a number of it first"
+        if _WITH_DAYS.fullmatch(value):
+            return f"the text {shown(value)} is put in order by its first number", "put `TimeSpan(…)` around it"
         if _CLOCK.fullmatch(value) and _CLOCK.fullmatch(before) and value.count(":") != before.count(":"):
             message = f"the texts {shown(before)} and {shown(value)} are put in order by their first number"
             return message, 'write all as hours, minutes and seconds: "0:45:10"'
@@ -217,10 +220,15 @@ def joined_cells(result: Any, left: Any, right: Any) -> Doubt:
 
 
 def joined_amounts(result: Any, left: Any, right: Any) -> Doubt:
-    """Why the sum of two cells reads `04100395`: a zero before them has kept their columns texts."""
-    if type(left) is type(right) is str and _NUMBER.fullmatch(left) and _NUMBER.fullmatch(right):
-        return f"`+` joins the texts {shown(left)} and {shown(right)}", "add them as `Double(…)`, or write `String(…)`"
+    """Why 8 and 2 make 82: a word, or a zero before a number, has kept a column texts."""
+    if type(result) is str and _is_amount(left) and _is_amount(right):
+        kind = "the texts" if type(left) is type(right) else "a text and a number,"
+        return f"`+` joins {kind} {shown(left)} and {shown(right)}", "add them as `Double(…)`, or write `String(…)`"
     return joined_cells(result, left, right)
+
+
+def _is_amount(value: Any) -> bool:
+    return _NUMBER.fullmatch(value) is not None if type(value) is str else type(value) in (int, float, decimal.Decimal)
 
 
 def date_as_text(dates: Sequence[Any], texts: Sequence[Any]) -> Doubt:

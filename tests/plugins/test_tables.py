@@ -760,3 +760,14 @@ def test_a_text_among_the_numbers_of_a_workbook_is_told(desk, capsys):
     desk("Table.Write", "a.xlsx", [{"Ref": "A", "Rent": rent} for rent in (1, 2, "Arrears", 30)])
     desk("Table.Read", "a.xlsx")
     assert '"Arrears" is a text among the numbers' in capsys.readouterr().out
+
+
+def test_time_spans_are_written_in_hours_as_spreadsheets_read_them(desk):
+    spans = [datetime.timedelta(hours=hours) for hours in (37.5, 8, -25, 1 / 7200)]
+    desk("Table.Write", "hours.csv", [{"H": each} for each in spans], "", ".", True)
+    assert (desk.root / "hours.csv").read_text().split() == ["H", "37:30:00", "08:00:00", "-25:00:00", "00:00:00.5"]
+
+
+def test_columns_are_kept_as_texts_whatever_their_capitals(desk, capsys):
+    assert desk("Table.Parse", "SKU,N\n1.10,2", True, "", "", ["sku"]) == [{"SKU": "1.10", "N": 2}]
+    assert not capsys.readouterr().out

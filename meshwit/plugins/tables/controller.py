@@ -5,9 +5,7 @@ from __future__ import annotations
 import io
 import json
 import math
-import unicodedata
 from collections.abc import Iterable
-from decimal import Decimal
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -16,12 +14,12 @@ from meshwit.lang.offer import Gives
 from meshwit.lang.types import describe
 from meshwit.lang.value_text import text_of
 from meshwit.plugins.annotations import Bool, Script, String, StringCollection
-from meshwit.plugins.collections.comparing import identity
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
 from meshwit.plugins.owned_files import existing_file, save
 from meshwit.plugins.tables.column import Spelling
 from meshwit.plugins.tables.column_dates import ORDERS, YEAR_FIRST
+from meshwit.plugins.tables.joining import joined_rows
 from meshwit.plugins.tables.sheets import KINDS, read_sheet, spare_workbook, write_sheet
 from meshwit.plugins.tables.texts import read_text
 from meshwit.plugins.tables.writing import cells_of, columns_of, named_alike, table_text, without_nan
@@ -60,9 +58,10 @@ class Tables(Controller):
         error says which option settles it: `decimal: ","`, `dates: "d/m/y"`. Empty rows, titles above the names of the
         columns and units in brackets below them are left out. `texts: ["Version"]` names columns that stay as they are
         written; a number that a spreadsheet only shows as `0042` is 42. Without names (`header: false`) columns are
-        called `Column1` and so on. Years of two digits are those from 1970 to 2069. `5%` is 0.05. Hidden
-        rows and rows of totals count as any other. Dates in JSON stay texts.
-        Numbers with a fraction are Doubles: `Decimal(row.Net)` is exact.
+        called `Column1` and so on. Years of two digits are those from 1970 to 2069. `5%` is 0.05, and `€10` is 10:
+        `texts` keeps the sign, to tell files of several currencies apart. Hidden rows and rows of totals count as any
+        other. A column with words among its numbers is one of texts, as are times such as `37:30` in a text file, and
+        dates in JSON. Numbers with a fraction are Doubles: `Decimal(row.Net)` is exact.
         """
         file = existing_file(context, path)
         kind = file.suffix.lower()
@@ -151,42 +150,12 @@ class Tables(Controller):
         for each. With `all: true`, rows of the left table stay without a partner too; `all: false` leaves them out
         without a warning.
         """
-        left, right = named_alike(left, [column]), named_alike(right, [column])
-        for side, rows in (("left", left), ("right", right)):
-            if rows and not any(column in row for row in rows):
-                raise ValueError(f'the {side} table has no column "{column}": it has {", ".join(columns_of(rows))}')
-        # "8010" in a column with "0101" is a text, in another table a number.
-        keys = [key for rows in (left, right) for row in rows if (key := row.get(column)) is not None]
-        has_texts = any(isinstance(key, str) for key in keys)
-        of_texts = {text_of(key): key for key in keys if not isinstance(key, str)} if has_texts else {}
-        partners: dict[Any, list[dict[str, Any]]] = {}
-        for row in right:
-            if row.get(column) is not None:
-                partners.setdefault(_key(row[column], of_texts), []).append(row)
-        names = columns_of(right)
-        joined = []
-        for row in left:
-            found = partners.get(_key(row.get(column), of_texts), [])
-            joined += [row | partner for partner in found] or ([row | _nothing(names, row)] if all else [])
-        return joined
+        return joined_rows(left, right, [column], keeps_all=all)
 
-
-def _nothing(names: Iterable[str], row: dict[str, Any]) -> dict[str, None]:
-    """NULL for each name that the row does not have."""
-    return {name: None for name in names if name not in row}
-
-
-def _key(value: object, of_texts: dict[str, object]) -> object:
-    """Equal for values that stand for the same, also for umlauts in the two ways in which systems store them.
-
-    Args:
-        of_texts: the values of both tables that are no texts, by their texts.
-    """
-    if isinstance(value, str) and value not in of_texts:
-        return unicodedata.normalize("NFC", value)
-    value = of_texts[value] if isinstance(value, str) else value
-    is_fraction = isinstance(value, float) and math.isfinite(value) and not value.is_integer()
-    return Decimal(repr(value)) if is_fraction else identity(value)  # 1.1 as written, as a Decimal has it
+    @activity(name="Table.Join", inline=True)
+    def join_by_several(self, left: Rows, right: Rows, columns: StringCollection, all: Bool = False) -> Rows:
+        """The same for rows that have the same values in several columns: `["Branch", "Date"]`."""
+        return joined_rows(left, right, columns, keeps_all=all)
 
 
 def _spelling(decimal: str, dates: str, texts: Iterable[str] = ()) -> Spelling:

@@ -12,6 +12,7 @@ from itertools import islice, pairwise, zip_longest
 from typing import Any, Final, NamedTuple
 
 from meshwit.lang.gc_pause import without_collecting
+from meshwit.lang.map_names import known_name
 from meshwit.lang.types import STRING_CHARS_MAX
 from meshwit.plugins.tables.aligned import with_tabs
 from meshwit.plugins.tables.cells import read_columns
@@ -204,7 +205,9 @@ def named_rows(rows: Sequence[Row], what: str, spelling: Spelling, *, header: bo
         if header
         else [f"Column{number}" for number in range(1, columns + 1)]
     )
-    if unknown := sorted(spelling.texts - {*names}):
+    kept = {each: known_name(dict.fromkeys(names), each) for each in spelling.texts}
+    spelling = spelling._replace(texts=frozenset(kept.values()))
+    if unknown := sorted(each for each, name in kept.items() if not name):
         print(f'{what} has no column "{unknown[0]}" to keep as texts: it has {", ".join(names)}')
     if first == 1 and filled[0].line + 1 == filled[1].line and not any(_has_values(row.cells) for row in body):
         below = f"; the columns are {', '.join(names)}" if header else ""

@@ -110,7 +110,15 @@ def _cell(value: Any, point: str, *, clock: bool) -> str:
             return ""
         case float() | decimal.Decimal():
             return cell_text(value).replace(".", point)
+        case datetime.timedelta():
+            return _in_hours(value)
     return cell_text(value, clock=clock)
+
+
+def _in_hours(span: datetime.timedelta) -> str:
+    """`37:30:00`: spreadsheets know no days in a time span."""
+    hours, rest = divmod(abs(span), datetime.timedelta(hours=1))
+    return f"{'-' if span.days < 0 else ''}{hours:02}{text_of(rest)[2:]}"
 
 
 def _guarded(text: str) -> str:

@@ -251,7 +251,7 @@ def _place_text(template: str, place: re.Match[str], values: tuple[Any, ...]) ->
         if isinstance(value, bool) or not isinstance(value, (int, float, decimal.Decimal)):
             raise ValueError(f"{place[0]} at character {at} rounds numbers, {describe(value)} is none")
         is_pattern = width == digits == "0"  # `0.0`, as in a spreadsheet
-        text = f"{value:{',' if inside[4] else ''}.{1 if is_pattern else _zeros(digits) or int(digits)}f}"
+        text = f"{value:z{',' if inside[4] else ''}.{1 if is_pattern else _zeros(digits) or int(digits)}f}"
     if width.startswith("-"):
         return text.ljust(int(width[1:] or "0"))
     if width.startswith("0"):

@@ -1,0 +1,64 @@
+"""Joins the rows of two tables by the values in some of their columns."""
+
+from __future__ import annotations
+
+import math
+import unicodedata
+from collections.abc import Iterable, Sequence
+from decimal import Decimal
+from typing import Any, TypeAlias
+
+from meshwit.lang.value_text import text_of
+from meshwit.plugins.collections.comparing import identity
+from meshwit.plugins.tables.writing import columns_of, named_alike
+
+_Rows: TypeAlias = list[dict[str, Any]]
+
+
+def joined_rows(left: _Rows, right: _Rows, columns: Sequence[str], *, keeps_all: bool) -> _Rows:
+    """The result of `Table.Join`. An empty cell is joined with none. Raises ValueError."""
+    if not columns:
+        raise ValueError("tables are joined by one column at least")
+    left, right = named_alike(left, columns), named_alike(right, columns)
+    for side, rows in (("left", left), ("right", right)):
+        for column in columns if rows else ():
+            if not any(column in row for row in rows):
+                raise ValueError(f'the {side} table has no column "{column}": it has {", ".join(columns_of(rows))}')
+    both = left + right
+    keys = list(zip(*(_keys([row.get(column) for row in both]) for column in columns), strict=True))
+    partners: dict[tuple[object, ...], _Rows] = {}
+    for row, key in zip(right, keys[len(left) :], strict=True):
+        if None not in key:
+            partners.setdefault(key, []).append(row)
+    names = columns_of(right)
+    joined = []
+    for row, key in zip(left, keys, strict=False):
+        found = partners.get(key, ())
+        joined += [row | partner for partner in found] or ([row | _nothing(names, row)] if keeps_all else [])
+    return joined
+
+
+def _nothing(names: Iterable[str], row: dict[str, Any]) -> dict[str, None]:
+    """NULL for each name that the row does not have."""
+    return {name: None for name in names if name not in row}
+
+
+def _keys(cells: Sequence[object]) -> list[object]:
+    """The keys of a column of both tables. "8010" in a column with "0101" is a text, in another table a number."""
+    has_texts = any(isinstance(cell, str) for cell in cells)
+    others = (cell for cell in cells if cell is not None and not isinstance(cell, str))
+    of_texts = {text_of(cell): cell for cell in others} if has_texts else {}
+    return [None if cell is None else _key(cell, of_texts) for cell in cells]
+
+
+def _key(value: object, of_texts: dict[str, object]) -> object:
+    """Equal for values that stand for the same, also for umlauts in the two ways in which systems store them.
+
+    Args:
+        of_texts: the values of both tables that are no texts, by their texts.
+    """
+    if isinstance(value, str) and value not in of_texts:
+        return unicodedata.normalize("NFC", value)
+    value = of_texts[value] if isinstance(value, str) else value
+    is_fraction = isinstance(value, float) and math.isfinite(value) and not value.is_integer()
+    return Decimal(repr(value)) if is_fraction else identity(value)  # 1.1 as written, as a Decimal has it
