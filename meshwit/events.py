@@ -205,9 +205,13 @@ class Returned(Event, frozen=True, tag="returned"):
 
 
 class LeaderChanged(Event, frozen=True, tag="leader"):
-    """Another peer leads the job from now on; `leader` is its name. Unfinished steps are reported again."""
+    """Another peer leads the job from now on; `leader` is its name. Unfinished steps are reported again.
+
+    `at` may lack the time for which the job had no leader. `clock` is the time in seconds since 1970; 0 if unknown.
+    """
 
     leader: str
+    clock: float = 0.0
 
 
 class Paused(Event, frozen=True, tag="paused"):

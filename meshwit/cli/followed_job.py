@@ -99,7 +99,7 @@ def _followed(
 def _kept(view: JobView, program: Program) -> str:
     """Says that a resumed job is not run anew: its files and its script may have changed since."""
     ended = time.strftime("%H:%M", time.localtime(view.started + view.elapsed_s))
-    kept = f"good results until {ended} are kept, also those of files that have changed since"
+    kept = f"tasks and calls that had succeeded by {ended} are not repeated, even if their files have changed since"
     with suppress(OSError, ValueError):
         if Path(program.filename).read_text(encoding="utf-8") != program.text:
             kept = f"{program.filename} has changed, but the job goes on with its earlier text; {kept}"

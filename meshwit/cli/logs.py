@@ -42,6 +42,7 @@ def logs(
     with errors_reported(as_json), peer_for_jobs(home, on) as client:
         meant = find_job(job, client)
         is_over = meant.state not in RUNS
+        began = meant.started
         for event in client.job_events(meant.id, idle_s=None if follow else IDLE_S):
             if event is None:
                 continue
@@ -49,7 +50,9 @@ def logs(
             if as_json:
                 print(json_printable(event).decode(), flush=True)
                 continue
-            at = time.strftime("%H:%M:%S", time.localtime(meant.started + event.at))
+            if isinstance(event, events.LeaderChanged) and event.clock:
+                began = event.clock - event.at
+            at = time.strftime("%H:%M:%S", time.localtime(began + event.at))
             for line in lines(event):
                 print(at, line, flush=True)
         if follow and not is_over and _goes_on(client, meant.id):

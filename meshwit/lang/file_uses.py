@@ -7,6 +7,7 @@ import posixpath
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import islice
 from pathlib import PurePath
 from typing import Final, TypeAlias
 
@@ -34,6 +35,7 @@ _PATTERNS_MAX: Final = 16
 _WRITTEN_MAX: Final = 1000
 _WILDCARDS: Final = {"**/": "(?:.*/)?", "**": ".*", "*": "[^/]*", "?": "[^/]"}
 _READ_WHOLE: Final = ("Files.Read", "Files.ReadText", "Files.Copy", "Table.Read", "Image.Open", "Video.Open")
+_OF_MEDIA: Final = ("Image.Open", "Image.Save", "Video.Open", "Video.Save")
 _BY_NAME: Final = {
     "Files.Move": FileAccess.REMOVE,
     "Files.Delete": FileAccess.REMOVE,
@@ -119,6 +121,31 @@ class RewrittenFiles:
     def found(self) -> dict[str, int]:
         """The files that were written more than once, and how often."""
         return {path: count for path, count in self._written.items() if count > 1}
+
+
+class EditsInPlace:
+    """Notices pictures and films that a script saves over the files that it opened: each run changes them again."""
+
+    def __init__(self) -> None:
+        self._opened: set[str] = set()
+        self._made: set[str] = set()
+        self._edited: dict[str, Span] = {}
+
+    def called(self, wish: CallWish) -> None:
+        """Note a call."""
+        is_noted = wish.call.activity.name in _OF_MEDIA and len(self._opened) + len(self._made) < NOTED_MAX
+        for access, path in file_uses(wish) if is_noted else ():
+            if access is FileAccess.WRITE and path in self._opened:
+                self._edited[path] = wish.span
+            elif path not in self._made:
+                (self._made if access is FileAccess.WRITE else self._opened).add(path)
+
+    def found(self) -> Iterator[Diagnostic]:
+        """One warning for all such files."""
+        for path, span in islice(self._edited.items(), 1):
+            which = f'"{path}" is' if len(self._edited) == 1 else f'"{path}" and {len(self._edited) - 1:,} more are'
+            message = f"{which} opened and saved under one name: each further run starts from the changed file"
+            yield Diagnostic("WIT906", message, span, help="save into another folder", severity=Severity.WARNING)
 
 
 class OutputsAmongInputs:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import time
 from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -287,7 +288,7 @@ class ReplicatedJobs:
         if taken.replay.paused:
             self._leader_service.pause(running)
         at = running.leader.elapsed(self._loop.time())
-        running.tell(events.LeaderChanged(at=at, leader=self._name))
+        running.tell(events.LeaderChanged(at=at, leader=self._name, clock=time.time()))
         if taken.replay.cancelled:
             self._leader_service.cancel(running)
 

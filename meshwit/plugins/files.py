@@ -79,7 +79,7 @@ class Files(Controller):
         named = media_type_of(path)
         if named != blob.media_type and named.startswith("image/") and blob.media_type.startswith("image/"):
             print(f'"{path}" holds {blob.media_type} in spite of its name: `Image.Save` converts a picture')
-        return save(context, path, blob, lambda file, was: _spare(file, path, blob, keeps=was is not Replaced.RESULT))
+        return save(context, path, blob, lambda file, was: _spare(file, path, blob, was))
 
     @activity(local=True, effect=True)
     def WriteText(self, context: Context, path: String, text: String, encoding: String = "utf-8") -> String:
@@ -143,9 +143,10 @@ class Files(Controller):
         return re.split(r"[/\\]", path.rstrip("/\\"))[-1]
 
 
-def _spare(file: Path, path: str, blob: Blob, *, keeps: bool) -> bool:
+def _spare(file: Path, path: str, blob: Blob, was: Replaced) -> bool:
     """Keeps a photo or film from a camera, or tells that it is replaced; see `owned_files.Spare`."""
+    keeps = was is not Replaced.RESULT
     if blob.media_type.startswith("image/"):
-        return is_installed("PIL") and photos.spare_original(file, path, blob, keeps=keeps)
+        return is_installed("PIL") and photos.spare_photo(file, path, blob, was, keeps=keeps)
     is_film = blob.media_type.startswith("video/") and is_installed("av")
-    return is_film and films.spare_original(file, path, blob, keeps=keeps)
+    return is_film and films.spare_film(file, path, blob, keeps=keeps)

@@ -13,7 +13,7 @@ from meshwit.blob import SUFFIXES, Blob, usual_types
 from meshwit.plugins.context import Context
 from meshwit.plugins.saved_files import Replaced, SavedFile, checksum_of
 from meshwit.whole_files import whole_file
-from meshwit.written_files import set_aside
+from meshwit.written_files import keep_original, set_aside
 
 Spare: TypeAlias = Callable[[Path, Replaced], bool]
 """Deals with a file that is about to be replaced by other content; True if it has told what becomes of it."""
@@ -135,6 +135,21 @@ def save(context: Context, path: str, content: Blob | bytes, spare: Spare = lamb
     elif replaced is Replaced.UNKNOWN:
         print(f'"{path}" was there already, and is replaced')
     return shown
+
+
+def spare_camera_file(file: Path, path: str, kind: str, *, is_other: bool, keeps: bool) -> None:
+    """Gives a photo or film from a camera another name before it is replaced, and prints that. Raises OSError.
+
+    Args:
+        kind: `photo` or `film`.
+        is_other: the new content was not made of it.
+        keeps: False only prints that it is replaced.
+    """
+    what = f"another {kind}" if is_other else f"the original of this {kind}"
+    if keeps:
+        print(f'"{path}" was {what}: it is kept as "{(set_aside if is_other else keep_original)(file).name}"')
+    else:
+        print(f'"{path}" was {what}, and is replaced')
 
 
 def _write(context: Context, path: str, content: Blob | bytes) -> str:

@@ -5,8 +5,10 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
+import time
 
 import pytest
+from PIL import Image
 
 from tests.mesh.devices import Device, open_mesh, wait_for
 from tests.netlab import Netlab, missing
@@ -49,11 +51,7 @@ def test_later_reports_name_what_is_missing_until_it_is_there(device, tmp_path):
     assert "1 item; see: meshwit logs" in device.tell("status", id)
 
     resumed = device.run("resume", id).stderr
-    assert (
-        MISSING in resumed
-        and "also those of files that have changed since" in resumed
-        and "earlier text" not in resumed
-    )
+    assert MISSING in resumed and "even if their files have changed since" in resumed and "earlier text" not in resumed
     (tmp_path / "work" / "gone.txt").write_text("back")
     (tmp_path / "work" / "skips.wit").write_text(SKIPS.replace("a word", "another word"))
     again = device.run("resume", id)
@@ -262,3 +260,25 @@ def test_an_end_without_its_standby_is_told_as_open(tmp_path):
         finally:
             here.stop()
             there.stop()
+
+
+def test_pictures_that_are_saved_over_themselves_are_told(device, tmp_path):
+    for name in ("a.png", "b.png"):
+        Image.new("L", (4, 2)).save(tmp_path / "work" / name)
+    for target, is_told in (('"turned/" + p', False), ("p", True)):
+        step = f'Grid.ForEach(p in Files.Glob("*.png")) => Image.Save(Image.Rotate(Image.Open(p), 90), {target});'
+        (tmp_path / "work" / "turn.wit").write_text(f"Job:Main() {{ {step} }}")
+        told = device.run("run", "turn.wit").stderr
+        assert ("and 1 more are opened and saved under one name" in told) is is_told and "matches" not in told, told
+
+
+def test_the_log_of_a_resumed_job_has_the_time_of_day(device, tmp_path):
+    (tmp_path / "work" / "late.wit").write_text('Job:Main() { Trace(Files.ReadText("late.txt")); }')
+    assert device.run("run", "late.wit").returncode
+    time.sleep(3)
+    (tmp_path / "work" / "late.txt").write_text("there")
+    before = int(time.time())
+    device.tell("resume", "Main")
+    times = [time.strftime("%H:%M:%S", time.localtime(each)) for each in range(before, int(time.time()) + 2)]
+    last = device.tell("logs", "Main").splitlines()[-1]
+    assert last in [f"{each} the job is completed" for each in times]

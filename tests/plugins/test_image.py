@@ -545,7 +545,7 @@ def test_tiles_are_joined_without_gaps(desk: Desk) -> None:
     assert [whole.getpixel(place)[:2] for place in ((3, 1), (4, 1), (3, 2), (4, 4))] == [(4, 2), (1, 2), (4, 3), (1, 3)]
     with pytest.raises(ValueError, match="do not fill rows of 3"):
         desk("Image.Join", tiles, 3)
-    with pytest.raises(ValueError, match="has 1 x 2 pixels, but its column is 4 wide and its row 2 high"):
+    with pytest.raises(ValueError, match="has 1 x 2 pixels, but its column is 4 wide: "):
         desk("Image.Join", tiles, 1)
 
 

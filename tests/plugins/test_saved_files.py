@@ -81,3 +81,15 @@ def test_the_record_stays_small_and_survives_a_cut(desk, tmp_path):
     for _ in range(2):
         saved.note(checksum_of(b"old"))
     assert saved.before(checksum_of(b"new")) is Replaced.RESULT
+
+
+def test_a_result_that_showed_something_else_is_replaced_with_a_note(desk, capsys):
+    slope = Pillow.linear_gradient("L")
+    for name, picture in (("one.jpg", slope), ("other.jpg", slope.rotate(90))):
+        picture.save(desk.root / name)
+    one, other = (desk("Image.Open", name) for name in ("one.jpg", "other.jpg"))
+    for image in (one, desk("Image.Thumbnail", one, 100), desk("Image.Brightness", one, 0.7)):
+        desk("Image.Save", image, "web.jpg")
+    assert not capsys.readouterr().out
+    desk("Image.Save", other, "web.jpg")
+    assert '"web.jpg" was an earlier result that showed something else' in capsys.readouterr().out

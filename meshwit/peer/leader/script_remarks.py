@@ -8,7 +8,7 @@ from typing import Final
 
 from meshwit import events
 from meshwit.lang.diagnostics import Diagnostic
-from meshwit.lang.file_uses import OutputsAmongInputs, RewrittenFiles
+from meshwit.lang.file_uses import EditsInPlace, OutputsAmongInputs, RewrittenFiles
 from meshwit.lang.program import Program
 from meshwit.lang.wishes import CallWish
 
@@ -22,6 +22,7 @@ class ScriptRemarks:
         self._program = program
         self._rewritten = RewrittenFiles()
         self._outputs = OutputsAmongInputs()
+        self._edits = EditsInPlace()
 
     def warning(self, found: Diagnostic, at: float) -> events.WarningFound:
         """The event for a warning."""
@@ -32,9 +33,10 @@ class ScriptRemarks:
         """Note a call."""
         self._rewritten.called(wish)
         self._outputs.called(wish)
+        self._edits.called(wish)
 
     def at_end(self, at: float) -> Iterator[events.JobEvent]:
         """The events that only all calls together show."""
-        yield from (self.warning(each, at) for each in self._outputs.found())
+        yield from (self.warning(each, at) for each in [*self._edits.found()] or self._outputs.found())
         if files := self._rewritten.found():
             yield events.FilesRewritten(at=at, files=dict(islice(files.items(), NAMED_MAX)), count=len(files))

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import math
-import os
 from collections.abc import Callable, Sequence
-from datetime import datetime
-from pathlib import Path, PurePath
+from pathlib import PurePath
 from typing import TYPE_CHECKING, Annotated, Any
 
 from meshwit.blob import Blob as BlobHandle
@@ -31,7 +29,6 @@ from meshwit.plugins.image.coding import (
     checked_size,
     encode_image,
     identify,
-    label_of,
     load_deep_image,
     load_edited_image,
     load_image,
@@ -39,18 +36,18 @@ from meshwit.plugins.image.coding import (
     stretch_note,
 )
 from meshwit.plugins.image.credits import PictureInfo, joined_info, overlaid_info
+from meshwit.plugins.image.dates import tell_of_sidecar, when_taken
 from meshwit.plugins.image.deep import FORMATS as DEEP_FORMATS
 from meshwit.plugins.image.deep import DeepImage
 from meshwit.plugins.image.filters import apply_filter, with_contrast
-from meshwit.plugins.image.making import joined, overlaid, picture_of
-from meshwit.plugins.image.metadata import taken_at, upright_size
-from meshwit.plugins.image.originals import spare_original
+from meshwit.plugins.image.making import joined, overlaid, padded, picture_of
+from meshwit.plugins.image.metadata import upright_size, with_dots, without_gps
+from meshwit.plugins.image.originals import spare_photo
 from meshwit.plugins.image.sheet import contact_sheet, write_text
 from meshwit.plugins.image.types import IMAGE, Image, ImageCollection
-from meshwit.plugins.owned_files import existing_file, media_type_of, save
+from meshwit.plugins.owned_files import existing_file, save
 from meshwit.plugins.variables.controller import ColorValue
 from meshwit.plugins.variables.simple import Color
-from meshwit.plugins.video.decoding import filmed_at
 
 if TYPE_CHECKING:
     import numpy as np
@@ -72,27 +69,9 @@ _FORMATS = {
     ".bmp": "BMP",
 }
 ColorCollection = Annotated[Sequence[Color], Script("ColorCollection")]
+_DOTS_MAX = 65_535
+"""Of a JPEG."""
 _BLACK, _WHITE, _DARK = Color(0, 0, 0), Color(255, 255, 255), Color(32, 32, 36)
-
-
-def _taken(source: BlobHandle | Path) -> datetime:
-    if isinstance(source, Path) and media_type_of(source.name).startswith("video/"):
-        found = filmed_at(source)
-    else:
-        with opened_image(source) as image:
-            found = taken_at(image)
-            if found is not None and taken_at(image, or_edited=False) is None:
-                print(f"{label_of(source)} does not tell when it was taken: the date of its last edit is used")
-    if found is None:
-        raise ValueError(f"{label_of(source)} does not tell when it was taken: Files.Changed tells its file's time")
-    return found
-
-
-def _tell_of_sidecar(file: Path, path: str) -> None:
-    """Prints that a photo's program keeps keywords, ratings or a corrected date beside it."""
-    names = (f"{stem}{ending}" for stem in (file.name, file.stem) for ending in (".xmp", ".XMP"))
-    if name := next((each for each in names if os.path.exists(file.with_name(each))), ""):
-        print(f'"{name}" beside "{path}" is not read: have its program write the metadata into the photo')
 
 
 def _bytes_of(image: Any, *_: Any) -> float:
@@ -122,7 +101,7 @@ class Images(Controller):
     def Open(self, context: Context, path: String) -> Image:
         """The image in a file on the leading device, unchanged; the file must be in an allowed folder."""
         file = existing_file(context, path)
-        _tell_of_sidecar(file, path)
+        tell_of_sidecar(file, path)
         with file.open("rb") as content:
             media_type = identify(content, str(file))
         return context.blobs.put_file(file, media_type, path)
@@ -145,7 +124,7 @@ class Images(Controller):
     @activity
     def Taken(self, image: Image) -> DateTime:
         """When a photo was taken, by the clock of its camera, else when it was last edited; fails without a date."""
-        return _taken(image)
+        return when_taken(image)
 
     @activity(name="Files.Taken", local=True, volatile=True)
     def taken_in_file(self, context: Context, path: String) -> DateTime:
@@ -155,8 +134,8 @@ class Images(Controller):
         Android phones, and of cameras that know their time zone, tell the time in UTC.
         """
         file = existing_file(context, path)
-        _tell_of_sidecar(file, path)
-        return _taken(file)
+        tell_of_sidecar(file, path)
+        return when_taken(file)
 
     @activity(work=_bytes_of)
     def Resize(self, image: Image, width: Int, height: Int | None = None) -> Image:
@@ -178,6 +157,11 @@ class Images(Controller):
     def thumbnail_in_box(self, image: Image, width: Int, height: Int) -> Image:
         """The image scaled down to fit a box, proportions kept; a smaller one stays as it is."""
         return _fitted(image, width, height)
+
+    @activity(work=_bytes_of)
+    def Pad(self, image: Image, width: Int, height: Int, background: ColorValue = _BLACK) -> Image:
+        """The image in the middle of a ground of this size, scaled down if it is larger: for slide shows and mats."""
+        return _changed(image, lambda pixels: padded(pixels, checked_size(width, height), background))
 
     @activity(work=_bytes_of)
     def Crop(self, image: Image, x: Int, y: Int, width: Int, height: Int) -> Image:
@@ -235,6 +219,25 @@ class Images(Controller):
     def Saturation(self, image: Image, factor: Double) -> Image:
         """The image with stronger colours: 0 gives black and white, 1 changes nothing."""
         return _enhanced(image, lambda pixels: ImageEnhance.Color(pixels).enhance(factor), factor)
+
+    @activity(work=_bytes_of)
+    def WithDpi(self, image: Image, dots: Double) -> Image:
+        """The image with so many dots per inch, which give the size of a print; its pixels stay."""
+        if not 1 <= dots <= _DOTS_MAX:
+            raise ValueError(f"dots per inch must be from 1 to {_DOTS_MAX:,}, got {dots:g}")
+        return _with_exif(image, lambda exif: with_dots(exif, dots))
+
+    @activity(work=_bytes_of)
+    def WithoutGps(self, image: Image) -> Image:
+        """The image without the position at which it was taken. Names of places in captions and other fields stay."""
+        return _with_exif(image, without_gps)
+
+    @activity(work=_bytes_of)
+    def WithoutMetadata(self, image: Image) -> Image:
+        """The image without date, place, camera, author, copyright, keywords and dots per inch."""
+        pixels = load_deep_image(image)
+        pixels.info = {name: data for name, data in pixels.info.items() if name == "icc_profile"}
+        return pixels
 
     @activity(work=_bytes_of)
     def Convert(self, context: Context, image: Image, format: String, quality: Int | None = None) -> Image:
@@ -370,7 +373,7 @@ class Images(Controller):
 
         Folders are created. A photo of that name, which names its camera or date and was not made by meshwit, is kept:
         as `NAME.jpg_original` if the image was made of it, else as `NAME.own1.jpg`, like a result that was changed
-        since. Other files are replaced, with a note unless they are earlier results, of this date or none.
+        since. Other files are replaced, with a note unless they are earlier results that look alike.
         `quality` is that of `Image.Convert`.
         """
         kind = _FORMATS.get(PurePath(path).suffix.lower())
@@ -378,7 +381,7 @@ class Images(Controller):
             raise ValueError(f'"{path}" does not end like an image file: {", ".join(_FORMATS)}')
         is_ready = image.media_type == MEDIA_TYPES[kind] and quality is None
         content = image if is_ready else encode_image(_loaded_for(kind, image), kind, quality)
-        save(context, path, content, lambda file, _: spare_original(file, path, image))
+        save(context, path, content, lambda file, was: spare_photo(file, path, image, was))
 
 
 def _size(image: BlobHandle) -> tuple[int, int]:
@@ -395,6 +398,13 @@ def _fitted(image: BlobHandle, width: int, height: int) -> Picture | DeepImage:
     checked_size(width, height, "a box")
     pixels = load_deep_image(image, scale_to=2 * max(width, height))
     pixels.thumbnail((width, height), Pillow.Resampling.LANCZOS)
+    return pixels
+
+
+def _with_exif(image: BlobHandle, change: Callable[[bytes], bytes]) -> Picture | DeepImage:
+    pixels = load_deep_image(image)
+    if exif := change(pixels.info.pop("exif", b"")):
+        pixels.info["exif"] = exif
     return pixels
 
 

@@ -50,6 +50,14 @@ def _rows(values: Any) -> Any:
     return np.where(np.isnan(numbers), np.nanmin(numbers), numbers)
 
 
+def padded(picture: Picture, size: tuple[int, int], background: Color) -> Picture:
+    """The picture in the middle of a ground; it is made smaller in its place if it does not fit."""
+    picture.thumbnail(size, Image.Resampling.LANCZOS)
+    whole = Image.new("RGBA", size, (background.r, background.g, background.b, background.a))
+    whole.alpha_composite(picture.convert("RGBA"), ((size[0] - picture.width) // 2, (size[1] - picture.height) // 2))
+    return whole if background.a < 255 else whole.convert("RGB")
+
+
 def joined(tiles: Sequence[Picture], columns: int) -> Picture:
     """The tiles side by side, in rows and without gaps. Raises ValueError if they do not fit together."""
     if not 1 <= columns <= len(tiles):
@@ -61,10 +69,10 @@ def joined(tiles: Sequence[Picture], columns: int) -> Picture:
     for number, tile in enumerate(tiles):
         wanted = widths[number % columns], heights[number // columns]
         if tile.size != wanted:
+            others = f"column is {wanted[0]} wide" if tile.width != wanted[0] else f"row is {wanted[1]} high"
             raise ValueError(
-                f"tiles[{number}] has {tile.width} x {tile.height} pixels, but its column is {wanted[0]} wide and its "
-                f"row {wanted[1]} high: "
-                "`Image.ContactSheet` takes images of any size"
+                f"tiles[{number}] has {tile.width} x {tile.height} pixels, but its {others}: "
+                "`Image.Pad` gives images one size, and `Image.ContactSheet` takes any"
             )
     mode = "RGBA" if any(tile.mode == "RGBA" for tile in tiles) else "RGB"
     whole = Image.new(mode, checked_size(sum(widths), sum(heights)))

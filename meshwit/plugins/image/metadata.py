@@ -122,6 +122,24 @@ def new_exif(taken: datetime | None, artist: str, copyright: str, place: tuple[f
     return _encoded(made)
 
 
+def without_gps(exif: bytes) -> bytes:
+    """The result of `lasting_exif` without a position."""
+    return _with_tags(exif, {}, parts=(_EXIF,))
+
+
+def with_dots(exif: bytes, dots: float) -> bytes:
+    """The result of `lasting_exif` with so many dots per inch."""
+    return _with_tags(exif, {_ACROSS: dots, _DOWN: dots, _UNIT: _INCH}, parts=(_EXIF, _GPS))
+
+
+def _with_tags(exif: bytes, tags: Mapping[int, Any], parts: Sequence[int]) -> bytes:
+    found, made = Image.Exif(), Image.Exif()
+    found.load(exif)
+    made.update(_writable({tag: found[tag] for tag in _DESCRIBING & set(found)}) | dict(tags))
+    made.update({tag: _writable(part) for tag in parts if (part := found.get_ifd(tag))})
+    return _encoded(made)
+
+
 def _sexagesimal(degrees: float) -> tuple[float, float, float]:
     minutes, seconds = divmod(round(abs(degrees) * 3600, 4), 60)
     return (*divmod(minutes, 60), round(seconds, 4))

@@ -14,7 +14,7 @@ from meshwit.plugins.image import Image, ImageCollection, store_image
 from meshwit.plugins.owned_files import existing_file, save
 from meshwit.plugins.video import decoding, encoding
 from meshwit.plugins.video.composing import compose, new_film
-from meshwit.plugins.video.originals import spare_original
+from meshwit.plugins.video.originals import spare_film
 from meshwit.plugins.video.sound import add_sound
 from meshwit.plugins.video.transcoding import encode_again
 from meshwit.plugins.video.types import VIDEO, VIDEO_INFO, Video, VideoCollection, VideoInfo
@@ -67,7 +67,7 @@ class Videos(Controller):
         height: Int | None = None,
         missing: String = "Fail",
     ) -> Video:
-        """A video of the images in their order, H.264 in MP4; all must have the same size.
+        """A video of the images in their order, H.264 in MP4 of 8 bits in sRGB; `Image.Pad` gives them one size.
 
         `crf` is the quality, from 0 (best) to 51 (smallest file). `width` and `height` scale the video; one alone keeps
         the proportions. `missing` decides about images that are NULL because their task was skipped: "Fail" names them,
@@ -179,4 +179,4 @@ class Videos(Controller):
         endings = _SUFFIXES.get(video.media_type, (video.suffix,))
         if PurePath(path).suffix.lower() not in endings:
             raise ValueError(f'"{path}" does not end like a file of type {video.media_type}: {", ".join(endings)}')
-        save(context, path, video, lambda file, _: spare_original(file, path, video))
+        save(context, path, video, lambda file, _: spare_film(file, path, video))

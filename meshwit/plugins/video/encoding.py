@@ -89,22 +89,22 @@ def encode_film(
             if first is None:
                 first = picture.size
                 size = film_size(picture.size, width, height)
-                if stretch := stretch_note(first, size):
-                    print(f"each image {stretch}: `width` or `height` alone keeps the proportions")
                 stream = film_stream(container, fps, crf, size)
                 tell_of_lost_credit([picture.info], {}, "a video has none of its images")
             if picture.size != first:
                 raise ValueError(
                     f"{name} has {picture.width} x {picture.height} pixels, the first has {first[0]} x {first[1]}: "
-                    "all images of a video must have the same size"
+                    "all images of a video must have the same size, which `Image.Pad` gives them"
                 )
             frame = film_frame(picture, size)
             frame.pts, frame.time_base = count, 1 / fps
             container.mux(stream.encode(frame))
             count += 1
-        if stream is None:
+        if first is None:
             raise ValueError("a video without images: at least 1 is needed")
         container.mux(stream.encode(None))
+    if stretch := stretch_note(first, size):
+        print(f"each image {stretch}: `width` or `height` alone keeps the proportions")
     return count
 
 

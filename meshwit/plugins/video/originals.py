@@ -5,12 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 
 from meshwit.blob import Blob
+from meshwit.plugins.owned_files import spare_camera_file
 from meshwit.plugins.video.decoding import opened_film
 from meshwit.plugins.video.metadata import is_made_here, started_at
-from meshwit.written_files import keep_original, set_aside
 
 
-def spare_original(file: Path, path: str, video: Blob, *, keeps: bool = True) -> bool:
+def spare_film(file: Path, path: str, video: Blob, *, keeps: bool = True) -> bool:
     """Give a film from a camera another name before a video replaces it; False for a file that is no original.
 
     Args:
@@ -26,10 +26,5 @@ def spare_original(file: Path, path: str, video: Blob, *, keeps: bool = True) ->
             is_other = started_at(there) != started_at(new)
     except (ValueError, OSError):
         return False
-    if not keeps:
-        print(f'"{path}" was {"another" if is_other else "the original of this"} film, and is replaced')
-    elif is_other:
-        print(f'"{path}" was another film, as a camera wrote it: it is kept as "{set_aside(file).name}"')
-    else:
-        print(f'"{path}" was the original from the camera: it is kept as "{keep_original(file).name}"')
+    spare_camera_file(file, path, "film", is_other=is_other, keeps=keeps)
     return True

@@ -1,0 +1,34 @@
+"""Finds out when a photo or film was taken."""
+
+from __future__ import annotations
+
+import os
+from datetime import datetime
+from pathlib import Path
+
+from meshwit.blob import Blob
+from meshwit.plugins.image.coding import label_of, opened_image
+from meshwit.plugins.image.metadata import taken_at
+from meshwit.plugins.owned_files import media_type_of
+from meshwit.plugins.video.decoding import filmed_at
+
+
+def when_taken(source: Blob | Path) -> datetime:
+    """The time by the clock of the camera, else that of the last edit. Raises ValueError."""
+    if isinstance(source, Path) and media_type_of(source.name).startswith("video/"):
+        found = filmed_at(source)
+    else:
+        with opened_image(source) as image:
+            found = taken_at(image)
+            if found is not None and taken_at(image, or_edited=False) is None:
+                print(f"{label_of(source)} does not tell when it was taken: the date of its last edit is used")
+    if found is None:
+        raise ValueError(f"{label_of(source)} does not tell when it was taken: Files.Changed tells its file's time")
+    return found
+
+
+def tell_of_sidecar(file: Path, path: str) -> None:
+    """Prints that a photo's program keeps keywords, ratings or a corrected date beside it."""
+    names = (f"{stem}{ending}" for stem in (file.name, file.stem) for ending in (".xmp", ".XMP"))
+    if name := next((each for each in names if os.path.exists(file.with_name(each))), ""):
+        print(f'"{name}" beside "{path}" is not read: have its program write the metadata into the photo')

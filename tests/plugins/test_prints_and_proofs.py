@@ -1,0 +1,67 @@
+"""Pictures for others: without the place of a home, in the size of a print, on the ground of a slide."""
+
+import pytest
+from calling import Desk
+from PIL import Image as Pillow
+
+from meshwit.plugins.image.controller import Images
+
+EXIF, GPS, TAKEN, COPYRIGHT = 0x8769, 0x8825, 0x9003, 0x8298
+KINDS = ["jpg", "png", "tif", "webp"]
+
+
+@pytest.fixture
+def desk(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    return Desk(tmp_path, Images())
+
+
+@pytest.fixture
+def photo(desk):
+    exif = Pillow.Exif()
+    exif.update({COPYRIGHT: "Grün".encode(), EXIF: {TAKEN: "2026:06:20 14:00:01"}, GPS: {1: "N", 2: (48.0, 1.0, 2.0)}})
+    Pillow.new("RGB", (40, 20), "red").save(desk.root / "photo.jpg", exif=exif, dpi=(72, 72))
+    return desk("Image.Open", "photo.jpg")
+
+
+def saved(desk, image, kind):
+    desk("Image.Save", image, f"result.{kind}")
+    return Pillow.open(desk.root / f"result.{kind}")
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_proof_has_date_and_copyright_but_no_position(desk, photo, kind):
+    with saved(desk, desk("Image.WithoutGps", photo), kind) as proof:
+        exif = proof.getexif()
+        assert not exif.get_ifd(GPS)
+        assert exif.get_ifd(EXIF)[TAKEN] == "2026:06:20 14:00:01"
+        assert exif[COPYRIGHT].encode("latin-1").decode() == "Grün"
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_no_metadata_is_left(desk, photo, kind):
+    with saved(desk, desk("Image.WithoutMetadata", photo), kind) as bare:
+        assert {EXIF, GPS, COPYRIGHT}.isdisjoint(bare.getexif())
+    assert b"2026:" not in (desk.root / f"result.{kind}").read_bytes()
+
+
+@pytest.mark.parametrize("kind", KINDS[:3])
+def test_a_print_has_its_dots_per_inch_and_all_else(desk, photo, kind):
+    with saved(desk, desk("Image.Resize", desk("Image.WithDpi", photo, 300.0), 20), kind) as sheet:
+        assert [float(each) for each in sheet.info["dpi"]] == pytest.approx([300, 300], abs=0.01)
+        assert sheet.getexif().get_ifd(GPS)[1] == "N"
+
+
+def test_a_picture_without_metadata_gets_dots_per_inch(desk):
+    plain = desk("Image.Color", 4, 4, "#ffffff")
+    with saved(desk, desk("Image.WithDpi", desk("Image.WithoutGps", plain), 240.0), "jpg") as sheet:
+        assert sheet.info["dpi"] == (240, 240)
+    with pytest.raises(ValueError, match="from 1 to 65,535"):
+        desk("Image.WithDpi", plain, 0.0)
+
+
+@pytest.mark.parametrize(("size", "box"), [((20, 20), (0, 5, 20, 15)), ((60, 40), (10, 10, 50, 30))])
+def test_a_picture_stands_in_the_middle_of_its_ground(desk, photo, size, box):
+    with saved(desk, desk("Image.Pad", photo, *size), "png") as slide:
+        assert (slide.size, slide.getbbox()) == (size, box)
+        assert slide.getexif().get_ifd(EXIF)[TAKEN] == "2026:06:20 14:00:01"
