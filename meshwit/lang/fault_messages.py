@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 SELF_EXPLAINING: Final = {
-    "", "ValueError", "OSError", "PermissionError", "FileNotFoundError", "meshwit.lang.control.Failed",
-    "meshwit.peer.exec.foreign_files.ForeignFileError",
+    "", "ValueError", "OSError", "PermissionError", "FileNotFoundError", "FileExistsError",
+    "meshwit.lang.control.Failed", "meshwit.peer.exec.foreign_files.ForeignFileError",
 }  # fmt: skip
 """Exceptions whose message is a sentence for people; the message of others is preceded by their name."""
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import datetime
 import decimal
 import unicodedata
 from collections import Counter
@@ -9,7 +10,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final, TypeAlias
 
 from meshwit.lang.map_names import known_name
-from meshwit.lang.value_doubts import Doubt, date_as_text, number_in, shown, with_and_without_offset
+from meshwit.lang.value_doubts import Doubt, date_as_text, number_in, shown, span_in, with_and_without_offset
 from meshwit.lang.value_text import text_of
 
 _Columns: TypeAlias = str | Sequence[str]
@@ -108,19 +109,24 @@ def _key_text(value: Any) -> str:
 
 
 def _spelled_otherwise(left: Sequence[Any], right: Sequence[Any]) -> Doubt:
-    """A left text without a partner that has one but for capitals and blanks."""
-    theirs = {_key_text(each) for each in {each for each in right if type(each) is str}}
-    ours = dict.fromkeys(each for each in left if type(each) is str)
-    alone = [each for each in ours if _key_text(each) not in theirs]
-    alike = {_letters(each): each for each in sorted(theirs)} if alone else {}
+    """A left key without a partner that has one but for capitals and blanks, or for the way of writing a time."""
+    ours, theirs = (
+        [_key_text(each) for each in dict.fromkeys(cell for cell in cells if type(cell) in (str, datetime.timedelta))]
+        for cells in (left, right)
+    )
+    known = set(theirs)
+    alone = [each for each in ours if each not in known]
+    alike = {_meaning(each): each for each in theirs} if alone else {}
     for text in alone:
-        if other := alike.get(_letters(_key_text(text))):
-            return f"{shown(text)} is not joined with {shown(other)}", "write both alike first, as by `Text.Upper(…)`"
+        if other := alike.get(_meaning(text)):
+            how = "Text.Upper" if span_in(text) is None else "TimeSpan"
+            return f"{shown(text)} is not joined with {shown(other)}", f"write both alike first, as by `{how}(…)`"
     return None
 
 
-def _letters(text: str) -> str:
-    return "".join(text.casefold().split())
+def _meaning(text: str) -> object:
+    span = span_in(text)
+    return "".join(text.casefold().split()) if span is None else span
 
 
 def _unjoined(values: Sequence[Any], texts: Sequence[Any], column: str) -> Doubt:

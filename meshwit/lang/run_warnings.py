@@ -157,7 +157,8 @@ class RunWarnings:
     def _alike(self, node: ir.Operate, left: Any) -> str:
         """`r.id == "2"` with the literal as the cell has it: `r.id == 2`; empty if no literal is compared."""
         cell = self._quoted(node.left)
-        is_plain = isinstance(node.right, ir.Constant) and isinstance(left, str | int | float)
+        literal = node.right.value if isinstance(node.right, ir.Constant) else None
+        is_plain = isinstance(literal, str | int | float) and isinstance(left, str | int | float)
         return f"write `{cell} {node.symbol} {shown(left)}`" if cell and is_plain else ""
 
     def _fraction(self, node: ir.Operate, whole: Any, left: Any, right: Any) -> Doubt:

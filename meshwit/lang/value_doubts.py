@@ -20,11 +20,12 @@ Doubt: TypeAlias = tuple[str, str] | None
 _NUMBER: Final = re.compile(r"-?\d{1,15}([.,]\d{1,15})?")
 _AMOUNT: Final = re.compile(r"\d{1,15}(:\d\d){0,2}(\.\d{1,15})?")
 _CLOCK: Final = re.compile(r"\d{1,15}(:\d\d){1,2}(\.\d{1,15})?")
-_WITH_DAYS: Final = re.compile(r"\d{1,9}\.\d\d:\d\d:\d\d(\.\d{1,15})?")
+_SPAN: Final = re.compile(r"(-?)(?:(\d{1,9})\.)?(\d{1,9}):([0-5]\d)(?::([0-5]\d(?:\.\d{1,15})?))?")
 _WITH_UNIT: Final = re.compile(r"(\d{1,15}(?:\.\d{1,15})?) ?([^\W\d]{1,12}|%)")
 _HALF_DAY: Final = re.compile(r"\d\d?(?::\d\d){0,2} ?[AP]M", re.IGNORECASE)
 _MONTH: Final = re.compile(r"(Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)[a-z]{0,6}[- ](\d\d){1,2}")
 _DATE: Final = re.compile(r"\d\d?([./-])\d\d?\1\d{4}(?: \d.{3,11})?")
+_DAY_OF_YEAR: Final = re.compile(r"[0-3]\d\.[01]\d\.")
 _GROUPED: Final = re.compile(r"\D{0,4}\d{1,3}(?:(?:[,' ]\d{3})+\.|(?:[. ]\d{3})+,)\d\d\D{0,4}|-?\d+,\d+")
 _MOMENT: Final = re.compile(r"\d{4}[-/]\d\d[-/]\d\d(?:[ T]\d\d:\d\d(?::\d\d)?(\.\d+)?(Z|[+-][\d:]{2,5})?)?")
 _DAY: Final = re.compile(r"\d{4}[-/]\d\d[-/]\d\d")
@@ -49,7 +50,10 @@ def unlike(one: Any, other: Any) -> Doubt:
     if type(one) is type(other) or not (isinstance(one, str) or isinstance(other, str)):
         return None
     text, value = (one, other) if isinstance(one, str) else (other, one)
-    if isinstance(value, datetime.date | datetime.timedelta):
+    if isinstance(value, datetime.timedelta):
+        help = "put `TimeSpan(…)` around the text"
+        return (f"a time span never equals the text {shown(text)}", help) if any(map(str.isdecimal, text)) else None
+    if isinstance(value, datetime.date):
         help = 'make a date of it: `DateTime("2026/07/18")`, or `DateTime.Parse(text, "dd.MM.yyyy")`'
         return (f"a date never equals the text {shown(text)}", help) if any(map(str.isdecimal, text)) else None
     if isinstance(value, bool) and text.strip().casefold() in _ANSWERS:
@@ -79,7 +83,10 @@ def by_letters(_: Any, left: Any, right: Any) -> Doubt:
     for one_text, other_text in ((left, right), (right, left)) if left != right else ():
         if _DATE.fullmatch(one_text) and (_DATE.fullmatch(other_text) or _MOMENT.fullmatch(other_text)):
             return f"the text {shown(one_text)} is compared letter by letter", "read it by `DateTime.Parse(…)`"
-    if _AMOUNT.fullmatch(left) and _AMOUNT.fullmatch(right):
+    if (early := span_in(left)) is not None and (late := span_in(right)) is not None:
+        kind = "TimeSpan"
+        one, other = [early.total_seconds()], [late.total_seconds()]
+    elif _AMOUNT.fullmatch(left.removeprefix("-")) and _AMOUNT.fullmatch(right.removeprefix("-")):
         kind = "TimeSpan" if ":" in left else "Double"
         one, other = ([float(part) for part in each.split(":")] for each in (left, right))
     elif (first := _WITH_UNIT.fullmatch(left)) and (second := _WITH_UNIT.fullmatch(right)) and first[2] == second[2]:
@@ -146,7 +153,7 @@ class TextOrder:
         if type(value) is not str:
             return None
         before, self._before = self._before, value
-        if (_DATE.fullmatch(value) or _HALF_DAY.fullmatch(value)) and before not in ("", value):
+        if before not in ("", value) and any(each.fullmatch(value) for each in (_DATE, _DAY_OF_YEAR, _HALF_DAY)):
             return f"the text {shown(value)} is put in order by its first number", "read it by `DateTime.Parse(…)`"
         if _MONTH.fullmatch(value) and _MONTH.fullmatch(before) and before[:3] != value[:3]:
             return (
@@ -155,7 +162,7 @@ class TextOrder:
             )
         if _GROUPED.fullmatch(value):
             return f"the text {shown(value)} is put in order by its first number", "make a number of it first"
-        if _WITH_DAYS.fullmatch(value):
+        if (span := _SPAN.fullmatch(value)) and (span[1] or span[2]):
             return f"the text {shown(value)} is put in order by its first number", "put `TimeSpan(…)` around it"
         if _CLOCK.fullmatch(value) and _CLOCK.fullmatch(before) and value.count(":") != before.count(":"):
             message = f"the texts {shown(before)} and {shown(value)} are put in order by their first number"
@@ -241,6 +248,15 @@ def date_as_text(dates: Sequence[Any], texts: Sequence[Any]) -> Doubt:
 def number_in(text: str) -> float | None:
     """The number that a text stands for, with a point or a comma; None if it is none."""
     return float(text.replace(",", ".")) if _NUMBER.fullmatch(text) else None
+
+
+def span_in(text: str) -> datetime.timedelta | None:
+    """The time span that a text such as `6:05` or `-1.06:05:00` stands for; None if it is none."""
+    if (found := _SPAN.fullmatch(text)) is None:
+        return None
+    days, hours, minutes, seconds = (float(part or 0) for part in found.groups()[1:])
+    span = datetime.timedelta(days, seconds, minutes=minutes, hours=hours)
+    return -span if found[1] else span
 
 
 def shown(value: object) -> str:

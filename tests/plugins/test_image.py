@@ -764,3 +764,8 @@ def test_zeros_in_the_notes_of_a_camera_are_no_hole(desk, kind):
     exif[0x8769] = {0x927C: b"maker" + bytes(600) + b"more"}
     photo.save(buffer, kind, exif=exif, **({"save_all": True, "append_images": [photo]} if kind == "MPO" else {}))
     assert size(desk, desk("Image.FromBlob", desk.blobs.put(buffer.getvalue()))) == photo.size
+
+
+@pytest.mark.parametrize(("text", "encoding"), [("Grüße aus Köln", "mac-roman"), ("Šibenik, Œuvre, Niš", "cp1252")])
+def test_iptc_of_old_macs_and_of_windows_is_read(desk, text, encoding):
+    assert text in load_image(with_iptc(desk, {120: text.encode(encoding)})).info["xmp"].decode()

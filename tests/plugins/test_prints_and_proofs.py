@@ -65,3 +65,44 @@ def test_a_picture_stands_in_the_middle_of_its_ground(desk, photo, size, box):
     with saved(desk, desk("Image.Pad", photo, *size), "png") as slide:
         assert (slide.size, slide.getbbox()) == (size, box)
         assert slide.getexif().get_ifd(EXIF)[TAKEN] == "2026:06:20 14:00:01"
+
+
+def with_xmp(desk, fields, **options):
+    packet = f"""<x:xmpmeta xmlns:x="adobe:ns:meta/"><rdf:RDF xmlns:rdf="http://www.w3.org/1999/02/22-rdf-syntax-ns#">
+    <rdf:Description xmlns:exif="http://ns.adobe.com/exif/1.0/" xmlns:dc="http://purl.org/dc/elements/1.1/"
+      xmlns:ext="http://iptc.org/std/Iptc4xmpExt/2008-02-29/" exif:GPSLongitude="11,30E">{fields}</rdf:Description>
+    </rdf:RDF></x:xmpmeta>"""
+    Pillow.new("RGB", (40, 20), "red").save(desk.root / "given.webp", xmp=packet.encode(), **options)
+    return desk("Image.Open", "given.webp")
+
+
+def test_a_position_in_xmp_stays_until_it_is_removed(desk):
+    place = "<ext:City>Graz</ext:City><exif:GPSLatitude>48,6N</exif:GPSLatitude>"
+    fields = f'<ext:LocationCreated rdf:parseType="Resource">{place}</ext:LocationCreated>'
+    small = desk("Image.Thumbnail", with_xmp(desk, fields), 10)
+    with saved(desk, small, "jpg") as kept:
+        assert b"48,6N" in kept.info["xmp"] and b"11,30E" in kept.info["xmp"]
+    with saved(desk, desk("Image.WithoutGps", small), "jpg") as proof:
+        assert b"Graz" in proof.info["xmp"] and b"GPS" not in proof.info["xmp"]
+
+
+def test_a_caption_that_is_too_long_is_told_and_takes_nothing_with_it(desk, capsys):
+    photo = with_xmp(desk, f"<dc:description>{'word ' * 20_000}</dc:description><dc:rights>A&amp;B</dc:rights>")
+    with saved(desk, desk("Image.Thumbnail", photo, 10), "jpg") as small:
+        assert b"A&amp;B" in small.info["xmp"] and b"11,30E" in small.info["xmp"]
+    assert "lacks this metadata of its original: description (too long)" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(("comment", "is_told"), [("Copyright A&B", True), ("Lavc60.3.100", False)])
+def test_the_comment_of_a_person_is_told(desk, capsys, comment, is_told):
+    Pillow.new("RGB", (40, 20)).save(desk.root / "given.jpg", comment=comment)
+    desk("Image.Thumbnail", desk("Image.Open", "given.jpg"), 10)
+    assert ("of its original: comment" in capsys.readouterr().out) is is_told
+
+
+def test_a_photo_whose_date_is_in_xmp_alone_is_kept_once(desk):
+    photo = with_xmp(desk, "<exif:DateTimeOriginal>2026-12-19T10:00:00</exif:DateTimeOriginal>")
+    for size in (20, 10):
+        desk("Image.Save", desk("Image.Thumbnail", photo, size), "given.webp")
+    assert sorted(each.name for each in desk.root.glob("given*")) == ["given.webp", "given.webp_original"]
+    assert (desk.root / "given.webp_original").read_bytes() == photo.read()

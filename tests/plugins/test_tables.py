@@ -771,3 +771,8 @@ def test_time_spans_are_written_in_hours_as_spreadsheets_read_them(desk):
 def test_columns_are_kept_as_texts_whatever_their_capitals(desk, capsys):
     assert desk("Table.Parse", "SKU,N\n1.10,2", True, "", "", ["sku"]) == [{"SKU": "1.10", "N": 2}]
     assert not capsys.readouterr().out
+
+
+def test_thousands_that_another_column_makes_a_fraction_are_told(desk, capsys):
+    assert desk("Table.Parse", "Km;Net\n1.250;12.50\n980;13.20")[0] == {"Km": 1.25, "Net": 12.5}
+    assert '"1.250" is read as 1.25: other columns have "." as point' in capsys.readouterr().out

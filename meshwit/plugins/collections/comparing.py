@@ -35,7 +35,8 @@ def in_order(items: Sequence[Any], keys: Sequence[Any], *, descending: bool = Fa
         # In tuples, equal keys are not asked for their order, which maps and records do not have.
         places = sorted_in_parts(given, lambda at: (made[at],), reverse=descending)
     except TypeError:
-        raise ValueError("only values of one kind can be put in order, such as numbers, dates or texts") from None
+        message = "only values of one kind can be put in order, such as numbers, dates or texts"
+        raise ValueError(message + two_kinds([keys[at] for at in given])) from None
     return [items[at] for at in places + missing]
 
 
@@ -98,8 +99,17 @@ def extreme(values: Sequence[Any], choose: Callable[..., Any], name: str) -> Any
         raise ValueError(f"{name} of nothing: the collection has no values")
     if has_nan(given):
         return math.nan
-    keys = sort_keys(given)
+    keys = [_with_missing_last(key, choose is max) if type(key) is tuple else key for key in sort_keys(given)]
     try:
         return given[choose(range(len(given)), key=lambda at: (keys[at],))]
     except TypeError:
-        raise ValueError(f"{name} needs values of one kind, such as numbers, dates or texts") from None
+        message = f"{name} needs values of one kind, such as numbers, dates or texts"
+        raise ValueError(message + two_kinds(given)) from None
+
+
+def two_kinds(values: Sequence[Any]) -> str:
+    """The end of a message, which names two values of different kinds; empty if all are of one."""
+    kinds: dict[type, Any] = {}
+    for each in values:
+        kinds.setdefault(float if type(each) is int else type(each), each)
+    return f"; here are {' and '.join(map(describe, list(kinds.values())[:2]))}" if len(kinds) > 1 else ""

@@ -18,7 +18,7 @@ from meshwit.lang.control import Control
 from meshwit.lang.offer import Gives
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, describe
 from meshwit.plugins.annotations import Array, Arrow, Bool, Double, Each, Int, Object, Test
-from meshwit.plugins.collections.comparing import are_equal, extreme, has_nan, identity, in_order
+from meshwit.plugins.collections.comparing import are_equal, extreme, has_nan, identity, in_order, two_kinds
 from meshwit.plugins.controller import Controller, activity, composite
 
 
@@ -239,7 +239,8 @@ def _sum(values: Sequence[Any]) -> Any:
             return math.fsum(given)
         return sum(given[1:], start=given[0]) if given else 0
     except TypeError:
-        raise ValueError("Transform.Sum takes values of one kind: a Decimal or TimeSpan adds to its like") from None
+        message = "Transform.Sum takes values of one kind: a Decimal or TimeSpan adds to its like"
+        raise ValueError(message + two_kinds(given)) from None
 
 
 def _average(values: Sequence[Any]) -> float:

@@ -40,6 +40,7 @@ from meshwit.plugins.image.dates import tell_of_sidecar, when_taken
 from meshwit.plugins.image.deep import FORMATS as DEEP_FORMATS
 from meshwit.plugins.image.deep import DeepImage
 from meshwit.plugins.image.filters import apply_filter, with_contrast
+from meshwit.plugins.image.keywords import without_position
 from meshwit.plugins.image.making import joined, overlaid, padded, picture_of
 from meshwit.plugins.image.metadata import upright_size, with_dots, without_gps
 from meshwit.plugins.image.originals import spare_photo
@@ -225,12 +226,12 @@ class Images(Controller):
         """The image with so many dots per inch, which give the size of a print; its pixels stay."""
         if not 1 <= dots <= _DOTS_MAX:
             raise ValueError(f"dots per inch must be from 1 to {_DOTS_MAX:,}, got {dots:g}")
-        return _with_exif(image, lambda exif: with_dots(exif, dots))
+        return _with_metadata(image, exif=lambda exif: with_dots(exif, dots))
 
     @activity(work=_bytes_of)
     def WithoutGps(self, image: Image) -> Image:
         """The image without the position at which it was taken. Names of places in captions and other fields stay."""
-        return _with_exif(image, without_gps)
+        return _with_metadata(image, exif=without_gps, xmp=without_position)
 
     @activity(work=_bytes_of)
     def WithoutMetadata(self, image: Image) -> Image:
@@ -401,10 +402,11 @@ def _fitted(image: BlobHandle, width: int, height: int) -> Picture | DeepImage:
     return pixels
 
 
-def _with_exif(image: BlobHandle, change: Callable[[bytes], bytes]) -> Picture | DeepImage:
+def _with_metadata(image: BlobHandle, **changes: Callable[[bytes], bytes]) -> Picture | DeepImage:
     pixels = load_deep_image(image)
-    if exif := change(pixels.info.pop("exif", b"")):
-        pixels.info["exif"] = exif
+    for name, change in changes.items():
+        if data := change(pixels.info.pop(name, b"")):
+            pixels.info[name] = data
     return pixels
 
 

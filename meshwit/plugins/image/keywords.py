@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
+from itertools import accumulate
 from typing import TYPE_CHECKING, Any, Final
 from xml.etree import ElementTree
 
@@ -19,6 +20,8 @@ else:
 
 XMP_BYTES_MAX: Final = 65_000
 """A JPEG holds at most 65,502 bytes of it."""
+_FRAME_BYTES: Final = 1000
+"""Of a packet without its fields."""
 _RDF: Final = "http://www.w3.org/1999/02/22-rdf-syntax-ns#"
 _KEPT: Final = {
     "dc": "http://purl.org/dc/elements/1.1/",
@@ -37,6 +40,8 @@ _OF_FILE: Final = (
     f"{{{_KEPT['photoshop']}}}ICCProfile",
 )
 _EXIF: Final = "http://ns.adobe.com/exif/1.0/"
+_POSITION: Final = f"{{{_EXIF}}}GPS"
+"""The start of the names of its fields."""
 _DATES: Final = (f"{{{_EXIF}}}DateTimeOriginal", f"{{{_KEPT['photoshop']}}}DateCreated", f"{{{_XMP}}}CreateDate")
 _ALSO: Final = (f"{{{_XMP}}}Rating", f"{{{_XMP}}}Label", *_DATES)
 _IPTC: Final = {
@@ -66,12 +71,21 @@ _IPTC_ONLY: Final = {7: "edit status", 30: "release date", 37: "expiration date"
 _CREDITS: Final = (f"{{{_KEPT['dc']}}}rights", f"{{{_KEPT['dc']}}}creator")
 _TERMS: Final = (f"{{{_KEPT['xmpRights']}}}UsageTerms", f"{{{_KEPT['photoshop']}}}Instructions")
 _TOLD: Final = {f"{{{_KEPT['dc']}}}description": "captions", f"{{{_KEPT['dc']}}}subject": "lists of keywords"}
+_OF_ENCODERS: Final = re.compile(r"jpe?g|lavc|quality|(created|written|compressed|optimized) (with|by)", re.IGNORECASE)
+"""Comments that programs write by themselves."""
+_OF_MACS: Final = re.compile(rb"[A-Za-z][\x8a\x8c\x8e\x9f][a-z]|[a-z][\x8a\x8c\x8e\x9f]|[\x81\x8d\x8f\x90\x9d]")
+"""Small letters of old Macs, where Windows has a capital within a word, or no letter."""
 _DAY, _TIME = (2, 55), (2, 60)
 _ANY_LANGUAGE: Final = {"{http://www.w3.org/XML/1998/namespace}lang": "x-default"}
 
 
 def lasting_xmp(image: Image.Image) -> bytes:
     """The XMP for an image of the same photo; empty if there is none, or if it is damaged."""
+    return _lasting(image)[0]
+
+
+def _lasting(image: Image.Image) -> tuple[bytes, list[str]]:
+    """The packet, and the names of the longest fields, for which it has no room."""
     made = ElementTree.Element(f"{{{_RDF}}}Description", {f"{{{_RDF}}}about": ""})
     for description in _descriptions(image):
         for name, value in description.attrib.items():
@@ -80,7 +94,24 @@ def lasting_xmp(image: Image.Image) -> bytes:
         made.extend(part for part in description if _lasts(part.tag))
     named = {*made.attrib, *(part.tag for part in made)}
     made.extend(part for part in _from_iptc(image) if part.tag not in named)
-    return _packet(made)
+    packet = _packet(made)
+    if packet or not (fields := dict(_fields([made]))):
+        return packet, []
+    sizes = {name: len(ElementTree.tostring(part, encoding="utf-8")) for name, part in fields.items()}
+    names = sorted(sizes, key=sizes.__getitem__)
+    count = sum(size <= XMP_BYTES_MAX - _FRAME_BYTES for size in accumulate(map(sizes.__getitem__, names)))
+    made = ElementTree.Element(made.tag, {f"{{{_RDF}}}about": ""})
+    made.extend(fields[name] for name in names[:count])
+    return _packet(made), [name.rpartition("}")[2] for name in names[count:]]
+
+
+def without_position(packet: bytes) -> bytes:
+    """The result of `lasting_xmp` without coordinates, also those within fields of IPTC."""
+    descriptions = _parsed(packet)
+    for each in [part for made in descriptions for part in made.iter()]:
+        each.attrib = {name: text for name, text in each.attrib.items() if not name.startswith(_POSITION)}
+        each[:] = [part for part in each if not part.tag.startswith(_POSITION)]
+    return _packet(descriptions[0]) if descriptions else b""
 
 
 def common_xmp(packets: Sequence[bytes]) -> bytes:
@@ -118,7 +149,11 @@ def passing_fields(image: Any) -> list[str]:
         given = {}  # the image is usable even with damaged metadata
     tags = {part.tag.rpartition("}")[2] for each in _descriptions(image) for part in each}
     names = [name for number, name in _IPTC_ONLY.items() if given.get((2, number))]
-    return names + ["names of faces"] * bool(tags & {"Regions", "RegionInfo"})
+    names += ["names of faces"] * bool(tags & {"Regions", "RegionInfo"})
+    comment = image.info.get("comment") or image.info.get("Comment") or ""
+    comment = _text(comment) if isinstance(comment, bytes) else str(comment)
+    names += ["comment"] * bool(comment.strip() and not _OF_ENCODERS.search(comment))
+    return names + [f"{name} (too long)" for name in _lasting(image)[1][-3:]]
 
 
 def overruled_fields(image: Image.Image) -> Iterator[tuple[str, str]]:
@@ -225,9 +260,9 @@ def _text(data: bytes) -> str:
     try:
         return data.decode()
     except UnicodeDecodeError:
-        return data.decode("windows-1252", "replace")
+        return data.decode("mac-roman" if _OF_MACS.search(data) else "windows-1252", "replace")
 
 
 def _lasts(name: str) -> bool:
     space = name[1:].split("}")[0]
-    return name in _ALSO or (space in _KEPT.values() and name not in _OF_FILE)
+    return name in _ALSO or name.startswith(_POSITION) or (space in _KEPT.values() and name not in _OF_FILE)

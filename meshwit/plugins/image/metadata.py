@@ -218,11 +218,16 @@ def _created_by_png(image: Image.Image) -> str:
     return ""
 
 
-def is_original(image: Image.Image) -> bool:
-    """True for a photo with a camera or a date that was not made here."""
+def is_original(image: Image.Image, *, is_result: bool = False) -> bool:
+    """True for a photo with a camera or a date that was not made here.
+
+    Args:
+        is_result: a script is known to have written it. Results without EXIF bear no mark, but may have a date in XMP.
+    """
     try:
         found = image.getexif()
         is_photo = _MAKE in found or not {_MAKER_NOTE, _WIDTH, _TAKEN}.isdisjoint(found.get_ifd(_EXIF))
+        is_photo = is_photo or (not is_result and bool(dates_in_xmp(image)))
         return is_photo and found.get(_PROCESSED_BY) != _OWN_NAME
     except Exception:
         return False  # it is damaged

@@ -28,7 +28,7 @@ def spare_photo(file: Path, path: str, image: Blob, was: Replaced, *, keeps: boo
     """
     try:
         with opened_image(file) as there, opened_image(image) as new:
-            taken, is_of_camera = taken_at(there), is_original(there)
+            taken, is_of_camera = taken_at(there), is_original(there, is_result=was is Replaced.RESULT)
             is_of_other_time = taken != taken_at(new)
             is_other = is_of_other_time or lasting_exif(there) != lasting_exif(new)
         if not is_of_camera and taken and is_of_other_time:

@@ -23,17 +23,17 @@ def numbers_of(column: Column, given: Spelling, points: set[str]) -> dict[str, A
     if len(fitting) > 1 and unclear is not None:
         if len(points) == 1:
             (point,) = points
-            if point not in unclear and not given.decimal:
-                whole = _number(column.written[unclear], point)
+            if not given.decimal and (point not in unclear or _are_thousands(column, point)):
+                number = _number(column.written[unclear], point)
                 why = f'other columns have "{point}" as point; `texts: ["{column.name}"]` keeps it'
-                print(f'{column.place(unclear)}: "{unclear}" is read as {whole}: {why}')
+                print(f'{column.place(unclear)}: "{unclear}" is read as {number}: {why}')
         elif not (given.plain and "." in unclear):
             other = unclear.replace(".", "").replace(",", "")
             raise ValueError(
                 f'{column.place(unclear)}: "{unclear}" may be {unclear.replace(",", ".")} or {other}: '
                 'say which character is the decimal point, `decimal: "."` or `decimal: ","`'
             )
-        elif _are_thousands(column):
+        elif _are_thousands(column, "."):
             print(f'{column.place(unclear)}: "{unclear}" is read with a decimal point: `decimal: ","` makes thousands')
     found = {text: _number(written, point) for text, written in column.written.items()}
     if None in found.values():
@@ -50,10 +50,10 @@ def _as_double(number: int | float) -> int | float:
     return float(number) if float(number) == number else number
 
 
-def _are_thousands(column: Column) -> bool:
+def _are_thousands(column: Column, point: str) -> bool:
     """True for `1.250` beside `980`: no program writes fractions so, neither with three digits nor with the fewest."""
     written = column.written.values()
-    return any("." not in each for each in written) and any("." in each and each[-1] == "0" for each in written)
+    return any(point not in each for each in written) and any(point in each and each[-1] == "0" for each in written)
 
 
 def _number(text: str, point: str) -> int | float | None:

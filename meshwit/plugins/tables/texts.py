@@ -268,7 +268,8 @@ def _row_of_names(rows: Sequence[Row], first: int, what: str) -> int:
     is_apart = rows[later].line > above[-1].line + 1 and len(rows) - later >= len(above)
     if is_wider or is_apart:
         valued = sum(_has_values(row.cells) for row in above)
-        loss = f", {valued} with values among them: delete empty lines if these belong to the table" if valued else ""
+        loss = f", {valued} with values among them" if valued else ""
+        loss += ": delete empty lines if these belong to the table" if valued or not is_wider else ""
         print(f"{what}: the lines above line {rows[later].line} are taken for a title, and left out{loss}")
         return later
     if later > first + 1 and len(rows) - later < 3:  # too few values to tell
