@@ -5,6 +5,7 @@ Nobody should have to watch a job to know what its results lack, so they are sum
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from itertools import islice
 from typing import Any, Final
@@ -24,6 +25,11 @@ LEFT_OUT_MAX: Final = 10
 NOTE_CHARS_MAX: Final = 4000
 _OTHER_VERSION: Final = ", the job wants "
 """In the reasons of `peer.protocol.software`."""
+
+
+def gist_of(activity: str, line: str) -> str:
+    """A line that an activity printed, without the name of a table: many files may give the same note."""
+    return line.partition(", line ")[2] or line if activity == "Table.Read" else line
 
 
 class JobIncidents:
@@ -102,7 +108,8 @@ class JobIncidents:
         """For people who follow a job from some time on, what its activities printed until then."""
         missed = [each for each in self.notes if each.at < at]
         lines = list(dict.fromkeys((each.activity, line) for each in missed for line in each.text.splitlines() if line))
-        for activity, line in lines[:SHOWN_MAX]:
+        alike = Counter(gist_of(*each) for each in lines)
+        for activity, line in sorted(lines, key=lambda each: alike[gist_of(*each)])[:SHOWN_MAX]:  # the rare ones first
             yield f"{one_line(activity, 60)}: {one_line(line, 400)}"
         if len(lines) > SHOWN_MAX or len(missed) == NOTES_MAX:
             yield f"activities printed more: meshwit logs {job}"
@@ -114,8 +121,10 @@ class JobIncidents:
             yield f"tried again after {count_text(count, 'failure')}{where}: {one_line(message, 200)}"
             if items := [_named(each) for each in self.retried_items[peer][:SHOWN_MAX] if each.item is not None]:
                 yield f"  {', '.join(dict.fromkeys(items))}{', …' if count > SHOWN_MAX else ''}"
-        for event in self.warnings.values():
-            yield f"line {event.line}: {one_line(event.message, 300)}: {one_line(event.help, 300)}"
+        yield from dict.fromkeys(
+            f"line {each.line}: {one_line(each.message, 300)}: {one_line(each.help, 300)}"
+            for each in self.warnings.values()
+        )
         if self.rewritten:
             were, have = ("was", "has") if self.rewritten_count == 1 else ("were", "have")
             many = f"{count_text(self.rewritten_count, 'file')} {were} written more than once"

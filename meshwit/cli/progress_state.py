@@ -8,12 +8,14 @@ from dataclasses import dataclass, field
 
 from meshwit import events
 from meshwit.cli.terminal import duration_text, harmless, one_line
+from meshwit.incidents import gist_of
 from meshwit.lang.control import Failure
 
 _NOTE_CHARS = 2000
 _NAME_CHARS = 80
 _STEPS_KEPT = 200
 _NOTES_COUNTED = 10_000
+_NOTING = ("Image.", "Table.Read", "Files.Taken")
 
 
 @dataclass
@@ -51,7 +53,7 @@ class ProgressState:
         paused: tasks are held back.
         alike_told: items that are told of those that fail with the same error and are tried again.
         failures: how many there were, by their error.
-        notes: how often each note on a picture came.
+        notes: how often each note on a picture or table came.
     """
 
     job: str = ""
@@ -98,15 +100,15 @@ class ProgressState:
         return ""
 
     def _printed(self, event: events.Printed) -> str:
-        """The lines of an activity. A note on pictures that is the same for a whole folder is told a few times only."""
-        text = shortened(event.text)
-        if event.activity.startswith("Image.") and len(self.notes) < _NOTES_COUNTED:
-            self.notes[text] += 1
-        if self.notes[text] > self.alike_told:
-            return ""
-        if self.notes[text] == self.alike_told:
-            text = f"{text.rstrip()}; further ones are not shown"
-        return "\n".join(f"[{_source(event)}] {line}" for line in text.splitlines())
+        """The lines of an activity. A note that is the same for a whole folder is told a few times only."""
+        told = []
+        for line in shortened(event.text).splitlines():
+            gist = gist_of(event.activity, line)
+            if event.activity.startswith(_NOTING) and len(self.notes) < _NOTES_COUNTED:
+                self.notes[gist] += 1
+            if (count := self.notes[gist]) <= self.alike_told:
+                told.append(f"[{_source(event)}] {line}{'; further ones are not shown' * (count == self.alike_told)}")
+        return "\n".join(told)
 
     def _failed(self, event: events.ItemFailed) -> str:
         """A failed item. Of those that are tried again with the same error only the first ones are told."""

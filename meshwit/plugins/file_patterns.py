@@ -25,6 +25,7 @@ CHOICES_MAX = 1000
 _CHOICE = re.compile(r"\{([^{}]*,[^{}]*)\}")
 _LITTER = re.compile(r"\.DS_Store|\._.*|\.directory|\.git\w+|\.~lock\..*#")
 """Hidden files that systems and programs leave in folders."""
+_DOTTED = "a name that begins with a dot needs one in the pattern"
 
 
 def listed_files(context: Context, pattern: str) -> list[str]:
@@ -76,6 +77,8 @@ def _hints(pattern: str, root: Path, paths: list[str], in_other_case: list[str])
         yield f'"{pattern}" is a folder: write "{pattern.rstrip("/")}/*" for its files'
     elif not paths and "\\" in pattern:
         yield f'no file matches "{pattern}" in {root}: write "{pattern.replace(chr(92), "/")}"'
+    elif not paths and (deep := re.sub(r"\*\*(?=[^/*])", "**/*", pattern)) != pattern:
+        yield f'no file matches "{pattern}" in {root}: "{deep}" looks into all folders'
     elif not paths:
         yield f'no file matches "{pattern}" in {root}'
     results = list(WrittenFiles().among(root / path for path in paths))
@@ -192,6 +195,9 @@ class _Walk:
                     yield from self.matches(Path(entry.path), parts)
                 elif entry.is_symlink() and _is_folder(entry):
                     self.passed["`**` follows no links to folders"].append(Path(entry.path))
+            if rest == ["*"]:  # as for a backup
+                for entry in filter(_is_folder, self._entries(folder, ".*")):
+                    self.passed[_DOTTED].append(Path(entry.path))
             return
         for entry in self._entries(folder, part, is_last=not rest):
             if rest:
@@ -229,7 +235,7 @@ class _Walk:
                 if _matches(entry.name, choices) and _is_folder(entry) is not is_last:
                     self.passed["its name is not in UTF-8, rename it"].append(Path(entry.path))
             elif is_last and _is_hidden_match(entry.name, choices) and _is_file(entry):
-                self.passed["a name that begins with a dot needs one in the pattern"].append(Path(entry.path))
+                self.passed[_DOTTED].append(Path(entry.path))
 
     def _isinside(self, entry: os.DirEntry[str]) -> bool:
         if not entry.is_symlink():

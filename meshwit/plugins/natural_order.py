@@ -8,9 +8,9 @@ from decimal import Decimal
 from typing import Any, Final
 
 _PARTS: Final = re.compile(r"([^0-9]*)([0-9]*)")
-_MISSING: Final = re.compile(r"[-\u2013?\s]*|#?n/?a|nan|null|none", re.IGNORECASE)
+_MISSING: Final = re.compile(r"[-\u2013?\s]*|#?n/?a|n\.[ad]\.|nan|null|none", re.IGNORECASE)
 _WHOLE: Final = re.compile(r"-[0-9]+")
-_NUMBER: Final = re.compile(r"-?[0-9]+(?:\.(?P<fraction>[0-9]+))?(?P<unit>)")
+_NUMBER: Final = re.compile(r"(?:[<>≤≥] ?)?-?[0-9]+(?:\.(?P<fraction>[0-9]+))?(?P<unit>)")
 _AMOUNT: Final = re.compile(r"([-+]?[0-9]+(?:[.,](?P<fraction>[0-9]+))?)\s?(?P<unit>[^\d\s.,_-][^\d.]{0,7})")
 
 Key = list[tuple[str, Any, str]]
@@ -26,8 +26,8 @@ def by_number(text: str) -> Key:
 
 def key_for(texts: Iterable[str]) -> Callable[[str], Key]:
     """The key by which all of these texts are put in order. If each is a number, with a fraction or without, that is
-    its value, as for amounts of one unit; an empty text among them comes first, and `n/a` last. Only versions have
-    a zero at the end of a longer part: 1.10 comes after 1.9."""
+    its value, as for amounts of one unit and for `<0.5`; an empty text among them comes first, and `n/a` last.
+    Only versions have a zero at the end of a longer part: 1.10 comes after 1.9."""
     found = [_NUMBER.fullmatch(text) or _AMOUNT.fullmatch(text) for text in texts if not _MISSING.fullmatch(text)]
     units = {each["unit"] if each else None for each in found}
     if len(units) != 1 or None in units:
@@ -40,6 +40,8 @@ def key_for(texts: Iterable[str]) -> Callable[[str], Key]:
 def _as_number(text: str) -> Key:
     if _MISSING.fullmatch(text):
         return by_number(text) if text else []
+    if text[0] in "<≤>≥":  # the limit of a measurement: just before that number, or just behind it
+        return [("", Decimal(text[1:].strip()), "" if text[0] in "<≤" else text)]
     amount = _AMOUNT.fullmatch(text)
     return _by_value(amount[1].replace(",", ".") if amount else text)
 

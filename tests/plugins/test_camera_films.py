@@ -133,9 +133,10 @@ def test_a_film_that_was_copied_in_part_is_named(desk, clip, capsys, name):
 
 
 @pytest.mark.parametrize("first", [0, -10], ids=["copied", "encoded again"])
-def test_a_clip_with_new_sound_tells_when_it_was_taken(desk, clip, first):
+def test_a_clip_with_new_sound_tells_when_it_was_taken(desk, clip, first, capsys):
     desk("Video.Save", desk("Video.AddSound", clip(first=first), clip(sounds=[0.5])), "CLIP.MP4")
     assert desk("Files.Taken", "CLIP.MP4").isoformat() == "2025-06-14T10:00:00"
+    assert "tells its time in UTC" in capsys.readouterr().out
 
 
 def test_mxf_is_read(desk, clip):
@@ -150,7 +151,7 @@ def test_messages_name_the_file_of_a_clip(desk, clip):
         desk("Video.ExtractFrame", desk("Video.Open", "card.mp4"), 99)
 
 
-def test_a_converted_clip_of_a_phone_keeps_its_local_time(desk):
+def test_a_converted_clip_of_a_phone_keeps_its_local_time(desk, capsys):
     with av.open(str(desk.root / "a.mov"), "w", options={"movflags": "use_metadata_tags"}) as container:
         container.metadata["creation_time"] = "2024-05-06T22:30:00Z"
         container.metadata["com.apple.quicktime.creationdate"] = "2024-05-07T07:30:00+0900"
@@ -158,6 +159,7 @@ def test_a_converted_clip_of_a_phone_keeps_its_local_time(desk):
         container.mux([*stream.encode(av.VideoFrame.from_ndarray(TOP, "rgb24")), *stream.encode(None)])
     desk("Video.Save", desk("Video.Convert", desk("Video.Open", "a.mov")), "b.mp4")
     assert [desk("Files.Taken", name).isoformat() for name in ("a.mov", "b.mp4")] == ["2024-05-07T07:30:00"] * 2
+    assert "UTC" not in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("first", [0, 50])

@@ -420,3 +420,11 @@ def test_names_with_their_accents_apart_are_told(desk, capsys):
     (name,) = desk("Files.Glob", "cr*.jpg")
     assert "`Text.Normalize` makes it equal" in capsys.readouterr().out
     assert Text().Normalize(name) == "cr\u00e8me.jpg"
+
+
+def test_a_pattern_for_everything_tells_of_hidden_folders(desk, capsys):
+    for name in ("d/a.jpg", "d/.edits/a.jpg"):
+        desk("Files.WriteText", name, "")
+    assert desk("Files.Glob", "d/**/*") == ["d/a.jpg"]
+    assert "leaves out d/.edits: a name that begins with a dot" in capsys.readouterr().out
+    assert desk("Files.Glob", "**.jpg") == [] and '"**/*.jpg" looks into all folders' in capsys.readouterr().out

@@ -6,7 +6,7 @@ from PIL import Image as Pillow
 
 from meshwit.plugins.image.controller import Images
 
-EXIF, GPS, TAKEN, COPYRIGHT = 0x8769, 0x8825, 0x9003, 0x8298
+EXIF, GPS, TAKEN, COPYRIGHT, ORIENTATION = 0x8769, 0x8825, 0x9003, 0x8298, 0x0112
 KINDS = ["jpg", "png", "tif", "webp"]
 
 
@@ -106,3 +106,20 @@ def test_a_photo_whose_date_is_in_xmp_alone_is_kept_once(desk):
         desk("Image.Save", desk("Image.Thumbnail", photo, size), "given.webp")
     assert sorted(each.name for each in desk.root.glob("given*")) == ["given.webp", "given.webp_original"]
     assert (desk.root / "given.webp_original").read_bytes() == photo.read()
+
+
+@pytest.mark.parametrize("change", [("Image.WithoutGps",), ("Image.WithoutMetadata",), ("Image.WithDpi", 300.0)])
+@pytest.mark.parametrize(
+    ("mode", "options"), [("RGB", {"progressive": True}), ("CMYK", {}), ("L", {"restart_marker_blocks": 1})]
+)
+def test_a_jpeg_keeps_its_very_pixels_and_nothing_behind_them(desk, change, mode, options):
+    exif, profile = Pillow.Exif(), b"p" * 70_000
+    exif[ORIENTATION] = 6
+    file = desk.root / "given.jpg"
+    Pillow.effect_noise((64, 32), 60).convert(mode).save(file, quality=98, exif=exif, icc_profile=profile, **options)
+    file.write_bytes(file.read_bytes() + b"ftyp a clip, with its position")
+    name, *more = change
+    with saved(desk, desk(name, desk("Image.Open", "given.jpg"), *more), "jpg") as new, Pillow.open(file) as old:
+        assert new.tobytes() == old.tobytes()
+        assert (new.getexif()[ORIENTATION], new.info["icc_profile"]) == (6, profile)
+    assert b"a clip" not in (desk.root / "result.jpg").read_bytes()

@@ -776,3 +776,15 @@ def test_columns_are_kept_as_texts_whatever_their_capitals(desk, capsys):
 def test_thousands_that_another_column_makes_a_fraction_are_told(desk, capsys):
     assert desk("Table.Parse", "Km;Net\n1.250;12.50\n980;13.20")[0] == {"Km": 1.25, "Net": 12.5}
     assert '"1.250" is read as 1.25: other columns have "." as point' in capsys.readouterr().out
+
+
+def test_columns_that_become_one_and_an_empty_file_are_told(desk, capsys):
+    desk("Table.Write", "both.csv", [{"No": 17}, {"NO": 0.3}])
+    assert 'the column "NO" is written as part of "No"' in capsys.readouterr().out
+    (desk.root / "day.csv").touch()
+    assert desk("Table.Read", "day.csv") == [] and "day.csv is empty" in capsys.readouterr().out
+
+
+def test_a_limit_of_detection_is_not_taken_for_names_of_columns(desk, capsys):
+    assert len(desk("Table.Parse", "Station,Lead\nA,1.5\nB,<0.5\nC,2.5\nD,3.5\nE,4.5")) == 5
+    assert "names of the columns" not in capsys.readouterr().out

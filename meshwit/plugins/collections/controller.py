@@ -67,7 +67,7 @@ class Collections(Controller):
     def Sort(self, items: Array, descending: Bool = False) -> Array:
         """The items in order: numbers, dates or texts.
 
-        Numbers in texts count by their value: `s2` comes before `s10`. NULL comes last.
+        Numbers in texts count by their value: `s2` comes before `s10`, `<0.5` before `0.5`. NULL comes last.
         """
         return in_order(items, items, descending=descending)
 

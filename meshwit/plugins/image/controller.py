@@ -44,6 +44,7 @@ from meshwit.plugins.image.keywords import without_position
 from meshwit.plugins.image.making import joined, overlaid, padded, picture_of
 from meshwit.plugins.image.metadata import upright_size, with_dots, without_gps
 from meshwit.plugins.image.originals import spare_photo
+from meshwit.plugins.image.relabelling import relabelled
 from meshwit.plugins.image.sheet import contact_sheet, write_text
 from meshwit.plugins.image.types import IMAGE, Image, ImageCollection
 from meshwit.plugins.owned_files import existing_file, save
@@ -222,27 +223,28 @@ class Images(Controller):
         return _enhanced(image, lambda pixels: ImageEnhance.Color(pixels).enhance(factor), factor)
 
     @activity(work=_bytes_of)
-    def WithDpi(self, image: Image, dots: Double) -> Image:
-        """The image with so many dots per inch, which give the size of a print; its pixels stay."""
+    def WithDpi(self, context: Context, image: Image, dots: Double) -> Image:
+        """The image with so many dots per inch, which give the size of a print.
+
+        A JPEG stays one, with its very pixels, here and in the next two; a clip or preview in its file is left out.
+        """
         if not 1 <= dots <= _DOTS_MAX:
             raise ValueError(f"dots per inch must be from 1 to {_DOTS_MAX:,}, got {dots:g}")
-        return _with_metadata(image, exif=lambda exif: with_dots(exif, dots))
+        return relabelled(context, image, exif=lambda exif: with_dots(exif, dots))
 
     @activity(work=_bytes_of)
-    def WithoutGps(self, image: Image) -> Image:
+    def WithoutGps(self, context: Context, image: Image) -> Image:
         """The image without the position at which it was taken. Names of places in captions and other fields stay."""
-        return _with_metadata(image, exif=without_gps, xmp=without_position)
+        return relabelled(context, image, exif=without_gps, xmp=without_position)
 
     @activity(work=_bytes_of)
-    def WithoutMetadata(self, image: Image) -> Image:
+    def WithoutMetadata(self, context: Context, image: Image) -> Image:
         """The image without date, place, camera, author, copyright, keywords and dots per inch."""
-        pixels = load_deep_image(image)
-        pixels.info = {name: data for name, data in pixels.info.items() if name == "icc_profile"}
-        return pixels
+        return relabelled(context, image, exif=lambda _: b"", xmp=lambda _: b"")
 
     @activity(work=_bytes_of)
     def Convert(self, context: Context, image: Image, format: String, quality: Int | None = None) -> Image:
-        """The image as PNG, JPEG, WEBP, TIFF, GIF or BMP; `quality` is from 1 to 100, for JPEG and WEBP."""
+        """The image as PNG, JPEG, WEBP, TIFF, GIF or BMP; JPEG and WEBP have a `quality` from 1 to 100, else 90."""
         kind = {"JPG": "JPEG", "TIF": "TIFF"}.get(format.upper(), format.upper())
         return context.blobs.put(encode_image(_loaded_for(kind, image), kind, quality), MEDIA_TYPES[kind])
 
@@ -399,14 +401,6 @@ def _fitted(image: BlobHandle, width: int, height: int) -> Picture | DeepImage:
     checked_size(width, height, "a box")
     pixels = load_deep_image(image, scale_to=2 * max(width, height))
     pixels.thumbnail((width, height), Pillow.Resampling.LANCZOS)
-    return pixels
-
-
-def _with_metadata(image: BlobHandle, **changes: Callable[[bytes], bytes]) -> Picture | DeepImage:
-    pixels = load_deep_image(image)
-    for name, change in changes.items():
-        if data := change(pixels.info.pop(name, b"")):
-            pixels.info[name] = data
     return pixels
 
 

@@ -132,6 +132,11 @@ def with_dots(exif: bytes, dots: float) -> bytes:
     return _with_tags(exif, {_ACROSS: dots, _DOWN: dots, _UNIT: _INCH}, parts=(_EXIF, _GPS))
 
 
+def with_orientation(exif: bytes, orientation: int) -> bytes:
+    """The result of `lasting_exif` for pixels that were not turned upright."""
+    return exif if orientation == 1 else _with_tags(exif, {ORIENTATION: orientation}, parts=(_EXIF, _GPS))
+
+
 def _with_tags(exif: bytes, tags: Mapping[int, Any], parts: Sequence[int]) -> bytes:
     found, made = Image.Exif(), Image.Exif()
     found.load(exif)

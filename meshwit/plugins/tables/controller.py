@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Annotated, Any
 
 from meshwit.blob import size_text
+from meshwit.lang.map_names import known_name
 from meshwit.lang.offer import Gives
 from meshwit.lang.types import describe
 from meshwit.lang.value_text import text_of
@@ -110,9 +111,11 @@ class Tables(Controller):
         that another program has saved gets the name `NAME.own1.xlsx` first. NaN is written as an empty cell.
         """
         kind = Path(path).suffix.lower()
-        rows = rows if kind in (*_LINES, ".json") else named_alike(rows)
-        rows = without_nan(rows)
+        given = columns_of(rows)
+        rows = without_nan(rows if kind in (*_LINES, ".json") else named_alike(rows))
         names = columns_of(rows)
+        for name in sorted({*given} - {*names}):
+            print(f'"{path}": the column "{name}" is written as part of "{known_name(dict.fromkeys(names), name)}"')
         if not rows:
             print(f'"{path}" is empty: a table without rows has no columns either')
         if kind == ".xlsx":

@@ -186,6 +186,7 @@ def named_rows(rows: Sequence[Row], what: str, spelling: Spelling, *, header: bo
     """Rows by the names of their columns. Empty rows and titles above the names are passed over. Raises ValueError."""
     filled = [Row(line, _trimmed(cells)) for line, cells in rows if any(cell is not None for cell in cells)]
     if not filled:
+        print(f"{what} is empty: it has neither names of columns nor rows")
         return []
     width = Counter(len(cells) for _, cells in reversed(filled)).most_common(1)[0][0]
     first = next(at for at, row in enumerate(filled) if len(row.cells) > 1 or width == 1)
@@ -272,7 +273,7 @@ def _row_of_names(rows: Sequence[Row], first: int, what: str) -> int:
         loss += ": delete empty lines if these belong to the table" if valued or not is_wider else ""
         print(f"{what}: the lines above line {rows[later].line} are taken for a title, and left out{loss}")
         return later
-    if later > first + 1 and len(rows) - later < 3:  # too few values to tell
+    if later > first + 1 and (len(rows) - later < 3 or _DIGITS.search(str(rows[later].cells))):  # as `<0.5`
         return first
     print(
         f"{what}, line {rows[later].line} has only texts above numbers, and counts as values: "

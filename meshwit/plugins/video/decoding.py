@@ -21,7 +21,7 @@ from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import Picture, label_of
 from meshwit.plugins.video.display import Display
-from meshwit.plugins.video.metadata import started_at, still_metadata
+from meshwit.plugins.video.metadata import is_in_utc, started_at, still_metadata
 from meshwit.plugins.video.splices import packets
 from meshwit.plugins.video.types import VideoInfo
 
@@ -230,6 +230,8 @@ def frames(source: Blob, wanted: range, times: FrameTimes | None = None) -> Iter
 def filmed_at(file: Path) -> datetime | None:
     """When a film was taken, as its camera wrote it; None if it does not tell. Raises ValueError for other files."""
     with opened_film(file) as (container, _):
+        if is_in_utc(container):
+            print("a film tells its time in UTC, or by a camera without time zones: photos may differ by hours")
         return started_at(container)
 
 

@@ -48,6 +48,12 @@ def started_at(container: Any) -> datetime | None:
     return None
 
 
+def is_in_utc(container: Any) -> bool:
+    """True if `started_at` has no time of the place to go by."""
+    told = _told(container)
+    return [name for name in _DATES if ":" in told.get(name, "")] == ["creation_time"]
+
+
 def is_made_here(container: Any) -> bool:
     """True for an opened film with the mark of `lasting_metadata`."""
     return _told(container).get("encoder") == _OWN_NAME

@@ -1,0 +1,49 @@
+"""Gives a JPEG other metadata without coding its pixels anew, which would cost quality."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+_START, _END = b"\xff\xd8", b"\xff\xd9"
+_JFIF, _METADATA, _PROFILE, _ADOBE = 0xE0, 0xE1, 0xE2, 0xEE
+_MARKER: Final = re.compile(rb"\xff[^\0\xd0-\xd7\xff]")
+"""Among pixels, 0xFF is followed by a zero or by the number of a restart."""
+_XMP_NAME: Final = b"http://ns.adobe.com/xap/1.0/\0"
+_PROFILE_PART_BYTES: Final = 65_000
+
+
+def with_metadata(data: bytes, info: Mapping[str, bytes], dots: tuple[float, float] | None) -> bytes:
+    """A JPEG with the pixels of this one and nothing else of it: no preview, and no clip behind its end.
+
+    Args:
+        info: its `exif`, `xmp` and `icc_profile`, as far as it is to have them.
+        dots: per inch, across and down.
+    """
+    segments = list(_segments(data))
+    made = []
+    if not any(kind == _ADOBE for kind, _ in segments):  # JFIF would overrule the colours that this one names
+        density = b"".join(min(max(1, round(each)), 0xFFFF).to_bytes(2) for each in dots or (1, 1))
+        made.append(_segment(_JFIF, b"JFIF\0\1\1" + bytes([dots is not None]) + density + b"\0\0"))
+    if exif := info.get("exif"):
+        made.append(_segment(_METADATA, exif))
+    if xmp := info.get("xmp"):
+        made.append(_segment(_METADATA, _XMP_NAME + xmp))
+    profile = info.get("icc_profile", b"")
+    parts = [profile[at : at + _PROFILE_PART_BYTES] for at in range(0, len(profile), _PROFILE_PART_BYTES)]
+    made += [_segment(_PROFILE, b"ICC_PROFILE\0%c%c" % (at, len(parts)) + part) for at, part in enumerate(parts, 1)]
+    return b"".join([_START, *made, *(each for kind, each in segments if kind < _JFIF or kind == _ADOBE), _END])
+
+
+def _segments(data: bytes) -> Iterator[tuple[int, bytes]]:
+    """Kind and bytes of each segment between start and end; that of a scan has its pixels."""
+    found = _MARKER.search(data, len(_START))
+    while found is not None and found[0] != _END:
+        later = _MARKER.search(data, found.end() + int.from_bytes(data[found.end() : found.end() + 2]))
+        yield found[0][1], data[found.start() : later.start() if later else len(data)]
+        found = later
+
+
+def _segment(kind: int, content: bytes) -> bytes:
+    return bytes([0xFF, kind]) + (len(content) + 2).to_bytes(2) + content
