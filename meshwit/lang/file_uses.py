@@ -6,7 +6,7 @@ import enum
 import posixpath
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from itertools import islice
 from pathlib import PurePath
 from typing import Final, TypeAlias
@@ -35,7 +35,7 @@ _PATTERNS_MAX: Final = 16
 _WRITTEN_MAX: Final = 1000
 _WILDCARDS: Final = {"**/": "(?:.*/)?", "**": ".*", "*": "[^/]*", "?": "[^/]"}
 _READ_WHOLE: Final = ("Files.Read", "Files.ReadText", "Files.Copy", "Table.Read", "Image.Open", "Video.Open")
-_OF_MEDIA: Final = ("Image.Open", "Image.Save", "Video.Open", "Video.Save")
+_OF_MEDIA: Final = ("Image.Open", "Image.Save", "Video.Open", "Video.Save", "Files.Write")
 _BY_NAME: Final = {
     "Files.Move": FileAccess.REMOVE,
     "Files.Delete": FileAccess.REMOVE,
@@ -129,21 +129,26 @@ class EditsInPlace:
     def __init__(self) -> None:
         self._opened: set[str] = set()
         self._made: set[str] = set()
-        self._edited: dict[str, Span] = {}
+        self.edited: dict[str, Span] = {}
 
     def called(self, wish: CallWish) -> None:
         """Note a call."""
-        is_noted = wish.call.activity.name in _OF_MEDIA and len(self._opened) + len(self._made) < NOTED_MAX
-        for access, path in file_uses(wish) if is_noted else ():
+        name = wish.call.activity.name
+        if len(self._opened) + len(self._made) >= NOTED_MAX:
+            return
+        if name in ("Files.Copy", "Files.Move"):
+            source, target = (_plain(str(each)) for each in wish.arguments[:2])
+            self._made |= {target, posixpath.join(target, posixpath.basename(source))}
+        for access, path in file_uses(wish) if name in _OF_MEDIA else ():
             if access is FileAccess.WRITE and path in self._opened:
-                self._edited[path] = wish.span
+                self.edited[path] = wish.span
             elif path not in self._made:
                 (self._made if access is FileAccess.WRITE else self._opened).add(path)
 
     def found(self) -> Iterator[Diagnostic]:
         """One warning for all such files."""
-        for path, span in islice(self._edited.items(), 1):
-            which = f'"{path}" is' if len(self._edited) == 1 else f'"{path}" and {len(self._edited) - 1:,} more are'
+        for path, span in islice(self.edited.items(), 1):
+            which = f'"{path}" is' if len(self.edited) == 1 else f'"{path}" and {len(self.edited) - 1:,} more are'
             message = f"{which} opened and saved under one name: each further run starts from the changed file"
             yield Diagnostic("WIT906", message, span, help="save into another folder", severity=Severity.WARNING)
 
@@ -171,10 +176,10 @@ class OutputsAmongInputs:
                 if len(read := self._read.setdefault(text, set())) < 2 and pattern.fullmatch(path):
                     read.add(path)
 
-    def found(self) -> Iterator[Diagnostic]:
-        """A warning for each pattern that matches one written file, beside others that were read."""
+    def found(self, edited: Container[str]) -> Iterator[Diagnostic]:
+        """A warning for each pattern that matches one written file, beside others that were read or `edited`."""
         for text, pattern in self._patterns.items() if len(self._written) <= _WRITTEN_MAX else ():
-            match [path for path in self._written if pattern.fullmatch(path)]:
+            match [path for path in self._written if pattern.fullmatch(path) and path not in edited]:
                 case [path] if self._read.get(text, set()) - {path}:
                     message = f'"{path}" matches "{text}": each further run reads it beside the others'
                     span = self._written[path]

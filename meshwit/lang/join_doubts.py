@@ -35,7 +35,7 @@ def _missed(_: Any, left: Any, right: Any, columns: _Columns, *__: Any) -> Doubt
 
 
 def _multiplied(_: Any, left: Any, right: Any, columns: _Columns, *__: Any) -> Doubt:
-    """Why sums grow: a key stands several times in both tables, or in a right one that lists most keys once."""
+    """Why sums grow: a key stands several times in both tables, or few keys do in the right one."""
     keys = _keys(right, columns)
     ones, others = Counter(_keys(left, columns)), Counter(keys)
     repeated = [key for key, count in others.items() if key is not None and count > 1 and key in ones]
@@ -49,10 +49,10 @@ def _multiplied(_: Any, left: Any, right: Any, columns: _Columns, *__: Any) -> D
         if key is not None and key in ones and first.setdefault(key, at) != at and right[first[key]] == right[at]:
             message = f"the right table has the row of {key} twice, so its partner comes twice"
             return message, f"keep one of each first: {distinct}"
-    if not repeated or 2 * sum(count > 1 for count in others.values()) > len(others):
+    if not repeated or 2 * sum(count > 1 for count in others.values()) > len(ones | others):
         return None
     message = f"the right table has {others[repeated[0]]:,} rows for {repeated[0]}, so its partner comes as often"
-    return message, f"keep one of each first, {distinct}; if it is meant, make this table the left one"
+    return message, f"that is right for orders of a customer; of a price list keep one of each first: {distinct}"
 
 
 def without_partner(joined: Any, left: Any, _: Any, columns: _Columns, *options: Any) -> Doubt:
@@ -74,11 +74,14 @@ def _replaced(_: Any, left: Any, right: Any, columns: _Columns, *__: Any) -> Dou
     if not (left and right):
         return None
     joining = {known_name(left[0], name) for name in _names(columns)}
-    for name in [name for name in left[0] if name not in joining and name in right[0]]:
-        theirs = {key: row.get(name) for row, key in zip(right, _keys(right, columns), strict=True) if key is not None}
-        for row, key in zip(left, _keys(left, columns), strict=True):
-            if key in theirs and (own := row.get(name)) is not None and theirs[key] != own:
-                message = f'both tables have "{name}": {shown(theirs[key])} of the right one replaces {shown(own)}'
+    shared = [name for name in left[0] if name not in joining and name in right[0]]
+    partners = dict(zip(_keys(right, columns), right, strict=True)) if shared else {}
+    keys = _keys(left, columns) if shared else ()
+    pairs = [(row, partners[key]) for row, key in zip(left, keys, strict=False) if key is not None and key in partners]
+    for name in shared:
+        for row, partner in pairs:
+            if (own := row.get(name)) is not None and (other := partner.get(name)) != own:
+                message = f'both tables have "{name}": {shown(other)} of the right one replaces {shown(own)}'
                 return message, "give one another name, or leave it out by `Table.Select`"
     return None
 
@@ -119,8 +122,8 @@ def _spelled_otherwise(left: Sequence[Any], right: Sequence[Any]) -> Doubt:
     alike = {_meaning(each): each for each in theirs} if alone else {}
     for text in alone:
         if other := alike.get(_meaning(text)):
-            how = "Text.Upper" if span_in(text) is None else "TimeSpan"
-            return f"{shown(text)} is not joined with {shown(other)}", f"write both alike first, as by `{how}(…)`"
+            how = "`Text.Upper(…)` and `Text.Replace(…)`" if span_in(text) is None else "`TimeSpan(…)`"
+            return f"{shown(text)} is not joined with {shown(other)}", f"write both alike first, as by {how}"
     return None
 
 

@@ -21,7 +21,8 @@ _NUMBER: Final = re.compile(r"-?\d{1,15}([.,]\d{1,15})?")
 _AMOUNT: Final = re.compile(r"\d{1,15}(:\d\d){0,2}(\.\d{1,15})?")
 _CLOCK: Final = re.compile(r"\d{1,15}(:\d\d){1,2}(\.\d{1,15})?")
 _SPAN: Final = re.compile(r"(-?)(?:(\d{1,9})\.)?(\d{1,9}):([0-5]\d)(?::([0-5]\d(?:\.\d{1,15})?))?")
-_WITH_UNIT: Final = re.compile(r"(\d{1,15}(?:\.\d{1,15})?) ?([^\W\d]{1,12}|%)")
+_WITH_UNIT: Final = re.compile(r"(\d{1,15}(?:\.\d{1,15})?) ?([^\W\d]{1,12}|%|)")
+_PRICE: Final = re.compile(r"-?[\d.,]{1,20} [^\W\d]{1,3}|[A-Z]{3} -?[\d.,]{1,20}")
 _HALF_DAY: Final = re.compile(r"\d\d?(?::\d\d){0,2} ?[AP]M", re.IGNORECASE)
 _MONTH: Final = re.compile(r"(Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)[a-z]{0,6}[- ](\d\d){1,2}")
 _DATE: Final = re.compile(r"\d\d?([./-])\d\d?\1\d{4}(?: \d.{3,11})?")
@@ -89,7 +90,9 @@ def by_letters(_: Any, left: Any, right: Any) -> Doubt:
     elif _AMOUNT.fullmatch(left.removeprefix("-")) and _AMOUNT.fullmatch(right.removeprefix("-")):
         kind = "TimeSpan" if ":" in left else "Double"
         one, other = ([float(part) for part in each.split(":")] for each in (left, right))
-    elif (first := _WITH_UNIT.fullmatch(left)) and (second := _WITH_UNIT.fullmatch(right)) and first[2] == second[2]:
+    elif (first := _WITH_UNIT.fullmatch(left)) and (second := _WITH_UNIT.fullmatch(right)):
+        if first[2] and second[2] and first[2] != second[2]:
+            return None
         kind = "Double"
         one, other = [float(first[1])], [float(second[1])]
     elif _MOMENT.fullmatch(left) and _MOMENT.fullmatch(right):
@@ -235,7 +238,9 @@ def joined_amounts(result: Any, left: Any, right: Any) -> Doubt:
 
 
 def _is_amount(value: Any) -> bool:
-    return _NUMBER.fullmatch(value) is not None if type(value) is str else type(value) in (int, float, decimal.Decimal)
+    if type(value) is str:
+        return bool(_NUMBER.fullmatch(value) or _PRICE.fullmatch(value))
+    return type(value) in (int, float, decimal.Decimal)
 
 
 def date_as_text(dates: Sequence[Any], texts: Sequence[Any]) -> Doubt:

@@ -284,6 +284,7 @@ class JobRequests:
         replicated = self.engine.replicated
         if replicated is None:
             raise PeerError("this peer stores no jobs")
+        self._check_takes_work()
         await replicated.resume(job, again, items)
         return job
 

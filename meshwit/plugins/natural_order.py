@@ -10,8 +10,9 @@ from typing import Any, Final
 _PARTS: Final = re.compile(r"([^0-9]*)([0-9]*)")
 _MISSING: Final = re.compile(r"[-\u2013?\s]*|#?n/?a|n\.[ad]\.|nan|null|none", re.IGNORECASE)
 _WHOLE: Final = re.compile(r"-[0-9]+")
-_NUMBER: Final = re.compile(r"(?:[<>≤≥] ?)?-?[0-9]+(?:\.(?P<fraction>[0-9]+))?(?P<unit>)")
-_AMOUNT: Final = re.compile(r"([-+]?[0-9]+(?:[.,](?P<fraction>[0-9]+))?)\s?(?P<unit>[^\d\s.,_-][^\d.]{0,7})")
+_LIMIT: Final = "(?:[<>≤≥] ?)?"
+_NUMBER: Final = re.compile(_LIMIT + r"-?[0-9]+(?:\.(?P<fraction>[0-9]+))?(?P<unit>)")
+_AMOUNT: Final = re.compile(_LIMIT + r"([-+]?[0-9]+(?:[.,](?P<fraction>[0-9]+))?)\s?(?P<unit>[^\d\s.,_-][^\d.]{0,7})")
 
 Key = list[tuple[str, Any, str]]
 
@@ -34,15 +35,17 @@ def key_for(texts: Iterable[str]) -> Callable[[str], Key]:
         return by_number
     fractions = {each["fraction"] or "" for each in found if each}
     are_versions = len({*map(len, fractions)}) > 1 and any(each[1:].endswith("0") for each in fractions)
-    return by_number if are_versions and units != {"%"} else _as_number
+    are_measured = units == {"%"} or any(each[0][0] in "<≤>≥" for each in found if each)
+    return by_number if are_versions and not are_measured else _as_number
 
 
 def _as_number(text: str) -> Key:
     if _MISSING.fullmatch(text):
         return by_number(text) if text else []
-    if text[0] in "<≤>≥":  # the limit of a measurement: just before that number, or just behind it
-        return [("", Decimal(text[1:].strip()), "" if text[0] in "<≤" else text)]
     amount = _AMOUNT.fullmatch(text)
+    if text[0] in "<≤>≥":  # the limit of a measurement: just before that number, or just behind it
+        limit = Decimal(amount[1].replace(",", ".") if amount else text[1:].strip())
+        return [("", limit, "" if text[0] in "<≤" else text)]
     return _by_value(amount[1].replace(",", ".") if amount else text)
 
 

@@ -5,7 +5,7 @@ from meshwit.events import Printed
 from meshwit.incidents import JobIncidents
 
 UNITS = [f"day{day}.csv, line 2: [{'ug' if day == 40 else 'mg'}/L] are units of the columns" for day in range(60)]
-PRINTED = [Printed(at=0.0, item=None, text=f"{each}\n", activity="Table.Read") for each in UNITS]
+PRINTED = [Printed(at=0.0, item=None, worker=0, text=f"{each}\n", activity="Table.Read") for each in UNITS]
 
 
 def test_the_screen_has_three_of_a_kind():

@@ -3,10 +3,12 @@
 import pytest
 from calling import Desk
 from PIL import Image as Pillow
+from PIL import JpegImagePlugin
 
 from meshwit.plugins.image.controller import Images
 
 EXIF, GPS, TAKEN, COPYRIGHT, ORIENTATION = 0x8769, 0x8825, 0x9003, 0x8298, 0x0112
+LENS, COLOR_SPACE, INTEROPERABILITY = 0xA434, 0xA001, 0xA005
 KINDS = ["jpg", "png", "tif", "webp"]
 
 
@@ -123,3 +125,41 @@ def test_a_jpeg_keeps_its_very_pixels_and_nothing_behind_them(desk, change, mode
         assert new.tobytes() == old.tobytes()
         assert (new.getexif()[ORIENTATION], new.info["icc_profile"]) == (6, profile)
     assert b"a clip" not in (desk.root / "result.jpg").read_bytes()
+
+
+@pytest.mark.parametrize("name", ["Image.WithoutGps", "Image.WithoutMetadata"])
+def test_the_original_with_its_position_is_kept_under_a_name_that_is_not_sent(desk, name):
+    exif = Pillow.Exif()
+    exif.update({ORIENTATION: 6, EXIF: {TAKEN: "2026:06:20 14:00:01"}, GPS: {1: "N"}})
+    Pillow.linear_gradient("L").save(desk.root / "home.jpg", exif=exif, dpi=(96, 96))
+    for _ in range(2):
+        desk("Image.Save", desk(name, desk("Image.Open", "home.jpg")), "home.jpg")
+    assert sorted(each.name for each in desk.root.glob("home*")) == ["home.jpg", "home.jpg_original"]
+    with Pillow.open(desk.root / "home.jpg") as proof:
+        assert proof.info["dpi"] == (96, 96)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("change", [("Image.Thumbnail", 10), ("Image.WithoutGps",)])
+def test_the_name_of_a_lens_stays_a_text(desk, change, kind):
+    exif, name = Pillow.Exif(), "85mm ƒ/1.4".encode()
+    exif[EXIF] = {LENS: "?" * len(name)}
+    Pillow.new("RGB", (40, 20)).save(desk.root / "given.jpg", exif=exif.tobytes().replace(b"?" * len(name), name))
+    with saved(desk, desk(change[0], desk("Image.Open", "given.jpg"), *change[1:]), kind) as result:
+        assert result.getexif().get_ifd(EXIF)[LENS] == name.decode("latin-1")
+
+
+def test_a_jpeg_in_adobe_rgb_still_says_so(desk):
+    exif = Pillow.Exif()
+    exif[EXIF] = {COLOR_SPACE: 0xFFFF, INTEROPERABILITY: {1: "R03"}}
+    Pillow.new("RGB", (40, 20)).save(desk.root / "given.jpg", exif=exif)
+    with saved(desk, desk("Image.WithDpi", desk("Image.Open", "given.jpg"), 300.0), "jpg") as result:
+        exif = result.getexif()
+        assert (exif.get_ifd(EXIF)[COLOR_SPACE], exif.get_ifd(INTEROPERABILITY)[1]) == (0xFFFF, "R03")
+
+
+@pytest.mark.parametrize(("quality", "sampling"), [(90, 2), (95, 0)])
+def test_a_high_quality_has_a_colour_for_each_pixel(desk, photo, quality, sampling):
+    desk("Image.Save", photo, "print.jpg", quality)
+    with Pillow.open(desk.root / "print.jpg") as sheet:
+        assert JpegImagePlugin.get_sampling(sheet) == sampling

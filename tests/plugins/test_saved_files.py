@@ -83,7 +83,7 @@ def test_the_record_stays_small_and_survives_a_cut(desk, tmp_path):
     assert saved.before(checksum_of(b"new")) is Replaced.RESULT
 
 
-def test_a_result_that_showed_something_else_is_replaced_with_a_note(desk, capsys):
+def test_a_result_that_looked_different_is_replaced_with_a_note(desk, capsys):
     slope = Pillow.linear_gradient("L")
     for name, picture in (("one.jpg", slope), ("other.jpg", slope.rotate(90))):
         picture.save(desk.root / name)
@@ -92,4 +92,6 @@ def test_a_result_that_showed_something_else_is_replaced_with_a_note(desk, capsy
         desk("Image.Save", image, "web.jpg")
     assert not capsys.readouterr().out
     desk("Image.Save", other, "web.jpg")
-    assert '"web.jpg" was an earlier result that showed something else' in capsys.readouterr().out
+    assert '"web.jpg" was an earlier result that looked different' in capsys.readouterr().out
+    desk("Image.Save", desk("Image.Thumbnail", other, 50), "web.jpg")
+    assert '"web.jpg" was an earlier result of 256 x 256 pixels' in capsys.readouterr().out

@@ -788,3 +788,24 @@ def test_columns_that_become_one_and_an_empty_file_are_told(desk, capsys):
 def test_a_limit_of_detection_is_not_taken_for_names_of_columns(desk, capsys):
     assert len(desk("Table.Parse", "Station,Lead\nA,1.5\nB,<0.5\nC,2.5\nD,3.5\nE,4.5")) == 5
     assert "names of the columns" not in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("formats", "told"),
+    [
+        (['#,##0.00 "€"', "[$£-809]#,##0.00"], "A2 shows € and A3 shows £"),
+        (['0.00 "CHF"', "$0.00"], "A2 shows CHF and A3 shows $"),
+        (["00000", "00000"], 'A2 shows 01067, and is the number 1067: `Text.Format("{0:05}", …)`'),
+        (['#,##0.00 "€"', "0.00 [$€-407]"], ""),
+        (["0000", "[$-409]0.0"], ""),
+    ],
+)
+def test_formats_that_say_more_than_their_numbers_are_told(desk, capsys, formats, told):
+    with xlsxwriter.Workbook(desk.root / "shown.xlsx") as book:
+        sheet = book.add_worksheet()
+        sheet.write(0, 0, "Value")
+        for line, shown in enumerate(formats, 1):
+            sheet.write(line, 0, 1067, book.add_format({"num_format": shown}))
+    assert desk("Table.Read", "shown.xlsx") == [{"Value": 1067}] * 2
+    printed = capsys.readouterr().out
+    assert told in printed and bool(printed) is bool(told)

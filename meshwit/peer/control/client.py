@@ -154,10 +154,14 @@ class ControlClient:
     def resume_job(self, job: str, again: bool | None = None) -> str:
         """Continue a job and return its id. For an interrupted or held job, `again` decides whether items that may have
         run run again."""
-        with contextlib.suppress(PeerError):  # a peer of an earlier version
-            asked = msgspec.structs.asdict(own_surroundings().within(_SURROUNDINGS_BYTES_MAX))
-            self._post(f"jobs/{quote(job, safe='')}/surroundings", asked, object)
-        return self._post(f"jobs/{quote(job, safe='')}/resume", {"again": again}, str, LONG_TIMEOUT_S)
+
+        def resume() -> str:
+            with contextlib.suppress(PeerError):  # a peer of an earlier version
+                asked = msgspec.structs.asdict(own_surroundings().within(_SURROUNDINGS_BYTES_MAX))
+                self._post(f"jobs/{quote(job, safe='')}/surroundings", asked, object)
+            return self._post(f"jobs/{quote(job, safe='')}/resume", {"again": again}, str, LONG_TIMEOUT_S)
+
+        return self.across_restart(resume)
 
     def cancel_job(self, job: str) -> None:
         """Cancel a job, by its id."""

@@ -37,6 +37,6 @@ class ScriptRemarks:
 
     def at_end(self, at: float) -> Iterator[events.JobEvent]:
         """The events that only all calls together show."""
-        yield from (self.warning(each, at) for each in [*self._edits.found()] or self._outputs.found())
+        yield from (self.warning(each, at) for each in (*self._edits.found(), *self._outputs.found(self._edits.edited)))
         if files := self._rewritten.found():
             yield events.FilesRewritten(at=at, files=dict(islice(files.items(), NAMED_MAX)), count=len(files))

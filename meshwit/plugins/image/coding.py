@@ -58,6 +58,7 @@ PIXELS_MAX = 178_956_970
 """Pillow's own limit against decompression bombs: half a gigabyte of RGB."""
 _WITH_EXIF = ("PNG", "JPEG", "WEBP", "TIFF")
 QUALITY = {"JPEG": 90, "WEBP": 90}
+_FULL_COLOR_FROM = 95
 _STRETCH_UNSEEN = 0.02
 
 
@@ -359,6 +360,8 @@ def encode_image(image: Picture | DeepImage, kind: str, quality: int | None = No
         options["quality"] = QUALITY[kind] if quality is None else quality
         if not 1 <= options["quality"] <= 100:
             raise ValueError(f"quality must be from 1 to 100, got {quality}")
+        if kind == "JPEG" and options["quality"] >= _FULL_COLOR_FROM:
+            options["subsampling"] = "4:4:4"
     elif quality is not None:
         raise ValueError(f"{kind} has no quality (it was given {quality}): JPEG and WEBP have")
     if isinstance(image, DeepImage):

@@ -42,7 +42,7 @@ from meshwit.plugins.image.deep import DeepImage
 from meshwit.plugins.image.filters import apply_filter, with_contrast
 from meshwit.plugins.image.keywords import without_position
 from meshwit.plugins.image.making import joined, overlaid, padded, picture_of
-from meshwit.plugins.image.metadata import upright_size, with_dots, without_gps
+from meshwit.plugins.image.metadata import upright_size, without_gps
 from meshwit.plugins.image.originals import spare_photo
 from meshwit.plugins.image.relabelling import relabelled
 from meshwit.plugins.image.sheet import contact_sheet, write_text
@@ -230,7 +230,7 @@ class Images(Controller):
         """
         if not 1 <= dots <= _DOTS_MAX:
             raise ValueError(f"dots per inch must be from 1 to {_DOTS_MAX:,}, got {dots:g}")
-        return relabelled(context, image, exif=lambda exif: with_dots(exif, dots))
+        return relabelled(context, image, dots)
 
     @activity(work=_bytes_of)
     def WithoutGps(self, context: Context, image: Image) -> Image:
@@ -239,12 +239,15 @@ class Images(Controller):
 
     @activity(work=_bytes_of)
     def WithoutMetadata(self, context: Context, image: Image) -> Image:
-        """The image without date, place, camera, author, copyright, keywords and dots per inch."""
+        """The image without date, place, camera, author, copyright and keywords."""
         return relabelled(context, image, exif=lambda _: b"", xmp=lambda _: b"")
 
     @activity(work=_bytes_of)
     def Convert(self, context: Context, image: Image, format: String, quality: Int | None = None) -> Image:
-        """The image as PNG, JPEG, WEBP, TIFF, GIF or BMP; JPEG and WEBP have a `quality` from 1 to 100, else 90."""
+        """The image as PNG, JPEG, WEBP, TIFF, GIF or BMP; JPEG and WEBP have a `quality` from 1 to 100, else 90.
+
+        From 95 on, a JPEG has a colour for each pixel, not one for four.
+        """
         kind = {"JPG": "JPEG", "TIF": "TIFF"}.get(format.upper(), format.upper())
         return context.blobs.put(encode_image(_loaded_for(kind, image), kind, quality), MEDIA_TYPES[kind])
 

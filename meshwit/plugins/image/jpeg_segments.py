@@ -14,18 +14,19 @@ _XMP_NAME: Final = b"http://ns.adobe.com/xap/1.0/\0"
 _PROFILE_PART_BYTES: Final = 65_000
 
 
-def with_metadata(data: bytes, info: Mapping[str, bytes], dots: tuple[float, float] | None) -> bytes:
+def with_metadata(data: bytes, info: Mapping[str, bytes], dots: float | None) -> bytes:
     """A JPEG with the pixels of this one and nothing else of it: no preview, and no clip behind its end.
 
     Args:
         info: its `exif`, `xmp` and `icc_profile`, as far as it is to have them.
-        dots: per inch, across and down.
+        dots: per inch; None leaves those of its JFIF segment.
     """
     segments = list(_segments(data))
     made = []
-    if not any(kind == _ADOBE for kind, _ in segments):  # JFIF would overrule the colours that this one names
-        density = b"".join(min(max(1, round(each)), 0xFFFF).to_bytes(2) for each in dots or (1, 1))
-        made.append(_segment(_JFIF, b"JFIF\0\1\1" + bytes([dots is not None]) + density + b"\0\0"))
+    # This segment and that of Adobe tell how colours are coded, also by being there.
+    if jfif := next((each for kind, each in segments if kind == _JFIF and each[4:9] == b"JFIF\0"), None):
+        density = jfif[11:16] if dots is None else b"\1" + 2 * round(dots).to_bytes(2)
+        made.append(_segment(_JFIF, jfif[4:11] + density + b"\0\0"))
     if exif := info.get("exif"):
         made.append(_segment(_METADATA, exif))
     if xmp := info.get("xmp"):

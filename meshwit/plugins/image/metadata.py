@@ -33,7 +33,7 @@ _DESCRIBING = frozenset([0x010E, 0x010F, 0x0110, 0x011A, 0x011B, 0x0128, 0x0131,
 """Description, camera, resolution, software, date, artist, host, rating, copyright, and the texts of Windows."""
 _PNG_TEXTS = {"Description": 0x010E, "Author": 0x013B, "Copyright": 0x8298}
 _MAKER_NOTE, _COLOR_SPACE, _WIDTH, _HEIGHT, _INTEROPERABILITY = 0x927C, 0xA001, 0xA002, 0xA003, 0xA005
-_SRGB, _INDEX, _ADOBE_RGB = 1, 1, "R03"
+_SRGB, _UNCALIBRATED, _INDEX, _ADOBE_RGB = 1, 0xFFFF, 1, "R03"
 _ACROSS, _DOWN, _UNIT, _INCH = 0x011A, 0x011B, 0x0128, 2
 _UNITS_PER_INCH = {_INCH: 1.0, 3: 2.54}
 _USUAL_DOTS = (0, 1, 72, 96)
@@ -132,16 +132,25 @@ def with_dots(exif: bytes, dots: float) -> bytes:
     return _with_tags(exif, {_ACROSS: dots, _DOWN: dots, _UNIT: _INCH}, parts=(_EXIF, _GPS))
 
 
-def with_orientation(exif: bytes, orientation: int) -> bytes:
-    """The result of `lasting_exif` for pixels that were not turned upright."""
-    return exif if orientation == 1 else _with_tags(exif, {ORIENTATION: orientation}, parts=(_EXIF, _GPS))
+def for_same_pixels(exif: bytes, image: Image.Image) -> bytes:
+    """The result of `lasting_exif` for the pixels of an opened image as they are: not upright, nor in sRGB."""
+    tags: dict[int, Any] = {} if (orientation := orientation_of(image)) == 1 else {ORIENTATION: orientation}
+    colors: dict[int, Any] = {}
+    with suppress(Exception):  # the image is usable even with damaged metadata
+        if image.getexif().get_ifd(_EXIF).get(_COLOR_SPACE, _SRGB) != _SRGB:
+            colors[_COLOR_SPACE] = _UNCALIBRATED
+    if is_adobe_rgb(image):
+        colors[_INTEROPERABILITY] = {_INDEX: _ADOBE_RGB}
+    return _with_tags(exif, tags, (_EXIF, _GPS), colors)
 
 
-def _with_tags(exif: bytes, tags: Mapping[int, Any], parts: Sequence[int]) -> bytes:
+def _with_tags(exif: bytes, tags: dict[int, Any], parts: Sequence[int], details: dict[int, Any] | None = None) -> bytes:
     found, made = Image.Exif(), Image.Exif()
     found.load(exif)
-    made.update(_writable({tag: found[tag] for tag in _DESCRIBING & set(found)}) | dict(tags))
+    made.update(_writable({tag: found[tag] for tag in _DESCRIBING & set(found)}) | tags)
     made.update({tag: _writable(part) for tag in parts if (part := found.get_ifd(tag))})
+    if details:
+        made[_EXIF] = _writable(found.get_ifd(_EXIF)) | details
     return _encoded(made)
 
 
@@ -161,13 +170,18 @@ def _encoded(exif: Image.Exif) -> bytes:
 
 def _writable(tags: Mapping[int, Any]) -> dict[int, Any]:
     """Tags with the bytes of their texts: Pillow reads those as Latin-1, and would write a `?` for all beyond ASCII."""
-    return {tag: _bytes_of(value) if isinstance(value, str) else value for tag, value in tags.items()}
+    return {tag: _ReadText(value) if isinstance(value, str) else value for tag, value in tags.items()}
 
 
-def _bytes_of(text: str) -> str | bytes:
-    if text.isascii():
-        return text
-    return text.encode("latin-1" if max(text) <= "\xff" else "utf-8")
+class _ReadText(str):
+    """A text that is written with the bytes that were read. Plain bytes would become numbers in a tag that Pillow does
+    not know, such as that of a lens."""
+
+    __slots__ = ()
+
+    def encode(self, encoding: str = "", errors: str = "") -> bytes:
+        """Its bytes, whatever encoding is asked for."""
+        return super().encode("latin-1" if max(self, default="") <= "\xff" else "utf-8")
 
 
 def tiff_tags(info: Mapping[Any, bytes]) -> TiffImagePlugin.ImageFileDirectory_v2:

@@ -4,15 +4,23 @@ from __future__ import annotations
 
 import statistics
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from meshwit.blob import Blob
-from meshwit.plugins.image.coding import load_image, opened_image
+from meshwit.lazy import lazy_module
+from meshwit.plugins.image.coding import Picture, opened_image
 from meshwit.plugins.image.metadata import is_original, lasting_exif, taken_at
 from meshwit.plugins.owned_files import spare_camera_file
 from meshwit.plugins.saved_files import Replaced
 
+if TYPE_CHECKING:
+    from PIL import ImageOps
+else:
+    ImageOps = lazy_module("PIL.ImageOps")
+
 _COMPARED_SIDE: Final = 24
+_SHRUNK_BY: Final = 3
+"""As when a thumbnail takes the place of a print."""
 _ALIKE_FROM: Final = 0.8
 """Correlation of the brightness of two small copies. Other sizes, colours and watermarks leave it above."""
 
@@ -29,13 +37,17 @@ def spare_photo(file: Path, path: str, image: Blob, was: Replaced, *, keeps: boo
     try:
         with opened_image(file) as there, opened_image(image) as new:
             taken, is_of_camera = taken_at(there), is_original(there, is_result=was is Replaced.RESULT)
-            is_of_other_time = taken != taken_at(new)
-            is_other = is_of_other_time or lasting_exif(there) != lasting_exif(new)
-        if not is_of_camera and taken and is_of_other_time:
-            moment = taken.isoformat(" ", "milliseconds" if taken.microsecond else "seconds")
-            print(f'"{path}" was made of another photo, taken {moment}, and is replaced')
-        elif not is_of_camera and was is Replaced.RESULT and not _look_alike(file, image):
-            print(f'"{path}" was an earlier result that showed something else, and is replaced')
+            if is_of_camera:
+                is_other = taken_at(new) not in (None, taken) or (
+                    lasting_exif(there) != lasting_exif(new) and not _look_alike(there, new)
+                )
+            elif taken and taken != taken_at(new):
+                moment = taken.isoformat(" ", "milliseconds" if taken.microsecond else "seconds")
+                print(f'"{path}" was made of another photo, taken {moment}, and is replaced')
+            elif was is Replaced.RESULT and max(there.size) >= _SHRUNK_BY * max(new.size):
+                print(f'"{path}" was an earlier result of {there.width} x {there.height} pixels, and is replaced')
+            elif was is Replaced.RESULT and _look_alike(there, new) is False:
+                print(f'"{path}" was an earlier result that looked different, and is replaced')
     except (ValueError, OSError):
         return False
     if is_of_camera:
@@ -43,8 +55,18 @@ def spare_photo(file: Path, path: str, image: Blob, was: Replaced, *, keeps: boo
     return is_of_camera
 
 
-def _look_alike(file: Path, image: Blob) -> bool:
-    """Raises ValueError for a picture of one colour, or a broken one."""
+def _look_alike(one: Picture, other: Picture) -> bool | None:
+    """None if it cannot be told: one of the opened images is broken, or of one colour."""
+    try:
+        return statistics.correlation(_small(one), _small(other)) >= _ALIKE_FROM
+    except Exception:
+        return None
+
+
+def _small(image: Picture) -> bytes:
     size = _COMPARED_SIDE, _COMPARED_SIDE
-    one, other = (load_image(each, _COMPARED_SIDE).convert("L").resize(size).tobytes() for each in (file, image))
-    return statistics.correlation(one, other) >= _ALIKE_FROM
+    image.draft(None, size)
+    upright = ImageOps.exif_transpose(image)
+    if upright.mode == "I;16":
+        upright = upright.point(lambda value: value / 256)
+    return upright.convert("L").resize(size).tobytes()

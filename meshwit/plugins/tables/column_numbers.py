@@ -31,7 +31,8 @@ def numbers_of(column: Column, given: Spelling, points: set[str]) -> dict[str, A
             other = unclear.replace(".", "").replace(",", "")
             raise ValueError(
                 f'{column.place(unclear)}: "{unclear}" may be {unclear.replace(",", ".")} or {other}: '
-                'say which character is the decimal point, `decimal: "."` or `decimal: ","`'
+                'say which character is the decimal point, `decimal: "."` or `decimal: ","`; '
+                f'`texts: ["{column.name}"]` keeps it'
             )
         elif _are_thousands(column, "."):
             print(f'{column.place(unclear)}: "{unclear}" is read with a decimal point: `decimal: ","` makes thousands')

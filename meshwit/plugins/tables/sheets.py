@@ -8,13 +8,14 @@ import re
 import zipfile
 from collections.abc import Sequence
 from contextlib import suppress
+from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
 from meshwit.lazy import is_installed, lazy_module
 from meshwit.plugins.tables.column import Spelling
 from meshwit.plugins.tables.formulas import with_errors, without_results
-from meshwit.plugins.tables.percent_cells import lone_percentage
+from meshwit.plugins.tables.number_formats import notes_on_formats
 from meshwit.plugins.tables.texts import Row, named_rows
 from meshwit.plugins.tables.writing import cell_text, clocked
 from meshwit.written_files import set_aside
@@ -38,6 +39,7 @@ _AUTHOR: Final = "meshwit"
 _AS_WRITTEN: Final = re.compile(rb"meshwit</cp:lastModifiedBy><[^>]*>([^<]*)</dcterms:created><[^>]*>\1<")
 """Properties of a workbook that nobody has saved since it was written here."""
 _LOCK_BYTES_MAX: Final = 1024
+_NOTES_MAX: Final = 5
 _MEASURED_ROWS: Final = 1000
 _WIDTHS: Final = (8, 60)
 
@@ -76,8 +78,8 @@ def read_sheet(file: Path, sheet: str, what: str, spelling: Spelling, *, header:
         raise ValueError(f"{what} cannot be read as a spreadsheet: {reason}") from None
     if any(None in row.cells for row in found):
         _tell_of_gaps(file, what, merged)
-    if found and (cell := lone_percentage(file, book.sheet_names.index(name))):
-        print(f"{what}: {cell} is a percentage among plain numbers, so it counts a hundredth of what it shows")
+    for note in islice(notes_on_formats(file, book.sheet_names.index(name)), _NOTES_MAX) if found else ():
+        print(f"{what}: {note}")
     return named_rows(found, what, spelling._replace(typed=True), header=header)
 
 
