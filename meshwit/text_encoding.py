@@ -19,8 +19,8 @@ _MARKS = (
 _EXAMINED_BYTES = 4096
 _UNKNOWN = re.compile("[\udc80-\udcff]")
 """Bytes that are no UTF-8, as `surrogateescape` decodes them."""
-_NOT_WESTERN = re.compile(r"[a-z][£¥¯³¹¿][a-z]|[£¥¯][a-z]{2}|[À-ÿ]{4}")
-"""Polish, Russian or Greek letters, as windows-1252 shows them."""
+_NOT_WESTERN = re.compile(r"[a-z][£¥¯³¹¿][a-z]|[£¥¯][a-z]{2}|[À-ÿ]{4}|[a-z][ŠŒŽŸ]|[A-Z][ŠŒŽŸ][a-z]")
+"""Polish, Russian or Greek letters, or those of old Macs, as windows-1252 shows them."""
 
 
 def decode_text(data: bytes, encoding: str, what: str) -> str:

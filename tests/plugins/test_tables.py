@@ -809,3 +809,10 @@ def test_formats_that_say_more_than_their_numbers_are_told(desk, capsys, formats
     assert desk("Table.Read", "shown.xlsx") == [{"Value": 1067}] * 2
     printed = capsys.readouterr().out
     assert told in printed and bool(printed) is bool(told)
+
+
+@pytest.mark.parametrize(("encoding", "is_told"), [("mac-roman", True), ("cp1252", False)])
+def test_a_list_of_an_old_mac_is_told(desk, capsys, encoding, is_told):
+    (desk.root / "towns.csv").write_bytes("Town\nMünchen\nOrléans\n".encode(encoding))
+    desk("Table.Read", "towns.csv")
+    assert ("is read as windows-1252" in capsys.readouterr().out) is is_told
