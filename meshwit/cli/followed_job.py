@@ -91,7 +91,7 @@ def _followed(
             print(line, file=sys.stderr)
         job = script.job or _unread(view.name, outcome)
         results = collect(outcome, job, script.program.offer.types, options.out, options.only)
-    since_s = time.monotonic() - began if view.state in UNFINISHED else 0.0
+    since_s = time.monotonic() - began if resumed or view.state in UNFINISHED else 0.0
     finished = FinishedJob(outcome, results, view.elapsed_s + since_s, view.id, watching)
     return print_report(finished, script.program, job, options)
 
@@ -99,7 +99,7 @@ def _followed(
 def _kept(view: JobView, program: Program) -> str:
     """Says that a resumed job is not run anew: its files and its script may have changed since."""
     ended = time.strftime("%H:%M", time.localtime(view.started + view.elapsed_s))
-    kept = f"tasks and calls that had succeeded by {ended} are not repeated, even if their files have changed since"
+    kept = f"results from before {ended} may be used again, even if their files have changed since"
     with suppress(OSError, ValueError):
         if Path(program.filename).read_text(encoding="utf-8") != program.text:
             kept = f"{program.filename} has changed, but the job goes on with its earlier text; {kept}"

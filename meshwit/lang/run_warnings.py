@@ -18,6 +18,7 @@ from meshwit.lang.value_doubts import (
     OF_RESULTS,
     ORDERING,
     Doubt,
+    EmptyKeys,
     TextOrder,
     by_letters,
     cut_by_a_trace,
@@ -104,6 +105,8 @@ class RunWarnings:
 
     def keys(self, node: ir.InvokeControl) -> Callable[[Any], Any] | None:
         """The function through which each value behind `=>` passes; None if they are not watched."""
+        if node.arrow is not None and node.activity.name == "Transform.Distinct" and node.arrow.call.type == "Object":
+            return self._watched(lambda value: value, EmptyKeys(), "WIT906", node)
         key = node.arrow.call if node.arrow is not None and node.activity.name in ORDERING else None
         if key is None or key.type not in ("Object", "String", "Tuple"):
             return None

@@ -20,6 +20,7 @@ Doubt: TypeAlias = tuple[str, str] | None
 _NUMBER: Final = re.compile(r"-?\d{1,15}([.,]\d{1,15})?")
 _AMOUNT: Final = re.compile(r"\d{1,15}(:\d\d){0,2}(\.\d{1,15})?")
 _CLOCK: Final = re.compile(r"\d{1,15}(:\d\d){1,2}(\.\d{1,15})?")
+_STOPPED: Final = re.compile(r"\d{1,15}(?::\d\d){0,2}([.,]\d{1,15})?")
 _SPAN: Final = re.compile(r"(-?)(?:(\d{1,9})\.)?(\d{1,9}):([0-5]\d)(?::([0-5]\d(?:\.\d{1,15})?))?")
 _WITH_UNIT: Final = re.compile(r"(\d{1,15}(?:\.\d{1,15})?) ?([^\W\d]{1,12}|%|)")
 _PRICE: Final = re.compile(r"-?[\d.,]{1,20} [^\W\d]{1,3}|[A-Z]{3} -?[\d.,]{1,20}")
@@ -103,7 +104,7 @@ def by_letters(_: Any, left: Any, right: Any) -> Doubt:
     if one == other or (one < other) == (left < right):
         return None
     message = f"texts are compared letter by letter: {shown(min(left, right))} is less than {shown(max(left, right))}"
-    return message, f"compare them as `{kind}(…)`"
+    return message, f"compare them as `{kind}(…)`{', which reads 9:58 as hours and minutes' * (kind == 'TimeSpan')}"
 
 
 def past_midnight(moment: Any, day: Any) -> Doubt:
@@ -167,10 +168,7 @@ class TextOrder:
             return f"the text {shown(value)} is put in order by its first number", "make a number of it first"
         if (span := _SPAN.fullmatch(value)) and (span[1] or span[2]):
             return f"the text {shown(value)} is put in order by its first number", "put `TimeSpan(…)` around it"
-        if _CLOCK.fullmatch(value) and _CLOCK.fullmatch(before) and value.count(":") != before.count(":"):
-            message = f"the texts {shown(before)} and {shown(value)} are put in order by their first number"
-            return message, 'write all as hours, minutes and seconds: "0:45:10"'
-        return _out_of_time(before, value) or self._as_versions(value)
+        return _unlike_times(before, value) or _out_of_time(before, value) or self._as_versions(value)
 
     def _as_versions(self, text: str) -> Doubt:
         """Fractions of several lengths count as versions if one ends with a zero, or if a word is among them."""
@@ -184,6 +182,19 @@ class TextOrder:
         return message, "write `=> Double(…)` for amounts, or `=> String(…)` for versions"
 
 
+def _unlike_times(one: str, other: str) -> Doubt:
+    """Times with other numbers of parts, as `59.80` and `1:02.35`, or with fractions of other lengths."""
+    if ":" not in one + other or not ((first := _STOPPED.fullmatch(one)) and (second := _STOPPED.fullmatch(other))):
+        return None
+    if one.count(":") != other.count(":"):
+        message = f"the texts {shown(one)} and {shown(other)} are put in order by their first number"
+        return message, 'write all as hours, minutes and seconds: "0:45:10"'
+    if first[1] and second[1] and len(first[1]) != len(second[1]):
+        message = f"in the texts {shown(one)} and {shown(other)}, the fractions are put in order as whole numbers"
+        return message, "write all with the same number of digits"
+    return None
+
+
 def _out_of_time(one: str, other: str) -> Doubt:
     """Moments with other offsets, or with fractions of other lengths: `.5` counts as less than `.25`."""
     if not ((first := _MOMENT.fullmatch(one)) and (second := _MOMENT.fullmatch(other))):
@@ -193,6 +204,20 @@ def _out_of_time(one: str, other: str) -> Doubt:
         return None
     message = f"the texts {shown(one)} and {shown(other)} are put in order by their digits, not by time"
     return message, f"put `{'DateTimeOffset' if first[2] or second[2] else 'DateTime'}(…)` around them"
+
+
+class EmptyKeys:
+    """Sees the keys of `Transform.Distinct`, and says why members without an address are gone."""
+
+    def __init__(self) -> None:
+        self._count = 0
+
+    def __call__(self, key: Any, *_: Any) -> Doubt:
+        """The doubt that this key raises."""
+        self._count += key is None
+        if self._count < 2:
+            return None
+        return "of all items whose key is NULL, only the first is kept", "set them apart first, by `Transform.Filter`"
 
 
 def _ordered(_: Any, items: Sequence[Any], *__: Any) -> Doubt:

@@ -163,3 +163,18 @@ def test_a_high_quality_has_a_colour_for_each_pixel(desk, photo, quality, sampli
     desk("Image.Save", photo, "print.jpg", quality)
     with Pillow.open(desk.root / "print.jpg") as sheet:
         assert JpegImagePlugin.get_sampling(sheet) == sampling
+
+
+@pytest.mark.parametrize("kind", KINDS[:3])
+def test_a_print_without_metadata_keeps_its_size(desk, photo, kind):
+    small = desk("Image.WithDpi", desk("Image.Thumbnail", photo, 10), 300.0)
+    with saved(desk, desk("Image.WithoutMetadata", small), kind) as sheet:
+        assert float(sheet.info["dpi"][0]) == pytest.approx(300, abs=0.01) and COPYRIGHT not in sheet.getexif()
+
+
+def test_sixteen_bits_in_other_colours_do_not_claim_srgb(desk):
+    exif = Pillow.Exif()
+    exif[EXIF] = {COLOR_SPACE: 0xFFFF}
+    Pillow.new("I;16", (40, 20), 999).save(desk.root / "given.png", exif=exif, icc_profile=b"of other colours")
+    with saved(desk, desk("Image.Resize", desk("Image.Open", "given.png"), 20), "png") as result:
+        assert result.getexif().get_ifd(EXIF)[COLOR_SPACE] == 0xFFFF

@@ -816,3 +816,10 @@ def test_a_list_of_an_old_mac_is_told(desk, capsys, encoding, is_told):
     (desk.root / "towns.csv").write_bytes("Town\nMünchen\nOrléans\n".encode(encoding))
     desk("Table.Read", "towns.csv")
     assert ("is read as windows-1252" in capsys.readouterr().out) is is_told
+
+
+def test_a_workbook_shows_fractions_of_seconds_where_there_are_any(desk):
+    for seconds in (10, 10.61):
+        desk("Table.Write", "race.xlsx", [{"Time": datetime.timedelta(seconds=seconds)}])
+        with zipfile.ZipFile(desk.root / "race.xlsx") as parts:
+            assert (b"ss.000" in parts.read("xl/styles.xml")) is (seconds != 10)

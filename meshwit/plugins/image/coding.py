@@ -25,7 +25,14 @@ from meshwit.plugins.image import deep, losses
 from meshwit.plugins.image.deep import DeepImage
 from meshwit.plugins.image.jpeg_holes import refuse_early_end, refuse_holes
 from meshwit.plugins.image.keywords import overruled_fields
-from meshwit.plugins.image.metadata import dots_per_inch, is_camera_raw, lasting_info, orientation_of, tiff_tags
+from meshwit.plugins.image.metadata import (
+    dots_per_inch,
+    for_same_pixels,
+    is_camera_raw,
+    lasting_info,
+    orientation_of,
+    tiff_tags,
+)
 from meshwit.plugins.image.profiles import in_ordinary_colors, in_srgb, profile_of
 
 if TYPE_CHECKING:
@@ -192,6 +199,8 @@ def load_deep_image(source: Blob, scale_to: int | None = None) -> Picture | Deep
             info = lasting_info(image)
             if profile := profile_of(image):
                 info["icc_profile"] = profile
+                if exif := info.get("exif"):
+                    info["exif"] = for_same_pixels(exif, image, are_upright=True)
             if colors:
                 pixels = deep.deep_colors(image, source.read())
             else:

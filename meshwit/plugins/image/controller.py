@@ -42,7 +42,7 @@ from meshwit.plugins.image.deep import DeepImage
 from meshwit.plugins.image.filters import apply_filter, with_contrast
 from meshwit.plugins.image.keywords import without_position
 from meshwit.plugins.image.making import joined, overlaid, padded, picture_of
-from meshwit.plugins.image.metadata import upright_size, without_gps
+from meshwit.plugins.image.metadata import only_dots, upright_size, without_gps
 from meshwit.plugins.image.originals import spare_photo
 from meshwit.plugins.image.relabelling import relabelled
 from meshwit.plugins.image.sheet import contact_sheet, write_text
@@ -90,8 +90,8 @@ class Images(Controller):
     A changed photo keeps its date, place, camera, author, copyright, keywords and dots per inch, except as GIF or
     BMP. Fields of IPTC become XMP, unless XMP has no such field, or the photo's XMP has it already.
     Sizes, parts and quarter turns of a photo of 16 bits per channel keep these and its colour profile, as PNG and TIFF.
-    All other results have 8 bits in sRGB; a note tells of lost bits, and of CMYK, Adobe RGB and ProPhoto. Of a RAW file
-    only the preview is read.
+    All other results have 8 bits in sRGB; a note tells of lost bits, and of CMYK, Adobe RGB, Display P3 and ProPhoto.
+    Of a RAW file only the preview is read.
     """
 
     prefix = "Image"
@@ -240,7 +240,7 @@ class Images(Controller):
     @activity(work=_bytes_of)
     def WithoutMetadata(self, context: Context, image: Image) -> Image:
         """The image without date, place, camera, author, copyright and keywords."""
-        return relabelled(context, image, exif=lambda _: b"", xmp=lambda _: b"")
+        return relabelled(context, image, is_bare=True, exif=only_dots, xmp=lambda _: b"")
 
     @activity(work=_bytes_of)
     def Convert(self, context: Context, image: Image, format: String, quality: Int | None = None) -> Image:

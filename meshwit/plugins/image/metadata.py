@@ -127,14 +127,20 @@ def without_gps(exif: bytes) -> bytes:
     return _with_tags(exif, {}, parts=(_EXIF,))
 
 
+def only_dots(exif: bytes) -> bytes:
+    """The result of `lasting_exif` with nothing but its dots per inch; empty if they are those of any screen."""
+    across, down = dots_per_inch(exif) or (0, 0)
+    return b"" if round(across) in _USUAL_DOTS else _with_tags(b"", {_ACROSS: across, _DOWN: down, _UNIT: _INCH}, ())
+
+
 def with_dots(exif: bytes, dots: float) -> bytes:
     """The result of `lasting_exif` with so many dots per inch."""
     return _with_tags(exif, {_ACROSS: dots, _DOWN: dots, _UNIT: _INCH}, parts=(_EXIF, _GPS))
 
 
-def for_same_pixels(exif: bytes, image: Image.Image) -> bytes:
-    """The result of `lasting_exif` for the pixels of an opened image as they are: not upright, nor in sRGB."""
-    tags: dict[int, Any] = {} if (orientation := orientation_of(image)) == 1 else {ORIENTATION: orientation}
+def for_same_pixels(exif: bytes, image: Image.Image, *, are_upright: bool = False) -> bytes:
+    """The result of `lasting_exif` for pixels with the colours of an opened image, and with its orientation."""
+    tags = {} if are_upright or (orientation := orientation_of(image)) == 1 else {ORIENTATION: orientation}
     colors: dict[int, Any] = {}
     with suppress(Exception):  # the image is usable even with damaged metadata
         if image.getexif().get_ifd(_EXIF).get(_COLOR_SPACE, _SRGB) != _SRGB:

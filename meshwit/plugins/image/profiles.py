@@ -26,7 +26,7 @@ _ADOBE_RGB: Final = {
 _ADOBE_GAMMA: Final = 563
 """In 256ths."""
 _HEAD_BYTES: Final = 128
-_PRINT_SPACES: Final = ("Adobe RGB", "ProPhoto", "ROMM", "eciRGB")
+_PRINT_SPACES: Final = ("Adobe RGB", "ProPhoto", "ROMM", "eciRGB", "Display P3")
 
 
 def profile_of(image: Image.Image) -> bytes | None:
@@ -36,7 +36,7 @@ def profile_of(image: Image.Image) -> bytes | None:
 
 
 def print_space_of(image: Image.Image) -> str:
-    """The name of the wide colour space of an opened image, if it is one that people choose for prints; else empty."""
+    """The name of the wide colour space of an opened image, if it is a well-known one; else empty."""
     profile = profile_of(image) or b""
     if profile == _adobe_rgb():
         return "Adobe RGB"

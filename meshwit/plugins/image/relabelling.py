@@ -14,9 +14,18 @@ from meshwit.plugins.image.metadata import for_same_pixels, lasting_info, with_d
 
 
 def relabelled(
-    context: Context, source: Blob, dots: float | None = None, **changes: Callable[[bytes], bytes]
+    context: Context,
+    source: Blob,
+    dots: float | None = None,
+    *,
+    is_bare: bool = False,
+    **changes: Callable[[bytes], bytes],
 ) -> Blob | Picture | DeepImage:
-    """The picture with other dots per inch, or changes of its `exif` and `xmp`. A JPEG stays one. Raises ValueError."""
+    """The picture with other dots per inch, or changes of its `exif` and `xmp`. A JPEG stays one. Raises ValueError.
+
+    Args:
+        is_bare: its fields are removed on purpose, so no note tells of those that a JPEG loses.
+    """
     if dots is not None:
         changes["exif"] = partial(with_dots, dots=dots)
 
@@ -27,7 +36,7 @@ def relabelled(
     with opened_image(source) as image:
         if image.format in ("JPEG", "MPO"):
             info = changed(lasting_info(image))
-            if info:  # else nothing was to be kept
+            if not is_bare:
                 losses.tell_of_fields(image)
             info["exif"] = for_same_pixels(info.get("exif", b""), image)
             info["icc_profile"] = image.info.get("icc_profile") or b""

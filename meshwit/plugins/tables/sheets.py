@@ -159,9 +159,12 @@ def write_sheet(file: BinaryIO, names: Sequence[str], rows: Sequence[Sequence[An
     moment = book.add_format({"num_format": "yyyy-mm-dd hh:mm:ss"})
     day = book.add_format({"num_format": "yyyy-mm-dd"})
     span = book.add_format({"num_format": "[h]:mm:ss"})
+    stopped = book.add_format({"num_format": "[h]:mm:ss.000"})
     digits = book.add_format({"num_format": "0"})
     sheet.freeze_panes(1, 0)
     clocks = clocked(rows)
+    spans = ((at, each) for row in rows for at, each in enumerate(row) if type(each) is datetime.timedelta)
+    fractions = {at for at, each in spans if each.microseconds}
     measured = rows[:: len(rows) // _MEASURED_ROWS + 1]
     for column, name in enumerate(names):
         sheet.write_string(0, column, name, bold)
@@ -183,7 +186,7 @@ def write_sheet(file: BinaryIO, names: Sequence[str], rows: Sequence[Sequence[An
                 case datetime.datetime() if value.tzinfo is None and value.year >= 1900:
                     sheet.write_datetime(line, column, value, moment if clocks[column] else day)
                 case datetime.timedelta() if value >= datetime.timedelta():
-                    sheet.write_datetime(line, column, value, span)
+                    sheet.write_datetime(line, column, value, stopped if column in fractions else span)
                 case _:
                     text = value if isinstance(value, str) else cell_text(value)
                     if len(text) > _CHARACTERS_MAX:
