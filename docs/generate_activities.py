@@ -7,6 +7,7 @@ The result does not depend on the installed extras.
 
 from __future__ import annotations
 
+import inspect
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -45,7 +46,7 @@ def reference() -> str:
 def _section(registry: Registry, reference_name: str, controller: Controller) -> Iterator[str]:
     cls = type(controller)
     yield f"## {cls.__name__}\n"
-    yield _paragraphs(cls.__doc__ or "")
+    yield _paragraphs(inspect.cleandoc(cls.__doc__ or ""))
     if cls.modules:
         yield f"Needs the extra `{cls.extra}`: `pip install '{cls.distribution}[{cls.extra}]'`.\n"
     kinds = [

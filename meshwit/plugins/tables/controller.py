@@ -147,11 +147,11 @@ class Tables(Controller):
 
     @activity(inline=True)
     def Join(self, left: Rows, right: Rows, column: String, all: Bool = False) -> Rows:
-        """The rows of both tables that have the same value in a column, with the columns of both.
+        """The rows of both tables that have the same value in a column, or in several, with the columns of both.
 
         Where both have a column of one name, the value of the right one counts. A row with several partners comes once
         for each. With `all: true`, rows of the left table stay without a partner too; `all: false` leaves them out
-        without a warning.
+        without a warning. An empty cell has no partner.
         """
         return joined_rows(left, right, [column], keeps_all=all)
 
