@@ -27,6 +27,7 @@ from meshwit.cli.run_options import RunOptions
 from meshwit.cli.sources import ScriptSource
 from meshwit.cli.terminal import wants_color
 from meshwit.cli.watching import Watcher, watcher
+from meshwit.lang.gc_pause import lasting
 from meshwit.lang.program import CheckedJob, Program
 from meshwit.lang.suggestions import did_you_mean
 from meshwit.lang.types import ScriptType
@@ -179,7 +180,9 @@ def _started(
             return remote
     notice = Notice(job_analysis.activities_used(program, job.name))
     stack.callback(notice.end)
-    session = local_session.Session(
+    with lasting():
+        new_session = local_session.Session
+    session = new_session(
         workers=options.workers,
         roots=options.roots,
         task_time_limit_s=options.time_limit_s,

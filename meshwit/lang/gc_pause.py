@@ -25,3 +25,12 @@ def without_collecting() -> Iterator[None]:
             call()
         if collecting:
             gc.enable()
+
+
+@contextmanager
+def lasting() -> Iterator[None]:
+    """For the imports at the start of a process of meshwit: no search for cycles visits the objects made up to the end
+    of this block, now or at the exit."""
+    with without_collecting():
+        yield
+        gc.freeze()

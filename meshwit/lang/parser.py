@@ -8,13 +8,20 @@ its name is known.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from meshwit.lang.diagnostics import Diagnostic
-from meshwit.lang.foreign_forms import explained
 from meshwit.lang.parser_recovery import BrokenStatementError, TooManyFaultsError
 from meshwit.lang.statement_parser import StatementParser
 from meshwit.lang.tokens import END, NAME, SourceLimits, tokenize
 from meshwit.lang.tree import ArrayLiteralNode, Expression, FileNode, JobNode, LiteralNode, NameNode, ParameterNode
+from meshwit.lazy import lazy_module
 from meshwit.long_lists import empty_in_parts
+
+if TYPE_CHECKING:
+    from meshwit.lang import foreign_forms
+else:  # only a script with faults needs its many patterns
+    foreign_forms = lazy_module("meshwit.lang.foreign_forms")
 
 DEFAULT_LIMITS = SourceLimits()
 
@@ -31,7 +38,8 @@ def parse(text: str, limits: SourceLimits = DEFAULT_LIMITS) -> tuple[FileNode, l
     except RecursionError:  # the caller's stack was nearly full
         message = "this is nested too deeply to be read here"
         tokens.diagnostics.append(Diagnostic("WIT151", message, parser.span(parser.pos)))
-    found = explained(sorted(tokens.diagnostics, key=lambda diagnostic: diagnostic.span), text)
+    found = sorted(tokens.diagnostics, key=lambda diagnostic: diagnostic.span)
+    found = foreign_forms.explained(found, text) if found else found
     if len(found) >= limits.diagnostics:
         last = found[-1].span
         found.append(Diagnostic("WIT153", f"more than {limits.diagnostics} faults; the rest is not shown", last))

@@ -12,6 +12,7 @@ from __future__ import annotations
 import logging
 import math
 import os
+from collections.abc import Iterable
 from functools import cache
 from importlib.metadata import EntryPoint, entry_points
 
@@ -54,8 +55,12 @@ class BrokenController(Exception):  # noqa: N818 - the name says it
 
 def installed_references() -> dict[str, str]:
     """Entry point name -> `module:class`, built-in ones first, then by the time of their installation."""
+    return _references(entry_points(group=GROUP))
+
+
+def _references(points: Iterable[EntryPoint]) -> dict[str, str]:
     found: dict[str, str] = dict(BUILT_IN)
-    for point in sorted(entry_points(group=GROUP), key=lambda point: (_installed_at(point), point.name, point.value)):
+    for point in sorted(points, key=lambda point: (_installed_at(point), point.name, point.value)):
         earlier = found.get(point.name)
         found[point.name if earlier in (None, point.value) else f"{point.name} ({_origin(point)})"] = point.value
     return found
@@ -89,10 +94,11 @@ def installed() -> Registry:
 
 def load_all() -> tuple[Registry, dict[str, str]]:
     """Load the installed controllers. Returns those that work, and a sentence about each other one by its reference."""
-    packages = installed_packages()  # before the imports: a package replaced meanwhile then counts as replaced
+    points = entry_points(group=GROUP)
+    packages = installed_packages(points)  # before the imports: a package replaced meanwhile then counts as replaced
     controllers: list[Controller] = []
     faults: dict[str, str] = {}
-    for reference in installed_references().values():
+    for reference in _references(points).values():
         try:
             controllers.append(load_controller(reference))
         except (Exception, SystemExit) as reason:

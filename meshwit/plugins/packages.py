@@ -65,11 +65,15 @@ def _numbers(version: str) -> list[int]:
     return numbers
 
 
-def installed_packages() -> dict[str, ControllerPackage]:
-    """The distributions that are installed now and have controllers, by the package that they import from."""
+def installed_packages(points: Iterable[metadata.EntryPoint] | None = None) -> dict[str, ControllerPackage]:
+    """The distributions that are installed now and have controllers, by the package that they import from.
+
+    Args:
+        points: the entry points of `GROUP`, if the caller has just read them.
+    """
     read: dict[int, ControllerPackage] = {}  # the points of a distribution share one object, which is slow to read
     found: dict[str, ControllerPackage] = {}
-    for point in metadata.entry_points(group=GROUP):
+    for point in metadata.entry_points(group=GROUP) if points is None else points:
         if point.dist is not None:
             package = read.get(id(point.dist)) or _read(point.dist)
             found[package_of(point.value)] = read[id(point.dist)] = package

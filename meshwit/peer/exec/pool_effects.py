@@ -3,43 +3,39 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import TypeAlias
+
+import msgspec
 
 from meshwit.peer.exec.messages import TaskFailure
 
 
-@dataclass(frozen=True, slots=True)
-class Spawn:
+class Spawn(msgspec.Struct, frozen=True):
     """Start a worker process in this slot."""
 
     slot: int
 
 
-@dataclass(frozen=True, slots=True)
-class Kill:
+class Kill(msgspec.Struct, frozen=True):
     """End a worker process and all processes that it started, within a second."""
 
     slot: int
 
 
-@dataclass(frozen=True, slots=True)
-class StopWorker:
+class StopWorker(msgspec.Struct, frozen=True):
     """Ask an idle worker process to end."""
 
     slot: int
 
 
-@dataclass(frozen=True, slots=True)
-class SendPrepare:
+class SendPrepare(msgspec.Struct, frozen=True):
     """Send the program of a step."""
 
     slot: int
     step_id: int
 
 
-@dataclass(frozen=True, slots=True)
-class SendRun:
+class SendRun(msgspec.Struct, frozen=True):
     """Send the items at these positions of a batch."""
 
     slot: int
@@ -49,45 +45,39 @@ class SendRun:
     positions: Sequence[int]
 
 
-@dataclass(frozen=True, slots=True)
-class SendRecall:
+class SendRecall(msgspec.Struct, frozen=True):
     """Ask for the items of a run that have not started."""
 
     slot: int
     serial: int
 
 
-@dataclass(frozen=True, slots=True)
-class SendFlush:
+class SendFlush(msgspec.Struct, frozen=True):
     """Ask for the results held back."""
 
     slot: int
 
 
-@dataclass(frozen=True, slots=True)
-class SendRelease:
+class SendRelease(msgspec.Struct, frozen=True):
     """Let the worker process forget a step."""
 
     slot: int
     step_id: int
 
 
-@dataclass(frozen=True, slots=True)
-class BatchStarted:
+class BatchStarted(msgspec.Struct, frozen=True):
     """Report that a worker process begins with a batch: once per batch, before its first `DeliverResults`."""
 
     batch_id: int
 
 
-@dataclass(frozen=True, slots=True)
-class BatchFinished:
+class BatchFinished(msgspec.Struct, frozen=True):
     """Report that nothing is left of a batch whose open items were dropped."""
 
     batch_id: int
 
 
-@dataclass(frozen=True, slots=True)
-class DeliverResults:
+class DeliverResults(msgspec.Struct, frozen=True):
     """Deliver the results that just arrived from this slot, for these positions; ``finished``: no more follow for the
     batch."""
 
@@ -97,8 +87,7 @@ class DeliverResults:
     finished: bool
 
 
-@dataclass(frozen=True, slots=True)
-class DeliverFailure:
+class DeliverFailure(msgspec.Struct, frozen=True):
     """Deliver one failure for all these positions."""
 
     batch_id: int
@@ -108,8 +97,7 @@ class DeliverFailure:
     finished: bool
 
 
-@dataclass(frozen=True, slots=True)
-class TakenBack:
+class TakenBack(msgspec.Struct, frozen=True):
     """Return positions that have not started. ``settled``: no more follow for this request; ``finished``: the batch is
     empty."""
 

@@ -29,6 +29,7 @@ from typing import Any, Final
 import msgspec
 
 from meshwit.codec import Codec, CodecError
+from meshwit.lang.gc_pause import lasting
 from meshwit.peer.exec import progress_page
 from meshwit.peer.exec.frames import PREFIX, FrameReader, frame, split_inline
 from meshwit.peer.exec.import_clock import ImportClock
@@ -399,7 +400,8 @@ def main() -> None:
         msvcrt.setmode(fd_in, os.O_BINARY)
         msvcrt.setmode(fd_out, os.O_BINARY)
     sys.argv[1:] = []
-    with contextlib.suppress(Exception):  # while the configuration is on its way; the first step will report the error
+    # While the configuration is on its way; the first step will report an error.
+    with contextlib.suppress(Exception), lasting():
         importlib.import_module(_USUAL_LOADER)
     config = given or _read_config(fd_in)
     if config is None:
