@@ -7,40 +7,66 @@ import decimal
 import unicodedata
 from collections import Counter
 from collections.abc import Callable, Sequence
+from functools import cached_property
 from typing import Any, Final, TypeAlias
 
 from meshwit.lang.map_names import known_name
-from meshwit.lang.value_doubts import Doubt, date_as_text, number_in, shown, span_in, with_and_without_offset
+from meshwit.lang.time_texts import span_in
+from meshwit.lang.value_doubts import Doubt, date_as_text, number_in, shown, with_and_without_offset
 from meshwit.lang.value_text import text_of
 
-_Columns: TypeAlias = str | Sequence[str]
-"""The column by which tables are joined, or several."""
+_Rows: TypeAlias = Sequence[dict[str, Any]]
 
 
-def _without_columns(joined: Any, left: Any, right: Any, *_: Any) -> Doubt:
+class TableJoin:
+    """One call of `Table.Join`.
+
+    Attributes:
+        rows: its result.
+        names: of the columns by which the tables are joined.
+        has_choice: the script says what becomes of rows without a partner.
+    """
+
+    def __init__(self, rows: _Rows, left: _Rows, right: _Rows, columns: str | Sequence[str], *options: object) -> None:
+        self.rows, self.left, self.right = rows, left, right
+        self.names = [columns] if isinstance(columns, str) else columns
+        self.has_choice = bool(options)
+
+    @cached_property
+    def left_keys(self) -> list[str | None]:
+        """One for each row; see `_keys`."""
+        return _keys(self.left, self.names)
+
+    @cached_property
+    def right_keys(self) -> list[str | None]:
+        """One for each row; see `_keys`."""
+        return _keys(self.right, self.names)
+
+
+def _without_columns(join: TableJoin, *_: Any) -> Doubt:
     """Why `Table.Join` has added no column."""
-    if not (left and not right and joined):
+    if not (join.left and not join.right and join.rows):
         return None
     return "the right table has no rows, so the result has none of its columns", 'read them by `Map.Get(row, "…", 0)`'
 
 
-def _missed(_: Any, left: Any, right: Any, columns: _Columns, *__: Any) -> Doubt:
+def _missed(join: TableJoin, *_: Any) -> Doubt:
     """Why rows that belong together are not joined: the number 1 in one table is the text "01" in the other."""
-    for name in _names(columns):
-        one, other = _cells(left, name), _cells(right, name)
+    for name in join.names:
+        one, other = _cells(join.left, name), _cells(join.right, name)
         doubt = _unjoined(one, other, name) or _unjoined(other, one, name) or with_and_without_offset(one + other)
         if doubt := doubt or _spelled_otherwise(one, other):
             return doubt
     return None
 
 
-def _multiplied(_: Any, left: Any, right: Any, columns: _Columns, *__: Any) -> Doubt:
+def _multiplied(join: TableJoin, *_: Any) -> Doubt:
     """Why sums grow: a key stands several times in both tables, or few keys do in the right one."""
-    keys = _keys(right, columns)
-    ones, others = Counter(_keys(left, columns)), Counter(keys)
+    right, keys = join.right, join.right_keys
+    ones, others = Counter(join.left_keys), Counter(keys)
     repeated = [key for key, count in others.items() if key is not None and count > 1 and key in ones]
-    cells = ", ".join(f'row["{name}"]' for name in _names(columns))
-    distinct = f"`Transform.Distinct(row in …) => {f'Tuple({cells})' if len(_names(columns)) > 1 else cells}`"
+    cells = ", ".join(f'row["{name}"]' for name in join.names)
+    distinct = f"`Transform.Distinct(row in …) => {f'Tuple({cells})' if len(join.names) > 1 else cells}`"
     if (key := next((each for each in repeated if ones[each] > 1), None)) is not None:
         message = f"{ones[key]:,} left and {others[key]:,} right rows have {key}: each is joined with each"
         return message, f'join by several columns, `["…", "…"]`, or keep one of each first: {distinct}'
@@ -55,50 +81,53 @@ def _multiplied(_: Any, left: Any, right: Any, columns: _Columns, *__: Any) -> D
     return message, f"that is right for orders of a customer; of a price list keep one of each first: {distinct}"
 
 
-def without_partner(joined: Any, left: Any, _: Any, columns: _Columns, *options: Any) -> Doubt:
+def _without_partner(join: TableJoin, *_: Any) -> Doubt:
     """The rows that `Table.Join` has left out without being told to."""
-    if options or not left:
+    if join.has_choice or not join.left:
         return None
-    kept, keys = set(_keys(joined, columns)), _keys(left, columns)
-    lost = [row for row, key in zip(left, keys, strict=True) if key not in kept]
+    kept, keys = set(_keys(join.rows, join.names)), join.left_keys
+    lost = [row for row, key in zip(join.left, keys, strict=True) if key not in kept]
     if not lost or len(kept) >= len(set(keys)):
         return None
-    first = " and ".join(f"{shown(_cells(lost[:1], name)[0])} as {name}" for name in _names(columns))
-    counts = f"{len(left) - len(lost):,} of {len(left):,} remain"
+    first = " and ".join(f"{shown(_cells(lost[:1], name)[0])} as {name}" for name in join.names)
+    counts = f"{len(keys) - len(lost):,} of {len(keys):,} remain"
     message = f"rows without a partner are left out: {counts}; the first has {first}"
     return message, "`all: true` keeps them, `all: false` says that it is meant"
 
 
-def _replaced(_: Any, left: Any, right: Any, columns: _Columns, *__: Any) -> Doubt:
+def _replaced(join: TableJoin, *_: Any) -> Doubt:
     """Why a price is gone: the right table has that column too, with another value."""
-    if not (left and right):
+    left, right = join.left, join.right
+    joining = {known_name(left[0], name) for name in join.names} if left else set()
+    shared = [name for name in left[0] if name not in joining and name in right[0]] if left and right else []
+    if not shared:
         return None
-    joining = {known_name(left[0], name) for name in _names(columns)}
-    shared = [name for name in left[0] if name not in joining and name in right[0]]
-    partners = dict(zip(_keys(right, columns), right, strict=True)) if shared else {}
-    keys = _keys(left, columns) if shared else ()
-    pairs = [(row, partners[key]) for row, key in zip(left, keys, strict=False) if key is not None and key in partners]
-    for name in shared:
-        for row, partner in pairs:
-            if (own := row.get(name)) is not None and (other := partner.get(name)) != own:
-                message = f'both tables have "{name}": {shown(other)} of the right one replaces {shown(own)}'
-                return message, "give one another name, or leave it out by `Table.Select`"
-    return None
+    partners = {key: row for key, row in zip(join.right_keys, right, strict=True) if key is not None}
+    pairs = [(row, partners[key]) for row, key in zip(left, join.left_keys, strict=True) if key in partners]
+    changes = {name: change for name in shared if (change := _first_change(pairs, name))}
+    if not changes:
+        return None
+    (name, change), *others = changes.items()
+    also = f"; so it is with {', '.join(shown(each) for each, _ in others)}" if others else ""
+    return f'both tables have "{name}": {change}{also}', "give one another name, or leave it out by `Table.Select`"
 
 
-def _names(columns: _Columns) -> Sequence[str]:
-    return [columns] if isinstance(columns, str) else columns
+def _first_change(pairs: Sequence[tuple[dict[str, Any], dict[str, Any]]], name: str) -> str:
+    for row, partner in pairs:
+        if (own := row.get(name)) is not None and (other := partner.get(name)) != own:
+            return f"{shown(other)} of the right one replaces {shown(own)}"
+    return ""
 
 
-def _cells(rows: Any, name: str) -> list[Any]:
+def _cells(rows: _Rows, name: str) -> list[Any]:
     """The values of a column, also where a table spells its name otherwise."""
     known = known_name(rows[0], name) if rows else name
     return [row.get(known) if known in row else row.get(known_name(row, name)) for row in rows]
 
 
-def _keys(rows: Any, columns: _Columns) -> list[str | None]:
+def _keys(rows: _Rows, names: Sequence[str]) -> list[str | None]:
     """For each row a text that rows share which are joined; None for one with an empty cell."""
-    texts = [[None if cell is None else _key_text(cell) for cell in _cells(rows, name)] for name in _names(columns)]
+    texts = [[None if cell is None else _key_text(cell) for cell in _cells(rows, name)] for name in names]
     if len(texts) == 1:
         return texts[0]
     return [None if None in parts else f"({', '.join(parts)})" for parts in zip(*texts, strict=True)]
@@ -142,4 +171,11 @@ def _unjoined(values: Sequence[Any], texts: Sequence[Any], column: str) -> Doubt
     return date_as_text(values, texts)
 
 
-OF_JOINS: Final[tuple[Callable[..., Doubt], ...]] = _without_columns, _missed, _multiplied, _replaced, without_partner
+OF_JOINS: Final[dict[Callable[..., Doubt], int]] = {
+    _without_columns: 1,
+    _missed: 1,
+    _multiplied: 1,
+    _replaced: 1,
+    _without_partner: 12,
+}
+"""With how often one place tells each: a loop over the files of a year loses other rows in each."""

@@ -11,16 +11,14 @@ from typing import Any, Final
 
 from meshwit.lang import program as ir
 from meshwit.lang.diagnostics import Diagnostic, Severity
-from meshwit.lang.join_doubts import OF_JOINS, without_partner
+from meshwit.lang.join_doubts import OF_JOINS, TableJoin
+from meshwit.lang.order_doubts import ORDERING, TextOrder, by_letters, out_of_order
 from meshwit.lang.types import describe
 from meshwit.lang.value_doubts import (
     OF_CALLS,
     OF_RESULTS,
-    ORDERING,
     Doubt,
     EmptyKeys,
-    TextOrder,
-    by_letters,
     cut_by_a_trace,
     joined_amounts,
     joined_cells,
@@ -31,15 +29,13 @@ from meshwit.lang.value_doubts import (
 
 Tell = Callable[[Diagnostic], object]
 _QUOTED_MAX: Final = 80
-_TIMES: Final[dict[object, int]] = {without_partner: 12}
-"""Doubts that one place tells more than once, as in a loop over the files of a year."""
 _MOMENTS: Final = ("Object", "DateTime", "DateTimeOffset")
 _WHOLE: Final = frozenset(("Byte", "SByte", "Short", "UShort", "Int", "UInt", "Long", "ULong"))
 _NUMBERS: Final = _WHOLE | {"Float", "Double", "Decimal"}
 _DOUBTS: Final[dict[str, tuple[Callable[..., Doubt], ...]]] = {
     **OF_CALLS,
+    **dict.fromkeys(ORDERING, (out_of_order,)),
     **dict.fromkeys(_WHOLE, (cut_by_a_trace,)),
-    "Table.Join": OF_JOINS,
 }
 
 
@@ -51,6 +47,7 @@ class RunWarnings:
         self._text = text
         self._tell = tell
         self._whole: set[int] = set()
+        self._empty_keys: dict[int, EmptyKeys] = {}
 
     def meant_whole(self, node: ir.Expression) -> None:
         """Notes quotients that are whole on purpose, before they are compiled: `Int(a / b)`, `a / 60 % 60`."""
@@ -95,18 +92,32 @@ class RunWarnings:
     def call(self, node: ir.Invoke, function: Callable[..., Any]) -> Callable[..., Any]:
         """The function of an activity that compares values."""
         name = node.activity.name
+        if name == "Table.Join":
+            return self._join(node, function)
         remarks = _DOUBTS.get(name)
         is_open = _is_open_sum if name in _WHOLE else _ONLY_IF.get(name)
         if remarks is None or (is_open is not None and not is_open(node.arguments)):
             return function
         for remark in remarks:
-            function = self._watched(function, remark, "WIT906", node, _TIMES.get(remark, 1))
+            function = self._watched(function, remark, "WIT906", node)
         return function
+
+    def _join(self, node: ir.Invoke, function: Callable[..., Any]) -> Callable[..., Any]:
+        """The function of `Table.Join`. Its doubts share one `TableJoin`, which has the keys of the rows."""
+
+        def unwatched(*values: Any) -> TableJoin:
+            return TableJoin(function(*values), *values)
+
+        join: Callable[..., TableJoin] = unwatched
+        for remark, times in OF_JOINS.items():
+            join = self._watched(join, remark, "WIT906", node, times)
+        return lambda *values: join(*values).rows
 
     def keys(self, node: ir.InvokeControl) -> Callable[[Any], Any] | None:
         """The function through which each value behind `=>` passes; None if they are not watched."""
         if node.arrow is not None and node.activity.name == "Transform.Distinct" and node.arrow.call.type == "Object":
-            return self._watched(lambda value: value, EmptyKeys(), "WIT906", node)
+            counter = self._empty_keys[id(node)] = EmptyKeys()
+            return self._watched(lambda value: value, counter, "WIT906", node)
         key = node.arrow.call if node.arrow is not None and node.activity.name in ORDERING else None
         if key is None or key.type not in ("Object", "String", "Tuple"):
             return None
@@ -115,9 +126,10 @@ class RunWarnings:
         return self._watched(lambda value: value, TextOrder(), "WIT906", node)
 
     def result(self, node: ir.InvokeControl) -> Callable[[Any], Any] | None:
-        """The function through which the result of a transform passes; None if it is not watched."""
-        remark = OF_RESULTS.get(node.activity.name)
-        return None if remark is None else self._watched(lambda result: result, remark, "WIT906", node)
+        """The function through which the result of a transform passes; None if it is not watched. After `keys`."""
+        remark, counter = OF_RESULTS.get(node.activity.name), self._empty_keys.pop(id(node), None)
+        passing = counter.end if counter is not None else lambda result: result
+        return None if remark is None else self._watched(passing, remark, "WIT906", node)
 
     def _watched(
         self,

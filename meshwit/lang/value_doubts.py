@@ -12,31 +12,18 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final, TypeAlias
 
 from meshwit.lang.map_names import known_name
+from meshwit.lang.time_texts import reading_in
 from meshwit.lang.types import describe
 from meshwit.lang.value_text import text_of
 
 Doubt: TypeAlias = tuple[str, str] | None
 """A message and its help; None if all is well."""
 _NUMBER: Final = re.compile(r"-?\d{1,15}([.,]\d{1,15})?")
-_AMOUNT: Final = re.compile(r"\d{1,15}(:\d\d){0,2}(\.\d{1,15})?")
-_CLOCK: Final = re.compile(r"\d{1,15}(:\d\d){1,2}(\.\d{1,15})?")
-_STOPPED: Final = re.compile(r"\d{1,15}(?::\d\d){0,2}([.,]\d{1,15})?")
-_SPAN: Final = re.compile(r"(-?)(?:(\d{1,9})\.)?(\d{1,9}):([0-5]\d)(?::([0-5]\d(?:\.\d{1,15})?))?")
-_WITH_UNIT: Final = re.compile(r"(\d{1,15}(?:\.\d{1,15})?) ?([^\W\d]{1,12}|%|)")
 _PRICE: Final = re.compile(r"-?[\d.,]{1,20} [^\W\d]{1,3}|[A-Z]{3} -?[\d.,]{1,20}")
-_HALF_DAY: Final = re.compile(r"\d\d?(?::\d\d){0,2} ?[AP]M", re.IGNORECASE)
-_MONTH: Final = re.compile(r"(Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)[a-z]{0,6}[- ](\d\d){1,2}")
-_DATE: Final = re.compile(r"\d\d?([./-])\d\d?\1\d{4}(?: \d.{3,11})?")
-_DAY_OF_YEAR: Final = re.compile(r"[0-3]\d\.[01]\d\.")
-_GROUPED: Final = re.compile(r"\D{0,4}\d{1,3}(?:(?:[,' ]\d{3})+\.|(?:[. ]\d{3})+,)\d\d\D{0,4}|-?\d+,\d+")
-_MOMENT: Final = re.compile(r"\d{4}[-/]\d\d[-/]\d\d(?:[ T]\d\d:\d\d(?::\d\d)?(\.\d+)?(Z|[+-][\d:]{2,5})?)?")
 _DAY: Final = re.compile(r"\d{4}[-/]\d\d[-/]\d\d")
-_FRACTION: Final = re.compile(r"-?\d{1,15}\.(\d{1,15})")
-_WORD: Final = re.compile(r"(?!(?:n/?a|n\.[ad]\.|nan|null|none)$)[^\W\d]\D{0,40}", re.IGNORECASE)
 _ANSWERS: Final = frozenset({"yes", "no", "y", "n", "x", "ja", "nein", "oui", "non"})
-_PLACES_MAX: Final = 8
-_ORDERED_MAX: Final = 1000
-"""Texts of one place in a script that are examined for their order."""
+PLACES_MAX: Final = 8
+"""Of a tuple that is a key."""
 _LATE_YEAR: Final = 2040
 _REST_MAX: Final = 1e-7
 _REST_STEPS: Final = 1 << 16
@@ -78,35 +65,6 @@ def with_and_without_offset(values: Sequence[Any]) -> Doubt:
     return message, "`.DateTime` leaves the offset out, `.Date` the time too"
 
 
-def by_letters(_: Any, left: Any, right: Any) -> Doubt:
-    """Why `"10:30" < "9:00"`: both are texts."""
-    if type(left) is not str or type(right) is not str:
-        return None
-    for one_text, other_text in ((left, right), (right, left)) if left != right else ():
-        if _DATE.fullmatch(one_text) and (_DATE.fullmatch(other_text) or _MOMENT.fullmatch(other_text)):
-            return f"the text {shown(one_text)} is compared letter by letter", "read it by `DateTime.Parse(…)`"
-    if (early := span_in(left)) is not None and (late := span_in(right)) is not None:
-        kind = "TimeSpan"
-        one, other = [early.total_seconds()], [late.total_seconds()]
-    elif _AMOUNT.fullmatch(left.removeprefix("-")) and _AMOUNT.fullmatch(right.removeprefix("-")):
-        kind = "TimeSpan" if ":" in left else "Double"
-        one, other = ([float(part) for part in each.split(":")] for each in (left, right))
-    elif (first := _WITH_UNIT.fullmatch(left)) and (second := _WITH_UNIT.fullmatch(right)):
-        if first[2] and second[2] and first[2] != second[2]:
-            return None
-        kind = "Double"
-        one, other = [float(first[1])], [float(second[1])]
-    elif _MOMENT.fullmatch(left) and _MOMENT.fullmatch(right):
-        kind = "DateTimeOffset" if re.search(r":.*[Z+-]", f"{left}\n{right}") else "DateTime"
-        one, other = _seconds(left, right)
-    else:
-        return None
-    if one == other or (one < other) == (left < right):
-        return None
-    message = f"texts are compared letter by letter: {shown(min(left, right))} is less than {shown(max(left, right))}"
-    return message, f"compare them as `{kind}(…)`{', which reads 9:58 as hours and minutes' * (kind == 'TimeSpan')}"
-
-
 def past_midnight(moment: Any, day: Any) -> Doubt:
     """Why the last day of a month is missing: `<= "2025-01-31"` ends when that day begins."""
     if not isinstance(moment, datetime.datetime):
@@ -128,84 +86,6 @@ def _late_year(moment: Any, text: str, pattern: str) -> Doubt:
     return f"{shown(text)} is read as {moment:%Y-%m-%d}", "write years before 1970 in full"
 
 
-def _seconds(*texts: str) -> list[list[float]]:
-    """Times of texts that can be compared: by their clocks, unless each has an offset. Raises ValueError."""
-    moments = [datetime.datetime.fromisoformat(text.replace("/", "-")) for text in texts]
-    are_zoned = all(each.tzinfo is not None for each in moments)
-    return [[(each if are_zoned else each.replace(tzinfo=datetime.UTC)).timestamp()] for each in moments]
-
-
-class TextOrder:
-    """Sees the values that are put in order, one by one, and says why texts among them come in another one than their
-    meaning. Each place of a tuple is watched by itself."""
-
-    def __init__(self) -> None:
-        self._left = _ORDERED_MAX
-        self._places: dict[int, TextOrder] = {}
-        self._by_digits: dict[int, str] = {}
-        self._are_versions = False
-        self._before = ""
-
-    def __call__(self, value: Any, *_: Any) -> Doubt:
-        """The doubt that this value raises."""
-        if self._left <= 0:
-            return None
-        self._left -= 1
-        if type(value) is tuple:
-            parts = ((self._places.setdefault(at, TextOrder()), part) for at, part in enumerate(value[:_PLACES_MAX]))
-            return next(filter(None, (order(part) for order, part in parts if type(part) is str)), None)
-        if type(value) is not str:
-            return None
-        before, self._before = self._before, value
-        if before not in ("", value) and any(each.fullmatch(value) for each in (_DATE, _DAY_OF_YEAR, _HALF_DAY)):
-            return f"the text {shown(value)} is put in order by its first number", "read it by `DateTime.Parse(…)`"
-        if _MONTH.fullmatch(value) and _MONTH.fullmatch(before) and before[:3] != value[:3]:
-            return (
-                f"months such as {shown(value)} are put in order by their letters",
-                "read them by `DateTime.Parse(…)`",
-            )
-        if _GROUPED.fullmatch(value):
-            return f"the text {shown(value)} is put in order by its first number", "make a number of it first"
-        if (span := _SPAN.fullmatch(value)) and (span[1] or span[2]):
-            return f"the text {shown(value)} is put in order by its first number", "put `TimeSpan(…)` around it"
-        return _unlike_times(before, value) or _out_of_time(before, value) or self._as_versions(value)
-
-    def _as_versions(self, text: str) -> Doubt:
-        """Fractions of several lengths count as versions if one ends with a zero, or if a word is among them."""
-        if number := _FRACTION.fullmatch(text):
-            self._by_digits.setdefault(len(number[1]), text)
-        self._are_versions |= number[1][1:].endswith("0") if number else _WORD.fullmatch(text) is not None
-        if not self._are_versions or len(self._by_digits) < 2:
-            return None
-        one, other, *_ = self._by_digits.values()
-        message = f"texts such as {shown(one)} and {shown(other)} are put in order as versions"
-        return message, "write `=> Double(…)` for amounts, or `=> String(…)` for versions"
-
-
-def _unlike_times(one: str, other: str) -> Doubt:
-    """Times with other numbers of parts, as `59.80` and `1:02.35`, or with fractions of other lengths."""
-    if ":" not in one + other or not ((first := _STOPPED.fullmatch(one)) and (second := _STOPPED.fullmatch(other))):
-        return None
-    if one.count(":") != other.count(":"):
-        message = f"the texts {shown(one)} and {shown(other)} are put in order by their first number"
-        return message, 'write all as hours, minutes and seconds: "0:45:10"'
-    if first[1] and second[1] and len(first[1]) != len(second[1]):
-        message = f"in the texts {shown(one)} and {shown(other)}, the fractions are put in order as whole numbers"
-        return message, "write all with the same number of digits"
-    return None
-
-
-def _out_of_time(one: str, other: str) -> Doubt:
-    """Moments with other offsets, or with fractions of other lengths: `.5` counts as less than `.25`."""
-    if not ((first := _MOMENT.fullmatch(one)) and (second := _MOMENT.fullmatch(other))):
-        return None
-    are_unequal = first[1] and second[1] and len(first[1]) != len(second[1])
-    if not (are_unequal or first[2] != second[2] or by_letters(None, one, other)):
-        return None
-    message = f"the texts {shown(one)} and {shown(other)} are put in order by their digits, not by time"
-    return message, f"put `{'DateTimeOffset' if first[2] or second[2] else 'DateTime'}(…)` around them"
-
-
 class EmptyKeys:
     """Sees the keys of `Transform.Distinct`, and says why members without an address are gone."""
 
@@ -219,9 +99,10 @@ class EmptyKeys:
             return None
         return "of all items whose key is NULL, only the first is kept", "set them apart first, by `Transform.Filter`"
 
-
-def _ordered(_: Any, items: Sequence[Any], *__: Any) -> Doubt:
-    return next(filter(None, map(TextOrder(), items[:_ORDERED_MAX])), None)
+    def end(self, result: Any) -> Any:
+        """Passes the result on: a statement in a loop begins its next collection."""
+        self._count = 0
+        return result
 
 
 def cut_by_a_trace(whole: Any, value: Any) -> Doubt:
@@ -240,14 +121,10 @@ def _rest_of_rounding(total: Any, *_: Any) -> Doubt:
 
 def joined_cells(result: Any, left: Any, right: Any) -> Doubt:
     """Why a label reads `Bowl NULL`, or a sum `7:301:15`: a cell is empty, or a text."""
-    if (
-        type(left) is type(right) is str
-        and _AMOUNT.fullmatch(left)
-        and _AMOUNT.fullmatch(right)
-        and ":" in left + right
-    ):
+    first = reading_in(left) if type(left) is str else None
+    if first and type(right) is str and (second := reading_in(right)) and (first.is_time or second.is_time):
         return f"`+` joins the texts {shown(left)} and {shown(right)}", "add them as `TimeSpan(…)`"
-    if type(left) is str and isinstance(right, datetime.timedelta) and _CLOCK.fullmatch(left):
+    if first and first.is_time and isinstance(right, datetime.timedelta):
         return f"`+` joins the text {shown(left)} and a time span", "put `TimeSpan(…)` around the text"
     if type(result) is not str or (left is not None and right is not None):
         return None
@@ -278,15 +155,6 @@ def date_as_text(dates: Sequence[Any], texts: Sequence[Any]) -> Doubt:
 def number_in(text: str) -> float | None:
     """The number that a text stands for, with a point or a comma; None if it is none."""
     return float(text.replace(",", ".")) if _NUMBER.fullmatch(text) else None
-
-
-def span_in(text: str) -> datetime.timedelta | None:
-    """The time span that a text such as `6:05` or `-1.06:05:00` stands for; None if it is none."""
-    if (found := _SPAN.fullmatch(text)) is None:
-        return None
-    days, hours, minutes, seconds = (float(part or 0) for part in found.groups()[1:])
-    span = datetime.timedelta(days, seconds, minutes=minutes, hours=hours)
-    return -span if found[1] else span
 
 
 def shown(value: object) -> str:
@@ -361,7 +229,7 @@ def _twice(keys: Sequence[Any], *_: Any) -> Doubt:
     if keys and all(type(key) is dict for key in keys):
         return next(filter(None, (_twice([row.get(name) for row in keys]) for name in keys[0])), None)
     if keys and all(type(key) in (tuple, list) for key in keys):
-        return next(filter(None, map(_twice, zip(*keys, strict=False))), None) if len(keys[0]) <= _PLACES_MAX else None
+        return next(filter(None, map(_twice, zip(*keys, strict=False))), None) if len(keys[0]) <= PLACES_MAX else None
     if found := with_and_without_offset(keys):
         return found
     texts = {key for key in keys if type(key) is str and not key.isascii()}
@@ -385,9 +253,7 @@ OF_RESULTS: Final[dict[str, Callable[..., Doubt]]] = {
     "Transform.Distinct": _twice,
     "Transform.Sum": _rest_of_rounding,
 }
-ORDERING: Final = ("Transform.Sort", "Transform.Min", "Transform.Max")
 OF_CALLS: Final[dict[str, tuple[Callable[..., Doubt], ...]]] = {
-    **dict.fromkeys(ORDERING, (_ordered,)),
     "Transform.Contains": (_search,),
     "Transform.IndexOf": (_search,),
     "Transform.Distinct": (_twice,),

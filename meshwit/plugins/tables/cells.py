@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
+from meshwit.lang.time_texts import parse_span
 from meshwit.plugins.tables.column import Column, Spelling
 from meshwit.plugins.tables.column_dates import dates_of, orders_of, tell_of_borrowed_orders
 from meshwit.plugins.tables.column_notes import (
@@ -27,7 +28,6 @@ from meshwit.plugins.tables.column_notes import (
     tell_of_strays,
 )
 from meshwit.plugins.tables.column_numbers import numbers_of
-from meshwit.plugins.variables.times import parse_span
 
 _DAY_ZERO, _LEAP_DAY = datetime.datetime(1899, 12, 31), datetime.datetime(1900, 2, 28)
 """Spreadsheets count days from the first, and one too many after the second."""

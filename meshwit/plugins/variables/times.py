@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from meshwit.lang.offer import Operator
+from meshwit.lang.time_texts import parse_span
 from meshwit.lang.types import Member, ScriptType
 from meshwit.lang.value_text import timespan_text
 from meshwit.plugins.variables.numbers import comparisons
@@ -22,7 +23,6 @@ _DATE = re.compile(
     r"(\d{4})[-/.](\d{1,2})[-/.](\d{1,2})"
     r"(?:[ T](\d{1,2}):(\d{2})(?::(\d{2})(?:[.,](\d{1,7}))?)?\s*(Z|[+-]\d{2}:?\d{2})?)?\s*"
 )
-_SPAN = re.compile(r"(-)?(?:(\d+)\.)?(\d+):(\d{1,2})(?::(\d{1,2})(?:\.(\d{1,7}))?)?")
 
 
 def parse_date(text: str, *, offset: bool) -> datetime.datetime:
@@ -57,20 +57,6 @@ def months_later(moment: datetime.datetime, months: int) -> datetime.datetime:
     if not datetime.MINYEAR <= year <= datetime.MAXYEAR:
         raise ValueError(f"{months} months from {moment:%Y-%m-%d} is the year {year}: dates go from 1 to 9999")
     return moment.replace(year=year, month=month + 1, day=min(moment.day, calendar.monthrange(year, month + 1)[1]))
-
-
-def parse_span(text: str) -> datetime.timedelta:
-    """A time span as scripts write it: `6:12:14`, `1.06:12:14`. Raises ValueError with the reason."""
-    found = _SPAN.fullmatch(text.strip())
-    if found is None or int(found[4]) > 59 or int(found[5] or 0) > 59:
-        raise ValueError(f'"{text}" is not a time span: write "6:12:14" or "1.06:12:14" (days.hours:minutes:seconds)')
-    days, hours, minutes, seconds = (int(part or 0) for part in found.group(2, 3, 4, 5))
-    micros = int((found[6] or "").ljust(6, "0")[:6])
-    try:
-        span = datetime.timedelta(days, seconds, micros, minutes=minutes, hours=hours)
-    except OverflowError:
-        raise ValueError(f'"{text}" is too long for a time span') from None
-    return -span if found[1] else span
 
 
 _PARTS = {

@@ -1,0 +1,136 @@
+"""Doubts about the order of texts that stand for numbers, dates or times."""
+
+from __future__ import annotations
+
+import datetime
+import re
+from collections.abc import Sequence
+from typing import Any, Final
+
+from meshwit.lang.time_texts import reading_in, span_in
+from meshwit.lang.value_doubts import PLACES_MAX, Doubt, shown
+
+ORDERING: Final = ("Transform.Sort", "Transform.Min", "Transform.Max")
+_WITH_UNIT: Final = re.compile(r"(\d{1,15}(?:\.\d{1,15})?) ?([^\W\d]{1,12}|%|)")
+_HALF_DAY: Final = re.compile(r"\d\d?(?::\d\d){0,2} ?[AP]M", re.IGNORECASE)
+_MONTH: Final = re.compile(r"(Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)[a-z]{0,6}[- ](\d\d){1,2}")
+_DATE: Final = re.compile(r"\d\d?([./-])\d\d?\1\d{4}(?: \d.{3,11})?")
+_DAY_OF_YEAR: Final = re.compile(r"[0-3]\d\.[01]\d\.")
+_GROUPED: Final = re.compile(r"\D{0,4}\d{1,3}(?:(?:[,' ]\d{3})+\.|(?:[. ]\d{3})+,)\d\d\D{0,4}|-?\d+,\d+")
+_MOMENT: Final = re.compile(r"\d{4}[-/]\d\d[-/]\d\d(?:[ T]\d\d:\d\d(?::\d\d)?(\.\d+)?(Z|[+-][\d:]{2,5})?)?")
+_FRACTION: Final = re.compile(r"-?\d{1,15}\.(\d{1,15})")
+_WORD: Final = re.compile(r"(?!(?:n/?a|n\.[ad]\.|nan|null|none)$)[^\W\d]\D{0,40}", re.IGNORECASE)
+_ORDERED_MAX: Final = 1000
+"""Texts of one place in a script that are examined for their order."""
+
+
+def by_letters(_: Any, left: Any, right: Any) -> Doubt:
+    """Why `"10:30" < "9:00"`: both are texts."""
+    if type(left) is not str or type(right) is not str:
+        return None
+    for one_text, other_text in ((left, right), (right, left)) if left != right else ():
+        if _DATE.fullmatch(one_text) and (_DATE.fullmatch(other_text) or _MOMENT.fullmatch(other_text)):
+            return f"the text {shown(one_text)} is compared letter by letter", "read it by `DateTime.Parse(…)`"
+    if (early := span_in(left)) is not None and (late := span_in(right)) is not None:
+        kind = "TimeSpan"
+        one, other = [early.total_seconds()], [late.total_seconds()]
+    elif reading_in(left.removeprefix("-")) and reading_in(right.removeprefix("-")):
+        kind = "TimeSpan" if ":" in left else "Double"
+        one, other = ([float(part) for part in each.replace(",", ".").split(":")] for each in (left, right))
+    elif (first := _WITH_UNIT.fullmatch(left)) and (second := _WITH_UNIT.fullmatch(right)):
+        if first[2] and second[2] and first[2] != second[2]:
+            return None
+        kind = "Double"
+        one, other = [float(first[1])], [float(second[1])]
+    elif _MOMENT.fullmatch(left) and _MOMENT.fullmatch(right):
+        kind = "DateTimeOffset" if re.search(r":.*[Z+-]", f"{left}\n{right}") else "DateTime"
+        one, other = _seconds(left, right)
+    else:
+        return None
+    if one == other or (one < other) == (left < right):
+        return None
+    message = f"texts are compared letter by letter: {shown(min(left, right))} is less than {shown(max(left, right))}"
+    return message, f"compare them as `{kind}(…)`{', which reads 9:58 as hours and minutes' * (kind == 'TimeSpan')}"
+
+
+def _seconds(*texts: str) -> list[list[float]]:
+    """Times of texts that can be compared: by their clocks, unless each has an offset. Raises ValueError."""
+    moments = [datetime.datetime.fromisoformat(text.replace("/", "-")) for text in texts]
+    are_zoned = all(each.tzinfo is not None for each in moments)
+    return [[(each if are_zoned else each.replace(tzinfo=datetime.UTC)).timestamp()] for each in moments]
+
+
+class TextOrder:
+    """Sees the values that are put in order, one by one, and says why texts among them come in another one than their
+    meaning. Each place of a tuple is watched by itself."""
+
+    def __init__(self) -> None:
+        self._left = _ORDERED_MAX
+        self._places: dict[int, TextOrder] = {}
+        self._by_digits: dict[int, str] = {}
+        self._are_versions = False
+        self._before = ""
+
+    def __call__(self, value: Any, *_: Any) -> Doubt:
+        """The doubt that this value raises."""
+        if self._left <= 0:
+            return None
+        self._left -= 1
+        if type(value) is tuple:
+            parts = ((self._places.setdefault(at, TextOrder()), part) for at, part in enumerate(value[:PLACES_MAX]))
+            return next(filter(None, (order(part) for order, part in parts if type(part) is str)), None)
+        if type(value) is not str:
+            return None
+        before, self._before = self._before, value
+        if before not in ("", value) and any(each.fullmatch(value) for each in (_DATE, _DAY_OF_YEAR, _HALF_DAY)):
+            return f"the text {shown(value)} is put in order by its first number", "read it by `DateTime.Parse(…)`"
+        if _MONTH.fullmatch(value) and _MONTH.fullmatch(before) and before[:3] != value[:3]:
+            return (
+                f"months such as {shown(value)} are put in order by their letters",
+                "read them by `DateTime.Parse(…)`",
+            )
+        if _GROUPED.fullmatch(value):
+            return f"the text {shown(value)} is put in order by its first number", "make a number of it first"
+        if span_in(value) is not None and not reading_in(value):  # it has a sign, or days
+            return f"the text {shown(value)} is put in order by its first number", "put `TimeSpan(…)` around it"
+        return _unlike_times(before, value) or _out_of_time(before, value) or self._as_versions(value)
+
+    def _as_versions(self, text: str) -> Doubt:
+        """Fractions of several lengths count as versions if one ends with a zero, or if a word is among them."""
+        if number := _FRACTION.fullmatch(text):
+            self._by_digits.setdefault(len(number[1]), text)
+        self._are_versions |= number[1][1:].endswith("0") if number else _WORD.fullmatch(text) is not None
+        if not self._are_versions or len(self._by_digits) < 2:
+            return None
+        one, other, *_ = self._by_digits.values()
+        message = f"texts such as {shown(one)} and {shown(other)} are put in order as versions"
+        return message, "write `=> Double(…)` for amounts, or `=> String(…)` for versions"
+
+
+def _unlike_times(one: str, other: str) -> Doubt:
+    """Times with other numbers of parts, as `59.80` and `1:02.35`, or with fractions of other lengths."""
+    if ":" not in one + other or not ((first := reading_in(one)) and (second := reading_in(other))):
+        return None
+    if len(first.parts) != len(second.parts):
+        message = f"the texts {shown(one)} and {shown(other)} are put in order by their first number"
+        return message, 'write all as hours, minutes and seconds: "0:45:10"'
+    if first.fraction and second.fraction and len(first.fraction) != len(second.fraction):
+        message = f"in the texts {shown(one)} and {shown(other)}, the fractions are put in order as whole numbers"
+        return message, "write all with the same number of digits"
+    return None
+
+
+def _out_of_time(one: str, other: str) -> Doubt:
+    """Moments with other offsets, or with fractions of other lengths: `.5` counts as less than `.25`."""
+    if not ((first := _MOMENT.fullmatch(one)) and (second := _MOMENT.fullmatch(other))):
+        return None
+    are_unequal = first[1] and second[1] and len(first[1]) != len(second[1])
+    if not (are_unequal or first[2] != second[2] or by_letters(None, one, other)):
+        return None
+    message = f"the texts {shown(one)} and {shown(other)} are put in order by their digits, not by time"
+    return message, f"put `{'DateTimeOffset' if first[2] or second[2] else 'DateTime'}(…)` around them"
+
+
+def out_of_order(_: Any, items: Sequence[Any], *__: Any) -> Doubt:
+    """The doubt of `TextOrder` about a whole collection."""
+    return next(filter(None, map(TextOrder(), items[:_ORDERED_MAX])), None)

@@ -1,0 +1,55 @@
+"""Reads lengths of time from texts: time spans as scripts write them, and the looser readings of a stopwatch."""
+
+from __future__ import annotations
+
+import datetime
+import re
+from typing import Final, NamedTuple
+
+_SPAN: Final = re.compile(r"(-)?(?:(\d+)\.)?(\d+):(\d{1,2})(?::(\d{1,2})(?:\.(\d{1,7}))?)?")
+_READING: Final = re.compile(r"(\d{1,15}(?::\d\d){0,2})(?:[.,](\d{1,15}))?")
+
+
+def parse_span(text: str) -> datetime.timedelta:
+    """A time span as scripts write it: `6:12:14`, `1.06:12:14`. Raises ValueError with the reason."""
+    found = _SPAN.fullmatch(text.strip())
+    if found is None or int(found[4]) > 59 or int(found[5] or 0) > 59:
+        raise ValueError(f'"{text}" is not a time span: write "6:12:14" or "1.06:12:14" (days.hours:minutes:seconds)')
+    days, hours, minutes, seconds = (int(part or 0) for part in found.group(2, 3, 4, 5))
+    micros = int((found[6] or "").ljust(6, "0")[:6])
+    try:
+        span = datetime.timedelta(days, seconds, micros, minutes=minutes, hours=hours)
+    except OverflowError:
+        raise ValueError(f'"{text}" is too long for a time span') from None
+    return -span if found[1] else span
+
+
+def span_in(text: str) -> datetime.timedelta | None:
+    """The time span that a text such as `6:05` or `-1.06:05:00` stands for; None if it is none."""
+    try:
+        return parse_span(text) if ":" in text else None
+    except ValueError:
+        return None
+
+
+class Reading(NamedTuple):
+    """A number or a time of unknown unit, as `59.80` or `1:02,35`.
+
+    Attributes:
+        parts: the numbers between its colons.
+        fraction: the digits behind its point or comma.
+    """
+
+    parts: tuple[int, ...]
+    fraction: str
+
+    @property
+    def is_time(self) -> bool:
+        """True if it has a colon."""
+        return len(self.parts) > 1
+
+
+def reading_in(text: str) -> Reading | None:
+    """The reading that a text stands for; None if it is none."""
+    found = _READING.fullmatch(text)
+    return None if found is None else Reading(tuple(map(int, found[1].split(":"))), found[2] or "")
