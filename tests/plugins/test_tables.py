@@ -188,7 +188,7 @@ def test_columns_are_chosen_and_tables_joined(desk: Desk) -> None:
     assert desk("Table.Join", people, orders, "Id", False) == joined
     assert desk("Table.Join", people, orders, "Id", True) == [*joined, {"Id": 3, "Sum": None, "Name": "Cleo"}]
     zips = [{"Zip": "0101", "City": "A"}, {"Zip": "8010", "City": "B"}]
-    assert desk("Table.Join", zips, [{"Zip": 8010, "Sum": 2}], "Zip", False) == [{"Zip": 8010, "City": "B", "Sum": 2}]
+    assert desk("Table.Join", zips, [{"Zip": 8010, "Sum": 2}], "Zip", False) == [{"Zip": "8010", "City": "B", "Sum": 2}]
     assert desk("Table.Select", joined[:1], ["Sum", "Id"]) == [{"Sum": 5, "Id": 1}]
     with pytest.raises(ValueError, match='no column "Total": it has Id, Name, Sum'):
         desk("Table.Select", joined, ["Total"])
@@ -366,7 +366,7 @@ def test_joined_rows_have_their_columns_in_one_order(desk):
 
 def test_umlauts_of_two_systems_are_partners(desk):
     left, right = [{"n": "Mu\u0308ller", "a": 1}], [{"n": "M\u00fcller", "b": 2}]
-    assert desk("Table.Join", left, right, "n", False) == [{"n": "M\u00fcller", "a": 1, "b": 2}]
+    assert desk("Table.Join", left, right, "n", False) == [left[0] | {"b": 2}]
 
 
 def test_a_date_before_1900_is_told(desk, capsys):
@@ -504,6 +504,15 @@ def test_texts_among_the_dates_and_numbers_of_a_spreadsheet_are_read_and_told(de
         ("a\n4000.1\n4000.10\n", "", [4000.1, 4000.1], '"4000.10" is read as 4000.1'),
         ("a\n1001\n12E3\n", "", [1001, 12000], '"12E3" is read as 12000'),
         ("a\n1\n10\n0.0\n0.00\n2.50\n", "", [1, 10, 0, 0, 2.5], ""),
+        ("a;b\n12,13;x\n7;y\n101,110;z\n", "", [12.13, 7, 101.11], '"101,110" is read as 101.11'),
+        ("a\n1.3\n1.10\n1.2\n", "", [1.3, 1.1, 1.2], '"1.10" is read as 1.1'),
+        ("a\n1.30\n1.10\n0.125\n7\n", "", [1.3, 1.1, 0.125, 7], ""),
+        ("a;b\n2,-;x\n13,50;y\n1.200,\u2013 €;z\n-4,-- €;z\n", "", [2, 13.5, 1200, -4], ""),
+        ("a\n26.12.21\n26.12.22\n26.12.23\n", "", None, '`dates: "y/m/d"` has it first'),
+        ("a,b\nx,1\ny,2\nTotal Nord,3\nz,5\n", "", None, 'line 4: the row "Total Nord" counts as any other'),
+        ("a,b\nx,0.1\ny,0.2\n,0.3\n", "", None, "line 4 has the sum of the rows above"),
+        ("a,b\nx,1\ny,2\nTotal Wine,4\n", "", None, ""),
+        ("a,b\nx,1\ny,2\nz,3\n", "", None, ""),
         ("a,b\nx,1\nTotal,1\n", "", ["x", "Total"], 'the row "Total" counts as any other'),
         ("2026-11-01,Smith,5.5\n2026-11-02,Jones,1\n", "", None, "`header: false` keeps them"),
         ("a\n1E5\n2E3\n", "", [1e5, 2e3], '"1E5" is read as 100000'),
@@ -823,3 +832,27 @@ def test_a_workbook_shows_fractions_of_seconds_where_there_are_any(desk):
         desk("Table.Write", "race.xlsx", [{"Time": datetime.timedelta(seconds=seconds)}])
         with zipfile.ZipFile(desk.root / "race.xlsx") as parts:
             assert (b"ss.000" in parts.read("xl/styles.xml")) is (seconds != 10)
+
+
+def test_hidden_rows_and_texts_that_become_numbers_are_told(desk, capsys):
+    with xlsxwriter.Workbook(desk.root / "stock.xlsx") as book:
+        sheet = book.add_worksheet()
+        for line, row in enumerate([("Article", "Count"), ("1001", 1), ("1002", 2), ("1003", 3)]):
+            sheet.write_row(line, 0, row)
+        for line in (2, 3, 9):  # the last one is empty
+            sheet.set_row(line, None, None, {"hidden": True})
+    assert [row["Article"] for row in desk("Table.Read", "stock.xlsx")] == [1001, 1002, 1003]
+    told = capsys.readouterr().out
+    assert "line 3 is hidden or filtered out, and counts as any other, as do 1 more" in told
+    assert 'the text "1001" is read as the number 1001: `texts: ["Article"]` keeps it' in told
+
+
+def test_a_join_keeps_the_keys_of_the_left_table(desk):
+    left, right = [{"Id": "1001"}, {"Id": "0042"}], [{"Id": 1001, "Price": 2}]
+    assert desk("Table.Join", left, right, "Id", True) == [{"Id": "1001", "Price": 2}, {"Id": "0042", "Price": None}]
+
+
+def test_a_row_with_too_many_values_does_not_make_a_title_of_the_names(desk, capsys):
+    with pytest.raises(ValueError, match="line 2: 4 values for 2 columns"):
+        desk("Table.Parse", "a,b\nx,1,2,3\ny,2\nz,3\n")
+    assert "title" not in capsys.readouterr().out

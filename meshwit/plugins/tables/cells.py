@@ -26,6 +26,7 @@ from meshwit.plugins.tables.column_notes import (
     tell_of_numbers_among_dates,
     tell_of_other_signs,
     tell_of_strays,
+    tell_of_typed_texts,
 )
 from meshwit.plugins.tables.column_numbers import numbers_of
 
@@ -55,13 +56,9 @@ def _read(column: Column, given: Spelling, points: set[str], orders: set[str]) -
     if {text.casefold() for text in column.texts} <= {"true", "false"}:
         return [None if text is None else text.casefold() == "true" for text in column.cells]
     numbers = numbers_of(column, given, points)
-    changed = [text for text, number in (numbers or {}).items() if text != str(number)] if given.typed else []
-    if numbers and changed:
-        text = min(changed)
-        print(
-            f'{column.place(text)}: the text "{text}" is read as {numbers[text]}: `texts: ["{column.name}"]` keeps it'
-        )
-    elif numbers and not given.typed:
+    if numbers and given.typed:
+        tell_of_typed_texts(column, numbers)
+    elif numbers:
         tell_of_keys(column, numbers)
         tell_of_other_signs(column, numbers, given, points)
     read = numbers or dates_of(column, orders, is_told=bool(given.dates))

@@ -26,6 +26,8 @@ _SIGNED_FRACTION = re.compile(r"[-+]\d+[.,]\d")
 """Beside `-02.5` leading zeros fill a width; else they belong to a key."""
 _ZEROS = re.compile(r"^([-+]?)0+(?=\d)")
 _BARE_POINT = re.compile(r"^([-+]?)(?=[.,]\d)")
+_NO_CENTS = re.compile(r"(?<=\d[.,])[-\u2013\u2014]{1,2}$")
+"""The dash of a round price: `60,-`."""
 _PLUS = re.compile(r"^\+(?=\d)")
 NOTHING = re.compile(r"-|\u2013|n/a|na|nan|null|none|#n/[a-z]!?|#nv|#[¡¿]?\w+(?:/0)?[!?]", re.IGNORECASE)
 """Texts that say, among numbers or dates, that there is none; also errors of spreadsheets, in their languages."""
@@ -115,6 +117,8 @@ def _without_dress(text: str) -> str:
     if not text.isascii():
         text = unicodedata.normalize("NFKC", text).replace("\u2212", "-")
     text = text.strip(_MONEY)
+    if not text[-1:].isdecimal():
+        text = _NO_CENTS.sub("00", text)
     if "." in text[:2] or "," in text[:2]:
         text = _BARE_POINT.sub(r"\g<1>0", text)
     if text.startswith("(") and text.endswith(")"):

@@ -104,10 +104,11 @@ def _check_order(column: Column, own: str, told: str) -> None:
 
 def _tell_of_years(column: Column, dates: Sequence[re.Match[str]], read: Iterable[datetime.datetime]) -> None:
     """Prints that `26/11/01`, `26/11/15` and `26/11/30` are more likely days of one year than one day of many."""
-    if dates[0][2] == "." or all(each.day == monthrange(each.year, each.month)[1] for each in read):  # ends of months
+    if all(each.day == monthrange(each.year, each.month)[1] for each in read):  # ends of months
         return
     firsts, lasts = {each[1] for each in dates}, {int(each[4]) for each in dates}
-    if len(firsts) < len(lasts) and min(map(int, firsts)) > 12 and max(lasts) <= 31:
+    usual = 2 if dates[0][2] == "." else 1  # dots rarely have the year first
+    if max(len(firsts), usual) < len(lasts) and min(map(int, firsts)) > 12 and max(lasts) <= 31:
         text = min(each[0] for each in dates)
         print(f'{column.place(text)}: "{text}" is read with the year last: `dates: "{YEAR_FIRST}"` has it first')
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import datetime
 import re
-from collections import Counter
 from collections.abc import Iterable
 from typing import Any
 
@@ -17,19 +16,15 @@ _ENTRY = re.compile(r"(?:1[6-9]|20)\d\d\.\d+|\d{3}(?:\.\d{3,6})?")
 """A number of an inventory, or of a library's shelves."""
 _SHORTENED = re.compile(r"\d[.,]\d{4,5}E\+1[1-9]")
 _CHOICES = re.compile(r"1?\d(?:,(?:[1-9]|1[0-2]))?")
+_FRACTION = re.compile(r"[.,](\d+)$")
 _CLOCK = re.compile(r"\d+(?::[0-5]\d){1,2}(?:\.\d+)?")
 _YEARS_AHEAD = 10
 _NO_TIME = datetime.timedelta(0)
 
 
 def tell_of_keys(column: Column, numbers: dict[str, Any]) -> None:
-    """Prints that keys such as `4000.1` and `4000.10`, or `12E3`, are read as numbers."""
-    spellings = Counter((text.rstrip("0"), number) for text, number in numbers.items())
-    keys = [
-        text
-        for text, number in numbers.items()
-        if number and text[-1] == "0" and spellings[text.rstrip("0"), number] > 1
-    ]
+    """Prints that keys such as `1.10` beside `1.3`, or `12E3`, are read as numbers."""
+    keys = _with_meant_zeros(numbers)
     if all(map(str.isalnum, numbers)):
         keys += [text for text in numbers if "E" in text]
     are_entries = all(map(_ENTRY.fullmatch, numbers)) and len({len(text.partition(".")[2]) for text in numbers}) > 1
@@ -40,6 +35,15 @@ def tell_of_keys(column: Column, numbers: dict[str, Any]) -> None:
     if keys:
         text = min(keys)
         print(f'{column.place(text)}: "{text}" is read as {numbers[text]}: `texts: ["{column.name}"]` keeps it')
+
+
+def _with_meant_zeros(numbers: dict[str, Any]) -> list[str]:
+    """Fractions that end with a zero although others are shorter: no program fills up only some, so the zero counts."""
+    filled = [text for text, number in numbers.items() if text[-1] == "0" and number % 1 and not has_currency(text)]
+    fractions = (text for text, number in numbers.items() if number % 1) if filled else ()
+    lengths = {text: len(found[1]) for text in fractions if (found := _FRACTION.search(text))}
+    shortest = min(lengths.values(), default=0)
+    return [text for text in filled if lengths.get(text, 0) > shortest]
 
 
 def tell_of_other_signs(column: Column, numbers: dict[str, Any], given: Spelling, points: set[str]) -> None:
@@ -54,6 +58,13 @@ def tell_of_other_signs(column: Column, numbers: dict[str, Any], given: Spelling
     if odd:
         text = min(odd)
         print(f'{column.place(text)}: "{text}" is read as {numbers[text]}: `texts: ["{column.name}"]` keeps it')
+
+
+def tell_of_typed_texts(column: Column, numbers: dict[str, Any]) -> None:
+    """Prints that cells which a spreadsheet holds as texts are read as numbers; one that changes, if there is one."""
+    text = min(numbers, key=lambda each: (each == str(numbers[each]), each))
+    read = f"the number {text}" if text == str(numbers[text]) else numbers[text]
+    print(f'{column.place(text)}: the text "{text}" is read as {read}: `texts: ["{column.name}"]` keeps it')
 
 
 def tell_of_errors(column: Column) -> None:

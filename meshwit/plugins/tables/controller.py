@@ -61,8 +61,9 @@ class Tables(Controller):
         written; a number that a spreadsheet only shows as `0042` is 42. Without names (`header: false`) columns are
         called `Column1` and so on. Years of two digits are those from 1970 to 2069. `5%` is 0.05, and `€10` is 10:
         `texts` keeps the sign in a text file, to tell currencies apart. Hidden rows and rows of totals count as any
-        other. A column with words among its numbers is one of texts, as are times such as `37:30` in a text file, and
-        dates in JSON. Numbers with a fraction are Doubles: `Decimal(row.Net)` is exact.
+        other, and texts of a spreadsheet that look like numbers are numbers, each with a note. A column with words
+        among its numbers is one of texts, as are times such as `37:30` in a text file, and dates in JSON. Numbers with
+        a fraction are Doubles: `Decimal(row.Net)` is exact.
         """
         file = existing_file(context, path)
         kind = file.suffix.lower()
@@ -149,9 +150,9 @@ class Tables(Controller):
     def Join(self, left: Rows, right: Rows, column: String, all: Bool = False) -> Rows:
         """The rows of both tables that have the same value in a column, or in several, with the columns of both.
 
-        Where both have a column of one name, the value of the right one counts. A row with several partners comes once
-        for each. With `all: true`, rows of the left table stay without a partner too; `all: false` leaves them out
-        without a warning. An empty cell has no partner.
+        Keys stay as the left table has them. Where both have another column of one name, the value of the right one
+        counts. A row with several partners comes once for each. With `all: true`, rows of the left table stay without a
+        partner too; `all: false` leaves them out without a warning. An empty cell has no partner.
         """
         return joined_rows(left, right, [column], keeps_all=all)
 

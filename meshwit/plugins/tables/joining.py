@@ -34,7 +34,8 @@ def joined_rows(left: _Rows, right: _Rows, columns: Sequence[str], *, keeps_all:
     joined = []
     for row, key in zip(left, keys, strict=False):
         found = partners.get(key, ())
-        joined += [row | partner for partner in found] or ([row | _nothing(names, row)] if keeps_all else [])
+        own = {column: row[column] for column in columns} if found else {}  # "8010" stays a text beside "0101"
+        joined += [row | partner | own for partner in found] or ([row | _nothing(names, row)] if keeps_all else [])
     return joined
 
 

@@ -1,4 +1,4 @@
-"""Finds cells of an .xlsx file that show more than their number: `4.1%` among 4.0, `£10` among `€10`, `01067`."""
+"""Finds where an .xlsx file shows other than it holds: `4.1%` among 4.0, `£10` among `€10`, `01067`, hidden rows."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ _OWN_FORMAT: Final = re.compile(rb'<numFmt (?=[^>]*numFmtId="(\d+)")[^>]*formatC
 _CELL_STYLES: Final = re.compile(rb"<cellXfs.*?</cellXfs>", re.DOTALL)
 _STYLE: Final = re.compile(rb'<xf\b(?:[^>]*numFmtId="(\d+)")?')
 _NUMBER: Final = re.compile(rb'<c r="([A-Z]+)(\d+)"(?: s="(\d+)")?(?: t="n")?><v>([^<]*)')
+_HIDDEN_ROW: Final = re.compile(rb'<row (?=[^>]* hidden="(?:1|true)")[^>]*?\br="(\d+)"[^>]*(?<!/)><c [^>]*(?<!/)>')
 _SHOWN: Final = re.compile(r'^(0{2,})$|^[^"\\]*(%)|\[\$([^-\]]+)|(?<!\[)([$€£¥])|"\s?([A-Z]{3})\s?"')
 """Zeros that fill a width, a percent sign, or a currency."""
 
@@ -26,7 +27,7 @@ class _Cell(NamedTuple):
 
 
 def notes_on_formats(file: Path, sheet: int) -> Iterator[str]:
-    """For people, where typed numbers are read otherwise than they are shown.
+    """For people, where a sheet is read otherwise than it is shown.
 
     Args:
         sheet: its place in the workbook, from 0; programs number the files of the sheets in that order.
@@ -34,12 +35,15 @@ def notes_on_formats(file: Path, sheet: int) -> Iterator[str]:
     try:
         with zipfile.ZipFile(file) as parts:
             marks = _marks(parts.read(_STYLES))
-            cells = parts.read(f"xl/worksheets/sheet{sheet + 1}.xml") if marks else b""
+            cells = parts.read(f"xl/worksheets/sheet{sheet + 1}.xml")
     except (zipfile.BadZipFile, KeyError):  # another format
         return
+    if hidden := _HIDDEN_ROW.findall(cells):
+        more = f", as do {len(hidden) - 1:,} more" if len(hidden) > 1 else ""
+        yield f"line {hidden[0].decode()} is hidden or filtered out, and counts as any other{more}"
     counts: defaultdict[bytes, Counter[str]] = defaultdict(Counter)
     firsts: defaultdict[bytes, dict[str, _Cell]] = defaultdict(dict)
-    for column, line, style, number in (found.groups() for found in _NUMBER.finditer(cells)):
+    for column, line, style, number in (found.groups() for found in _NUMBER.finditer(cells if marks else b"")):
         mark = marks.get(style, "")
         counts[column][mark] += 1
         if mark and mark not in firsts[column] and (mark[0] != "0" or len(number) < len(mark)):

@@ -17,6 +17,7 @@ from meshwit.lang.types import STRING_CHARS_MAX
 from meshwit.plugins.tables.aligned import with_tabs
 from meshwit.plugins.tables.cells import read_columns
 from meshwit.plugins.tables.column import NOTHING, Column, Spelling
+from meshwit.plugins.tables.total_rows import tell_of_totals
 
 SEPARATORS: Final = ",;\t|"
 _EXAMINED_ROWS: Final = 200
@@ -28,7 +29,6 @@ _YEAR = re.compile(r"(19|20)\d\d")
 _UNIT = re.compile(r"\[[^\]]*\]|\((?![\d.,]+\))[^)]*\)|-")
 """What stands below a name: `[s]`, `(m/s)`. A number in parentheses is negative."""
 _DIGITS = re.compile(r"\d+")
-_TOTAL = re.compile(r"((grand )?totals?|sum|summe|gesamt(summe)?|totale|totaal):?", re.IGNORECASE)
 _COMMA_OF_TEXTS = re.compile(r"(?<!\d),|,(?!\d)")
 _PADDING = re.compile(r"(?<!\0)\0{1,64}(?=[,;\t|\"\r\n])")
 """Exports of fixed width fill up their texts with it."""
@@ -224,7 +224,9 @@ def named_rows(rows: Sequence[Row], what: str, spelling: Spelling, *, header: bo
     lines = [line for line, _ in body]
     padded = [cells + [None] * (len(names) - len(cells)) for _, cells in body]
     read = [Column(name, cells, lines, what) for name, cells in zip(names, zip(*padded, strict=True), strict=False)]
-    return [dict(zip(names, row, strict=True)) for row in zip(*read_columns(read, spelling), strict=True)]
+    values = read_columns(read, spelling)
+    tell_of_totals(read, values)
+    return [dict(zip(names, row, strict=True)) for row in zip(*values, strict=True)]
 
 
 def _without_repeated_names(names: Row, body: list[Row], what: str) -> list[Row]:
@@ -237,8 +239,8 @@ def _without_repeated_names(names: Row, body: list[Row], what: str) -> list[Row]
 
 
 def _tell_of_odd_rows(names: Row, body: Sequence[Row], what: str, *, has_title: bool) -> None:
-    """Prints that the names look like values, or the last values like totals."""
-    first, last = names.cells[0], body[-1]
+    """Prints that the names look like values, or like a title."""
+    first = names.cells[0]
     is_doubtful = has_title or _has_values([first]) or any(_FRACTION.fullmatch(str(cell)) for cell in names.cells)
     is_doubtful = is_doubtful or any(row.cells[0] == first for row in body[:_EXAMINED_ROWS] if first is not None)
     shapes = {_DIGITS.sub("0", str(row.cells[0])) for row in (names, *body[:_EXAMINED_ROWS])}
@@ -246,11 +248,9 @@ def _tell_of_odd_rows(names: Row, body: Sequence[Row], what: str, *, has_title: 
     if is_one_of_them or (is_doubtful and _has_values(names.cells[1:])):
         print(f"{what}, line {names.line}: these values are taken for names of columns: `header: false` keeps them")
     named = sum(cell is not None for cell in names.cells)
-    if 2 * named <= len(body[0].cells) > 2 and None not in body[0].cells:
+    is_usual = sum(len(row.cells) > named for row in body[:3]) > min(len(body), 3) // 2
+    if 2 * named <= len(body[0].cells) > 2 and None not in body[0].cells and is_usual:
         print(f"{what}, line {names.line} names {named} of {len(body[0].cells)} columns: remove it if it is a title")
-    label = next(cell for cell in last.cells if cell is not None)
-    if isinstance(label, str) and _TOTAL.fullmatch(label):
-        print(f'{what}, line {last.line}: the row "{label}" counts as any other, also in sums')
 
 
 def _row_of_names(rows: Sequence[Row], first: int, what: str) -> int:
