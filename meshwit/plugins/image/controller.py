@@ -16,6 +16,7 @@ from meshwit.plugins.annotations import (
     DateTime,
     Double,
     Int,
+    Map,
     Object,
     Script,
     String,
@@ -44,6 +45,7 @@ from meshwit.plugins.image.keywords import without_position
 from meshwit.plugins.image.making import joined, overlaid, padded, picture_of
 from meshwit.plugins.image.metadata import only_dots, upright_size, without_gps
 from meshwit.plugins.image.originals import spare_photo
+from meshwit.plugins.image.photo_facts import photo_facts
 from meshwit.plugins.image.relabelling import relabelled
 from meshwit.plugins.image.sheet import contact_sheet, write_text
 from meshwit.plugins.image.types import IMAGE, Image, ImageCollection
@@ -127,6 +129,18 @@ class Images(Controller):
     def Taken(self, image: Image) -> DateTime:
         """When a photo was taken, by the clock of its camera, else when it was last edited; fails without a date."""
         return when_taken(image)
+
+    @activity
+    def Metadata(self, image: Image) -> Map:
+        """The facts that a photo tells in EXIF, XMP and IPTC: `Image.Metadata(photo).Rating >= 4`.
+
+        The texts `Make`, `Model`, `Serial`, `Lens`, `Offset` (of the camera's clock, as `+02:00`), `Label`, `Title`,
+        `Caption`, `Author` and `Copyright` are empty if it does not tell. The numbers `Exposure` (seconds), `Aperture`,
+        `FocalLength` (mm) and `Iso` are NULL then. `Rating` is 0 without stars, and -1 for a rejected photo. `Keywords`
+        is a collection. Notes of the camera's maker are not read: older cameras have lens and serial number only there.
+        """
+        with opened_image(image) as opened:
+            return photo_facts(opened)
 
     @activity(name="Files.Taken", local=True, volatile=True)
     def taken_in_file(self, context: Context, path: String) -> DateTime:

@@ -127,6 +127,12 @@ def common_xmp(packets: Sequence[bytes]) -> bytes:
     return _packet(made)
 
 
+def texts_in_xmp(packet: bytes) -> dict[str, list[str]]:
+    """The texts of each field in the result of `lasting_xmp`, by its name without namespace."""
+    fields = _fields(_parsed(packet))
+    return {name.rpartition("}")[2]: [*filter(None, map(str.strip, part.itertext()))] for name, part in fields}
+
+
 def credit_in_xmp(packet: bytes) -> str:
     """The copyright, else the author, in the result of `lasting_xmp`; empty if it has neither."""
     return _first_text(packet, _CREDITS)

@@ -98,8 +98,12 @@ def credit_in_exif(exif: bytes) -> str:
     """The copyright, else the author, in the result of `lasting_exif`; empty if it has neither."""
     found = Image.Exif()
     found.load(exif)
-    texts = (_text(found.get(_PNG_TEXTS[name], "")).strip() for name in ("Copyright", "Author"))
-    text = next(filter(None, texts), "")
+    return next(filter(None, (text_of_tag(found.get(_PNG_TEXTS[name], "")) for name in ("Copyright", "Author"))), "")
+
+
+def text_of_tag(value: object) -> str:
+    """The value of a tag that holds a text."""
+    text = _text(value).strip()
     with suppress(UnicodeError):  # Pillow reads all as Latin-1, and most programs write UTF-8
         return text.encode("latin-1").decode()
     return text

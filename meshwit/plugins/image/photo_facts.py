@@ -1,0 +1,54 @@
+"""The facts by which people sort and pick photos: camera, exposure, rating, keywords."""
+
+from __future__ import annotations
+
+import math
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final
+
+from meshwit.lazy import lazy_module
+from meshwit.plugins.image.keywords import lasting_xmp, texts_in_xmp
+from meshwit.plugins.image.metadata import lasting_exif, text_of_tag
+
+if TYPE_CHECKING:
+    from PIL import Image
+else:
+    Image = lazy_module("PIL.Image")
+
+_EXIF, _RATING, _ISO = 0x8769, 0x4746, 0x8827
+_OF_CAMERA: Final = {"Make": 0x010F, "Model": 0x0110, "Serial": 0xA431, "Lens": 0xA434, "Offset": 0x9011}
+_MEASURES: Final = {"Exposure": 0x829A, "Aperture": 0x829D, "FocalLength": 0x920A}
+_OF_PEOPLE: Final = {
+    "Label": ("Label", None),
+    "Title": ("title", None),
+    "Caption": ("description", 0x010E),
+    "Author": ("creator", 0x013B),
+    "Copyright": ("rights", 0x8298),
+}
+"""The field of XMP, and the tag of EXIF that counts without it."""
+
+
+def photo_facts(image: Image.Image) -> dict[str, Any]:
+    """The result of `Image.Metadata`."""
+    exif = Image.Exif()
+    exif.load(lasting_exif(image))
+    tags: dict[Any, Any] = {**exif.get_ifd(_EXIF), **exif}
+    fields = texts_in_xmp(lasting_xmp(image))
+    facts: dict[str, Any] = {name: text_of_tag(tags.get(tag, "")) for name, tag in _OF_CAMERA.items()}
+    facts |= {name: _number(tags.get(tag)) for name, tag in _MEASURES.items()}
+    iso = _number(tags.get(_ISO))
+    facts["Iso"] = None if iso is None else round(iso)
+    facts["Rating"] = round(_number(tuple(fields.get("Rating", ())) or tags.get(_RATING)) or 0)
+    facts["Keywords"] = fields.get("subject", [])
+    for name, (field, tag) in _OF_PEOPLE.items():
+        texts = fields.get(field) or [text_of_tag(tags.get(tag, ""))]
+        facts[name] = "; ".join(texts) if name == "Author" else texts[0]  # others have a text for each language
+    return facts
+
+
+def _number(value: Any) -> float | None:
+    """The number in a field, or the first of several; None if it has none."""
+    with suppress(TypeError, ValueError, IndexError, ZeroDivisionError):
+        number = float(value[0] if isinstance(value, tuple) else value)
+        return number if math.isfinite(number) else None
+    return None

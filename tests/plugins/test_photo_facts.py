@@ -1,0 +1,70 @@
+"""`Image.Metadata`: camera, exposure, rating and keywords of a photo."""
+
+import pytest
+
+pytest.importorskip("PIL")
+
+from calling import Desk
+from PIL import Image as Pillow
+
+from meshwit.plugins.image.controller import Images
+
+XMP = """<x:xmpmeta xmlns:x="adobe:ns:meta/"><rdf:RDF xmlns:rdf="http://www.w3.org/1999/02/22-rdf-syntax-ns#">
+<rdf:Description xmlns:xmp="http://ns.adobe.com/xap/1.0/" xmlns:dc="http://purl.org/dc/elements/1.1/"
+ xmp:Rating="{}" xmp:Label="Red">
+<dc:subject><rdf:Bag><rdf:li>second act</rdf:li><rdf:li>Bühne</rdf:li></rdf:Bag></dc:subject>
+<dc:description><rdf:Alt><rdf:li>The ball</rdf:li><rdf:li>Der Ball</rdf:li></rdf:Alt></dc:description>
+</rdf:Description></rdf:RDF></x:xmpmeta>"""
+
+
+@pytest.fixture
+def facts(tmp_path):
+    desk = Desk(tmp_path, Images())
+
+    def read(name="a.jpg", **parts):
+        Pillow.new("RGB", (8, 8)).save(desk.root / name, **parts)
+        return desk("Image.Metadata", desk("Image.Open", name))
+
+    return read
+
+
+def camera():
+    exif = Pillow.Exif()
+    exif.update({0x010F: "Maker ", 0x0110: "M 5", 0x010E: "older", 0x013B: "Café Studio".encode(), 0x4746: 2})
+    exif[0x8769] = {0x829A: 0.004, 0x829D: 2.8, 0x8827: (3200, 0), 0x9011: "+02:00", 0xA431: "0042"}
+    return exif.tobytes()
+
+
+@pytest.mark.parametrize("name", ["a.jpg", "a.webp"])
+def test_a_photo_tells_its_camera_and_what_people_have_added(facts, name):
+    assert facts(name, exif=camera(), xmp=XMP.format(4).encode()) == {
+        "Make": "Maker",
+        "Model": "M 5",
+        "Serial": "0042",
+        "Lens": "",
+        "Offset": "+02:00",
+        "Exposure": 0.004,
+        "Aperture": 2.8,
+        "FocalLength": None,
+        "Iso": 3200,
+        "Rating": 4,
+        "Keywords": ["second act", "Bühne"],
+        "Label": "Red",
+        "Title": "",
+        "Caption": "The ball",
+        "Author": "Café Studio",
+        "Copyright": "",
+    }
+
+
+@pytest.mark.parametrize(("written", "rating"), [("-1", -1), ("3.0", 3), ("0", 0), ("", 2), ("many", 0), ("inf", 0)])
+def test_the_rating_of_xmp_counts_before_that_of_exif(facts, written, rating):
+    assert facts(exif=camera(), xmp=XMP.format(written).encode())["Rating"] == rating
+
+
+@pytest.mark.parametrize("parts", [{}, {"exif": b"Exif\0\0II*\0broken", "xmp": b"<broken"}])
+@pytest.mark.filterwarnings("ignore:Corrupt EXIF")
+def test_a_picture_without_usable_metadata_has_the_same_names(facts, parts):
+    found = facts(**parts)
+    assert not any(found.values())
+    assert found.keys() == facts("b.jpg", exif=camera()).keys()
