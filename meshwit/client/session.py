@@ -18,8 +18,6 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Protocol, TypeVar
 
-import anyio.to_thread
-
 from meshwit.bench.sizes import size_in_bytes
 from meshwit.client.job_notes import JobNotes
 from meshwit.client.local_streams import LocalStream
@@ -40,8 +38,11 @@ from meshwit.plugins.discovery import installed
 from meshwit.plugins.registry import Registry
 
 if TYPE_CHECKING:
+    from anyio import to_thread
+
     from meshwit.client import submitted_jobs
 else:
+    to_thread = lazy_module("anyio.to_thread")
     submitted_jobs = lazy_module("meshwit.client.submitted_jobs")
 
 T = TypeVar("T")
@@ -416,7 +417,7 @@ async def run_async(script: str | Path | Program, *args: object, job: str | None
         return _finished(started.result())
 
     try:
-        return await anyio.to_thread.run_sync(run_job, abandon_on_cancel=True)
+        return await to_thread.run_sync(run_job, abandon_on_cancel=True)
     except BaseException:
         started.add_done_callback(lambda done: done.result().cancel())  # it may be starting just now
         raise

@@ -108,9 +108,9 @@ class RewrittenFiles:
         self._written: Counter[str] = Counter()
         self._unread: set[str] = set()
 
-    def called(self, wish: CallWish) -> None:
-        """Note a call."""
-        for access, path in file_uses(wish) if wish.call.activity.local else ():
+    def called(self, wish: CallWish, uses: Sequence[FileUse]) -> None:
+        """Note a call, with its `file_uses`."""
+        for access, path in uses:
             if access is FileAccess.REMOVE or wish.call.activity.name in _READ_WHOLE:
                 self._unread.discard(path)
             elif access is FileAccess.WRITE and len(self._written) < NOTED_MAX:
@@ -131,15 +131,15 @@ class EditsInPlace:
         self._made: set[str] = set()
         self.edited: dict[str, Span] = {}
 
-    def called(self, wish: CallWish) -> None:
-        """Note a call."""
+    def called(self, wish: CallWish, uses: Sequence[FileUse]) -> None:
+        """Note a call, with its `file_uses`."""
         name = wish.call.activity.name
         if len(self._opened) + len(self._made) >= NOTED_MAX:
             return
         if name in ("Files.Copy", "Files.Move"):
             source, target = (_plain(str(each)) for each in wish.arguments[:2])
             self._made |= {target, posixpath.join(target, posixpath.basename(source))}
-        for access, path in file_uses(wish) if name in _OF_MEDIA else ():
+        for access, path in uses if name in _OF_MEDIA else ():
             if access is FileAccess.WRITE and path in self._opened:
                 self.edited[path] = wish.span
             elif path not in self._made:
@@ -162,12 +162,12 @@ class OutputsAmongInputs:
         self._written: dict[str, Span] = {}
         self._last_read = ""
 
-    def called(self, wish: CallWish) -> None:
-        """Note a call."""
+    def called(self, wish: CallWish, uses: Sequence[FileUse]) -> None:
+        """Note a call, with its `file_uses`."""
         if wish.call.activity.name == "Files.Glob" and len(self._patterns) < _PATTERNS_MAX:
             parts = re.split(r"(\*\*/?|[*?])", _plain(str(wish.arguments[0])))
             self._patterns[wish.arguments[0]] = re.compile("".join(_WILDCARDS.get(at, re.escape(at)) for at in parts))
-        for access, path in file_uses(wish) if self._patterns and wish.call.activity.local else ():
+        for access, path in uses if self._patterns else ():
             is_edit = path == self._last_read and not isinstance(wish.call.arguments[0], ir.Constant)
             self._last_read = path if access is FileAccess.READ else self._last_read
             if access is FileAccess.WRITE and not is_edit and len(self._written) <= _WRITTEN_MAX:

@@ -8,7 +8,7 @@ from typing import Final
 
 from meshwit import events
 from meshwit.lang.diagnostics import Diagnostic
-from meshwit.lang.file_uses import EditsInPlace, OutputsAmongInputs, RewrittenFiles
+from meshwit.lang.file_uses import EditsInPlace, OutputsAmongInputs, RewrittenFiles, file_uses
 from meshwit.lang.program import Program
 from meshwit.lang.wishes import CallWish
 
@@ -31,9 +31,10 @@ class ScriptRemarks:
 
     def called(self, wish: CallWish) -> None:
         """Note a call."""
-        self._rewritten.called(wish)
-        self._outputs.called(wish)
-        self._edits.called(wish)
+        if wish.call.activity.local:  # others touch no files
+            uses = file_uses(wish)
+            for watcher in (self._rewritten, self._outputs, self._edits):
+                watcher.called(wish, uses)
 
     def at_end(self, at: float) -> Iterator[events.JobEvent]:
         """The events that only all calls together show."""

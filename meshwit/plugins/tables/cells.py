@@ -9,13 +9,13 @@ from __future__ import annotations
 
 import datetime
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Any
 
 from meshwit.lang.time_texts import parse_span
 from meshwit.plugins.tables.column import Column, Spelling
-from meshwit.plugins.tables.column_dates import dates_of, orders_of, tell_of_borrowed_orders
+from meshwit.plugins.tables.column_dates import ORDERS, YEAR_FIRST, dates_of, orders_of, tell_of_borrowed_orders
 from meshwit.plugins.tables.column_notes import (
     tell_of_codes,
     tell_of_early_dates,
@@ -33,6 +33,15 @@ from meshwit.plugins.tables.column_numbers import numbers_of
 _DAY_ZERO, _LEAP_DAY = datetime.datetime(1899, 12, 31), datetime.datetime(1900, 2, 28)
 """Spreadsheets count days from the first, and one too many after the second."""
 _NEGATIVE_SPAN = re.compile(r"-(\d{1,5}\.)?([01]\d|2[0-3]):[0-5]\d:[0-5]\d")
+
+
+def spelling_of(decimal: str, dates: str, texts: Iterable[str] = ()) -> Spelling:
+    """The spelling that the arguments of an activity name. Raises ValueError."""
+    if decimal not in ("", ".", ","):
+        raise ValueError(f'a decimal point is "." or ",", not "{decimal}"')
+    if dates and dates not in (*ORDERS, YEAR_FIRST):
+        raise ValueError(f'the order of dates is "{ORDERS[0]}", "{ORDERS[1]}" or "{YEAR_FIRST}", not "{dates}"')
+    return Spelling(decimal, dates, texts=frozenset(texts))
 
 
 def read_columns(columns: Sequence[Column], given: Spelling) -> list[Sequence[object]]:

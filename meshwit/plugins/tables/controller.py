@@ -5,26 +5,29 @@ from __future__ import annotations
 import io
 import json
 import math
-from collections.abc import Iterable
 from pathlib import Path
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 from meshwit.blob import size_text
 from meshwit.lang.map_names import known_name
 from meshwit.lang.offer import Gives
 from meshwit.lang.types import describe
 from meshwit.lang.value_text import text_of
+from meshwit.lazy import lazy_module
 from meshwit.plugins.annotations import Bool, Script, String, StringCollection
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
 from meshwit.plugins.owned_files import existing_file, save
-from meshwit.plugins.tables.column import Spelling
-from meshwit.plugins.tables.column_dates import ORDERS, YEAR_FIRST
 from meshwit.plugins.tables.joining import joined_rows
-from meshwit.plugins.tables.sheets import KINDS, read_sheet, spare_workbook, write_sheet
-from meshwit.plugins.tables.texts import read_text
 from meshwit.plugins.tables.writing import cells_of, columns_of, named_alike, table_text, without_nan
 from meshwit.plugins.text import TEXT_BYTES_MAX, decode_text
+
+if TYPE_CHECKING:
+    from meshwit.plugins.tables import cells, sheets
+    from meshwit.plugins.tables import texts as text_tables
+else:  # every command that reads a script loads this controller; few need the patterns of the readers
+    cells = lazy_module("meshwit.plugins.tables.cells")
+    sheets, text_tables = lazy_module("meshwit.plugins.tables.sheets"), lazy_module("meshwit.plugins.tables.texts")
 
 Rows = Annotated[list[dict[str, Any]], Script("MapCollection")]
 _LINES = (".jsonl", ".ndjson")
@@ -67,9 +70,9 @@ class Tables(Controller):
         """
         file = existing_file(context, path)
         kind = file.suffix.lower()
-        spelling = _spelling(decimal, dates, texts or ())
-        if kind in KINDS:
-            return read_sheet(file, sheet, path, spelling, header=header)
+        spelling = cells.spelling_of(decimal, dates, texts or ())
+        if kind in sheets.KINDS:
+            return sheets.read_sheet(file, sheet, path, spelling, header=header)
         if file.stat().st_size > TEXT_BYTES_MAX:
             raise ValueError(
                 f"{path} has {size_text(file.stat().st_size)}: at most {size_text(TEXT_BYTES_MAX)} are read"
@@ -80,7 +83,7 @@ class Tables(Controller):
             return [_object(line, f"{path}, line {at}") for at, line in enumerate(lines, 1) if line.strip()]
         if kind == ".json":
             return _objects(text, path)
-        return read_text(text, path, spelling, header=header)
+        return text_tables.read_text(text, path, spelling, header=header)
 
     @activity
     def Parse(
@@ -92,7 +95,7 @@ class Tables(Controller):
         texts: StringCollection | None = None,
     ) -> Rows:
         """The rows of a table in a text with separators, see `Table.Read`."""
-        return read_text(text, "the text", _spelling(decimal, dates, texts or ()), header=header)
+        return text_tables.read_text(text, "the text", cells.spelling_of(decimal, dates, texts or ()), header=header)
 
     @activity(local=True, effect=True)
     def Write(
@@ -121,8 +124,8 @@ class Tables(Controller):
             print(f'"{path}" is empty: a table without rows has no columns either')
         if kind == ".xlsx":
             book = io.BytesIO()
-            write_sheet(book, names, cells_of(names, rows))
-            return save(context, path, book.getvalue(), lambda file, _: spare_workbook(file, path))
+            sheets.write_sheet(book, names, cells_of(names, rows))
+            return save(context, path, book.getvalue(), lambda file, _: sheets.spare_workbook(file, path))
         if kind in _LINES:
             return save(context, path, "".join(f"{_json(row)}\n" for row in rows).encode())
         if kind == ".json":
@@ -131,7 +134,7 @@ class Tables(Controller):
             raise ValueError(f'"{path}": a table is written as .csv, .tsv, .jsonl, .json or .xlsx')
         if separator and (len(separator) > 1 or separator in '"\r\n'):
             raise ValueError(f"{describe(separator)} cannot separate the values of a table: write one character")
-        _spelling(decimal, "")
+        cells.spelling_of(decimal, "")
         if decimal == (separator or _SEPARATORS[kind]):
             raise ValueError('a comma cannot stand in numbers and between them: add `separator: ";"`')
         text = table_text(names, cells_of(names, rows), separator or _SEPARATORS[kind], decimal, plain=plain)
@@ -160,14 +163,6 @@ class Tables(Controller):
     def join_by_several(self, left: Rows, right: Rows, columns: StringCollection, all: Bool = False) -> Rows:
         """The same for rows that have the same values in several columns: `["Branch", "Date"]`."""
         return joined_rows(left, right, columns, keeps_all=all)
-
-
-def _spelling(decimal: str, dates: str, texts: Iterable[str] = ()) -> Spelling:
-    if decimal not in ("", ".", ","):
-        raise ValueError(f'a decimal point is "." or ",", not "{decimal}"')
-    if dates and dates not in (*ORDERS, YEAR_FIRST):
-        raise ValueError(f'the order of dates is "{ORDERS[0]}", "{ORDERS[1]}" or "{YEAR_FIRST}", not "{dates}"')
-    return Spelling(decimal, dates, texts=frozenset(texts))
 
 
 def _object(text: str, what: str) -> dict[str, Any]:
