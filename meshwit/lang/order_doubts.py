@@ -34,9 +34,9 @@ def by_letters(_: Any, left: Any, right: Any) -> Doubt:
     if (early := span_in(left)) is not None and (late := span_in(right)) is not None:
         kind = "TimeSpan"
         one, other = [early.total_seconds()], [late.total_seconds()]
-    elif reading_in(left.removeprefix("-")) and reading_in(right.removeprefix("-")):
+    elif "," not in left + right and reading_in(left.removeprefix("-")) and reading_in(right.removeprefix("-")):
         kind = "TimeSpan" if ":" in left else "Double"
-        one, other = ([float(part) for part in each.replace(",", ".").split(":")] for each in (left, right))
+        one, other = ([float(part) for part in each.split(":")] for each in (left, right))
     elif (first := _WITH_UNIT.fullmatch(left)) and (second := _WITH_UNIT.fullmatch(right)):
         if first[2] and second[2] and first[2] != second[2]:
             return None
@@ -91,7 +91,7 @@ class TextOrder:
             )
         if _GROUPED.fullmatch(value):
             return f"the text {shown(value)} is put in order by its first number", "make a number of it first"
-        if span_in(value) is not None and not reading_in(value):  # it has a sign, or days
+        if (value[:1] == "-" or "." in value.partition(":")[0]) and span_in(value) is not None:  # a sign, or days
             return f"the text {shown(value)} is put in order by its first number", "put `TimeSpan(…)` around it"
         return _unlike_times(before, value) or _out_of_time(before, value) or self._as_versions(value)
 

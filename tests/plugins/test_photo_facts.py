@@ -11,9 +11,11 @@ from meshwit.plugins.image.controller import Images
 
 XMP = """<x:xmpmeta xmlns:x="adobe:ns:meta/"><rdf:RDF xmlns:rdf="http://www.w3.org/1999/02/22-rdf-syntax-ns#">
 <rdf:Description xmlns:xmp="http://ns.adobe.com/xap/1.0/" xmlns:dc="http://purl.org/dc/elements/1.1/"
- xmp:Rating="{}" xmp:Label="Red">
+ xmlns:aux="http://ns.adobe.com/exif/1.0/aux/" aux:Lens="50 mm" aux:SerialNumber="1" xmp:Rating="{}" xmp:Label="Red">
 <dc:subject><rdf:Bag><rdf:li>second act</rdf:li><rdf:li>Bühne</rdf:li></rdf:Bag></dc:subject>
-<dc:description><rdf:Alt><rdf:li>The ball</rdf:li><rdf:li>Der Ball</rdf:li></rdf:Alt></dc:description>
+<dc:description><rdf:Alt>
+<rdf:li xml:lang="de">Der Ball</rdf:li><rdf:li xml:lang="x-default">The ball</rdf:li>
+</rdf:Alt></dc:description>
 </rdf:Description></rdf:RDF></x:xmpmeta>"""
 
 
@@ -30,7 +32,7 @@ def facts(tmp_path):
 
 def camera():
     exif = Pillow.Exif()
-    exif.update({0x010F: "Maker ", 0x0110: "M 5", 0x010E: "older", 0x013B: "Café Studio".encode(), 0x4746: 2})
+    exif.update({0x010F: "Maker ", 0x0110: "M 5", 0x010E: "older", 0x013B: "Studio Voilà".encode(), 0x4746: 2})
     exif[0x8769] = {0x829A: 0.004, 0x829D: 2.8, 0x8827: (3200, 0), 0x9011: "+02:00", 0xA431: "0042"}
     return exif.tobytes()
 
@@ -41,7 +43,7 @@ def test_a_photo_tells_its_camera_and_what_people_have_added(facts, name):
         "Make": "Maker",
         "Model": "M 5",
         "Serial": "0042",
-        "Lens": "",
+        "Lens": "50 mm",
         "Offset": "+02:00",
         "Exposure": 0.004,
         "Aperture": 2.8,
@@ -52,7 +54,7 @@ def test_a_photo_tells_its_camera_and_what_people_have_added(facts, name):
         "Label": "Red",
         "Title": "",
         "Caption": "The ball",
-        "Author": "Café Studio",
+        "Author": "Studio Voilà",
         "Copyright": "",
     }
 
@@ -68,3 +70,10 @@ def test_a_picture_without_usable_metadata_has_the_same_names(facts, parts):
     found = facts(**parts)
     assert not any(found.values())
     assert found.keys() == facts("b.jpg", exif=camera()).keys()
+
+
+def test_tags_of_windows_and_a_copyright_in_two_parts_are_read(facts):
+    exif = Pillow.Exif()
+    exif.update({0x9C9B: "Bühne\0".encode("utf-16-le"), 0x9C9E: "one; two\0".encode("utf-16-le"), 0x8298: "A\0B"})
+    found = facts(exif=exif.tobytes())
+    assert (found["Title"], found["Keywords"], found["Copyright"]) == ("Bühne", ["one", "two"], "A; B")

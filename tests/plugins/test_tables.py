@@ -513,6 +513,10 @@ def test_texts_among_the_dates_and_numbers_of_a_spreadsheet_are_read_and_told(de
         ("a,b\nx,0.1\ny,0.2\n,0.3\n", "", None, "line 4 has the sum of the rows above"),
         ("a,b\nx,1\ny,2\nTotal Wine,4\n", "", None, ""),
         ("a,b\nx,1\ny,2\nz,3\n", "", None, ""),
+        ("a,b,c,d,e\n1,x,y,z,1\n,,,Total,1\n", "", None, 'the row "Total" counts'),
+        ("a,b\nx,1\ny,2\nTotal N,3\nTotal Wine,50\n", "", None, 'the row "Total N" counts'),
+        ("a,id,v\nx,1,10\ny,2,70\n,3,5\n", "", None, ""),
+        ("a;b\n-60,-;x\n1,50;y\n", "", [-60, 1.5], ""),
         ("a,b\nx,1\nTotal,1\n", "", ["x", "Total"], 'the row "Total" counts as any other'),
         ("2026-11-01,Smith,5.5\n2026-11-02,Jones,1\n", "", None, "`header: false` keeps them"),
         ("a\n1E5\n2E3\n", "", [1e5, 2e3], '"1E5" is read as 100000'),
@@ -839,9 +843,12 @@ def test_hidden_rows_and_texts_that_become_numbers_are_told(desk, capsys):
         sheet = book.add_worksheet()
         for line, row in enumerate([("Article", "Count"), ("1001", 1), ("1002", 2), ("1003", 3)]):
             sheet.write_row(line, 0, row)
-        for line in (2, 3, 9):  # the last one is empty
+        for line in (4, 9):
+            sheet.write_blank(line, 0, None, book.add_format({"border": 1}))
+        sheet.write_number(4, 1, 4)
+        for line in (2, 4, 8, 9):  # the last two are empty
             sheet.set_row(line, None, None, {"hidden": True})
-    assert [row["Article"] for row in desk("Table.Read", "stock.xlsx")] == [1001, 1002, 1003]
+    assert [row["Article"] for row in desk("Table.Read", "stock.xlsx")] == [1001, 1002, 1003, None]
     told = capsys.readouterr().out
     assert "line 3 is hidden or filtered out, and counts as any other, as do 1 more" in told
     assert 'the text "1001" is read as the number 1001: `texts: ["Article"]` keeps it' in told

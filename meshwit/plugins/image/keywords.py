@@ -41,6 +41,7 @@ _OF_FILE: Final = (
     f"{{{_KEPT['photoshop']}}}ICCProfile",
 )
 _EXIF: Final = "http://ns.adobe.com/exif/1.0/"
+_AUX: Final = f"{{{_EXIF}aux/}}"
 _POSITION: Final = f"{{{_EXIF}}}GPS"
 """The start of the names of its fields."""
 _DATES: Final = (f"{{{_EXIF}}}DateTimeOriginal", f"{{{_KEPT['photoshop']}}}DateCreated", f"{{{_XMP}}}CreateDate")
@@ -128,9 +129,20 @@ def common_xmp(packets: Sequence[bytes]) -> bytes:
 
 
 def texts_in_xmp(packet: bytes) -> dict[str, list[str]]:
-    """The texts of each field in the result of `lasting_xmp`, by its name without namespace."""
-    fields = _fields(_parsed(packet))
-    return {name.rpartition("}")[2]: [*filter(None, map(str.strip, part.itertext()))] for name, part in fields}
+    """The texts of each field in the result of `lasting_xmp`, by its name without namespace; of several languages the
+    default comes first."""
+    found = {}
+    for name, field in _fields(_parsed(packet)):
+        parts = sorted(field.iter(), key=lambda part: part.attrib != _ANY_LANGUAGE)
+        found[name.rpartition("}")[2]] = [text for part in parts if (text := (part.text or "").strip())]
+    return found
+
+
+def lens_in_xmp(image: Image.Image) -> dict[str, str]:
+    """The fields in which RAW converters repeat the notes of a camera's maker, such as `Lens` and `SerialNumber`."""
+    descriptions = _descriptions(image)
+    pairs = [pair for each in descriptions for pair in (*each.attrib.items(), *((one.tag, one.text) for one in each))]
+    return {name.removeprefix(_AUX): text.strip() for name, text in pairs if text and name.startswith(_AUX)}
 
 
 def credit_in_xmp(packet: bytes) -> str:

@@ -103,10 +103,10 @@ def credit_in_exif(exif: bytes) -> str:
 
 def text_of_tag(value: object) -> str:
     """The value of a tag that holds a text."""
-    text = _text(value).strip()
+    text = _text(value)
     with suppress(UnicodeError):  # Pillow reads all as Latin-1, and most programs write UTF-8
-        return text.encode("latin-1").decode()
-    return text
+        text = text.encode("latin-1").decode()
+    return "; ".join(filter(None, map(str.strip, text.split("\0"))))  # a copyright may have two parts
 
 
 def _alike(maps: Sequence[Mapping[Any, Any]]) -> dict[Any, Any]:

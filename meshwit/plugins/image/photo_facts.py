@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from meshwit.lazy import lazy_module
-from meshwit.plugins.image.keywords import lasting_xmp, texts_in_xmp
+from meshwit.plugins.image.keywords import lasting_xmp, lens_in_xmp, texts_in_xmp
 from meshwit.plugins.image.metadata import lasting_exif, text_of_tag
 
 if TYPE_CHECKING:
@@ -16,7 +16,9 @@ else:
     Image = lazy_module("PIL.Image")
 
 _EXIF, _RATING, _ISO = 0x8769, 0x4746, 0x8827
+_WINDOWS_TITLE, _WINDOWS_KEYWORDS = 0x9C9B, 0x9C9E
 _OF_CAMERA: Final = {"Make": 0x010F, "Model": 0x0110, "Serial": 0xA431, "Lens": 0xA434, "Offset": 0x9011}
+_OF_MAKER: Final = {"Serial": "SerialNumber", "Lens": "Lens"}
 _MEASURES: Final = {"Exposure": 0x829A, "Aperture": 0x829D, "FocalLength": 0x920A}
 _OF_PEOPLE: Final = {
     "Label": ("Label", None),
@@ -35,15 +37,24 @@ def photo_facts(image: Image.Image) -> dict[str, Any]:
     tags: dict[Any, Any] = {**exif.get_ifd(_EXIF), **exif}
     fields = texts_in_xmp(lasting_xmp(image))
     facts: dict[str, Any] = {name: text_of_tag(tags.get(tag, "")) for name, tag in _OF_CAMERA.items()}
+    of_maker = lens_in_xmp(image)
+    facts |= {name: facts[name] or of_maker.get(field, "") for name, field in _OF_MAKER.items()}
     facts |= {name: _number(tags.get(tag)) for name, tag in _MEASURES.items()}
     iso = _number(tags.get(_ISO))
     facts["Iso"] = None if iso is None else round(iso)
     facts["Rating"] = round(_number(tuple(fields.get("Rating", ())) or tags.get(_RATING)) or 0)
-    facts["Keywords"] = fields.get("subject", [])
+    of_windows = (each.strip() for each in _wide_text(tags.get(_WINDOWS_KEYWORDS)).split(";"))
+    facts["Keywords"] = fields.get("subject") or [*filter(None, of_windows)]
     for name, (field, tag) in _OF_PEOPLE.items():
         texts = fields.get(field) or [text_of_tag(tags.get(tag, ""))]
         facts[name] = "; ".join(texts) if name == "Author" else texts[0]  # others have a text for each language
+    facts["Title"] = facts["Title"] or _wide_text(tags.get(_WINDOWS_TITLE))
     return facts
+
+
+def _wide_text(value: object) -> str:
+    """The text in a tag of Windows."""
+    return value.decode("utf-16-le", "replace").strip("\0 ") if isinstance(value, bytes) else ""
 
 
 def _number(value: Any) -> float | None:

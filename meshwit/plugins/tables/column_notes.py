@@ -48,7 +48,7 @@ def _with_meant_zeros(numbers: dict[str, Any]) -> list[str]:
 
 def tell_of_other_signs(column: Column, numbers: dict[str, Any], given: Spelling, points: set[str]) -> None:
     """Prints that marks may mean something else: `(38)`, `"1,3"` among commas, a lone `£200`, `9.10` beside `4,50`."""
-    odd = [text for text, number in numbers.items() if number < 0 and text[-1] in ")-"]
+    odd = [text for text, number in numbers.items() if number < 0 and text[-1] in ")-" and text[0] != "-"]
     if given.plain and not given.decimal and all(map(_CHOICES.fullmatch, numbers)):
         odd += [text for text in numbers if "," in text]
     if len(points) > 1 and column.points == ["."] and not given.plain:

@@ -16,7 +16,8 @@ _OWN_FORMAT: Final = re.compile(rb'<numFmt (?=[^>]*numFmtId="(\d+)")[^>]*formatC
 _CELL_STYLES: Final = re.compile(rb"<cellXfs.*?</cellXfs>", re.DOTALL)
 _STYLE: Final = re.compile(rb'<xf\b(?:[^>]*numFmtId="(\d+)")?')
 _NUMBER: Final = re.compile(rb'<c r="([A-Z]+)(\d+)"(?: s="(\d+)")?(?: t="n")?><v>([^<]*)')
-_HIDDEN_ROW: Final = re.compile(rb'<row (?=[^>]* hidden="(?:1|true)")[^>]*?\br="(\d+)"[^>]*(?<!/)><c [^>]*(?<!/)>')
+_HIDDEN_ROW: Final = re.compile(rb'<row (?=[^>]* hidden="(?:1|true)")[^>]*?\br="(\d+)"[^>]*(?<!/)>(?:<c [^>]*/>)*+<c ')
+"""One with a value: cells that have only a format are passed over."""
 _SHOWN: Final = re.compile(r'^(0{2,})$|^[^"\\]*(%)|\[\$([^-\]]+)|(?<!\[)([$€£¥])|"\s?([A-Z]{3})\s?"')
 """Zeros that fill a width, a percent sign, or a currency."""
 

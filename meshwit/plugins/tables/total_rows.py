@@ -13,9 +13,10 @@ from meshwit.plugins.tables.column import Column
 _WORD: Final = r"(?:(?:grand |sub-? ?)?totals?|sum|(?:gesamt|zwischen)?summe|gesamt|totale|totaal)"
 _TOTAL: Final = re.compile(rf"{_WORD}:?", re.IGNORECASE)
 _WITH_TOTAL: Final = re.compile(rf"\b{_WORD}\b", re.IGNORECASE)
-_LABEL_COLUMNS: Final = 3
-_LABELS_MAX: Final = 1000
+_ROWS_MAX: Final = 1000
 """Of the last rows, so many are searched for labels."""
+_LABELS_MAX: Final = 5
+"""Of the labels found, so many are compared with the sums above them."""
 
 
 def tell_of_totals(columns: Sequence[Column], values: Sequence[Sequence[object]]) -> None:
@@ -26,30 +27,28 @@ def tell_of_totals(columns: Sequence[Column], values: Sequence[Sequence[object]]
     """
     if not columns:
         return
-    lines, first = columns[0].lines, columns[0].cells
+    what, lines, first = columns[0].what, columns[0].lines, columns[0].cells
     last = len(lines) - 1
-    label = _label(columns, last)
-    at = next((at for at in range(last, max(last - _LABELS_MAX, 0), -1) if _WITH_TOTAL.search(_label(columns, at))), 0)
-    if _TOTAL.fullmatch(label):
-        at = last
+    labelled = (at for at in range(last, max(last - _ROWS_MAX, 0), -1) if _WITH_TOTAL.search(_label(columns, at)))
+    totals = (at for at in islice(labelled, _LABELS_MAX) if _adds_up(values, at))
+    if (at := last if _TOTAL.fullmatch(_label(columns, last)) else next(totals, None)) is not None:
+        print(f'{what}, line {lines[at]}: the row "{_label(columns, at)}" counts as any other, also in sums')
     elif first[last] is None and first.count(None) == 1 and _adds_up(values, last):
-        print(f"{columns[0].what}, line {lines[last]} has the sum of the rows above, and counts as any other row")
-        return
-    elif not _adds_up(values, at):
-        return
-    print(f'{columns[0].what}, line {lines[at]}: the row "{_label(columns, at)}" counts as any other, also in sums')
+        print(f"{what}, line {lines[last]} has the sum of the rows above, and counts as any other row")
 
 
 def _label(columns: Sequence[Column], at: int) -> str:
-    cell = next((each.cells[at] for each in columns[:_LABEL_COLUMNS] if each.cells[at] is not None), "")
+    cell = next((each.cells[at] for each in columns if each.cells[at] is not None), "")
     return cell if isinstance(cell, str) else ""
 
 
 def _adds_up(values: Sequence[Sequence[object]], at: int) -> bool:
-    """True if a number of this row is the sum of two or more right above it."""
-    for cells in values:
-        if isinstance(total := cells[at], int | float) and total:
-            sums = accumulate(cell for cell in reversed(cells[:at]) if isinstance(cell, int | float) and cell)
-            if any(math.isclose(each, total, rel_tol=1e-6) for each in islice(sums, 1, None)):
-                return True
-    return False
+    """True if the last number of a row is a sum, or most are: a single one may be so by chance, as a key is."""
+    sums = [_is_sum(total, cells[:at]) for cells in values if isinstance(total := cells[at], int | float) and total]
+    return any(sums[-1:]) or 2 * sum(sums) > len(sums)
+
+
+def _is_sum(total: float, above: Sequence[object]) -> bool:
+    """True if two or more numbers right above add up to it."""
+    sums = accumulate(cell for cell in reversed(above) if isinstance(cell, int | float) and cell)
+    return any(math.isclose(each, total, rel_tol=1e-6) for each in islice(sums, 1, None))
