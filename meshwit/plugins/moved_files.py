@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from pathlib import Path, PurePath
 
 from meshwit.plugins.context import Context
-from meshwit.plugins.owned_files import composed, existing_file, inside, make_folder, shown_path
+from meshwit.plugins.owned_files import composed, existing_file, inside, make_folder, shown_path, sidecar_of
 from meshwit.plugins.saved_files import SavedFile
 from meshwit.whole_files import rename_to_new, whole_file
 
@@ -102,6 +102,8 @@ def _new_file(context: Context, source: Path, target: str) -> Iterator[Path]:
     except FileExistsError:
         raise FileExistsError(f'there is a file "{shown_path(context, place)}" already: it stays as it is') from None
     SavedFile(place).forget()
+    if (sidecar := sidecar_of(source)) and not sidecar_of(place):
+        print(f'"{sidecar}" has the ratings and edits of "{shown_path(context, source)}", and needs a call of its own')
 
 
 def _fill(source: Path, file: Path) -> None:

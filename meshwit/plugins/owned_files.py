@@ -32,6 +32,13 @@ def media_type_of(name: str) -> str:
     return _PACKED.get(packed, DEFAULT_MEDIA_TYPE) if packed else guessed or DEFAULT_MEDIA_TYPE
 
 
+def sidecar_of(file: Path) -> str:
+    """The name of the `.xmp` file in which a program keeps the ratings and edits of this one; empty without one."""
+    names = (f"{stem}{ending}" for stem in (file.name, file.stem) for ending in (".xmp", ".XMP"))
+    is_one = file.suffix.lower() == ".xmp"
+    return "" if is_one else next((each for each in names if os.path.exists(file.with_name(each))), "")
+
+
 def inside(context: Context, path: str) -> Path:
     """The absolute path, after following links. Raises PermissionError outside the roots, ValueError for a bad path."""
     if not path or "\0" in path:

@@ -428,3 +428,13 @@ def test_a_pattern_for_everything_tells_of_hidden_folders(desk, capsys):
     assert desk("Files.Glob", "d/**/*") == ["d/a.jpg"]
     assert "leaves out d/.edits: a name that begins with a dot" in capsys.readouterr().out
     assert desk("Files.Glob", "**.jpg") == [] and '"**/*.jpg" looks into all folders' in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("activity", ["Files.Copy", "Files.Move"])
+def test_a_sidecar_that_stays_behind_is_told(desk: Desk, capsys, activity: str) -> None:
+    (desk.root / "photos/cat.xmp").write_text("five stars")
+    desk(activity, "photos/cat.JPG", "picked/tom.jpg")
+    assert '"cat.xmp" has the ratings and edits of "photos/cat.JPG"' in capsys.readouterr().out
+    desk(activity, "photos/cat.xmp", "picked/tom.xmp")
+    desk(activity, "photos/2024/dog.jpg", "picked/")
+    assert not capsys.readouterr().out

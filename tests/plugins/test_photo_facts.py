@@ -77,3 +77,9 @@ def test_tags_of_windows_and_a_copyright_in_two_parts_are_read(facts):
     exif.update({0x9C9B: "Bühne\0".encode("utf-16-le"), 0x9C9E: "one; two\0".encode("utf-16-le"), 0x8298: "A\0B"})
     found = facts(exif=exif.tobytes())
     assert (found["Title"], found["Keywords"], found["Copyright"]) == ("Bühne", ["one", "two"], "A; B")
+
+
+def test_keywords_with_levels_count_where_there_are_no_plain_ones_and_have_their_accents_joined(facts):
+    xmp = XMP.replace("dc:subject", "lr:hierarchicalSubject").replace("second act", "Dogs|Mu\u0308ller")
+    xmp = xmp.replace("xmlns:dc", 'xmlns:lr="http://ns.adobe.com/lightroom/1.0/" xmlns:dc')
+    assert facts(xmp=xmp.format(1).encode())["Keywords"] == ["Dogs", "M\u00fcller", "Bühne"]

@@ -137,7 +137,8 @@ class Images(Controller):
         The texts `Make`, `Model`, `Serial`, `Lens`, `Offset` (of the camera's clock, as `+02:00`), `Label`, `Title`,
         `Caption`, `Author` and `Copyright` are empty if it does not tell. The numbers `Exposure` (seconds), `Aperture`,
         `FocalLength` (mm) and `Iso` are NULL then. `Rating` is 0 without stars, and -1 for a rejected photo. `Keywords`
-        is a collection. Notes of the camera's maker are not read: older cameras have lens and serial number only there.
+        is a collection. Accents are joined with their letters, as keyboards write them. Notes of the camera's maker are
+        not read: older cameras have lens and serial number only there. Nor are the own fields of digiKam and Microsoft.
         """
         with opened_image(image) as opened:
             return photo_facts(opened)

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import os
 from datetime import datetime
 from pathlib import Path
 
 from meshwit.blob import Blob
 from meshwit.plugins.image.coding import label_of, opened_image
 from meshwit.plugins.image.metadata import taken_at
-from meshwit.plugins.owned_files import media_type_of
+from meshwit.plugins.owned_files import media_type_of, sidecar_of
 from meshwit.plugins.video.decoding import filmed_at
 
 
@@ -29,6 +28,5 @@ def when_taken(source: Blob | Path) -> datetime:
 
 def tell_of_sidecar(file: Path, path: str) -> None:
     """Prints that a photo's program keeps keywords, ratings or a corrected date beside it."""
-    names = (f"{stem}{ending}" for stem in (file.name, file.stem) for ending in (".xmp", ".XMP"))
-    if name := next((each for each in names if os.path.exists(file.with_name(each))), ""):
+    if name := sidecar_of(file):
         print(f'"{name}" beside "{path}" is not read: have its program write the metadata into the photo')

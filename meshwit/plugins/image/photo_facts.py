@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.keywords import lasting_xmp, lens_in_xmp, texts_in_xmp
 from meshwit.plugins.image.metadata import lasting_exif, text_of_tag
+from meshwit.plugins.owned_files import composed
 
 if TYPE_CHECKING:
     from PIL import Image
@@ -43,13 +44,19 @@ def photo_facts(image: Image.Image) -> dict[str, Any]:
     iso = _number(tags.get(_ISO))
     facts["Iso"] = None if iso is None else round(iso)
     facts["Rating"] = round(_number(tuple(fields.get("Rating", ())) or tags.get(_RATING)) or 0)
-    of_windows = (each.strip() for each in _wide_text(tags.get(_WINDOWS_KEYWORDS)).split(";"))
-    facts["Keywords"] = fields.get("subject") or [*filter(None, of_windows)]
+    facts["Keywords"] = _keywords(fields, _wide_text(tags.get(_WINDOWS_KEYWORDS)))
     for name, (field, tag) in _OF_PEOPLE.items():
         texts = fields.get(field) or [text_of_tag(tags.get(tag, ""))]
         facts[name] = "; ".join(texts) if name == "Author" else texts[0]  # others have a text for each language
     facts["Title"] = facts["Title"] or _wide_text(tags.get(_WINDOWS_TITLE))
-    return facts
+    return {name: composed(fact) if isinstance(fact, str) else fact for name, fact in facts.items()}
+
+
+def _keywords(fields: dict[str, list[str]], of_windows: str) -> list[str]:
+    """The plain keywords; without them, the parts of those with levels, as `Dogs|Terrier`, and those of Windows."""
+    levels = [part for each in fields.get("hierarchicalSubject", ()) for part in each.split("|")]
+    words = fields.get("subject") or [*levels, *of_windows.split(";")]
+    return [*dict.fromkeys(composed(each.strip()) for each in words if each.strip())]
 
 
 def _wide_text(value: object) -> str:

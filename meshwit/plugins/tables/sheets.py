@@ -136,7 +136,8 @@ def spare_workbook(file: Path, what: str) -> bool:
     with suppress(zipfile.BadZipFile, KeyError), zipfile.ZipFile(file) as parts:
         if _AS_WRITTEN.search(parts.read("docProps/core.xml")):
             return False
-    print(f'"{what}" was saved by another program: it is kept as "{set_aside(file).name}"')
+    kept = f'it is kept as "{set_aside(file).name}"'
+    print(f'"{what}" was saved by another program: {kept}; the new one has no formulas, links, comments or formats')
     return True
 
 
