@@ -249,9 +249,9 @@ class StepRun:
 
     def _tried_again(self, number: int, peer: PeerId, fault: TaskFault) -> bool:
         """Decide whether an item that failed on a peer is tried again, by the step's retries or on another device."""
-        if self.scheduler.runs_elsewhere(number, peer):
+        self._attribution.failed(number, peer, fault)  # also beside a second run: else two peers pass it to and fro
+        if peer != self.judge and self.scheduler.runs_elsewhere(number, peer):
             return True
-        self._attribution.failed(number, peer, fault)
         if self._retries.again(number, fault):
             return True
         self._attribution.judge = self.judge if self.judge in self.workers else None  # also while it has no free slot

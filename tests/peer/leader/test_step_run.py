@@ -177,3 +177,31 @@ def test_a_failure_names_the_users_file(tmp_path):
         one.items, one.captured = items, captured
         failure = one.failure(0, TaskFault("raised", f"{menu!r} is cold"), "b")
         assert failure.message == "menu.txt is cold"
+
+
+def with_a_second_run() -> tuple[StepRun, int]:
+    """A step whose last item takes so long on `B` that `A` runs it too, and that item."""
+    one = step(60)
+    held = {A: [], B: []}
+    for batch in [*one.scheduler.ledger.batches.values()]:
+        held[batch.owner.peer] += one.scheduler.ledger.left_of(batch)
+        one.scheduler.batch_started(batch.owner.peer, batch.number, 0.0)
+    item = held[B].pop()
+    for peer in (B, A):
+        returned(one, held[peer], peer=peer)
+    for now in (1.1, 1.2, 1.3, 1.4, 1.5):
+        one.scheduler.tick(now)
+    assert one.scheduler.runs_elsewhere(item, B)
+    return one, item
+
+
+def test_an_item_that_fails_in_both_of_its_runs_has_failed():
+    one, item = with_a_second_run()
+    assert returned(one, [item], [item], peer=B) == ([], [item], [])
+    assert returned(one, [item], [item], peer=A) == ([], [], [item])
+
+
+def test_a_failure_on_the_device_of_the_program_counts_beside_a_second_run():
+    one, item = with_a_second_run()
+    one.judge = B
+    assert returned(one, [item], [item], peer=B) == ([], [], [item])
