@@ -53,6 +53,21 @@ def by_letters(_: Any, left: Any, right: Any) -> Doubt:
     return message, f"compare them as `{kind}(…)`{', which reads 9:58 as hours and minutes' * (kind == 'TimeSpan')}"
 
 
+def by_utc(_: Any, left: Any, right: Any) -> Doubt:
+    """Why the first hours of a month are missing: beside a time with an offset, a text without one is in UTC."""
+    text, moment = (left, right) if type(left) is str else (right, left)
+    if type(text) is not str or not isinstance(moment, datetime.datetime) or not moment.utcoffset():
+        return None
+    if (found := _MOMENT.fullmatch(text)) is None or found[2]:
+        return None
+    written = datetime.datetime.fromisoformat(text.replace("/", "-"))
+    in_utc, by_clock = moment - written.replace(tzinfo=datetime.UTC), moment.replace(tzinfo=None) - written
+    if in_utc.total_seconds() * by_clock.total_seconds() > 0:
+        return None
+    message = f"{shown(text)} has no offset, so it is compared with {shown(moment)} as a time in UTC"
+    return message, "compare with its `.DateTime`, which leaves the offset out"
+
+
 def _seconds(*texts: str) -> list[list[float]]:
     """Times of texts that can be compared: by their clocks, unless each has an offset. Raises ValueError."""
     moments = [datetime.datetime.fromisoformat(text.replace("/", "-")) for text in texts]

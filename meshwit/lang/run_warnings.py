@@ -12,7 +12,7 @@ from typing import Any, Final
 from meshwit.lang import program as ir
 from meshwit.lang.diagnostics import Diagnostic, Severity
 from meshwit.lang.join_doubts import OF_JOINS, TableJoin
-from meshwit.lang.order_doubts import ORDERING, TextOrder, by_letters, out_of_order
+from meshwit.lang.order_doubts import ORDERING, TextOrder, by_letters, by_utc, out_of_order
 from meshwit.lang.types import describe
 from meshwit.lang.value_doubts import (
     OF_CALLS,
@@ -78,7 +78,10 @@ class RunWarnings:
         return function
 
     def any_operation(self, node: ir.Operate, function: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
-        """The function of any operator; it is watched if it puts a cell into a text, or ends a time at a day."""
+        """The function of any operator; it is watched if it puts a cell into a text, or compares with a date."""
+        sides = (node.left, node.right)
+        if node.symbol in ("<", "<=", ">", ">=", "==") and any(map(_is_cell, sides)) and any(map(_is_date_text, sides)):
+            function = self._watched(function, by_utc, "WIT906", node)
         moment, day = (node.right, node.left) if node.symbol == ">=" else (node.left, node.right)
         if moment is not None and day is not None and moment.type in _MOMENTS and _may_be_day(day, moment, node.symbol):
             order = -1 if node.symbol == ">=" else 1
@@ -191,12 +194,16 @@ def _is_cell(node: ir.Expression | None) -> bool:
     return isinstance(node, ir.MemberOf) and node.type == "Object"
 
 
+def _is_date_text(node: ir.Expression | None) -> bool:
+    return isinstance(node, ir.Constant) and isinstance(node.value, str) and node.value[:4].isdecimal()
+
+
 def _may_be_day(day: ir.Expression, moment: ir.Expression, symbol: str) -> bool:
     """True for a date that is written out, or that ends the time of a cell: others are moments, also at midnight."""
     if symbol not in ("<=", ">=", "=="):
         return False
     if isinstance(day, ir.Constant) and isinstance(day.value, str):
-        return day.value[:4].isdecimal()
+        return _is_date_text(day)
     parts = day.arguments if isinstance(day, ir.Invoke) and day.activity.name == "DateTime" else [day]
     is_written = all(isinstance(each, ir.Constant) for each in parts)
     return day.type in _MOMENTS[1:] and (is_written or (symbol == "<=" and _is_cell(moment)))

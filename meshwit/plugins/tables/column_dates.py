@@ -20,6 +20,8 @@ _YEAR_LAST = re.compile(rf"(\d{{1,2}})([-/.])(\d{{1,2}})\2(\d{{4}}|\d{{2}}){_TIM
 _MONTHS: Final = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
 _MONTH_NAME = re.compile(rf"(\d{{1,2}})[ -]({'|'.join(_MONTHS)})[a-z]*\.?[ -](\d{{4}}|\d{{2}})", re.IGNORECASE)
 _CODE = re.compile(r"(?:\d\.\d{1,2}\.|\d\d\.\d\.|\d{1,2}-\d{1,2}-)\d\d|\d{4}\.(?:\d\.\d\d?|\d\d\.\d)")
+_END_OF_DAY = re.compile(r"(?<![^ T])24:00(?::00)?(?![:.\d])")
+"""Meters write it for the beginning of the next day."""
 _CENTURY: Final = 70
 """Years of two digits below it are of this century."""
 ORDERS: Final = ("d/m/y", "m/d/y")
@@ -153,10 +155,16 @@ def _moment(text: str) -> datetime.datetime:
     named = _MONTH_NAME.fullmatch(text)
     if named is not None:
         return datetime.datetime(_year(named[3]), _MONTHS.index(named[2].casefold()) + 1, int(named[1]))
+    text, days = _END_OF_DAY.subn("00:00", text)
     try:
-        return parse_date(text, offset=False)
+        return _later(parse_date(text, offset=False), days)
     except ValueError:
-        return parse_date(text, offset=True)
+        return _later(parse_date(text, offset=True), days)
+
+
+def _later(moment: datetime.datetime, days: int) -> datetime.datetime:
+    """Raises ValueError beyond the year 9999."""
+    return moment.combine(datetime.date.fromordinal(moment.toordinal() + days), moment.timetz()) if days else moment
 
 
 def _year(digits: str) -> int:
@@ -167,9 +175,9 @@ def _year(digits: str) -> int:
 def _year_last(found: re.Match[str], order: str) -> datetime.datetime:
     parts = dict(zip(order.split("/"), (found[1], found[3], found[4]), strict=True))
     day, month, year = int(parts["d"]), int(parts["m"]), _year(parts["y"])
-    clock = found[5] or "00:00"
+    clock, days = _END_OF_DAY.subn("00:00", found[5] or "00:00")
     time = datetime.time.fromisoformat(clock if clock[2] == ":" else f"0{clock}")
-    moment = datetime.datetime.combine(datetime.date(year, month, day), time)
+    moment = _later(datetime.datetime.combine(datetime.date(year, month, day), time), days)
     if found[6] and not 1 <= moment.hour <= 12:
         raise ValueError("no hour of a clock with twelve")
     return moment.replace(hour=moment.hour % 12 + 12 * (found[6] in "Pp")) if found[6] else moment

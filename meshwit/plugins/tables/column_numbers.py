@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import decimal
+import math
 import re
 from typing import Any, Final
 
@@ -34,7 +35,7 @@ def numbers_of(column: Column, given: Spelling, points: set[str]) -> dict[str, A
                 'say which character is the decimal point, `decimal: "."` or `decimal: ","`; '
                 f'`texts: ["{column.name}"]` keeps it'
             )
-        elif _are_thousands(column, "."):
+        elif _may_be_thousands(column):
             print(f'{column.place(unclear)}: "{unclear}" is read with a decimal point: `decimal: ","` makes thousands')
     found = {text: _number(written, point) for text, written in column.written.items()}
     if None in found.values():
@@ -57,9 +58,15 @@ def _are_thousands(column: Column, point: str) -> bool:
     return any(point not in each for each in written) and any(point in each and each[-1] == "0" for each in written)
 
 
+def _may_be_thousands(column: Column) -> bool:
+    """True for `1.234` beside `987`, or with a currency: amounts rarely have three digits behind their point."""
+    has_whole = any("." not in each and each != "0" for each in column.written.values())
+    return has_whole or bool(column.currencies) or _are_thousands(column, ".")
+
+
 def _number(text: str, point: str) -> int | float | None:
     """The number; None if it has more digits than a number holds, as keys of other systems do."""
     plain = text.translate(_UNGROUPED[point])
     if plain.lstrip("-").isdecimal():
         return int(plain) if len(plain) <= 18 else None
-    return float(plain)
+    return number if math.isfinite(number := float(plain)) else None
