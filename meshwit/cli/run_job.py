@@ -181,7 +181,7 @@ def _started(
     notice = Notice(job_analysis.activities_used(program, job.name))
     stack.callback(notice.end)
     with lasting():
-        new_session = local_session.Session
+        new_session = local_session.Session  # imports the engine
     session = new_session(
         workers=options.workers,
         roots=options.roots,

@@ -197,3 +197,22 @@ def test_a_title_card_does_not_take_the_date_of_a_film(desk, clip):
     card = desk("Video.Compose", [desk("Image.Color", 64, 48, "#000000")])
     desk("Video.Save", desk("Video.Concatenate", [card, clip()]), "whole.mp4")
     assert desk("Files.Taken", "whole.mp4").isoformat() == "2025-06-14T10:00:00"
+
+
+def test_a_credit_and_a_date_that_stand_only_in_xmp_stay(desk):
+    with av.open(str(desk.root / "a.mov"), "w", options={"movflags": "use_metadata_tags"}) as container:
+        container.metadata["com.apple.quicktime.author"] = "Studio"
+        stream = container.add_stream("libx264", rate=25, width=64, height=48)
+        container.mux([*stream.encode(av.VideoFrame.from_ndarray(TOP, "rgb24")), *stream.encode(None)])
+    xmp = b"""<rdf:RDF xmlns:rdf="http://www.w3.org/1999/02/22-rdf-syntax-ns#"><rdf:Description
+     xmlns:dc="http://purl.org/dc/elements/1.1/" xmlns:exif="http://ns.adobe.com/exif/1.0/"
+     exif:DateTimeOriginal="2026-09-20T10:00:00"><dc:rights><rdf:Alt><rdf:li>CC BY</rdf:li></rdf:Alt></dc:rights>
+     </rdf:Description></rdf:RDF>"""
+    with (desk.root / "a.mov").open("ab") as file:
+        file.write((24 + len(xmp)).to_bytes(4) + b"uuid" + bytes.fromhex("be7acfcb97a942e89c71999491e3afac") + xmp)
+    film = desk("Video.Open", "a.mov")
+    for each in (film, desk("Video.Convert", film)):
+        still = desk("Video.ExtractFrame", each, 0)
+        facts = desk("Image.Metadata", still)
+        assert (facts["Author"], facts["Copyright"]) == ("Studio", "CC BY")
+        assert str(desk("Image.Taken", still)) == "2026-09-20 10:00:00"

@@ -129,10 +129,10 @@ def common_xmp(packets: Sequence[bytes]) -> bytes:
 
 
 def texts_in_xmp(packet: bytes) -> dict[str, list[str]]:
-    """The texts of each field in the result of `lasting_xmp`, by its name without namespace; of several languages the
-    default comes first."""
+    """The texts of each lasting field of a packet, by its name without namespace; of several languages the default
+    comes first."""
     found = {}
-    for name, field in _fields(_parsed(packet)):
+    for name, field in (each for each in _fields(_parsed(packet)) if _lasts(each[0])):
         parts = sorted(field.iter(), key=lambda part: part.attrib != _ANY_LANGUAGE)
         found[name.rpartition("}")[2]] = [text for part in parts if (text := (part.text or "").strip())]
     return found

@@ -21,7 +21,7 @@ from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import Picture, label_of
 from meshwit.plugins.video.display import Display
-from meshwit.plugins.video.metadata import is_in_utc, started_at, still_metadata
+from meshwit.plugins.video.metadata import WITH_XMP, is_in_utc, started_at, still_metadata
 from meshwit.plugins.video.splices import packets
 from meshwit.plugins.video.types import VideoInfo
 
@@ -54,7 +54,7 @@ _HEAD, _SECTOR = 16, bytes(512)
 def opened_film(source: Blob | Path) -> Iterator[tuple[Any, Any]]:
     """Opens a container and its video track. Raises ValueError for bad data, also inside the `with` block."""
     path = source.path if isinstance(source, Blob) else source
-    options = {"format_whitelist": READABLE, "protocol_whitelist": "file"}
+    options = {"format_whitelist": READABLE, "protocol_whitelist": "file", **WITH_XMP}
     try:
         with av.open(str(path), "r", container_options=options, metadata_errors="ignore") as container:
             if not container.streams.video:

@@ -7,6 +7,7 @@ from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Any, Final
 
+from meshwit.plugins.image.keywords import texts_in_xmp
 from meshwit.plugins.image.metadata import new_exif
 
 _NAMES: Final = {
@@ -15,6 +16,15 @@ _NAMES: Final = {
     "com.apple.quicktime.location.iso6709": "location",
 }
 """Names in a new film, by those in the old one."""
+_ELSEWHERE: Final = {
+    "artist": (("com.apple.quicktime.artist", "com.apple.quicktime.author", "author"), ("creator",)),
+    "copyright": (("com.apple.quicktime.copyright",), ("rights",)),
+    "title": (("com.apple.quicktime.title",), ("title",)),
+    "date": (("com.apple.quicktime.creationdate",), ("DateTimeOriginal", "DateCreated")),
+}
+"""Other names, and then the fields of XMP, under which programs keep the same."""
+WITH_XMP: Final = {"export_xmp": "1"}
+"""The option by which FFmpeg gives the XMP of an MP4 or QuickTime file."""
 _OWN_NAME: Final = "meshwit"
 _DEGREES: Final = re.compile(r"([+-]\d\d?(?:\.\d+)?)([+-]\d{1,3}(?:\.\d+)?)(?![\d.])")
 """A place by ISO 6709, as phones write it."""
@@ -60,4 +70,11 @@ def is_made_here(container: Any) -> bool:
 
 
 def _told(container: Any) -> dict[str, str]:
-    return {name.lower(): text for name, text in container.metadata.items()}
+    """The metadata of a film that was opened with `WITH_XMP`, by the names of FFmpeg in small letters."""
+    told = {name.lower(): text for name, text in container.metadata.items()}
+    fields = texts_in_xmp(told.get("xmp", "").encode())
+    for name, (keys, of_xmp) in _ELSEWHERE.items():
+        texts = [told.get(name), *map(told.get, keys), *(text for each in of_xmp for text in fields.get(each, ()))]
+        if text := next(filter(None, texts), ""):
+            told[name] = text
+    return told

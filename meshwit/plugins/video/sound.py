@@ -15,7 +15,7 @@ from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import label_of
 from meshwit.plugins.video.decoding import READABLE
 from meshwit.plugins.video.encoding import MUXING
-from meshwit.plugins.video.metadata import lasting_metadata
+from meshwit.plugins.video.metadata import WITH_XMP, lasting_metadata
 from meshwit.plugins.video.splices import packets
 
 if TYPE_CHECKING:
@@ -136,7 +136,7 @@ class Resampler:
 
 def add_sound(film: Path, sound: Blob, path: Path) -> None:
     """Writes an MP4 with other sound, as long as its images; these are copied as they are. Raises ValueError."""
-    options = {"format_whitelist": READABLE}
+    options = {"format_whitelist": READABLE, **WITH_XMP}
     try:
         with (
             av.open(str(film), "r", container_options=options, metadata_errors="ignore") as images,
