@@ -11,6 +11,7 @@ from collections.abc import Callable
 from types import FunctionType, ModuleType
 from typing import Any, Final, Generic, TypeVar
 
+from meshwit.client.shared_randomness import tell_of_randomness
 from meshwit.plugins.fresh_callables import FIXED
 from meshwit.plugins.used_names import names_in
 
@@ -30,6 +31,7 @@ class PackedFunctions(Generic[P]):
 
     def packed(self, function: Callable[..., Any]) -> P:
         """The packed function. Raises what `pack` raises."""
+        tell_of_randomness(function)
         parts = parts_of(function)
         if parts is None:
             return self._pack(function)

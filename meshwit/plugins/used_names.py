@@ -16,13 +16,15 @@ _IN_QUERY: Final = re.compile(r"(?<![\w.])@([^\W\d]\w*)")
 @lru_cache(1024)
 def names_in(code: CodeType) -> tuple[str, ...]:
     """Names that the code may look up in the global variables, or as attributes."""
-    return tuple(dict.fromkeys([*(name for each in _nested(code) for name in each.co_names), *names_in_queries(code)]))
+    return tuple(
+        dict.fromkeys([*(name for each in nested_code(code) for name in each.co_names), *names_in_queries(code)])
+    )
 
 
 @lru_cache(1024)
 def names_in_queries(code: CodeType) -> tuple[str, ...]:
     """Names of variables that stand in the texts of its queries."""
-    codes = list(_nested(code))
+    codes = list(nested_code(code))
     if not any(name in each.co_names for each in codes for name in ("query", "eval")):
         return ()
     texts = (text for each in codes for text in each.co_consts if isinstance(text, str))
@@ -39,8 +41,9 @@ def submodules(values: Iterable[object], names: Collection[str]) -> Iterator[Mod
             yield from submodules(found, names)
 
 
-def _nested(code: CodeType) -> Iterator[CodeType]:
+def nested_code(code: CodeType) -> Iterator[CodeType]:
+    """The code, and that of all functions and comprehensions within it."""
     yield code
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
-            yield from _nested(constant)
+            yield from nested_code(constant)

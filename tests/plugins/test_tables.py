@@ -513,6 +513,8 @@ def test_texts_among_the_dates_and_numbers_of_a_spreadsheet_are_read_and_told(de
         ("a,b\nx,0.1\ny,0.2\n,0.3\n", "", None, "line 4 has the sum of the rows above"),
         ("a,b\nx,1\ny,2\nTotal Wine,4\n", "", None, ""),
         ("a,b\nx,1\ny,2\nz,3\n", "", None, ""),
+        ("A,tyre,10\nB,oil,20\nC,rim,3\n", "", None, "`header: false` keeps them"),
+        ("a,36,38\nB,1,20\nC,2,3\n", "", None, ""),
         ("a\tb\n1.234\tx\n987\ty\n", "", [1.234, 987], '`decimal: ","` makes thousands'),
         ("a\tb\n4.500 €\tx\n", "", [4.5], '`decimal: ","` makes thousands'),
         ("a\tb\n1.234\tx\n0\ty\n", "", [1.234, 0], ""),

@@ -243,6 +243,7 @@ def _tell_of_odd_rows(names: Row, body: Sequence[Row], what: str, *, has_title: 
     first = names.cells[0]
     is_doubtful = has_title or _has_values([first]) or any(_FRACTION.fullmatch(str(cell)) for cell in names.cells)
     is_doubtful = is_doubtful or any(row.cells[0] == first for row in body[:_EXAMINED_ROWS] if first is not None)
+    is_doubtful = is_doubtful or _is_lone_number(names, body)
     shapes = {_DIGITS.sub("0", str(row.cells[0])) for row in (names, *body[:_EXAMINED_ROWS])}
     is_one_of_them = len(shapes) == 1 and "0" in min(shapes)  # `IMG_1.jpg` above `IMG_2.jpg`
     if is_one_of_them or (is_doubtful and _has_values(names.cells[1:])):
@@ -251,6 +252,14 @@ def _tell_of_odd_rows(names: Row, body: Sequence[Row], what: str, *, has_title: 
     is_usual = sum(len(row.cells) > named for row in body[:3]) > min(len(body), 3) // 2
     if 2 * named <= len(body[0].cells) > 2 and None not in body[0].cells and is_usual:
         print(f"{what}, line {names.line} names {named} of {len(body[0].cells)} columns: remove it if it is a title")
+
+
+def _is_lone_number(names: Row, body: Sequence[Row]) -> bool:
+    """True for one number among the names, above other numbers; weeks or sizes would be several."""
+    places = [at for at, cell in enumerate(names.cells) if _has_values([cell])]
+    if len(places) != 1 or not str(names.cells[places[0]]).isdecimal():
+        return False
+    return _are_values([cell for row in body[:_EXAMINED_ROWS] for cell in row.cells[places[0] : places[0] + 1]])
 
 
 def _row_of_names(rows: Sequence[Row], first: int, what: str) -> int:

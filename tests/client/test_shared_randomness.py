@@ -1,0 +1,44 @@
+"""A program is told if the random numbers of its function are others in worker processes than in a loop."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+PROGRAM = """
+import random, numpy as np, meshwit
+rng = np.random.default_rng(5)
+
+def shared(item): return rng.random()
+def early(item): return random.random()
+def seeded(item): return [np.random.rand() for _ in range(3)]
+def own(item): return np.random.default_rng([1, item]).random()
+def given(each): return np.mean(each.random(3))
+def plain(item): return np.sqrt(item)
+
+def enclosing():
+    dice = random.Random(1)
+    def enclosed(item): return dice.random()
+    return enclosed
+
+def with_seed():
+    np.random.seed(1)
+    for function in (seeded, own, plain):
+        list(meshwit.map(function, range(2)))
+    list(meshwit.map(given, rng.spawn(2)))
+
+with meshwit.Executor() as executor:
+    for function in (shared, shared, early, enclosing()):
+        list(executor.map(function, range(2)))
+with_seed()
+"""
+
+
+def test_shared_generators_and_seeds_of_the_program_are_told_once(tmp_path: Path) -> None:
+    (tmp_path / "simulate.py").write_text(PROGRAM)
+    done = subprocess.run([sys.executable, "simulate.py"], cwd=tmp_path, capture_output=True, text=True, timeout=120)
+    assert done.returncode == 0, done.stderr
+    assert [line.partition(":")[0] for line in done.stderr.splitlines() if "generator" in line] == [
+        "shared draws the same numbers from `rng` in each process",
+        "enclosed draws the same numbers from `dice` in each process",
+        "a seed of the program does not reach seeded",
+    ]
