@@ -7,7 +7,7 @@ import re
 from collections.abc import Sequence
 from typing import Any, Final
 
-from meshwit.lang.time_texts import reading_in, span_in
+from meshwit.lang.time_texts import moment_of, reading_in, span_in
 from meshwit.lang.value_doubts import PLACES_MAX, Doubt, shown
 
 ORDERING: Final = ("Transform.Sort", "Transform.Min", "Transform.Max")
@@ -60,7 +60,7 @@ def by_utc(_: Any, left: Any, right: Any) -> Doubt:
         return None
     if (found := _MOMENT.fullmatch(text)) is None or found[2]:
         return None
-    written = datetime.datetime.fromisoformat(text.replace("/", "-"))
+    written = moment_of(text)
     in_utc, by_clock = moment - written.replace(tzinfo=datetime.UTC), moment.replace(tzinfo=None) - written
     if in_utc.total_seconds() * by_clock.total_seconds() > 0:
         return None
@@ -70,7 +70,7 @@ def by_utc(_: Any, left: Any, right: Any) -> Doubt:
 
 def _seconds(*texts: str) -> list[list[float]]:
     """Times of texts that can be compared: by their clocks, unless each has an offset. Raises ValueError."""
-    moments = [datetime.datetime.fromisoformat(text.replace("/", "-")) for text in texts]
+    moments = [*map(moment_of, texts)]
     are_zoned = all(each.tzinfo is not None for each in moments)
     return [[(each if are_zoned else each.replace(tzinfo=datetime.UTC)).timestamp()] for each in moments]
 

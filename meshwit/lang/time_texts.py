@@ -1,4 +1,4 @@
-"""Reads lengths of time from texts: time spans as scripts write them, and the looser readings of a stopwatch."""
+"""Reads times from texts: dates and time spans as scripts write them, and the looser readings of a stopwatch."""
 
 from __future__ import annotations
 
@@ -8,6 +8,11 @@ from typing import Final, NamedTuple
 
 _SPAN: Final = re.compile(r"(-)?(?:(\d+)\.)?(\d+):(\d{1,2})(?::(\d{1,2})(?:\.(\d{1,7}))?)?")
 _READING: Final = re.compile(r"(\d{1,15}(?::\d\d){0,2})(?:[.,](\d{1,15}))?")
+
+
+def moment_of(text: str) -> datetime.datetime:
+    """The date that `2026-01-31 18:00` or `2026/01/31` stands for. Raises ValueError."""
+    return datetime.datetime.fromisoformat(text.replace("/", "-"))
 
 
 def parse_span(text: str) -> datetime.timedelta:

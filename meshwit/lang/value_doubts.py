@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final, TypeAlias
 
 from meshwit.lang.map_names import known_name
-from meshwit.lang.time_texts import reading_in
+from meshwit.lang.time_texts import moment_of, reading_in
 from meshwit.lang.types import describe
 from meshwit.lang.value_text import text_of
 
@@ -70,7 +70,7 @@ def past_midnight(moment: Any, day: Any) -> Doubt:
     if not isinstance(moment, datetime.datetime):
         return None
     if isinstance(day, str) and _DAY.fullmatch(day):
-        day = datetime.datetime.fromisoformat(day.replace("/", "-"))
+        day = moment_of(day)
     if not isinstance(day, datetime.datetime) or day.date() != moment.date():
         return None
     if day.time() != datetime.time() or moment.time() == datetime.time():
