@@ -13,6 +13,7 @@ from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 from meshwit.blob import Blob
+from meshwit.client.shared_randomness import CopiedGenerators, holds_generator
 from meshwit.peer.blobs.store import BlobStore
 from meshwit.plugins.by_value import dumps_by_value
 from meshwit.plugins.mapped_arrays import reducers
@@ -24,6 +25,7 @@ KEPT_BYTES_MAX: Final = 1 << 20
 """Arrays up to this size are copied when a call is made; a copy of larger ones would cost as much as sending them."""
 _MAIN: Final = b"main__"
 """In each name of the main module: `__main__`, `__mp_main__`. Other texts with it only cost time."""
+_generators = CopiedGenerators()
 
 
 class PackedFunction(NamedTuple):
@@ -56,11 +58,12 @@ def pack_call(function: PackedFunction, arguments: tuple[Any, ...], named: dict[
     call = (function.by_reference, arguments, named)
     try:
         head, buffers = pickled(call, _dumps)
-        if _MAIN not in head:
-            return *_kept(*with_short_head(head, buffers)), *code
     except Exception:  # an argument that only cloudpickle can write, or none can
-        head = b""
-    head, buffers = pickled(call, dumps_with_files)
+        head = _MAIN
+    if _MAIN in head:
+        head, buffers = pickled(call, dumps_with_files)
+    if holds_generator(head):
+        _generators.packed((arguments, named))
     return *_kept(*with_short_head(head, buffers)), *code
 
 

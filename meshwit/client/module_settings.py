@@ -26,6 +26,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from meshwit.client.derived_names import DerivedNames
 from meshwit.client.module_names import ALL, INSIDE, ValueOrigin, changed_names, origins
+from meshwit.client.shared_randomness import holds_generator
 from meshwit.client.watched_names import WatchedNames
 from meshwit.peer.exec.program_settings import value_in
 from meshwit.plugins.by_value import dumps_by_value
@@ -198,7 +199,7 @@ class ModuleSettings:
             data = b""
             if self._texts[module].is_beside:
                 _tell_once(f"tasks do not get the present value of {module}.{name}: {reason}")
-        if b"numpy.random" in data or b"\x06random\x94\x8c\x06Random" in data:
+        if holds_generator(data):
             _tell_once(f"{module}.{name} holds a random generator, from which each process draws the same numbers")
         is_large = len(data) > COMPARED_BYTES_MAX and not (is_literal and type(value) in _PLAIN)
         if not data or is_large or type(value) in FIXED:

@@ -5,36 +5,104 @@ from __future__ import annotations
 import contextlib
 import dis
 import logging
+import pickle
 import sys
 import weakref
+from collections import deque
 from collections.abc import Iterator
-from itertools import pairwise
-from types import CodeType, FunctionType, ModuleType
+from functools import partial
+from itertools import islice, pairwise
+from types import CodeType, FunctionType, MethodType, ModuleType
 from typing import Final
 
 from meshwit.plugins.used_names import names_in, nested_code
 
 _GENERATORS: Final = frozenset({"Random", "RandomState", "Generator"})
-_OWN_SEEDS: Final = _GENERATORS | {"seed", "default_rng", "SystemRandom", "setstate", "set_state"}
+_IN_PICKLES: Final = (b"numpy.random", b"\x06random\x94\x8c\x06Random")
+_OWN_SEEDS: Final = _GENERATORS | {"seed", "default_rng", "SystemRandom", "setstate", "set_state", "random_state"}
 """Names by which a function gets numbers that depend on no seed of the program."""
+_DRAWING: Final = frozenset({"sample", "rvs", "train_test_split"})
+"""With these, pandas, scipy and scikit-learn draw from the generator that `numpy.random.seed` sets."""
+_EXAMINED_MAX: Final = 200
 _ADVICE: Final = "make a generator for each item, as `numpy.random.default_rng([seed, item])`"
 _log = logging.getLogger("meshwit")
 _seen: weakref.WeakSet[CodeType] = weakref.WeakSet()
 
 
+def holds_generator(data: bytes) -> bool:
+    """True for a pickle with a random generator."""
+    return b"andom" in data and any(mark in data for mark in _IN_PICKLES)
+
+
 def tell_of_randomness(function: object) -> None:
     """Warn once for each function that uses a generator of the program, or the one that the program seeds."""
+    given: dict[str, object] = {}
+    if type(function) is partial:
+        given = {f"args[{at}]": each for at, each in enumerate(function.args)} | function.keywords
+        function = function.func
+    own = None
+    if type(function) is MethodType:
+        own = function.__self__
+        function = function.__func__
     if type(function) is not FunctionType or function.__code__ in _seen:
         return
     _seen.add(function.__code__)
-    uses = list(_outer_uses(function))
-    if shared := next((name for name, value, _ in uses if _is_generator(value)), ""):
+    reached = _reached(function)
+    names = {name for each in reached for name in (*names_in(each.__code__), *_keywords(each.__code__))}
+    uses = [use for each in reached for use in _outer_uses(each)]
+    given |= {f"self.{name}": value for name, value in getattr(own, "__dict__", {}).items() if name in names}
+    given |= {name: value for name, value, _ in uses}
+    if shared := next((name for name, value in given.items() if _is_generator(value)), ""):
         _log.warning("%s draws the same numbers from `%s` in each process: %s", function.__name__, shared, _ADVICE)
         return
     paths = (f"{value.__name__}.{member}." for _, value, member in uses if type(value) is ModuleType)
-    draws = any(path.startswith(("random.", "numpy.random.")) for path in paths)
-    if draws and _OWN_SEEDS.isdisjoint(names_in(function.__code__)) and _is_seeded():
+    draws = any(path.startswith(("random.", "numpy.random.")) for path in paths) or not _DRAWING.isdisjoint(names)
+    if draws and _OWN_SEEDS.isdisjoint(names) and _is_seeded():
         _log.warning("a seed of the program does not reach %s: %s", function.__name__, _ADVICE)
+
+
+class CopiedGenerators:
+    """Warns once if two calls in a row get the same generator in the same state."""
+
+    def __init__(self) -> None:
+        self._last: tuple[int, bytes] | None = None
+        self._is_told = False
+
+    def packed(self, call: object) -> None:
+        """Note a call whose pickle `holds_generator`."""
+        found = None if self._is_told else next(filter(_is_generator, islice(_parts(call), _EXAMINED_MAX)), None)
+        if found is None:
+            return
+        before, self._last = self._last, (id(found), pickle.dumps(found))
+        if before == self._last:
+            self._is_told = True
+            _log.warning("calls get copies of one random generator, and draw the same numbers from them: %s", _ADVICE)
+
+
+def _parts(value: object) -> Iterator[object]:
+    """The value and those within it, the outer ones first. Private attributes are a library's own matter."""
+    waiting = deque([value])
+    while waiting:
+        yield (value := waiting.popleft())
+        if isinstance(value, tuple | list | dict):
+            waiting += islice(value.values() if isinstance(value, dict) else value, _EXAMINED_MAX)
+        elif not isinstance(value, type | ModuleType):
+            waiting += (each for name, each in getattr(value, "__dict__", {}).items() if name[:1] != "_")
+
+
+def _reached(function: FunctionType) -> list[FunctionType]:
+    """The function, and those of its module that it calls, also by way of others."""
+    found = [function]
+    for each in islice(found, _EXAMINED_MAX):
+        for _, value, _ in _outer_uses(each):
+            if type(value) is FunctionType and value.__globals__ is function.__globals__ and value not in found:
+                found.append(value)
+    return found
+
+
+def _keywords(code: CodeType) -> Iterator[object]:
+    """The names of arguments in its calls."""
+    return (name for each in nested_code(code) for names in each.co_consts if type(names) is tuple for name in names)
 
 
 def _outer_uses(function: FunctionType) -> Iterator[tuple[str, object, object]]:

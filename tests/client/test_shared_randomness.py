@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 PROGRAM = """
-import random, numpy as np, meshwit
+import functools, random, sys, numpy as np, meshwit
 rng = np.random.default_rng(5)
 
 def shared(item): return rng.random()
@@ -14,6 +14,18 @@ def seeded(item): return [np.random.rand() for _ in range(3)]
 def own(item): return np.random.default_rng([1, item]).random()
 def given(each): return np.mean(each.random(3))
 def plain(item): return np.sqrt(item)
+def by_helper(item): return shared(item)
+def bound(dice, item): return dice.random()
+def sampled(table): return table.sample(1)
+def sampled_alike(table): return table.sample(1, random_state=3)
+
+class Table:
+    def __init__(self): self.dice = random.Random(2)
+    def draw(self, item): return self.dice.random()
+    def count(self, item): return item
+
+class Rows:
+    def sample(self, count, random_state=None): return count
 
 def enclosing():
     dice = random.Random(1)
@@ -24,10 +36,15 @@ def with_seed():
     np.random.seed(1)
     for function in (seeded, own, plain):
         list(meshwit.map(function, range(2)))
+    for function in (sampled, sampled_alike):
+        list(meshwit.map(function, [Rows()]))
     list(meshwit.map(given, rng.spawn(2)))
+    print("one generator for all", file=sys.stderr)
+    list(meshwit.map(given, [rng] * 3))
 
 with meshwit.Executor() as executor:
-    for function in (shared, shared, early, enclosing()):
+    others = by_helper, functools.partial(bound, rng), Table().draw, Table().count
+    for function in (shared, shared, early, enclosing(), *others):
         list(executor.map(function, range(2)))
 with_seed()
 """
@@ -40,5 +57,11 @@ def test_shared_generators_and_seeds_of_the_program_are_told_once(tmp_path: Path
     assert [line.partition(":")[0] for line in done.stderr.splitlines() if "generator" in line] == [
         "shared draws the same numbers from `rng` in each process",
         "enclosed draws the same numbers from `dice` in each process",
+        "by_helper draws the same numbers from `rng` in each process",
+        "bound draws the same numbers from `args[0]` in each process",
+        "draw draws the same numbers from `self.dice` in each process",
         "a seed of the program does not reach seeded",
+        "a seed of the program does not reach sampled",
+        "one generator for all",
+        "calls get copies of one random generator, and draw the same numbers from them",
     ]
