@@ -783,6 +783,59 @@ def test_a_percentage_among_plain_numbers_of_a_workbook_is_told(desk, capsys, sh
     assert ("A3 is a percentage among plain numbers" in capsys.readouterr().out) is told
 
 
+@pytest.mark.parametrize(
+    ("text", "is_told"),
+    [
+        ("North,2025-01-02,12\nSouth,2025-01-03,14", True),
+        ("North,2025-01-02,12", True),
+        ("Ann,12,7,30\nBo,3,4,5", True),
+        ("1,Ann,30\n2,Bo,40", True),
+        ("Shop,1,2,3\nNorth,12,7,30", False),
+        ("Shop,2025,2024\nNorth,12,7", False),
+        ("Shop;31.01.2025;28.02.2025\nNorth;12,5;7", False),
+        ("Shop,Q1,5 kg\nNorth,12,7", False),
+        ("Shop,Q1,Q2", False),
+    ],
+)
+def test_names_that_are_written_as_their_values_are_told(desk, capsys, text, is_told):
+    desk("Table.Parse", text)
+    assert ("taken for names" in capsys.readouterr().out) is is_told
+
+
+@pytest.mark.parametrize(
+    ("text", "told"),
+    [
+        ("Depot,N\nNorth,10\nSouth,20\nAll depots,30", 'the row "All depots"'),
+        ("Depot,N\nNorth,10\nSouth,20\nAll Saints,31", ""),
+        ("Depot,N,Kg\nNorth,100,7\nSouth,201,99\nCompany,301,106", "line 4 has the sum of the rows above"),
+        ("Depot,N\nNorth,100\nSouth,200\nWest,300", ""),
+        ("Tariff;Until\nA;31.12.25\nB;31.12.99", '"31.12.99" is read as 1999-12-31'),
+    ],
+)
+def test_totals_under_other_names_and_open_ends_are_told(desk, capsys, text, told):
+    desk("Table.Parse", text)
+    printed = capsys.readouterr().out
+    assert told in printed if told else not printed
+
+
+def test_a_workbook_gives_the_notes_of_the_sheet_that_is_read(desk, capsys):
+    with xlsxwriter.Workbook(desk.root / "two.xlsx") as book:
+        for name in ("Clean", "Broken"):
+            book.add_worksheet(name).write_column(0, 0, ["N", 1, None, 2])
+        book.get_worksheet_by_name("Broken").write_formula(2, 0, "=1/0", None, "#DIV/0!")
+    for name in ("Clean", "Broken"):
+        desk("Table.Read", "two.xlsx", name)
+        assert ("#DIV/0! in A3" in capsys.readouterr().out) is (name == "Broken")
+
+
+def test_a_sheet_that_is_written_again_keeps_its_name(desk):
+    desk("Table.Write", "a.xlsx", [{"N": 1}], "", ".", False, "Sales 2026")
+    desk("Table.Write", "a.xlsx", [{"N": 2}])
+    assert desk("Table.Read", "a.xlsx", "Sales 2026") == [{"N": 2}]
+    with pytest.raises(ValueError, match='"1/2" cannot name a sheet'):
+        desk("Table.Write", "a.xlsx", [{"N": 3}], "", ".", False, "1/2")
+
+
 def test_a_text_among_the_numbers_of_a_workbook_is_told(desk, capsys):
     desk("Table.Write", "a.xlsx", [{"Ref": "A", "Rent": rent} for rent in (1, 2, "Arrears", 30)])
     desk("Table.Read", "a.xlsx")

@@ -19,7 +19,12 @@ _CHOICES = re.compile(r"1?\d(?:,(?:[1-9]|1[0-2]))?")
 _FRACTION = re.compile(r"[.,](\d+)$")
 _CLOCK = re.compile(r"\d+(?::[0-5]\d){1,2}(?:\.\d+)?")
 _YEARS_AHEAD = 10
+_OPEN_END = datetime.datetime(1999, 12, 31)
 _NO_TIME = datetime.timedelta(0)
+
+
+def _tell_as_read(column: Column, text: str, value: object, kind: str = "") -> None:
+    print(f'{column.place(text)}: {kind}"{text}" is read as {value}: `texts: ["{column.name}"]` keeps it')
 
 
 def tell_of_keys(column: Column, numbers: dict[str, Any]) -> None:
@@ -33,8 +38,7 @@ def tell_of_keys(column: Column, numbers: dict[str, Any]) -> None:
     if cut := min(filter(_SHORTENED.fullmatch, numbers), default=""):
         print(f'{column.place(cut)}: "{cut}" may be a long number whose last digits a spreadsheet has cut off')
     if keys:
-        text = min(keys)
-        print(f'{column.place(text)}: "{text}" is read as {numbers[text]}: `texts: ["{column.name}"]` keeps it')
+        _tell_as_read(column, min(keys), numbers[min(keys)])
 
 
 def _with_meant_zeros(numbers: dict[str, Any]) -> list[str]:
@@ -56,15 +60,14 @@ def tell_of_other_signs(column: Column, numbers: dict[str, Any], given: Spelling
     if column.currencies and 2 * len(signed := [text for text in numbers if has_currency(text)]) < len(numbers):
         odd += signed
     if odd:
-        text = min(odd)
-        print(f'{column.place(text)}: "{text}" is read as {numbers[text]}: `texts: ["{column.name}"]` keeps it')
+        _tell_as_read(column, min(odd), numbers[min(odd)])
 
 
 def tell_of_typed_texts(column: Column, numbers: dict[str, Any]) -> None:
     """Prints that cells which a spreadsheet holds as texts are read as numbers; one that changes, if there is one."""
     text = min(numbers, key=lambda each: (each == str(numbers[each]), each))
     read = f"the number {text}" if text == str(numbers[text]) else numbers[text]
-    print(f'{column.place(text)}: the text "{text}" is read as {read}: `texts: ["{column.name}"]` keeps it')
+    _tell_as_read(column, text, read, "the text ")
 
 
 def tell_of_errors(column: Column) -> None:
@@ -77,15 +80,17 @@ def tell_of_codes(column: Column, dates: dict[str, Any], given: Spelling) -> Non
     """Prints that keys such as `1.2.10` or `10-12-14` are read as dates, unless somebody has named their order."""
     text = min((text for text in dates if may_be_code(text)), default=None)
     if text is not None and not given.dates:
-        print(f'{column.place(text)}: "{text}" is read as {dates[text]:%Y-%m-%d}: `texts: ["{column.name}"]` keeps it')
+        _tell_as_read(column, text, dates[text].date())
 
 
 def tell_of_late_years(column: Column, dates: dict[str, Any]) -> None:
-    """Prints that a year of two digits is read as one that is far ahead: it may be one of birth."""
+    """Prints that a year of two digits is read as one far ahead, which may be of a birth, or "for ever" as 1999."""
     ahead = datetime.date.today().year + _YEARS_AHEAD
     text = min((text for text, date in dates.items() if date.year > ahead and str(date.year) not in text), default=None)
     if text is not None:
         print(f'{column.place(text)}: "{text}" is read as {dates[text]:%Y-%m-%d}: write years before 1970 in full')
+    if text := min((text for text, date in dates.items() if date == _OPEN_END and "1999" not in text), default=""):
+        print(f'{column.place(text)}: "{text}" is read as 1999-12-31: write an open end with its full year')
 
 
 def tell_of_minutes(column: Column) -> None:

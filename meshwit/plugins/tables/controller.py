@@ -17,7 +17,7 @@ from meshwit.lazy import lazy_module
 from meshwit.plugins.annotations import Bool, Script, String, StringCollection
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
-from meshwit.plugins.owned_files import existing_file, save
+from meshwit.plugins.owned_files import existing_file, inside, save
 from meshwit.plugins.tables.joining import joined_rows
 from meshwit.plugins.tables.writing import cells_of, columns_of, named_alike, table_text, without_nan
 from meshwit.plugins.text import TEXT_BYTES_MAX, decode_text
@@ -106,13 +106,15 @@ class Tables(Controller):
         separator: String = "",
         decimal: String = ".",
         plain: Bool = False,
+        sheet: String = "",
     ) -> String:
         """Writes a table to a `.csv`, `.tsv`, `.jsonl`, `.json` or `.xlsx` file and returns its path.
 
         Texts stay texts in spreadsheets, also those that look like formulas: in a `.csv` file an apostrophe stands
         before them (`'+49 171`). With `plain: true` it does not, as databases need it. Where a comma stands before
         fractions, write `separator: ";", decimal: ","`. A workbook with several sheets is not replaced; one
-        that another program has saved gets the name `NAME.own1.xlsx` first. NaN is written as an empty cell.
+        that another program has saved gets the name `NAME.own1.xlsx` first. The sheet keeps its name, unless `sheet`
+        gives another. NaN is written as an empty cell.
         """
         kind = Path(path).suffix.lower()
         given = columns_of(rows)
@@ -124,7 +126,7 @@ class Tables(Controller):
             print(f'"{path}" is empty: a table without rows has no columns either')
         if kind == ".xlsx":
             book = io.BytesIO()
-            sheets.write_sheet(book, names, cells_of(names, rows))
+            sheets.write_sheet(book, names, cells_of(names, rows), sheet, inside(context, path))
             return save(context, path, book.getvalue(), lambda file, _: sheets.spare_workbook(file, path))
         if kind in _LINES:
             return save(context, path, "".join(f"{_json(row)}\n" for row in rows).encode())
@@ -181,7 +183,7 @@ def _objects(text: str, what: str) -> list[dict[str, Any]]:
     except json.JSONDecodeError as reason:
         raise ValueError(f"{what} is no JSON: {reason.msg}, line {reason.lineno} column {reason.colno}") from None
     if not isinstance(value, list) or not all(isinstance(row, dict) for row in value):
-        raise ValueError(f"{what} is no table: an array of objects is needed")
+        raise ValueError(f"{what} is no table: an array of objects is needed; `Json.Parse` reads any JSON")
     return value
 
 

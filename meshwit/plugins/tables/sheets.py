@@ -8,15 +8,13 @@ import re
 import zipfile
 from collections.abc import Sequence
 from contextlib import suppress
-from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
 from meshwit.lazy import is_installed, lazy_module
 from meshwit.plugins.tables.column import Spelling
-from meshwit.plugins.tables.formulas import with_errors, without_results
-from meshwit.plugins.tables.number_formats import notes_on_formats
-from meshwit.plugins.tables.texts import Row, named_rows
+from meshwit.plugins.tables.headings import Row, named_rows
+from meshwit.plugins.tables.sheet_notes import tell_of_sheet
 from meshwit.plugins.tables.writing import cell_text, clocked
 from meshwit.written_files import set_aside
 
@@ -38,8 +36,8 @@ _EXPONENT_FROM: Final = 10**11
 _AUTHOR: Final = "meshwit"
 _AS_WRITTEN: Final = re.compile(rb"meshwit</cp:lastModifiedBy><[^>]*>([^<]*)</dcterms:created><[^>]*>\1<")
 """Properties of a workbook that nobody has saved since it was written here."""
+_TITLE: Final = re.compile(r"(?!')[^\[\]:*?/\\\0-\x1f]{1,31}(?<!')")
 _LOCK_BYTES_MAX: Final = 1024
-_NOTES_MAX: Final = 5
 _MEASURED_ROWS: Final = 1000
 _WIDTHS: Final = (8, 60)
 
@@ -76,29 +74,10 @@ def read_sheet(file: Path, sheet: str, what: str, spelling: Spelling, *, header:
         raise ValueError(f"{what} is protected by a password: save it without one") from None
     except calamine.CalamineError as reason:
         raise ValueError(f"{what} cannot be read as a spreadsheet: {reason}") from None
-    if any(None in row.cells for row in found):
-        _tell_of_gaps(file, what, merged)
-    for note in islice(notes_on_formats(file, book.sheet_names.index(name)), _NOTES_MAX) if found else ():
-        print(f"{what}: {note}")
+    if found:
+        tall = [first for first, last in merged if last[0] > first[0]]
+        tell_of_sheet(file, book.sheet_names.index(name), what, tall, has_gaps=any(None in row.cells for row in found))
     return named_rows(found, what, spelling._replace(typed=True), header=header)
-
-
-def _tell_of_gaps(file: Path, what: str, merged: Sequence[tuple[tuple[int, int], tuple[int, int]]]) -> None:
-    """Prints which cells count as empty although a spreadsheet program shows something there."""
-
-    def more(cells: Sequence[object]) -> str:
-        return f", as do {len(cells) - 1} more" if len(cells) > 1 else ""
-
-    if formulas := without_results(file):
-        print(
-            f"{what}: the formula in {formulas[0]} has no stored result and counts as empty{more(formulas)}: open the "
-            "file in a spreadsheet program and save it there"
-        )
-    if errors := with_errors(file):
-        print(f"{what}: {errors[0][1]} in {errors[0][0]} counts as empty{more(errors)}")
-    if tall := sorted(first for first, last in merged if last[0] > first[0]):
-        line, column = (each + 1 for each in tall[0])
-        print(f"{what}, line {line}, column {column}: a merged cell counts for its first row only{more(tall)}")
 
 
 def _cell(value: Any) -> Any:
@@ -129,16 +108,21 @@ def spare_workbook(file: Path, what: str) -> bool:
         ValueError: it has several sheets.
         OSError: it cannot be renamed.
     """
-    if is_installed("python_calamine"):
-        with suppress(calamine.CalamineError, OSError), calamine.load_workbook(file) as book:
-            if len(names := book.sheet_names) > 1:
-                raise ValueError(f"{what} has the sheets {', '.join(names)}, which would be lost: write another file")
+    if len(names := _sheet_names(file)) > 1:
+        raise ValueError(f"{what} has the sheets {', '.join(names)}, which would be lost: write another file")
     with suppress(zipfile.BadZipFile, KeyError), zipfile.ZipFile(file) as parts:
         if _AS_WRITTEN.search(parts.read("docProps/core.xml")):
             return False
     kept = f'it is kept as "{set_aside(file).name}"'
     print(f'"{what}" was saved by another program: {kept}; the new one has no formulas, links, comments or formats')
     return True
+
+
+def _sheet_names(file: Path) -> list[str]:
+    if file.is_file() and is_installed("python_calamine"):
+        with suppress(calamine.CalamineError, OSError), calamine.load_workbook(file) as book:
+            return book.sheet_names
+    return []
 
 
 def _shown_length(value: Any, *, clock: bool) -> int:
@@ -148,14 +132,20 @@ def _shown_length(value: Any, *, clock: bool) -> int:
     return len(f"{value:.10g}" if isinstance(value, float) else cell_text(value, clock=clock))
 
 
-def write_sheet(file: BinaryIO, names: Sequence[str], rows: Sequence[Sequence[Any]]) -> None:
-    """Writes a spreadsheet with the names in its first row. Texts stay texts. Raises ValueError."""
+def write_sheet(file: BinaryIO, names: Sequence[str], rows: Sequence[Sequence[Any]], title: str, old: Path) -> None:
+    """Writes a spreadsheet with the names in its first row. Texts stay texts. Raises ValueError.
+
+    Args:
+        title: of the sheet; empty for that in the `old` workbook, by which other workbooks refer to it.
+    """
     _need("xlsxwriter")
     if len(rows) >= _ROWS_MAX or len(names) > _COLUMNS_MAX:
         raise ValueError(f"a spreadsheet holds {_ROWS_MAX - 1:,} rows and {_COLUMNS_MAX:,} columns: write a .csv file")
+    if title and not _TITLE.fullmatch(title):
+        raise ValueError(f'"{title}" cannot name a sheet: 31 characters at most, none of []:*?/\\, no \' at its ends')
     book = xlsxwriter.Workbook(file, {"constant_memory": True})
     book.set_properties({"author": _AUTHOR})
-    sheet = book.add_worksheet()
+    sheet = book.add_worksheet(title or next(filter(_TITLE.fullmatch, _sheet_names(old)), None))
     bold = book.add_format({"bold": True})
     moment = book.add_format({"num_format": "yyyy-mm-dd hh:mm:ss"})
     day = book.add_format({"num_format": "yyyy-mm-dd"})

@@ -12,11 +12,13 @@ from meshwit.plugins.tables.column import Column
 
 _WORD: Final = r"(?:(?:grand |sub-? ?)?totals?|sum|(?:gesamt|zwischen)?summe|gesamt|totale|totaal)"
 _TOTAL: Final = re.compile(rf"{_WORD}:?", re.IGNORECASE)
-_WITH_TOTAL: Final = re.compile(rf"\b{_WORD}\b", re.IGNORECASE)
+_WITH_TOTAL: Final = re.compile(rf"\b{_WORD}\b|^(?:alle?|overall|insgesamt)\b", re.IGNORECASE)
 _ROWS_MAX: Final = 1000
 """Of the last rows, so many are searched for labels."""
 _LABELS_MAX: Final = 5
 """Of the labels found, so many are compared with the sums above them."""
+_CHANCE_BELOW: Final = 100
+_ADDED_MIN: Final = 4
 
 
 def tell_of_totals(columns: Sequence[Column], values: Sequence[Sequence[object]]) -> None:
@@ -33,7 +35,7 @@ def tell_of_totals(columns: Sequence[Column], values: Sequence[Sequence[object]]
     totals = (at for at in islice(labelled, _LABELS_MAX) if _adds_up(values, at))
     if (at := last if _TOTAL.fullmatch(_label(columns, last)) else next(totals, None)) is not None:
         print(f'{what}, line {lines[at]}: the row "{_label(columns, at)}" counts as any other, also in sums')
-    elif first[last] is None and first.count(None) == 1 and _adds_up(values, last):
+    elif _adds_up(values, last) if first[last] is None and first.count(None) == 1 else _adds_all(values):
         print(f"{what}, line {lines[last]} has the sum of the rows above, and counts as any other row")
 
 
@@ -46,6 +48,16 @@ def _adds_up(values: Sequence[Sequence[object]], at: int) -> bool:
     """True if the last number of a row is a sum, or most are: a single one may be so by chance, as a key is."""
     sums = [_is_sum(total, cells[:at]) for cells in values if isinstance(total := cells[at], int | float) and total]
     return any(sums[-1:]) or 2 * sum(sums) > len(sums)
+
+
+def _adds_all(values: Sequence[Sequence[object]]) -> bool:
+    """True if the last row has the sums of all others, of so many numbers that it is hardly chance."""
+    count = 0
+    for *above, total in values:
+        if isinstance(total, int | float) and total >= _CHANCE_BELOW:
+            numbers = [cell for cell in above if isinstance(cell, int | float) and cell]
+            count += len(numbers) if len(numbers) > 1 and math.isclose(sum(numbers), total, rel_tol=1e-9) else 0
+    return count >= _ADDED_MIN
 
 
 def _is_sum(total: float, above: Sequence[object]) -> bool:

@@ -1,4 +1,4 @@
-"""Finds where an .xlsx file shows other than it holds: `4.1%` among 4.0, `£10` among `€10`, `01067`, hidden rows."""
+"""Notes on cells that a spreadsheet shows otherwise than they are read: formulas, merged and hidden cells, formats."""
 
 from __future__ import annotations
 
@@ -6,11 +6,18 @@ import html
 import re
 import zipfile
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from itertools import islice
 from pathlib import Path
 from typing import Final, NamedTuple
 
+_FORMATS_MAX: Final = 5
 _STYLES: Final = "xl/styles.xml"
+_SHEET: Final = re.compile(rb'<(?:\w+:)?sheet [^>]*\bid="([^"]*)"')
+_LINK: Final = re.compile(rb'<Relationship (?=[^>]*\bId="([^"]*)")[^>]*\bTarget="(?:/xl/)?([^"]*)"')
+_FORMULA: Final = re.compile(rb'<c r="([A-Z]+\d+)"[^>]*><f[^>]*(?:/>|>[^<]*</f>)(?:<v ?/>|<v></v>)?</c>')
+"""One without a result, as programs write it that do not compute."""
+_ERROR: Final = re.compile(rb'<c r="([A-Z]+\d+)"[^>]* t="e"[^>]*>(?:<f[^>]*(?:/>|>[^<]*</f>))?<v>([^<]{1,20})</v>')
 _BUILT_IN: Final = {b"9": "0%", b"10": "0.00%"}
 _OWN_FORMAT: Final = re.compile(rb'<numFmt (?=[^>]*numFmtId="(\d+)")[^>]*formatCode="([^"]*)"')
 _CELL_STYLES: Final = re.compile(rb"<cellXfs.*?</cellXfs>", re.DOTALL)
@@ -27,21 +34,49 @@ class _Cell(NamedTuple):
     number: str
 
 
-def notes_on_formats(file: Path, sheet: int) -> Iterator[str]:
-    """For people, where a sheet is read otherwise than it is shown.
+def tell_of_sheet(file: Path, sheet: int, what: str, merged: Sequence[tuple[int, int]], *, has_gaps: bool) -> None:
+    """Prints the notes on a sheet; most of them need an .xlsx file.
 
     Args:
-        sheet: its place in the workbook, from 0; programs number the files of the sheets in that order.
+        sheet: its place in the workbook, from 0.
+        merged: line and column, from 0, of each cell that spans several rows.
+        has_gaps: a cell is read as empty.
     """
+    cells, styles = _parts(file, sheet)
+    if has_gaps and (formulas := _FORMULA.findall(cells)):
+        print(
+            f"{what}: the formula in {formulas[0].decode()} has no stored result and counts as empty{_more(formulas)}: "
+            "open the file in a spreadsheet program and save it there"
+        )
+    if has_gaps and (errors := _ERROR.findall(cells)):
+        place, error = (each.decode(errors="replace") for each in errors[0])
+        print(f"{what}: {error} in {place} counts as empty{_more(errors)}")
+    if has_gaps and merged:
+        line, column = (each + 1 for each in min(merged))
+        print(f"{what}, line {line}, column {column}: a merged cell counts for its first row only{_more(merged)}")
+    if hidden := _HIDDEN_ROW.findall(cells):
+        print(f"{what}: line {hidden[0].decode()} is hidden or filtered out, and counts as any other{_more(hidden)}")
+    for note in islice(_of_formats(cells, _marks(styles)), _FORMATS_MAX):
+        print(f"{what}: {note}")
+
+
+def _parts(file: Path, sheet: int) -> tuple[bytes, bytes]:
+    """The XML of a sheet, and of the styles; empty for a file of another format."""
     try:
         with zipfile.ZipFile(file) as parts:
-            marks = _marks(parts.read(_STYLES))
-            cells = parts.read(f"xl/worksheets/sheet{sheet + 1}.xml")
-    except (zipfile.BadZipFile, KeyError):  # another format
-        return
-    if hidden := _HIDDEN_ROW.findall(cells):
-        more = f", as do {len(hidden) - 1:,} more" if len(hidden) > 1 else ""
-        yield f"line {hidden[0].decode()} is hidden or filtered out, and counts as any other{more}"
+            links = dict(_LINK.findall(parts.read("xl/_rels/workbook.xml.rels")))
+            name = links[_SHEET.findall(parts.read("xl/workbook.xml"))[sheet]].decode(errors="replace")
+            return parts.read(f"xl/{name}"), parts.read(_STYLES) if _STYLES in parts.namelist() else b""
+    except (zipfile.BadZipFile, LookupError):
+        return b"", b""
+
+
+def _more(cells: Sequence[object]) -> str:
+    return f", as do {len(cells) - 1:,} more" if len(cells) > 1 else ""
+
+
+def _of_formats(cells: bytes, marks: dict[bytes, str]) -> Iterator[str]:
+    """Notes on `4.1%` among 4.0, `£10` among `€10`, and `01067`."""
     counts: defaultdict[bytes, Counter[str]] = defaultdict(Counter)
     firsts: defaultdict[bytes, dict[str, _Cell]] = defaultdict(dict)
     for column, line, style, number in (found.groups() for found in _NUMBER.finditer(cells if marks else b"")):

@@ -1,0 +1,221 @@
+"""Finds the names of the columns among the rows of a table, below titles and above units, and names the values."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Sequence
+from itertools import zip_longest
+from typing import Any, Final, NamedTuple
+
+from meshwit.lang.map_names import known_name
+from meshwit.plugins.tables.cells import read_columns
+from meshwit.plugins.tables.column import NOTHING, Column, Spelling
+from meshwit.plugins.tables.total_rows import tell_of_totals
+
+EXAMINED_ROWS: Final = 200
+TITLE_ROWS_MAX: Final = 12
+_VALUE = re.compile(r"[-(]?[$€£¥]? ?\d")
+_YEAR = re.compile(r"(19|20)\d\d")
+_UNIT = re.compile(r"\[[^\]]*\]|\((?![\d.,]+\))[^)]*\)|-")
+"""What stands below a name: `[s]`, `(m/s)`. A number in parentheses is negative."""
+_DIGITS = re.compile(r"\d+")
+_NUMBER = re.compile(r"-?\d+(?:[.,]\d{3}(?!\d))*(?:[.,]\d+)?")
+
+
+class Row(NamedTuple):
+    """The cells of a row without empty ones at its end, and the number of its line."""
+
+    line: int
+    cells: list[Any]
+
+
+def named_rows(rows: Sequence[Row], what: str, spelling: Spelling, *, header: bool) -> list[dict[str, Any]]:
+    """Rows by the names of their columns. Empty rows and titles above the names are passed over. Raises ValueError."""
+    filled = [Row(line, _trimmed(cells)) for line, cells in rows if any(cell is not None for cell in cells)]
+    if not filled:
+        print(f"{what} is empty: it has neither names of columns nor rows")
+        return []
+    width = Counter(len(cells) for _, cells in reversed(filled)).most_common(1)[0][0]
+    first = next(at for at, row in enumerate(filled) if len(row.cells) > 1 or width == 1)
+    if header:
+        first = _row_of_names(filled, first, what)
+    body = filled[first + 1 :] if header else filled[first:]
+    if header and len(body) > 1 and _are_units(body[0].cells) and heads_values(body[:EXAMINED_ROWS]):
+        units = ", ".join(each for each in body[0].cells if each)
+        print(f"{what}, line {body[0].line}: {units} are units of the columns, no values: they are left out")
+        body = body[1:]
+    body = _without_repeated_names(filled[first], body, what) if header else body
+    columns = max(len(cells) for _, cells in filled[first:])
+    wanted = len(next(cells for line, cells in rows if line == filled[first].line))
+    unnamed = [None] * (min(columns, wanted) - len(filled[first].cells))
+    names = (
+        _names(Row(filled[first].line, [*filled[first].cells, *unnamed]), what)
+        if header
+        else [f"Column{number}" for number in range(1, columns + 1)]
+    )
+    kept = {each: known_name(dict.fromkeys(names), each) for each in spelling.texts}
+    spelling = spelling._replace(texts=frozenset(kept.values()))
+    if unknown := sorted(each for each, name in kept.items() if not name):
+        print(f'{what} has no column "{unknown[0]}" to keep as texts: it has {", ".join(names)}')
+    if first == 1 and filled[0].line + 1 == filled[1].line and not any(has_values(row.cells) for row in body):
+        below = f"; the columns are {', '.join(names)}" if header else ""
+        print(f'{what}, line {filled[0].line}: "{filled[0].cells[0]}" is taken for a title, and left out{below}')
+    if header:
+        _tell_of_odd_rows(filled[first], body, what, has_title=first > 0)
+    wide = next((row for row in body if len(row.cells) > len(names)), None)
+    if wide is not None:
+        raise ValueError(
+            f"{what}, line {wide.line}: {len(wide.cells)} values for {len(names)} columns: "
+            "is a quotation mark missing, as around a number with a comma?"
+        )
+    lines = [line for line, _ in body]
+    padded = [cells + [None] * (len(names) - len(cells)) for _, cells in body]
+    read = [Column(name, cells, lines, what) for name, cells in zip(names, zip(*padded, strict=True), strict=False)]
+    values = read_columns(read, spelling)
+    tell_of_totals(read, values)
+    return [dict(zip(names, row, strict=True)) for row in zip(*values, strict=True)]
+
+
+def _without_repeated_names(names: Row, body: list[Row], what: str) -> list[Row]:
+    """The rows without those that repeat the names of the columns, as tables do that were pasted together."""
+    repeated = next((row for row in body if row.cells == names.cells), None) if len(names.cells) > 1 else None
+    if repeated is None:
+        return body
+    print(f"{what}, line {repeated.line} repeats the names of the columns: such lines are left out")
+    return [row for row in body if row.cells != names.cells]
+
+
+def _tell_of_odd_rows(names: Row, body: Sequence[Row], what: str, *, has_title: bool) -> None:
+    """Prints that the names look like values, or like a title."""
+    if _look_like_values(names.cells, body[:EXAMINED_ROWS], has_title=has_title) if body else has_values(names.cells):
+        print(f"{what}, line {names.line}: these values are taken for names of columns: `header: false` keeps them")
+    named = sum(cell is not None for cell in names.cells)
+    is_usual = sum(len(row.cells) > named for row in body[:3]) > min(len(body), 3) // 2
+    if is_usual and 2 * named <= len(body[0].cells) > 2 and None not in body[0].cells:
+        print(f"{what}, line {names.line} names {named} of {len(body[0].cells)} columns: remove it if it is a title")
+
+
+def _look_like_values(names: Sequence[Any], body: Sequence[Row], *, has_title: bool) -> bool:
+    """True if a name is written as most cells below it are, but for its digits: `10` above `20`, `IMG_1.jpg` above
+    `IMG_22.jpg`. Years are names; so are weeks or sizes, which rise or fall, in a row that begins with a name."""
+    columns = list(zip(names, zip_longest(*(row.cells for row in body)), strict=False))
+    alike = [str(name) for name, below in columns if _is_written_as(name, below)]
+    corner, first_cells = columns[0]
+    if len(alike) < 2 or has_title or (corner and corner in first_cells) or not all(map(str.isdecimal, alike)):
+        return bool(alike)
+    numbers = sorted({*alike}, key=float)
+    return _is_written_as(corner, first_cells) or alike not in (numbers, numbers[::-1])
+
+
+def _is_written_as(name: object, below: Sequence[Any]) -> bool:
+    shape, count = _NUMBER.subn("0", str(name))
+    if not count or _YEAR.fullmatch(str(name)):
+        return False
+    shapes = [_NUMBER.sub("0", str(cell)) for cell in below if not _says_nothing(cell)]
+    return 2 * shapes.count(shape) > len(shapes)
+
+
+def _row_of_names(rows: Sequence[Row], first: int, what: str) -> int:
+    """Which row has the names of the columns; those before `first` have one cell. Prints what is doubtful."""
+    if first == 1 and has_values(rows[1].cells) and rows[1].cells[0] is not None:  # else the corner of a grid
+        first = 0  # the names, of which all but one are missing
+    while _is_title(rows, first):
+        if len(rows[first].cells) >= len(rows[first + 1].cells):
+            print(f"{what}, line {rows[first].line} is taken for a title, since an empty line follows, and left out")
+        first += 1
+    later = next((at for at in range(first + 1, min(len(rows), TITLE_ROWS_MAX)) if _are_names(rows, at)), None)
+    if later is None or rows[later].cells == rows[first].cells:  # see `_without_repeated_names`
+        return first
+    above = rows[first:later]
+    is_wider = len(rows[later].cells) > max(len(cells) for _, cells in above) and _may_be_title(above)
+    is_apart = rows[later].line > above[-1].line + 1 and len(rows) - later >= len(above)
+    if is_wider or is_apart:
+        valued = sum(has_values(row.cells) for row in above)
+        loss = f", {valued} with values among them" if valued else ""
+        loss += ": delete empty lines if these belong to the table" if valued or not is_wider else ""
+        print(f"{what}: the lines above line {rows[later].line} are taken for a title, and left out{loss}")
+        return later
+    if later > first + 1 and (len(rows) - later < 3 or _DIGITS.search(str(rows[later].cells))):  # as `<0.5`
+        return first
+    print(
+        f"{what}, line {rows[later].line} has only texts above numbers, and counts as values: "
+        "if it has the names of the columns, put an empty line above it; if it has units, put them in brackets"
+    )
+    return first
+
+
+def _may_be_title(rows: Sequence[Row]) -> bool:
+    """False if they may be a table: below the first one stand values without a label, as `Year:` is one."""
+    return all(str(cells[0]).endswith(":") or not has_values(cells) for _, cells in rows[1:])
+
+
+def _are_names(rows: Sequence[Row], at: int) -> bool:
+    """True for a row of nothing but texts, of which one stands above numbers or dates only."""
+    if at + 1 >= len(rows) or has_values(rows[at].cells) or _are_units(rows[at].cells):
+        return False
+    return heads_values(rows[at : at + EXAMINED_ROWS])
+
+
+def heads_values(rows: Sequence[Row]) -> bool:
+    """True if the first row has a text above numbers or dates only."""
+    columns = zip_longest(*(row.cells for row in rows))
+    return any(
+        _are_values(below) and not _are_values([name, *below]) and not all(map(_says_nothing, below))
+        for name, *below in columns
+        if name is not None
+    )
+
+
+def _says_nothing(cell: object) -> bool:
+    return cell is None or (isinstance(cell, str) and NOTHING.fullmatch(cell) is not None)
+
+
+def _is_title(rows: Sequence[Row], at: int) -> bool:
+    """True for a row with an empty one behind it, if the next row has the names: a text above numbers or dates only."""
+    lines = [row.line for row in rows[at : at + 3]]
+    if len(lines) < 3 or lines[1] == lines[0] + 1 or lines[2] > lines[1] + 1 or _are_units(rows[at + 1].cells):
+        return False
+    return heads_values(rows[at + 1 :])
+
+
+def _are_values(cells: Sequence[Any]) -> bool:
+    """True for cells that are numbers or dates, or empty, but not all of them."""
+    filled = [cell for cell in cells if cell is not None]
+    return bool(filled) and all(
+        not isinstance(cell, str) or _VALUE.match(cell) or NOTHING.fullmatch(cell) for cell in filled
+    )
+
+
+def has_values(cells: Sequence[Any]) -> bool:
+    """True for cells of which one is a number or a date, and no year: those are names of columns, too."""
+    return any(_are_values([cell]) and not _YEAR.fullmatch(str(cell)) for cell in cells if cell is not None)
+
+
+def _are_units(cells: Sequence[Any]) -> bool:
+    return any(each not in (None, "-") for each in cells[1:]) and all(
+        each is None or (isinstance(each, str) and _UNIT.fullmatch(each)) for each in cells
+    )
+
+
+def _trimmed(cells: list[Any]) -> list[Any]:
+    while cells and cells[-1] is None:
+        cells = cells[:-1]
+    return cells
+
+
+def _names(row: Row, what: str) -> list[str]:
+    """The names of the columns: repeated ones get a number, missing ones too."""
+    if all(isinstance(cell, int | float) or re.fullmatch(r"-?\d+([.,]\d+)?", str(cell)) for cell in row.cells):
+        raise ValueError(
+            f"{what}, line {row.line}: names of columns are needed, these are numbers: add `header: false`"
+        )
+    names: list[str] = []
+    for number, cell in enumerate(row.cells, 1):
+        name = wanted = " ".join(str(cell).split()) if cell is not None else f"Column{number}"
+        repeated = 1
+        while name in names:
+            repeated += 1
+            name = f"{wanted} {repeated}"
+        names.append(name)
+    return names
