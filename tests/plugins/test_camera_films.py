@@ -169,14 +169,29 @@ def test_a_still_has_the_time_at_which_it_was_filmed(desk, clip, first):
     assert desk("Files.Taken", "still.jpg").isoformat() == "2025-06-14T10:00:00.400000"
 
 
-def test_a_still_has_the_place_at_which_it_was_filmed(desk, clip):
+@pytest.fixture
+def far(desk, clip):
     with av.open(str(clip().path)) as source, av.open(str(desk.root / "far.mp4"), "w") as target:
         target.metadata["location"] = "-33.8575+151.2150/"
         stream = target.add_stream_from_template(source.streams.video[0])
         for packet in (each for each in source.demux() if each.size):
             packet.stream = stream
             target.mux(packet)
-    desk("Image.Save", desk("Video.ExtractFrame", desk("Video.Open", "far.mp4"), 0), "far.jpg")
+    return desk("Video.Open", "far.mp4")
+
+
+def test_a_place_that_a_joined_film_takes_over_is_told_and_can_be_removed(desk, far, capsys):
+    card = desk("Video.Compose", [desk("Image.Color", 64, 48, "#000000")])
+    joined = desk("Video.Concatenate", [card, far])
+    assert "tells where videos[1] was taken" in capsys.readouterr().out
+    copied = desk("Video.Concatenate", [far, far])
+    for film, has_place in ((joined, True), (copied, True), (desk("Video.WithoutGps", joined), False)):
+        with av.open(str(film.path)) as container:
+            assert ("location" in container.metadata) is has_place
+
+
+def test_a_still_has_the_place_at_which_it_was_filmed(desk, far):
+    desk("Image.Save", desk("Video.ExtractFrame", far, 0), "far.jpg")
     with Pillow.open(desk.root / "far.jpg") as still:
         assert still.getexif().get_ifd(0x8825) == {1: "S", 2: (33, 51, 27), 3: "E", 4: (151, 12, 54)}
 
@@ -197,6 +212,14 @@ def test_a_title_card_does_not_take_the_date_of_a_film(desk, clip):
     card = desk("Video.Compose", [desk("Image.Color", 64, 48, "#000000")])
     desk("Video.Save", desk("Video.Concatenate", [card, clip()]), "whole.mp4")
     assert desk("Files.Taken", "whole.mp4").isoformat() == "2025-06-14T10:00:00"
+
+
+def test_a_credit_that_a_slide_show_loses_is_told_behind_a_title_card(desk, capsys):
+    exif = Pillow.Exif()
+    exif[0x8298] = "(c) A"
+    Pillow.new("RGB", (64, 48)).save(desk.root / "a.jpg", exif=exif)
+    desk("Video.Compose", [desk("Image.Color", 64, 48, "#000000"), desk("Image.Open", "a.jpg")])
+    assert 'lacks the credit "(c) A"' in capsys.readouterr().out
 
 
 def test_a_credit_and_a_date_that_stand_only_in_xmp_stay(desk):

@@ -247,6 +247,7 @@ def test_a_template_with_the_date_of_its_export_takes_no_credit_away(desk, capsy
     assert load_image(template).info
     for made in (
         desk("Image.Overlay", template, own),
+        desk("Image.Overlay", desk("Image.WithDpi", template, 300.0), own),
         desk("Image.Join", [own, template], 1),
         desk("Image.ContactSheet", [own, own]),
     ):

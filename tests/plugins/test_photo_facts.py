@@ -83,3 +83,13 @@ def test_keywords_with_levels_count_where_there_are_no_plain_ones_and_have_their
     xmp = XMP.replace("dc:subject", "lr:hierarchicalSubject").replace("second act", "Dogs|Mu\u0308ller")
     xmp = xmp.replace("xmlns:dc", 'xmlns:lr="http://ns.adobe.com/lightroom/1.0/" xmlns:dc')
     assert facts(xmp=xmp.format(1).encode())["Keywords"] == ["Dogs", "M\u00fcller", "Bühne"]
+
+
+@pytest.mark.parametrize(
+    ("name", "space"),
+    [("TagsList", "http://www.digikam.org/ns/1.0/"), ("LastKeywordXMP", "http://ns.microsoft.com/photo/1.0/")],
+)
+def test_keywords_of_other_programs_count_where_there_are_no_plain_ones(facts, name, space):
+    xmp = XMP.replace("dc:subject", f"own:{name}").replace("second act", "Dogs/Terrier")
+    xmp = xmp.replace("xmlns:dc", f'xmlns:own="{space}" xmlns:dc')
+    assert facts(xmp=xmp.format(1).encode())["Keywords"] == ["Dogs", "Terrier", "Bühne"]

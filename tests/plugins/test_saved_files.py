@@ -18,12 +18,15 @@ def desk(tmp_path, monkeypatch):
     return Desk(tmp_path, Files(), Images(), Tables())
 
 
-def test_an_old_result_is_replaced_in_silence_also_after_a_backup_has_touched_it(desk, capsys):
+def test_an_old_result_is_known_as_such_also_after_a_backup_has_touched_it(desk, capsys):
     for color in ("#000000", "#ff0000", "#00ff00"):
         desk("Image.Save", desk("Image.Color", 4, 4, color), "a.png")
         desk("Files.WriteText", "a.txt", color)
         os.utime(desk.root / "a.png", (1, 1))
-    assert not capsys.readouterr().out and not list(desk.root.glob("*.own*"))
+    assert set(capsys.readouterr().out.splitlines()) == {
+        '"a.png" was an earlier result of 4 x 4 pixels, and is replaced'
+    }
+    assert not list(desk.root.glob("*.own*"))
 
 
 def test_a_retouched_result_is_kept(desk, capsys):
@@ -83,15 +86,11 @@ def test_the_record_stays_small_and_survives_a_cut(desk, tmp_path):
     assert saved.before(checksum_of(b"new")) is Replaced.RESULT
 
 
-def test_a_result_that_looked_different_is_replaced_with_a_note(desk, capsys):
-    slope = Pillow.linear_gradient("L")
-    for name, picture in (("one.jpg", slope), ("other.jpg", slope.rotate(90))):
-        picture.save(desk.root / name)
-    one, other = (desk("Image.Open", name) for name in ("one.jpg", "other.jpg"))
-    for image in (one, desk("Image.Thumbnail", one, 100), desk("Image.Brightness", one, 0.7)):
-        desk("Image.Save", image, "web.jpg")
+def test_an_earlier_picture_is_replaced_with_a_note_unless_it_stays_the_same(desk, capsys):
+    Pillow.linear_gradient("L").save(desk.root / "one.jpg")
+    one = desk("Image.Open", "one.jpg")
+    for _ in range(2):
+        desk("Image.Save", one, "web.jpg")
     assert not capsys.readouterr().out
-    desk("Image.Save", other, "web.jpg")
-    assert '"web.jpg" was an earlier result that looked different' in capsys.readouterr().out
-    desk("Image.Save", desk("Image.Thumbnail", other, 50), "web.jpg")
+    desk("Image.Save", desk("Image.Text", one, "proof"), "web.jpg")
     assert '"web.jpg" was an earlier result of 256 x 256 pixels' in capsys.readouterr().out

@@ -324,7 +324,7 @@ class Images(Controller):
 
         x and y are the distance from the left and upper edge; negative ones, as in `x: -20, y: -20`, from the right and
         lower one. `opacity` goes from 0, not to be seen, to 1. A picture that fills a tenth or more of a ground
-        without EXIF and credit, mostly of one colour, keeps its own metadata. A note names a credit that is lost.
+        that is no photo, and mostly of one colour, keeps its own metadata. A note names a credit that is lost.
         """
         ground, front = load_edited_image(image), load_image(picture)
         whole = overlaid(ground, front, x, y, width, opacity)
@@ -394,7 +394,7 @@ class Images(Controller):
 
         Folders are created. A photo of that name, which names its camera or date and was not made by meshwit, is kept:
         as `NAME.jpg_original` if the image was made of it, else as `NAME.own1.jpg`, like a result that was changed
-        since. Other files are replaced, with a note unless they are earlier results that look alike.
+        since. Other files are replaced, with a note if their content changes. The rest of the folder stays.
         `quality` is that of `Image.Convert`.
         """
         kind = _FORMATS.get(PurePath(path).suffix.lower())

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from meshwit.plugins.image.keywords import credit_in_xmp, terms_in_xmp
-from meshwit.plugins.image.metadata import common_info, credit_in_exif
+from meshwit.plugins.image.metadata import common_info, credit_in_exif, has_only_dots
 
 if TYPE_CHECKING:
     from meshwit.plugins.image.coding import Picture
@@ -22,9 +22,14 @@ def credit_of(info: PictureInfo) -> str:
     return credit_in_xmp(info.get("xmp", b"")) or credit_in_exif(info.get("exif", b""))
 
 
+def has_credit(info: PictureInfo) -> bool:
+    """True if a picture names its copyright, author or terms of use."""
+    return bool(credit_of(info) or terms_in_xmp(info.get("xmp", b"")))
+
+
 def _is_photo(info: PictureInfo) -> bool:
-    """False for a template or a strip, which has no more than the date of its export."""
-    return "exif" in info or bool(credit_of(info))
+    """False for a template or a strip, which has no more than the date of its export and its resolution."""
+    return not has_only_dots(info.get("exif", b"")) or bool(credit_of(info))
 
 
 def joined_info(parts: Sequence[PictureInfo]) -> dict[Any, bytes]:

@@ -45,7 +45,13 @@ _AUX: Final = f"{{{_EXIF}aux/}}"
 _POSITION: Final = f"{{{_EXIF}}}GPS"
 """The start of the names of its fields."""
 _DATES: Final = (f"{{{_EXIF}}}DateTimeOriginal", f"{{{_KEPT['photoshop']}}}DateCreated", f"{{{_XMP}}}CreateDate")
-_ALSO: Final = (f"{{{_XMP}}}Rating", f"{{{_XMP}}}Label", *_DATES)
+_OF_PROGRAMS: Final = {
+    "digiKam": "http://www.digikam.org/ns/1.0/",
+    "MicrosoftPhoto": "http://ns.microsoft.com/photo/1.0/",
+}
+_TAGS: Final = (f"{{{_OF_PROGRAMS['digiKam']}}}TagsList", f"{{{_OF_PROGRAMS['MicrosoftPhoto']}}}LastKeywordXMP")
+_ALSO: Final = (f"{{{_XMP}}}Rating", f"{{{_XMP}}}Label", *_DATES, *_TAGS)
+_PREFIXES: Final = {"x": "adobe:ns:meta/", "rdf": _RDF, "xmp": _XMP, "exif": _EXIF, **_KEPT, **_OF_PROGRAMS}
 _IPTC: Final = {
     5: ("dc", "title", "Alt"),
     10: ("photoshop", "Urgency", ""),
@@ -210,7 +216,7 @@ def _packet(made: ElementTree.Element) -> bytes:
         return b""
     whole = ElementTree.Element("{adobe:ns:meta/}xmpmeta")
     ElementTree.SubElement(whole, f"{{{_RDF}}}RDF").append(made)
-    for prefix, space in {"x": "adobe:ns:meta/", "rdf": _RDF, "xmp": _XMP, "exif": _EXIF, **_KEPT}.items():
+    for prefix, space in _PREFIXES.items():
         ElementTree.register_namespace(prefix, space)
     text = ElementTree.tostring(whole, encoding="unicode")
     found = f'<?xpacket begin="\ufeff" id="W5M0MpCehiHzreSzNTczkc9d"?>{text}<?xpacket end="w"?>'.encode()

@@ -137,6 +137,13 @@ def only_dots(exif: bytes) -> bytes:
     return b"" if round(across) in _USUAL_DOTS else _with_tags(b"", {_ACROSS: across, _DOWN: down, _UNIT: _INCH}, ())
 
 
+def has_only_dots(exif: bytes) -> bool:
+    """True if the result of `lasting_exif` tells nothing but dots per inch."""
+    found = Image.Exif()
+    found.load(exif)
+    return set(found) <= {_ACROSS, _DOWN, _UNIT, _PROCESSED_BY}
+
+
 def with_dots(exif: bytes, dots: float) -> bytes:
     """The result of `lasting_exif` with so many dots per inch."""
     return _with_tags(exif, {_ACROSS: dots, _DOWN: dots, _UNIT: _INCH}, parts=(_EXIF, _GPS))

@@ -19,8 +19,6 @@ else:
     ImageOps = lazy_module("PIL.ImageOps")
 
 _COMPARED_SIDE: Final = 24
-_SHRUNK_BY: Final = 3
-"""As when a thumbnail takes the place of a print."""
 _ALIKE_FROM: Final = 0.8
 """Correlation of the brightness of two small copies. Other sizes, colours and watermarks leave it above."""
 
@@ -44,10 +42,8 @@ def spare_photo(file: Path, path: str, image: Blob, was: Replaced, *, keeps: boo
             elif taken and taken != taken_at(new):
                 moment = taken.isoformat(" ", "milliseconds" if taken.microsecond else "seconds")
                 print(f'"{path}" was made of another photo, taken {moment}, and is replaced')
-            elif was is Replaced.RESULT and max(there.size) >= _SHRUNK_BY * max(new.size):
+            elif was is Replaced.RESULT:
                 print(f'"{path}" was an earlier result of {there.width} x {there.height} pixels, and is replaced')
-            elif was is Replaced.RESULT and _look_alike(there, new) is False:
-                print(f'"{path}" was an earlier result that looked different, and is replaced')
     except (ValueError, OSError):
         return False
     if is_of_camera:
@@ -55,12 +51,12 @@ def spare_photo(file: Path, path: str, image: Blob, was: Replaced, *, keeps: boo
     return is_of_camera
 
 
-def _look_alike(one: Picture, other: Picture) -> bool | None:
-    """None if it cannot be told: one of the opened images is broken, or of one colour."""
+def _look_alike(one: Picture, other: Picture) -> bool:
+    """False also if it cannot be told: one of the opened images is broken, or of one colour."""
     try:
         return statistics.correlation(_small(one), _small(other)) >= _ALIKE_FROM
     except Exception:
-        return None
+        return False
 
 
 def _small(image: Picture) -> bytes:

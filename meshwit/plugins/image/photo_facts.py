@@ -29,6 +29,8 @@ _OF_PEOPLE: Final = {
     "Copyright": ("rights", 0x8298),
 }
 """The field of XMP, and the tag of EXIF that counts without it."""
+_LEVELS: Final = {"hierarchicalSubject": "|", "TagsList": "/", "LastKeywordXMP": "/"}
+"""Keywords of Lightroom, digiKam and Windows, with the mark between their levels."""
 
 
 def photo_facts(image: Image.Image) -> dict[str, Any]:
@@ -54,7 +56,7 @@ def photo_facts(image: Image.Image) -> dict[str, Any]:
 
 def _keywords(fields: dict[str, list[str]], of_windows: str) -> list[str]:
     """The plain keywords; without them, the parts of those with levels, as `Dogs|Terrier`, and those of Windows."""
-    levels = [part for each in fields.get("hierarchicalSubject", ()) for part in each.split("|")]
+    levels = [part for name, mark in _LEVELS.items() for each in fields.get(name, ()) for part in each.split(mark)]
     words = fields.get("subject") or [*levels, *of_windows.split(";")]
     return [*dict.fromkeys(composed(each.strip()) for each in words if each.strip())]
 

@@ -16,7 +16,7 @@ from meshwit.plugins.video import decoding, encoding
 from meshwit.plugins.video.composing import compose, new_film
 from meshwit.plugins.video.originals import spare_film
 from meshwit.plugins.video.sound import add_sound
-from meshwit.plugins.video.transcoding import encode_again
+from meshwit.plugins.video.transcoding import encode_again, joined_metadata
 from meshwit.plugins.video.types import VIDEO, VIDEO_INFO, Video, VideoCollection, VideoInfo
 
 _SUFFIXES = {
@@ -106,7 +106,7 @@ class Videos(Controller):
             raise ValueError(f"these videos cannot be joined: {what}")
         with new_film(context) as path:
             if decoding.alike(videos):
-                encoding.join_films([video.path for video in videos], path)
+                encoding.join_films([video.path for video in videos], path, joined_metadata(videos))
             else:
                 encode_again(videos, path, crf=18)
             return context.blobs.put_file(path, "video/mp4")
@@ -141,6 +141,13 @@ class Videos(Controller):
         part = Fraction(str(start)), None if stop is None else Fraction(str(stop))
         with new_film(context) as path:
             encode_again([video], path, crf, part=part)
+            return context.blobs.put_file(path, "video/mp4")
+
+    @activity(work=_bytes_of)
+    def WithoutGps(self, context: Context, video: Video, crf: Int = 18) -> Video:
+        """The video without the position at which it was taken; with its sound, encoded again."""
+        with new_film(context) as path:
+            encode_again([video], path, crf, has_place=False)
             return context.blobs.put_file(path, "video/mp4")
 
     @activity(work=_bytes_of)

@@ -21,7 +21,7 @@ from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import Picture, label_of
 from meshwit.plugins.video.display import Display
-from meshwit.plugins.video.metadata import WITH_XMP, is_in_utc, started_at, still_metadata
+from meshwit.plugins.video.metadata import WITH_XMP, FilmMetadata
 from meshwit.plugins.video.splices import packets
 from meshwit.plugins.video.types import VideoInfo
 
@@ -202,7 +202,7 @@ def frames(source: Blob, wanted: range, times: FrameTimes | None = None) -> Iter
         number = wanted[0] if wanted[0] < 0 else wanted[-1]
         raise ValueError(f"{label_of(source)} has the frames 0 to {len(times) - 1}, there is no frame {number}")
     with opened_film(source) as (container, stream):
-        left, display = iter(wanted), Display(stream)
+        left, display, metadata = iter(wanted), Display(stream), FilmMetadata(container)
         number = next(left)
         start = times.start_before(times.shown[number][0]) if times.exact else None
         if start is not None:
@@ -217,7 +217,7 @@ def frames(source: Blob, wanted: range, times: FrameTimes | None = None) -> Iter
                 break
             picture = display.picture(frame)
             seconds = (frame.time or 0.0) - float((stream.start_time or 0) * stream.time_base)
-            if exif := still_metadata(container, seconds):
+            if exif := metadata.of_still(seconds):
                 picture.info["exif"] = exif
             yield picture
             following = next(left, None)
@@ -230,9 +230,10 @@ def frames(source: Blob, wanted: range, times: FrameTimes | None = None) -> Iter
 def filmed_at(file: Path) -> datetime | None:
     """When a film was taken, as its camera wrote it; None if it does not tell. Raises ValueError for other files."""
     with opened_film(file) as (container, _):
-        if is_in_utc(container):
-            print("a film tells its time in UTC, or by a camera without time zones: photos may differ by hours")
-        return started_at(container)
+        metadata = FilmMetadata(container)
+    if metadata.is_in_utc:
+        print("a film tells its time in UTC, or by a camera without time zones: photos may differ by hours")
+    return metadata.started_at
 
 
 def can_be_copied(source: Blob) -> bool:

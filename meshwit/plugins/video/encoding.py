@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import Picture, checked_size, flattened, stretch_note
-from meshwit.plugins.image.credits import tell_of_lost_credit
+from meshwit.plugins.image.credits import PictureInfo, has_credit, tell_of_lost_credit
 
 if TYPE_CHECKING:
     import av
@@ -82,6 +82,7 @@ def encode_film(
         OSError: the disk is full.
     """
     count = 0
+    credited: list[PictureInfo] = []
     first: tuple[int, int] | None = None
     with av.open(str(path), "w", format="mp4", container_options=MUXING) as container:
         stream: Any = None
@@ -90,7 +91,8 @@ def encode_film(
                 first = picture.size
                 size = film_size(picture.size, width, height)
                 stream = film_stream(container, fps, crf, size)
-                tell_of_lost_credit([picture.info], {}, "a video has none of its images")
+            if not credited and has_credit(picture.info):
+                credited.append(picture.info)
             if picture.size != first:
                 raise ValueError(
                     f"{name} has {picture.width} x {picture.height} pixels, the first has {first[0]} x {first[1]}: "
@@ -103,6 +105,7 @@ def encode_film(
         if first is None:
             raise ValueError("a video without images: at least 1 is needed")
         container.mux(stream.encode(None))
+    tell_of_lost_credit(credited, {}, "a video has none of its images")
     if stretch := stretch_note(first, size):
         print(f"each image {stretch}: `width` or `height` alone keeps the proportions")
     return count
@@ -188,9 +191,10 @@ def film_frame(picture: Picture, size: tuple[int, int], *, bars: bool = False) -
     )
 
 
-def join_films(sources: list[Path], path: Path) -> None:
+def join_films(sources: list[Path], path: Path, metadata: dict[str, str]) -> None:
     """Writes videos one after the other without encoding them again; they must be alike (`decoding.alike`)."""
     with av.open(str(path), "w", format="mp4", container_options=MUXING) as target:
+        target.metadata.update(metadata)
         out: Any = None
         offset = 0
         for source in sources:

@@ -7,7 +7,7 @@ from pathlib import Path
 from meshwit.blob import Blob
 from meshwit.plugins.owned_files import spare_camera_file
 from meshwit.plugins.video.decoding import opened_film
-from meshwit.plugins.video.metadata import is_made_here, started_at
+from meshwit.plugins.video.metadata import FilmMetadata
 
 
 def spare_film(file: Path, path: str, video: Blob, *, keeps: bool = True) -> bool:
@@ -21,9 +21,10 @@ def spare_film(file: Path, path: str, video: Blob, *, keeps: bool = True) -> boo
     """
     try:
         with opened_film(file) as (there, _), opened_film(video) as (new, _):
-            if started_at(there) is None or is_made_here(there):
+            old = FilmMetadata(there)
+            if old.started_at is None or old.is_made_here:
                 return False
-            is_other = started_at(there) != started_at(new)
+            is_other = old.started_at != FilmMetadata(new).started_at
     except (ValueError, OSError):
         return False
     spare_camera_file(file, path, "film", is_other=is_other, keeps=keeps)

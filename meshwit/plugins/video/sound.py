@@ -15,7 +15,7 @@ from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import label_of
 from meshwit.plugins.video.decoding import READABLE
 from meshwit.plugins.video.encoding import MUXING
-from meshwit.plugins.video.metadata import WITH_XMP, lasting_metadata
+from meshwit.plugins.video.metadata import WITH_XMP, FilmMetadata
 from meshwit.plugins.video.splices import packets
 
 if TYPE_CHECKING:
@@ -143,7 +143,7 @@ def add_sound(film: Path, sound: Blob, path: Path) -> None:
             av.open(str(path), "w", format="mp4", container_options=MUXING) as target,
             contextlib.closing(_sound_of(sound)) as parts,
         ):
-            target.metadata.update(lasting_metadata(images))
+            target.metadata.update(FilmMetadata(images).lasting())
             stream: Any = images.streams.video[0]
             out, track = target.add_stream_from_template(stream), SoundTrack(target)
             begin = stream.start_time or 0

@@ -15,7 +15,7 @@ from meshwit.plugins.image.coding import Picture, label_of, stretch_note
 from meshwit.plugins.video.decoding import FrameTimes, first_frame, frame_rate, frame_times, opened_film
 from meshwit.plugins.video.display import Display
 from meshwit.plugins.video.encoding import MUXING, film_frame, film_size, film_stream
-from meshwit.plugins.video.metadata import lasting_metadata
+from meshwit.plugins.video.metadata import FilmMetadata
 from meshwit.plugins.video.sound import RATE, HeardTime, Resampler, SoundTrack, heard_track
 from meshwit.plugins.video.splices import packets
 
@@ -46,6 +46,7 @@ def encode_again(
     *,
     bars: bool = False,
     part: TimeRange | None = None,
+    has_place: bool = True,
 ) -> None:
     """Writes films one after the other, encoded again.
 
@@ -57,12 +58,13 @@ def encode_again(
         height: likewise.
         bars: other proportions are reached by black bars, not by stretching.
         part: of each film, the only one that is written.
+        has_place: False leaves out the position at which they were taken.
 
     Raises:
         ValueError: films of different sizes, a number out of range, or a film that is broken.
     """
-    first, rate, metadata = _format_of(sources[0])
-    metadata = metadata or next(filter(None, (_format_of(source)[2] for source in sources[1:])), {})  # a title card
+    first, rate = _format_of(sources[0])
+    metadata = {name: text for name, text in joined_metadata(sources).items() if has_place or name != "location"}
     tracks = [heard_track(source) for source in sources]
     size = film_size(first, width, height)
     if not bars and (stretch := stretch_note(first, size)):
@@ -122,12 +124,24 @@ def encode_again(
             sound.close()
 
 
-def _format_of(source: Blob) -> tuple[tuple[int, int], Fraction, dict[str, str]]:
-    """The size of the upright images, how many there are in a second, and the metadata that stays true."""
+def joined_metadata(sources: Sequence[Blob]) -> dict[str, str]:
+    """The metadata of the first film that has any: a title card has none. Prints a position that is taken over."""
+    for position, source in enumerate(sources):
+        with opened_film(source) as (container, _):
+            metadata = FilmMetadata(container).lasting()
+        if position and "location" in metadata:
+            print(f"the joined video tells where videos[{position}] was taken: `Video.WithoutGps` removes that")
+        if metadata:
+            return metadata
+    return {}
+
+
+def _format_of(source: Blob) -> tuple[tuple[int, int], Fraction]:
+    """The size of the upright images, and how many there are in a second."""
     with opened_film(source) as (container, stream):
         rate = frame_rate(container, stream) or Fraction(25)
         size = Display(stream).size(first_frame(source, container, stream))
-        return size, Fraction(rate), lasting_metadata(container)
+        return size, Fraction(rate)
 
 
 def _has_one_pace(sources: Sequence[Blob]) -> bool:
