@@ -54,9 +54,8 @@ class FunctionLoader:
 
     def initialize(self, data: bytes) -> None:
         """Call a pickled pair of function and arguments; the global variables that it sets are for all functions."""
-        _made.clear()
-        function, arguments = pickle.loads(data)
-        before = [(found, dict(found)) for found in _made]
+        (function, arguments), made = _with_namespaces(data)
+        before = [(found, dict(found)) for found in made]
         try:
             function(*arguments)
         except Exception as reason:
@@ -67,9 +66,8 @@ class FunctionLoader:
 
     def load(self, data: bytes) -> Any:
         """The function. Raises the errors of pickling."""
-        _made.clear()
-        function = pickle.loads(data)
-        for found in _made:
+        function, made = _with_namespaces(data)
+        for found in made:
             found.update(self._initial)
         return function
 
@@ -92,6 +90,15 @@ class _Globals(dict[str, Any]):
 
 _caches: weakref.WeakSet[Any] = weakref.WeakSet()
 _made: list[dict[str, Any]] = []
+
+
+def _with_namespaces(data: bytes) -> tuple[Any, list[dict[str, Any]]]:
+    """The value of a pickle, and the namespaces of its functions. A module that it imports may read further ones."""
+    first = len(_made)
+    try:
+        return pickle.loads(data), _made[first:]
+    finally:
+        del _made[first:]
 
 
 def new_globals(names: dict[str, Any]) -> dict[str, Any]:

@@ -279,6 +279,21 @@ print(json.dumps(changed))
     assert all(price == [100, 7] for _, price in found)
 
 
+def test_a_changed_module_that_reads_a_file_keeps_only_its_own_users_at_home(three, program):
+    (program / "rates.py").write_text("FACTOR = 1\nNOTE = open('note.txt').read()\n")
+    text = """
+import rates
+rates.FACTOR = 2
+with meshwit.Executor() as executor:
+    used = list(executor.map(lambda x: (rates.FACTOR, place()), range(10)))
+with meshwit.Executor() as executor:
+    print(json.dumps([used, list(executor.map(lambda x: place(), range(30)))]))
+"""
+    (used, places), messages = results(three[0], program, text)
+    assert ({tuple(each) for each in used}, {*places}) == ({(2, "d0")}, {"d0", "d1"})
+    assert "a function that uses the file note.txt" in messages
+
+
 def test_settings_and_initializers_may_be_longer_than_a_message(three, program):
     (program / "tools.py").write_text("DATA = None\n")
     found, _ = results(

@@ -7,7 +7,7 @@ import enum
 import importlib
 import pickle
 import sys
-from collections import deque
+from collections import ChainMap, deque
 from collections.abc import Iterator, Mapping
 from functools import cache, reduce
 from types import ModuleType
@@ -30,13 +30,15 @@ class ProgramSettings:
         self._given: dict[tuple[str, str], bytes] = {}
         self._of_files: dict[tuple[str, str], tuple[object, object]] = {}
         self._values: dict[str, dict[str, bytes]] = {}
+        self._changed: dict[str, dict[str, bytes]] = {}
+        """Values that the program has assigned. A module gets both kinds when a task needs it: its import may fail."""
         self._executors: deque[str] = deque(maxlen=EXECUTORS_MAX)
         self._has_initializer = False
         self._resets: dict[object, Any] = {}
         self._imported: list[ModuleType] = []
         """Modules that have begun to load since the outermost one did."""
         self._before_import: dict[tuple[str, str], object] = {}
-        self._watch = ImportWatch(self._values, self._loading)
+        self._watch = ImportWatch(ChainMap(self._values, self._changed), self._loading)
 
     def take(self, calling: Mapping[str, Any]) -> None:
         """Take the settings in the fields of a `CallingProgram`. Raises the errors of imports and of pickling."""
@@ -44,7 +46,9 @@ class ProgramSettings:
         self._has_initializer = bool(calling["initializer"])
         self._values.clear()
         self._values.update(pickle.loads(calling["values"]) if calling.get("values") else {})
-        if self._values and self._watch not in sys.meta_path:
+        self._changed.clear()
+        self._changed.update(pickle.loads(calling["settings"]) if calling["settings"] else {})
+        if (self._values or self._changed) and self._watch not in sys.meta_path:
             sys.meta_path.insert(0, self._watch)
         loaded = [sys.modules[name] for name in self._values if name in sys.modules]
         if calling.get("executor", "") not in self._executors:
@@ -52,15 +56,11 @@ class ProgramSettings:
                 _seed_anew()
             self._executors.append(calling.get("executor", ""))
             _clear_caches(loaded)
-        changed = pickle.loads(calling["settings"]) if calling["settings"] else {}
         for module, name in list(self._given):
-            if name not in changed.get(module, ()) and name not in self._values.get(module, ()):
+            if name not in self._changed.get(module, ()) and name not in self._values.get(module, ()):
                 self._take_back(module, name)
-        for each in loaded:
+        for each in [sys.modules[name] for name in self._values | self._changed if name in sys.modules]:
             self._give_values(each)
-        for name, settings in changed.items():
-            for setting, data in settings.items():
-                self._give(importlib.import_module(name), setting, data)
 
     def _set_up_process(self, calls: bytes, resets: bytes) -> None:
         former, self._resets = self._resets, pickle.loads(resets) if resets else {}
@@ -104,10 +104,13 @@ class ProgramSettings:
 
     def _give_values(self, module: ModuleType, *, is_last_try: bool = True) -> None:
         """Set the values of a module. One may refer to a module that is not whole yet."""
-        for name, data in self._values.get(module.__name__, {}).items():
+        changed = self._changed.get(module.__name__, {})
+        for name, data in (self._values.get(module.__name__, {}) | changed).items():
             try:
                 self._give(module, name, data)
             except Exception as reason:  # pickle raises all kinds
+                if is_last_try and name in changed:
+                    raise
                 if is_last_try:
                     print(f"{module.__name__}.{name} has the value of its file here, not that of the program: {reason}")
 
