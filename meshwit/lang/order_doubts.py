@@ -17,6 +17,7 @@ _MONTH: Final = re.compile(r"(Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)[a
 _DATE: Final = re.compile(r"\d\d?([./-])\d\d?\1\d{4}(?: \d.{3,11})?")
 _DAY_OF_YEAR: Final = re.compile(r"[0-3]\d\.[01]\d\.")
 _GROUPED: Final = re.compile(r"\D{0,4}\d{1,3}(?:(?:[,' ]\d{3})+\.|(?:[. ]\d{3})+,)\d\d\D{0,4}|-?\d+,\d+")
+_GROUPED_MEASURE: Final = re.compile(r"[1-9]\d{0,2}(?:[.,' ]\d{3})+(?:[.,]\d+)? ?[^\W\d]{1,6}")
 _MOMENT: Final = re.compile(r"\d{4}[-/]\d\d[-/]\d\d(?:[ T]\d\d:\d\d(?::\d\d)?(\.\d+)?(Z|[+-][\d:]{2,5})?)?")
 _FRACTION: Final = re.compile(r"-?\d{1,15}\.(\d{1,15})")
 _WORD: Final = re.compile(r"(?!(?:n/?a|n\.[ad]\.|nan|null|none)$)[^\W\d]\D{0,40}", re.IGNORECASE)
@@ -104,7 +105,7 @@ class TextOrder:
                 f"months such as {shown(value)} are put in order by their letters",
                 "read them by `DateTime.Parse(…)`",
             )
-        if _GROUPED.fullmatch(value):
+        if _GROUPED.fullmatch(value) or _GROUPED_MEASURE.fullmatch(value):
             return f"the text {shown(value)} is put in order by its first number", "make a number of it first"
         if (value[:1] == "-" or "." in value.partition(":")[0]) and span_in(value) is not None:  # a sign, or days
             return f"the text {shown(value)} is put in order by its first number", "put `TimeSpan(…)` around it"

@@ -828,10 +828,12 @@ def test_a_workbook_gives_the_notes_of_the_sheet_that_is_read(desk, capsys):
         assert ("#DIV/0! in A3" in capsys.readouterr().out) is (name == "Broken")
 
 
-def test_a_sheet_that_is_written_again_keeps_its_name(desk):
+def test_a_sheet_that_is_written_again_keeps_its_name(desk, capsys):
     desk("Table.Write", "a.xlsx", [{"N": 1}], "", ".", False, "Sales 2026")
     desk("Table.Write", "a.xlsx", [{"N": 2}])
     assert desk("Table.Read", "a.xlsx", "Sales 2026") == [{"N": 2}]
+    desk("Table.Write", "a.xlsx", [{"N": 3}], "", ".", False, "Costs")
+    assert 'had the sheet "Sales 2026", which "Costs" replaces' in capsys.readouterr().out
     with pytest.raises(ValueError, match='"1/2" cannot name a sheet'):
         desk("Table.Write", "a.xlsx", [{"N": 3}], "", ".", False, "1/2")
 

@@ -113,8 +113,8 @@ class Tables(Controller):
         Texts stay texts in spreadsheets, also those that look like formulas: in a `.csv` file an apostrophe stands
         before them (`'+49 171`). With `plain: true` it does not, as databases need it. Where a comma stands before
         fractions, write `separator: ";", decimal: ","`. A workbook with several sheets is not replaced; one
-        that another program has saved gets the name `NAME.own1.xlsx` first. The sheet keeps its name, unless `sheet`
-        gives another. NaN is written as an empty cell.
+        that another program has saved gets the name `NAME.own1.xlsx` first. A workbook has one sheet, which keeps
+        its name unless `sheet` gives another. NaN is written as an empty cell.
         """
         kind = Path(path).suffix.lower()
         given = columns_of(rows)
@@ -127,7 +127,7 @@ class Tables(Controller):
         if kind == ".xlsx":
             book = io.BytesIO()
             sheets.write_sheet(book, names, cells_of(names, rows), sheet, inside(context, path))
-            return save(context, path, book.getvalue(), lambda file, _: sheets.spare_workbook(file, path))
+            return save(context, path, book.getvalue(), lambda file, _: sheets.spare_workbook(file, path, sheet))
         if kind in _LINES:
             return save(context, path, "".join(f"{_json(row)}\n" for row in rows).encode())
         if kind == ".json":

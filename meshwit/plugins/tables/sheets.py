@@ -98,8 +98,10 @@ def _cell(value: Any) -> Any:
     return value
 
 
-def spare_workbook(file: Path, what: str) -> bool:
+def spare_workbook(file: Path, what: str, title: str) -> bool:
     """Give a workbook another name if another program has saved it: a table has no titles, formulas or comments.
+
+    Prints that its sheet is lost if the new one has another `title`.
 
     Returns:
         True if it has another name now.
@@ -110,6 +112,8 @@ def spare_workbook(file: Path, what: str) -> bool:
     """
     if len(names := _sheet_names(file)) > 1:
         raise ValueError(f"{what} has the sheets {', '.join(names)}, which would be lost: write another file")
+    if title and names not in ([], [title]):
+        print(f'"{what}" had the sheet "{names[0]}", which "{title}" replaces: write a file for each sheet')
     with suppress(zipfile.BadZipFile, KeyError), zipfile.ZipFile(file) as parts:
         if _AS_WRITTEN.search(parts.read("docProps/core.xml")):
             return False
