@@ -139,6 +139,11 @@ def test_a_clip_with_new_sound_tells_when_it_was_taken(desk, clip, first, capsys
     assert "tells its time in UTC" in capsys.readouterr().out
 
 
+@pytest.mark.parametrize("settings", [{}, {"pix_fmt": "yuv420p10le"}, {"sample_aspect_ratio": Fraction(4, 3)}])
+def test_white_stays_white(desk, clip, settings):
+    assert pixels(desk, clip([np.full_like(TOP, 255)] * 2, **settings)).min() == 255
+
+
 def test_mxf_is_read(desk, clip):
     film = clip(name="a.mxf", codec="mpeg2video")
     assert desk("Video.Probe", desk("Video.Convert", film)).frames == 25

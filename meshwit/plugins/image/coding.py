@@ -34,6 +34,7 @@ from meshwit.plugins.image.metadata import (
     tiff_tags,
 )
 from meshwit.plugins.image.profiles import in_ordinary_colors, in_srgb, profile_of
+from meshwit.plugins.image.tiff_planes import with_its_planes
 
 if TYPE_CHECKING:
     import numpy as np
@@ -107,7 +108,7 @@ def opened_image(source: Blob | Path | BinaryIO, name: str = "") -> Iterator[Pic
             with _reading(shown):
                 if _is_heic(file):
                     _read_heic(shown)
-                image = stack.enter_context(Image.open(file, formats=_readable()))
+                image = with_its_planes(lambda: stack.enter_context(Image.open(file, formats=_readable())))
         except PIL.UnidentifiedImageError:
             raise ValueError(f"{shown} is not a readable image: {_content(file)}") from None
         checked_size(*image.size, what=shown)
@@ -205,7 +206,7 @@ def load_deep_image(source: Blob, scale_to: int | None = None) -> Picture | Deep
                 pixels = deep.deep_colors(image, source.read())
             else:
                 with _reading(label_of(source)):
-                    pixels = deep.deep_grey(image)
+                    pixels = None if "transparency" in image.info else deep.deep_grey(image)
                 turn = _ORIENTATIONS.get(orientation_of(image))  # Pillow may have turned it
             if pixels is not None:
                 losses.tell_of_fields(image)
@@ -257,16 +258,14 @@ _ORIENTATIONS = {
 
 def _eight_bits(image: Picture, shown: str) -> Picture:
     mode = image.mode
+    if mode == "I" or mode.startswith("I;16"):
+        return deep.shallow_grey(image)
     if mode in ("RGBA", "LA", "PA", "La", "RGBa") or "transparency" in image.info:
         return image.convert("RGBA")
     if mode in ("L", "RGB"):
         return image
     if mode == "1":
         return image.convert("L")
-    if mode == "I" or mode.startswith("I;16"):
-        # 16 bits of grey; Pillow's own conversion would clip at 255.
-        values = (np.asarray(image) if mode == "I" else deep.deep_grey(image)).astype(np.int64)
-        return Image.fromarray((np.clip(values, 0, 65535) >> 8).astype(np.uint8))
     if mode == "F":
         raise ValueError(f"{shown} has floating point pixels, whose range is not known: use 8 or 16 bits per channel")
     return image.convert("RGB")

@@ -28,7 +28,9 @@ else:
 FORMATS = ("PNG", "TIFF")
 """Formats with 16 bits."""
 _PNG_COLORS = {1: 0, 3: 2, 4: 6}
-_TILE_WIDTH = 322
+_TILE_WIDTH, _EXTRA = 322, 338
+_MULTIPLIED = (1,)
+"""The fourth channel is transparency that is multiplied into the colours, as Photoshop writes it."""
 _DOTS_MAX = 10_000_000
 _PNG_UP = 2
 """The filter of a PNG's rows that writes each as its difference to the one above."""
@@ -133,7 +135,7 @@ class DeepImage:
         tags[256], tags[257], tags[258], tags[277], tags[278] = *self.size, (16,) * count, count, self.height
         tags[259], tags[262], tags[273], tags[279] = 8, 2 if count > 1 else 1, 0, len(data)
         if count == 4:
-            tags[338] = 2  # transparency, not multiplied into the colours
+            tags[_EXTRA] = 2  # transparency, not multiplied into the colours
         if "icc_profile" in self.info:
             tags.tagtype[34675] = 7
             tags[34675] = self.info["icc_profile"]
@@ -166,9 +168,21 @@ def deep_grey(image: Image.Image) -> NDArray[np.uint16]:
     return ~pixels if is_negative else pixels
 
 
+def shallow_grey(image: Image.Image) -> Image.Image:
+    """A grey image of 16 bits with 8, in mode L, or RGBA if one value is transparent. Pillow would clip at 255."""
+    values = np.asarray(image) if image.mode == "I" else deep_grey(image)
+    grey = Image.fromarray((np.clip(values, 0, 65535) >> 8).astype(np.uint8))
+    if "transparency" not in image.info:
+        return grey
+    grey.putalpha(Image.fromarray(values != image.info["transparency"]))
+    return grey.convert("RGBA")
+
+
 def deep_colors(image: Image.Image, data: bytes) -> NDArray[np.uint16] | None:
-    """The pixels of an opened PNG or TIFF of 16 bits per channel, of shape (h, w, 3 or 4); None for a TIFF in tiles or
-    in another rare form. `data` is the whole file."""
+    """The pixels of an opened PNG or TIFF of 16 bits per channel, of shape (h, w, 3 or 4); None for a TIFF in CMYK, in
+    tiles or in another rare form. `data` is the whole file."""
+    if image.mode not in ("RGB", "RGBA"):
+        return None  # FFmpeg would give the inks as colours and transparency
     if image.format == "TIFF" and _TILE_WIDTH in image.tag_v2:  # type: ignore[attr-defined]
         return None  # FFmpeg would mix up the tiles
     decoder: Any = av.CodecContext.create("tiff" if image.format == "TIFF" else "png", "r")
@@ -176,7 +190,14 @@ def deep_colors(image: Image.Image, data: bytes) -> NDArray[np.uint16] | None:
         frame = next(iter([*decoder.decode(av.Packet(data)), *decoder.decode(None)]), None)
     except av.FFmpegError:
         return None
-    if frame is None or not frame.format.name.startswith(("rgb48", "rgba64")):
+    if frame is None or not frame.format.name.startswith(("rgb48", "rgba64", "gbrp16", "gbrap16")):
         return None
     pixels: NDArray[np.uint16] = frame.to_ndarray()
+    if image.format != "TIFF" or pixels.shape[2] == 3:
+        return pixels
+    if image.mode == "RGB":  # the fourth channel is a saved selection
+        return pixels[..., :3]
+    if image.tag_v2.get(_EXTRA) == _MULTIPLIED:  # type: ignore[attr-defined]
+        factors = np.float32(65535) / np.maximum(pixels[..., 3:], 1)
+        pixels[..., :3] = np.minimum(np.round(pixels[..., :3] * factors), 65535)
     return pixels

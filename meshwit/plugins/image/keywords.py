@@ -83,6 +83,8 @@ _OF_ENCODERS: Final = re.compile(r"jpe?g|lavc|quality|(created|written|compresse
 """Comments that programs write by themselves."""
 _OF_MACS: Final = re.compile(rb"[A-Za-z][\x8a\x8c\x8e\x9f][a-z]|[a-z][\x8a\x8c\x8e\x9f]|[\x81\x8d\x8f\x90\x9d]")
 """Small letters of old Macs, where Windows has a capital within a word, or no letter."""
+_PHOTOSHOP, _CLIPPING = 34377, 2999
+"""The tag of TIFF with the resources of Photoshop, and the one that names the path around a product."""
 _DAY, _TIME = (2, 55), (2, 60)
 _ANY_LANGUAGE: Final = {"{http://www.w3.org/XML/1998/namespace}lang": "x-default"}
 
@@ -175,10 +177,17 @@ def passing_fields(image: Any) -> list[str]:
     tags = {part.tag.rpartition("}")[2] for each in _descriptions(image) for part in each}
     names = [name for number, name in _IPTC_ONLY.items() if given.get((2, number))]
     names += ["names of faces"] * bool(tags & {"Regions", "RegionInfo"})
+    names += ["clipping path"] * _has_clipping_path(image)
     comment = image.info.get("comment") or image.info.get("Comment") or ""
     comment = _text(comment) if isinstance(comment, bytes) else str(comment)
     names += ["comment"] * bool(comment.strip() and not _OF_ENCODERS.search(comment))
     return names + [f"{name} (too long)" for name in _lasting(image)[1][-3:]]
+
+
+def _has_clipping_path(image: Any) -> bool:
+    if isinstance(resources := getattr(image, "tag_v2", {}).get(_PHOTOSHOP), bytes):
+        return b"8BIM" + _CLIPPING.to_bytes(2) in resources
+    return isinstance(resources := image.info.get("photoshop"), dict) and _CLIPPING in resources
 
 
 def overruled_fields(image: Image.Image) -> Iterator[tuple[str, str]]:

@@ -32,7 +32,9 @@ class Display:
     def picture(self, frame: Any) -> Picture:
         """The image of a frame. Raises ValueError."""
         (width, height), rotation = self._unturned_size(frame), frame.rotation
-        picture: Picture = frame.reformat(width, height, "rgb24", interpolation="BICUBIC", threads=1).to_image()
+        kind = av.video.reformatter.Interpolation
+        exact = kind.BICUBIC | kind.ACCURATE_RND | kind.FULL_CHR_H_INT  # else white is 253 if scaled, or of 10 bits
+        picture: Picture = frame.reformat(width, height, "rgb24", interpolation=exact, threads=1).to_image()
         if any(part.is_alpha for part in frame.format.components):
             alpha = frame.reformat(width, height, "rgba", interpolation="BICUBIC", threads=1).to_ndarray()[..., 3]
             if alpha.min() < 255:

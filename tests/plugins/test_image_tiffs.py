@@ -1,0 +1,75 @@
+"""TIFF files in the forms that retouching programs offer: each gives the picture that it shows."""
+
+import itertools
+
+import numpy as np
+import pytest
+
+pytest.importorskip("PIL")
+pytest.importorskip("tifffile")
+
+import tifffile
+from calling import Desk
+from PIL import Image as Pillow
+
+from meshwit.plugins.image import load_image
+from meshwit.plugins.image.controller import Images
+
+COLORS = np.random.default_rng(1).random((32, 48, 3))
+PATH = b"8BIM\x0b\xb7\0\0\0\0\0\x02\x01P"
+FORMS = itertools.product(
+    ("u1", "<u2", ">u2"), ("contig", "separate"), (None, "zlib"), ("", "unspecified", "unassalpha", "assocalpha"),
+    (None, (16, 16)),
+)  # fmt: skip
+
+
+@pytest.fixture
+def desk(tmp_path):
+    return Desk(tmp_path, Images())
+
+
+@pytest.mark.parametrize(("kind", "order", "compression", "extra", "tile"), list(FORMS))
+def test_each_form_gives_the_same_picture(desk, kind, order, compression, extra, tile):
+    half = np.full((32, 48, 1), 0.6)
+    stored = np.dstack([COLORS * (0.6 if extra == "assocalpha" else 1), half]) if extra else COLORS
+    stored = np.round(stored * np.iinfo(kind).max).astype(kind)
+    tifffile.imwrite(
+        desk.root / "a.tif", np.moveaxis(stored, 2, 0) if order == "separate" else stored, photometric="rgb",
+        planarconfig=order, compression=compression, extrasamples=[extra] if extra else None, tile=tile, metadata=None,
+    )  # fmt: skip
+    wanted = 255 * (np.dstack([COLORS, half]) if "alpha" in extra else COLORS)
+    opened = desk("Image.Open", "a.tif")
+    for image in (opened, desk("Image.Crop", opened, 0, 0, 48, 32)):
+        found = np.asarray(load_image(image))
+        assert found.shape == wanted.shape
+        assert abs(found - wanted).max() < 4
+
+
+def test_inks_of_16_bits_are_no_colours_with_transparency(desk, capsys):
+    inks = np.round(np.dstack([1 - COLORS, np.zeros((32, 48))]) * 65535).astype("<u2")
+    tifffile.imwrite(desk.root / "a.tif", inks, photometric="separated", metadata=None)
+    found = load_image(desk("Image.Crop", desk("Image.Open", "a.tif"), 0, 0, 48, 32))
+    assert abs(np.asarray(found) - 255 * COLORS).max() < 4
+    assert "CMYK is converted" in capsys.readouterr().out
+
+
+def test_grey_of_16_bits_keeps_its_tones_beside_a_transparent_one(desk):
+    Pillow.fromarray(np.array([[0, 0x4000, 0xFFFF]], np.uint16)).save(desk.root / "a.png", transparency=0)
+    found = load_image(desk("Image.Crop", desk("Image.Open", "a.png"), 0, 0, 3, 1))
+    assert np.asarray(found)[0, :, 2:].tolist() == [[0, 0], [64, 255], [255, 255]]
+
+
+def test_grey_with_transparency_per_channel_is_refused(desk):
+    planes = np.full((2, 8, 8), 200, np.uint8)
+    tifffile.imwrite(desk.root / "a.tif", planes, planarconfig="separate", extrasamples=["unassalpha"], metadata=None)
+    with pytest.raises(ValueError, match="save it interleaved"):
+        desk("Image.Open", "a.tif")
+
+
+def test_a_clipping_path_that_is_lost_is_told(desk, capsys):
+    picture, resources = Pillow.new("RGB", (8, 8)), b"Photoshop 3.0\0" + PATH
+    picture.save(desk.root / "a.tif", tiffinfo={34377: PATH})
+    picture.save(desk.root / "a.jpg", extra=b"\xff\xed" + (len(resources) + 2).to_bytes(2) + resources)
+    for name in ("a.tif", "a.jpg"):
+        desk("Image.WithDpi", desk("Image.Open", name), 300.0)
+        assert "lacks this metadata of its original: clipping path" in capsys.readouterr().out
