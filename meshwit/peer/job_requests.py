@@ -145,6 +145,7 @@ class JobRequests:
             arguments = [one.default for one in parameters]
         if len(arguments) != len(parameters):
             raise PeerError(f"`{name}` takes {len(parameters)} values, not {len(arguments)}")
+        outline = await asyncio.to_thread(outline_of, program, name) if asked.unchecked else None
         self._check_takes_work()
         self.engine.mesh.need_rates(activities_used(program, name))
         job = self.engine.start(
@@ -155,7 +156,7 @@ class JobRequests:
         if asked.surroundings is not None:  # its first step reaches the worker in a later turn of the loop
             self.surround(job.id, asked.surroundings)
         followed = self._remote_jobs.follow(job.id, on_event, job)
-        followed.outline = outline_of(program, name) if asked.unchecked else None
+        followed.outline = outline
         return followed
 
     def open_stream(

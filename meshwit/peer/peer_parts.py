@@ -165,7 +165,7 @@ class Parts:
             self.me, self.directory, self.spawn, self._dialer.reach,
             lambda: len(self.links.links) + 1 < self.gossip.known_count,
         )  # fmt: skip
-        self._memory = MemoryTrimmer(lambda: self.jobs.is_busy)
+        self._memory = MemoryTrimmer(lambda: self.jobs.is_busy or self.jobs.untold > 0)
         self._expelled = frozenset(keeper.membership.expelled)
 
     def _told_by_contact(self, kind: str, text: str) -> None:

@@ -100,7 +100,7 @@ class MemoryTrimmer:
     runs, or when many jobs have ended meanwhile: a few long ones leave little to find.
 
     Args:
-        is_busy: tells whether this peer leads a job or works for one.
+        is_busy: tells whether this peer leads a job, works for one, or sends its outcome.
     """
 
     def __init__(self, is_busy: Callable[[], bool]) -> None:
