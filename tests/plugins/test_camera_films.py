@@ -144,6 +144,18 @@ def test_white_stays_white(desk, clip, settings):
     assert pixels(desk, clip([np.full_like(TOP, 255)] * 2, **settings)).min() == 255
 
 
+@pytest.mark.parametrize("turn", [0, 90, 180])
+def test_a_film_that_a_phone_has_flipped_is_mirrored(desk, turn):
+    image = np.zeros((48, 64, 3), np.uint8)
+    image[:24, :32] = 255
+    with av.open(str(desk.root / "a.mp4"), "w") as container:
+        stream = container.add_stream("libx264", rate=25, width=64, height=48)
+        stream.set_display_rotation(turn, hflip=True)
+        container.mux([*stream.encode(av.VideoFrame.from_ndarray(image, "rgb24")), *stream.encode(None)])
+    still = np.asarray(load_image(desk("Video.ExtractFrame", desk("Video.Open", "a.mp4"), 0)), int)
+    assert abs(still - np.rot90(image, turn // 90)[:, ::-1]).mean() < 5
+
+
 def test_mxf_is_read(desk, clip):
     film = clip(name="a.mxf", codec="mpeg2video")
     assert desk("Video.Probe", desk("Video.Convert", film)).frames == 25

@@ -59,6 +59,12 @@ def test_grey_of_16_bits_keeps_its_tones_beside_a_transparent_one(desk):
     assert np.asarray(found)[0, :, 2:].tolist() == [[0, 0], [64, 255], [255, 255]]
 
 
+def test_values_of_32_bits_that_are_cut_off_are_told(desk, capsys):
+    tifffile.imwrite(desk.root / "a.tif", np.full((8, 8), 100_000, np.int32), metadata=None)
+    desk("Image.Thumbnail", desk("Image.Open", "a.tif"), 4)
+    assert "more than 16 bits" in capsys.readouterr().out
+
+
 def test_grey_with_transparency_per_channel_is_refused(desk):
     planes = np.full((2, 8, 8), 200, np.uint8)
     tifffile.imwrite(desk.root / "a.tif", planes, planarconfig="separate", extrasamples=["unassalpha"], metadata=None)

@@ -20,7 +20,7 @@ import msgspec
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import Picture, label_of
-from meshwit.plugins.video.display import Display
+from meshwit.plugins.video.display import Display, is_mirrored
 from meshwit.plugins.video.metadata import WITH_XMP, FilmMetadata
 from meshwit.plugins.video.splices import packets
 from meshwit.plugins.video.types import VideoInfo
@@ -254,6 +254,6 @@ def alike(sources: list[Blob]) -> bool:
             if len(container.streams) > 1 or not can_be_copied(source):
                 return False
             context, first = stream.codec_context, first_frame(source, container, stream)
-            shown = Display(stream).size(first), first.rotation, first.color_trc, first.colorspace
+            shown = Display(stream).size(first), first.rotation, is_mirrored(first), first.color_trc, first.colorspace
             seen.add((context.name, bytes(context.extradata or b""), stream.time_base, stream.average_rate, shown))
     return len(seen) == 1

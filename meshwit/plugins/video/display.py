@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
@@ -41,6 +42,8 @@ class Display:
                 picture.putalpha(Image.fromarray(alpha.copy()))
         if table := color_table(int(frame.color_trc), int(frame.color_primaries)):
             picture = picture.filter(table)
+        if is_mirrored(frame):
+            picture = picture.transpose(Image.Transpose.FLIP_TOP_BOTTOM)
         return picture.rotate(rotation, expand=True) if rotation % 360 else picture
 
     def deinterlaced(self, frame: Any) -> Iterator[Any]:
@@ -59,6 +62,15 @@ class Display:
 
     def _unturned_size(self, frame: Any) -> tuple[int, int]:
         return checked_size(round(frame.width * self._pixel_aspect), frame.height, "a video")
+
+
+def is_mirrored(frame: Any) -> bool:
+    """True if a player shows the frame upside down before it turns it, as phones ask for after "flip"."""
+    matrix = frame.side_data.get("DISPLAYMATRIX")
+    if matrix is None:
+        return False
+    a, b, _, c, d = struct.unpack_from("5i", matrix)
+    return bool(a * d < b * c)
 
 
 def _deinterlacer(frame: Any) -> Any:
