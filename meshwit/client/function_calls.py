@@ -17,6 +17,7 @@ from meshwit.client.shared_randomness import CopiedGenerators, holds_generator
 from meshwit.peer.blobs.store import BlobStore
 from meshwit.plugins.by_value import dumps_by_value
 from meshwit.plugins.mapped_arrays import reducers
+from meshwit.plugins.process_generators import generator_reducers
 from meshwit.plugins.python import pickled, with_short_head
 
 INLINE_BYTES_MAX: Final = 64 * 1024
@@ -75,7 +76,7 @@ def _kept(head: bytes, buffers: list[memoryview]) -> tuple[bytes, list[memoryvie
 def _dumps(value: object, protocol: int = 5, buffer_callback: Callable[[Any], object] | None = None) -> bytes:
     file = io.BytesIO()
     pickler = pickle.Pickler(file, protocol, buffer_callback=buffer_callback)
-    pickler.dispatch_table = {**copyreg.dispatch_table, **reducers()}  # a plain dict: any other mapping is slow
+    pickler.dispatch_table = {**copyreg.dispatch_table, **reducers(), **generator_reducers()}  # only a dict is quick
     pickler.dump(value)
     return file.getvalue()
 

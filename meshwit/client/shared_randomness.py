@@ -15,10 +15,11 @@ from itertools import islice, pairwise
 from types import CodeType, FunctionType, MethodType, ModuleType
 from typing import Final
 
+from meshwit.plugins.process_generators import name_of_generator
 from meshwit.plugins.used_names import names_in, nested_code
 
 _GENERATORS: Final = frozenset({"Random", "RandomState", "Generator"})
-_IN_PICKLES: Final = (b"numpy.random", b"\x06random\x94\x8c\x06Random")
+_IN_PICKLES: Final = (b"numpy.random._pickle", b"\x06random\x94\x8c\x06Random")
 _OWN_SEEDS: Final = _GENERATORS | {"seed", "default_rng", "SystemRandom", "setstate", "set_state", "random_state"}
 """Names by which a function gets numbers that depend on no seed of the program."""
 _DRAWING: Final = frozenset({"sample", "rvs", "train_test_split"})
@@ -52,11 +53,15 @@ def tell_of_randomness(function: object) -> None:
     uses = [use for each in reached for use in _outer_uses(each)]
     given |= {f"self.{name}": value for name, value in getattr(own, "__dict__", {}).items() if name in names}
     given |= {name: value for name, value, _ in uses}
+    if "rvs" in names and "random_state" not in names:  # a distribution of scipy draws from its own
+        of_scipy = {name: value for name, value in given.items() if type(value).__module__.startswith("scipy.stats")}
+        given |= {name: getattr(value, "random_state", None) for name, value in of_scipy.items()}
     if shared := next((name for name, value in given.items() if _is_generator(value)), ""):
         _log.warning("%s draws the same numbers from `%s` in each process: %s", function.__name__, shared, _ADVICE)
         return
     paths = (f"{value.__name__}.{member}." for _, value, member in uses if type(value) is ModuleType)
     draws = any(path.startswith(("random.", "numpy.random.")) for path in paths) or not _DRAWING.isdisjoint(names)
+    draws = draws or any(name_of_generator(getattr(value, "__self__", None)) for _, value, _ in uses if callable(value))
     if draws and _OWN_SEEDS.isdisjoint(names) and _is_seeded():
         _log.warning("a seed of the program does not reach %s: %s", function.__name__, _ADVICE)
 
@@ -120,7 +125,8 @@ def _outer_uses(function: FunctionType) -> Iterator[tuple[str, object, object]]:
 
 def _is_generator(value: object) -> bool:
     kind = type(value)
-    return kind.__name__ in _GENERATORS and kind.__module__.startswith(("random", "numpy.random"))
+    is_one = kind.__name__ in _GENERATORS and kind.__module__.startswith(("random", "numpy.random"))
+    return is_one and not name_of_generator(value)
 
 
 def _is_seeded() -> bool:

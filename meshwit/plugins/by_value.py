@@ -22,6 +22,7 @@ from types import CodeType, FunctionType
 from typing import Any, Final, cast
 
 from meshwit.lazy import lazy_module
+from meshwit.plugins.process_generators import generator_reducers
 from meshwit.plugins.used_names import names_in, names_in_queries, submodules
 
 cloudpickle = lazy_module("cloudpickle")
@@ -39,7 +40,9 @@ def dumps_by_value(
 ) -> bytes:
     """As `pickle.dumps`, with `reducers` for further types. Raises the errors of pickling."""
     file = io.BytesIO()
-    pickler = _pickler(reducers)(file, protocol=protocol, buffer_callback=buffer_callback)
+    pickler = _pickler((*reducers, *generator_reducers().items()))(
+        file, protocol=protocol, buffer_callback=buffer_callback
+    )
     program = vars(sys.modules["__main__"])
     pickler.globals_ref[id(program)] = _Globals({name: program[name] for name in _OF_MODULE if name in program})
     pickler.dump(value)

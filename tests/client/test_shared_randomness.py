@@ -50,6 +50,30 @@ with_seed()
 """
 
 
+def test_functions_and_distributions_that_hold_the_generator_of_a_module_draw_other_numbers_everywhere(tmp_path):
+    (tmp_path / "draw.py").write_text("""
+import meshwit, scipy.stats
+from numpy.random import rand
+from random import uniform
+
+pupils, seeded = scipy.stats.norm(60, 8), scipy.stats.norm(60, 8)
+seeded.random_state = 1
+def from_own(item): return seeded.rvs()
+
+for function in (lambda _: pupils.rvs(), lambda _: rand(), lambda _: uniform(0, 1), lambda given: given.rvs()):
+    drawn = []
+    for _ in range(2):
+        with meshwit.Executor() as executor:
+            drawn += executor.map(function, [pupils] * 10)
+    print(len(set(drawn)))
+list(meshwit.map(from_own, [1]))
+""")
+    done = subprocess.run([sys.executable, "draw.py"], cwd=tmp_path, capture_output=True, text=True, timeout=120)
+    assert done.stdout.split() == ["20"] * 4, done.stderr
+    told = [line.partition(":")[0] for line in done.stderr.splitlines() if "generator" in line]
+    assert told == ["from_own draws the same numbers from `seeded` in each process"]
+
+
 def test_shared_generators_and_seeds_of_the_program_are_told_once(tmp_path: Path) -> None:
     (tmp_path / "simulate.py").write_text(PROGRAM)
     done = subprocess.run([sys.executable, "simulate.py"], cwd=tmp_path, capture_output=True, text=True, timeout=120)
