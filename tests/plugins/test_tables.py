@@ -391,7 +391,7 @@ def test_formulas_that_nobody_computed_are_told(desk, capsys):
                 name, made.read(name).replace(b"<v>0</v></c></row></sheetData>", b"<v></v></c></row></sheetData>")
             )
     assert desk("Table.Read", "made.xlsx") == [{"a": 4, "b": 0}]
-    assert not capsys.readouterr().out
+    assert "made.xlsx: the formula in B2 is not computed yet and counts as 0" in capsys.readouterr().out
     assert desk("Table.Read", "t.xlsx") == [{"a": 4, "b": None}]
     assert "t.xlsx: the formula in B2 has no stored result" in capsys.readouterr().out
 
@@ -809,10 +809,12 @@ def test_names_that_are_written_as_their_values_are_told(desk, capsys, text, is_
         ("Depot,N\nNorth,10\nSouth,20\nAll Saints,31", ""),
         ("Depot,N,Kg\nNorth,100,7\nSouth,201,99\nCompany,301,106", "line 4 has the sum of the rows above"),
         ("Depot,N\nNorth,100\nSouth,200\nWest,300", ""),
+        ("Day,N\n13.10,1\n14.11,1\n20.10,1", '"13.10" is read as 13.1'),
+        ("Price,N\n13.10,1\n14.11,1\n20.50,1", ""),
         ("Tariff;Until\nA;31.12.25\nB;31.12.99", '"31.12.99" is read as 1999-12-31'),
     ],
 )
-def test_totals_under_other_names_and_open_ends_are_told(desk, capsys, text, told):
+def test_totals_under_other_names_and_short_dates_are_told(desk, capsys, text, told):
     desk("Table.Parse", text)
     printed = capsys.readouterr().out
     assert told in printed if told else not printed
@@ -826,6 +828,16 @@ def test_a_workbook_gives_the_notes_of_the_sheet_that_is_read(desk, capsys):
     for name in ("Clean", "Broken"):
         desk("Table.Read", "two.xlsx", name)
         assert ("#DIV/0! in A3" in capsys.readouterr().out) is (name == "Broken")
+
+
+@pytest.mark.parametrize("result", [0, 135])
+def test_a_formula_whose_result_is_a_placeholder_is_told(desk, capsys, result):
+    with xlsxwriter.Workbook(desk.root / "due.xlsx") as book:
+        sheet = book.add_worksheet()
+        sheet.write(0, 0, "Due")
+        sheet.write_formula(1, 0, "=45*3", None, result)
+    desk("Table.Read", "due.xlsx")
+    assert ("A2 is not computed yet and counts as 0" in capsys.readouterr().out) is (result == 0)
 
 
 def test_a_sheet_that_is_written_again_keeps_its_name(desk, capsys):

@@ -228,7 +228,7 @@ def _numbers(values: Sequence[Any], name: str) -> list[Any]:
     numbers = (int, float, decimal.Decimal, datetime.timedelta)
     wrong = next((each for each in given if isinstance(each, bool) or not isinstance(each, numbers)), None)
     if wrong is not None:
-        raise ValueError(f"Transform.{name} takes numbers, {describe(wrong)} is none")
+        raise ValueError(f"Transform.{name} takes numbers, not {describe(wrong)}")
     return given
 
 

@@ -12,6 +12,8 @@ from meshwit.plugins.tables.column_dates import may_be_code, stray_date
 
 _MONTH = re.compile(r"(?:19|20)\d\d\.[0-5]\d|[01]?\d\.(?:19|20)\d\d")
 """A month or week with its year."""
+_DAY = re.compile(r"(?:[12]?\d|3[01])\.(?:0[1-9]|1[0-2])")
+"""A day with its month."""
 _ENTRY = re.compile(r"(?:1[6-9]|20)\d\d\.\d+|\d{3}(?:\.\d{3,6})?")
 """A number of an inventory, or of a library's shelves."""
 _SHORTENED = re.compile(r"\d[.,]\d{4,5}E\+1[1-9]")
@@ -33,7 +35,8 @@ def tell_of_keys(column: Column, numbers: dict[str, Any]) -> None:
     if all(map(str.isalnum, numbers)):
         keys += [text for text in numbers if "E" in text]
     are_entries = all(map(_ENTRY.fullmatch, numbers)) and len({len(text.partition(".")[2]) for text in numbers}) > 1
-    if are_entries or all(map(_MONTH.fullmatch, numbers)):
+    are_days = len(numbers) > 2 and all(map(_DAY.fullmatch, numbers))
+    if are_entries or are_days or all(map(_MONTH.fullmatch, numbers)):
         keys += [text for text in numbers if "." in text and text.endswith("0")]
     if cut := min(filter(_SHORTENED.fullmatch, numbers), default=""):
         print(f'{column.place(cut)}: "{cut}" may be a long number whose last digits a spreadsheet has cut off')

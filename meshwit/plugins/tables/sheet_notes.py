@@ -17,6 +17,10 @@ _SHEET: Final = re.compile(rb'<(?:\w+:)?sheet [^>]*\bid="([^"]*)"')
 _LINK: Final = re.compile(rb'<Relationship (?=[^>]*\bId="([^"]*)")[^>]*\bTarget="(?:/xl/)?([^"]*)"')
 _FORMULA: Final = re.compile(rb'<c r="([A-Z]+\d+)"[^>]*><f[^>]*(?:/>|>[^<]*</f>)(?:<v ?/>|<v></v>)?</c>')
 """One without a result, as programs write it that do not compute."""
+_RESULT: Final = re.compile(rb'<c r="([A-Z]+\d+)"[^>]*><f[^>]*(?:/>|>[^<]*</f>)<v>([^<]+)</v>')
+_TO_BE_COMPUTED: Final = b'fullCalcOnLoad="1"'
+"""In a workbook whose results may be placeholders."""
+_SAVE: Final = "open the file in a spreadsheet program and save it there"
 _ERROR: Final = re.compile(rb'<c r="([A-Z]+\d+)"[^>]* t="e"[^>]*>(?:<f[^>]*(?:/>|>[^<]*</f>))?<v>([^<]{1,20})</v>')
 _BUILT_IN: Final = {b"9": "0%", b"10": "0.00%"}
 _OWN_FORMAT: Final = re.compile(rb'<numFmt (?=[^>]*numFmtId="(\d+)")[^>]*formatCode="([^"]*)"')
@@ -42,12 +46,14 @@ def tell_of_sheet(file: Path, sheet: int, what: str, merged: Sequence[tuple[int,
         merged: line and column, from 0, of each cell that spans several rows.
         has_gaps: a cell is read as empty.
     """
-    cells, styles = _parts(file, sheet)
+    book, cells, styles = _parts(file, sheet)
+    results = _RESULT.findall(cells) if _TO_BE_COMPUTED in book else []
+    if results and all(result == b"0" for _, result in results):
+        first = results[0][0].decode()
+        print(f"{what}: the formula in {first} is not computed yet and counts as 0{_more(results)}: {_SAVE}")
     if has_gaps and (formulas := _FORMULA.findall(cells)):
-        print(
-            f"{what}: the formula in {formulas[0].decode()} has no stored result and counts as empty{_more(formulas)}: "
-            "open the file in a spreadsheet program and save it there"
-        )
+        first = formulas[0].decode()
+        print(f"{what}: the formula in {first} has no stored result and counts as empty{_more(formulas)}: {_SAVE}")
     if has_gaps and (errors := _ERROR.findall(cells)):
         place, error = (each.decode(errors="replace") for each in errors[0])
         print(f"{what}: {error} in {place} counts as empty{_more(errors)}")
@@ -60,15 +66,16 @@ def tell_of_sheet(file: Path, sheet: int, what: str, merged: Sequence[tuple[int,
         print(f"{what}: {note}")
 
 
-def _parts(file: Path, sheet: int) -> tuple[bytes, bytes]:
-    """The XML of a sheet, and of the styles; empty for a file of another format."""
+def _parts(file: Path, sheet: int) -> tuple[bytes, bytes, bytes]:
+    """The XML of the workbook, of a sheet, and of the styles; empty for a file of another format."""
     try:
         with zipfile.ZipFile(file) as parts:
             links = dict(_LINK.findall(parts.read("xl/_rels/workbook.xml.rels")))
-            name = links[_SHEET.findall(parts.read("xl/workbook.xml"))[sheet]].decode(errors="replace")
-            return parts.read(f"xl/{name}"), parts.read(_STYLES) if _STYLES in parts.namelist() else b""
+            book = parts.read("xl/workbook.xml")
+            name = links[_SHEET.findall(book)[sheet]].decode(errors="replace")
+            return book, parts.read(f"xl/{name}"), parts.read(_STYLES) if _STYLES in parts.namelist() else b""
     except (zipfile.BadZipFile, LookupError):
-        return b"", b""
+        return b"", b"", b""
 
 
 def _more(cells: Sequence[object]) -> str:
