@@ -111,11 +111,13 @@ SUFFIXES = {
     "image/x-exr": ".exr",
     "text/markdown": ".md",
     "text/plain": ".txt",
+    "video/dv": ".dv",
     "video/mp2t": ".mts",
     "video/mp4": ".mp4",
     "video/mxf": ".mxf",
     "video/webm": ".webm",
     "video/x-matroska": ".mkv",
+    "video/x-ms-wmv": ".wmv",
     "video/x-msvideo": ".avi",
 }
 

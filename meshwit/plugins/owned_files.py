@@ -18,7 +18,7 @@ from meshwit.written_files import keep_original, set_aside
 Spare: TypeAlias = Callable[[Path, Replaced], bool]
 """Deals with a file that is about to be replaced by other content; True if it has told what becomes of it."""
 DEFAULT_MEDIA_TYPE = "application/octet-stream"
-_TYPES = {".wit": "text/plain", ".m2ts": "video/mp2t", ".m4v": "video/mp4"}
+_TYPES = {".wit": "text/plain", ".m2ts": "video/mp2t", ".m4v": "video/mp4", ".3gp": "video/3gpp"}
 _TYPES |= {suffix: media_type for media_type, suffix in SUFFIXES.items()}
 _PACKED = {"gzip": "application/gzip", "bzip2": "application/x-bzip2", "xz": "application/x-xz"}
 

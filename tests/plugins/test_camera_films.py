@@ -156,6 +156,43 @@ def test_a_film_that_a_phone_has_flipped_is_mirrored(desk, turn):
     assert abs(still - np.rot90(image, turn // 90)[:, ::-1]).mean() < 5
 
 
+def test_a_clip_of_a_camcorder_keeps_the_date_that_stands_before_its_images(desk):
+    uuid = bytes.fromhex("17ee8c60f84d11d98cd60800200c9a66")
+    note = b"\0\0\0\1\6\5\x24" + uuid + b"MDPM" + bytes.fromhex("03 1301020304 1802201108 1905000003 01 80")
+    with av.open(str(desk.root / "a.mts"), "w", format="mpegts") as container:
+        stream = container.add_stream("libx264", rate=25, width=64, height=48)
+        (coded,) = [*stream.encode(av.VideoFrame.from_ndarray(TOP, "rgb24")), *stream.encode(None)]
+        packet = av.Packet(note + bytes(coded))
+        packet.stream, packet.pts, packet.dts, packet.time_base = stream, 0, 0, coded.time_base
+        container.mux(packet)
+    desk("Video.Save", desk("Video.Convert", desk("Video.Open", "a.mts")), "a.mp4")
+    assert {str(desk("Files.Taken", name)) for name in ("a.mts", "a.mp4")} == {"2011-08-05 00:00:01"}
+
+
+@pytest.mark.parametrize(("name", "codec", "size"), [("a.dv", "dvvideo", (720, 576)), ("a.wmv", "wmv2", (64, 48))])
+def test_old_formats_are_read(desk, name, codec, size):
+    with av.open(str(desk.root / name), "w") as container:
+        stream = container.add_stream(codec, rate=25, width=size[0], height=size[1])
+        for _ in range(5):
+            container.mux(stream.encode(av.VideoFrame.from_ndarray(TOP, "rgb24")))
+        container.mux(stream.encode(None))
+    film = desk("Video.Open", name)
+    desk("Video.Save", film, f"copy {name}")
+    assert desk("Video.Probe", desk("Video.Convert", film)).frames == 5
+
+
+def test_a_recording_that_changes_its_shape_and_combs_in_stills_are_told(desk, clip, capsys):
+    parts = [
+        clip(name="a.ts", codec="mpeg2video", first=at, sample_aspect_ratio=shape, flags=1 << 18).read()  # interlaced
+        for at, shape in ((0, Fraction(1)), (25, Fraction(4, 3)))
+    ]
+    film = desk("Video.FromBlob", desk.blobs.put(b"".join(parts)))
+    desk("Video.ExtractFrame", film, 0)
+    assert capsys.readouterr().out.endswith("its stills have combs: `Video.Convert` removes them\n")
+    desk("Video.Convert", film)
+    assert capsys.readouterr().out.count("changes the shape of its pixels") == 1
+
+
 def test_mxf_is_read(desk, clip):
     film = clip(name="a.mxf", codec="mpeg2video")
     assert desk("Video.Probe", desk("Video.Convert", film)).frames == 25

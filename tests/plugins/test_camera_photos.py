@@ -238,6 +238,26 @@ def with_credit(desk, name):
     return photo(desk, {0x9003: "2024:05:01 07:08:09"}, tags={0x8298: name})
 
 
+@pytest.mark.parametrize(
+    ("created", "taken", "told"),
+    [
+        ("1964-07-03", "1964-07-03 00:00:00", ""),
+        ("2025-11-02", "2025-11-02 07:08:09", ""),
+        ("1962", "2025-11-02 07:08:09", "1962"),
+    ],
+)
+def test_a_scan_was_taken_before_it_was_digitized(desk, capsys, created, taken, told):
+    xmp = (
+        '<x:xmpmeta xmlns:x="adobe:ns:meta/"><RDF xmlns="http://www.w3.org/1999/02/22-rdf-syntax-ns#">'
+        f'<Description xmlns:p="http://ns.adobe.com/photoshop/1.0/" p:DateCreated="{created}"/></RDF></x:xmpmeta>'
+    )
+    exif = Pillow.Exif()
+    exif[EXIF] = {0x9004: "2025:11:02 07:08:09"}
+    desk("Image.Save", photo(desk, exif=exif, xmp=xmp.encode()), "scan.jpg")
+    assert str(desk("Files.Taken", "scan.jpg")) == taken
+    assert capsys.readouterr().out.split('"')[1:2] == [told] * bool(told)
+
+
 def test_a_template_with_the_date_of_its_export_takes_no_credit_away(desk, capsys):
     xmp = (
         '<x:xmpmeta xmlns:x="adobe:ns:meta/"><RDF xmlns="http://www.w3.org/1999/02/22-rdf-syntax-ns#">'

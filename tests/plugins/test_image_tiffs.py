@@ -29,7 +29,7 @@ def desk(tmp_path):
 
 
 @pytest.mark.parametrize(("kind", "order", "compression", "extra", "tile"), list(FORMS))
-def test_each_form_gives_the_same_picture(desk, kind, order, compression, extra, tile):
+def test_each_form_gives_the_same_picture(desk, capsys, kind, order, compression, extra, tile):
     half = np.full((32, 48, 1), 0.6)
     stored = np.dstack([COLORS * (0.6 if extra == "assocalpha" else 1), half]) if extra else COLORS
     stored = np.round(stored * np.iinfo(kind).max).astype(kind)
@@ -43,6 +43,7 @@ def test_each_form_gives_the_same_picture(desk, kind, order, compression, extra,
         found = np.asarray(load_image(image))
         assert found.shape == wanted.shape
         assert abs(found - wanted).max() < 4
+    assert ("further channels" in capsys.readouterr().out) is (extra == "unspecified")
 
 
 def test_inks_of_16_bits_are_no_colours_with_transparency(desk, capsys):

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import re
 from datetime import datetime
 from pathlib import Path
+from typing import Final
 
 from meshwit.blob import Blob
 from meshwit.plugins.image.coding import label_of, opened_image
+from meshwit.plugins.image.keywords import dates_in_xmp
 from meshwit.plugins.image.metadata import taken_at
 from meshwit.plugins.owned_files import media_type_of, sidecar_of
 from meshwit.plugins.video.decoding import filmed_at
+
+_YEAR_OR_MONTH: Final = re.compile(r"\d{4}(?:-\d\d)?")
 
 
 def when_taken(source: Blob | Path) -> datetime:
@@ -21,6 +26,9 @@ def when_taken(source: Blob | Path) -> datetime:
             found = taken_at(image)
             if found is not None and taken_at(image, or_edited=False) is None:
                 print(f"{label_of(source)} does not tell when it was taken: the date of its last edit is used")
+            vague = next(filter(_YEAR_OR_MONTH.fullmatch, dates_in_xmp(image)[:1]), "")
+            if vague and (found is None or not found.isoformat().startswith(vague)):
+                print(f'{label_of(source)} was taken in "{vague}", which is no day, and does not count')
     if found is None:
         raise ValueError(f"{label_of(source)} does not tell when it was taken: Files.Changed tells its file's time")
     return found

@@ -83,6 +83,8 @@ _OF_ENCODERS: Final = re.compile(r"jpe?g|lavc|quality|(created|written|compresse
 """Comments that programs write by themselves."""
 _OF_MACS: Final = re.compile(rb"[A-Za-z][\x8a\x8c\x8e\x9f][a-z]|[a-z][\x8a\x8c\x8e\x9f]|[\x81\x8d\x8f\x90\x9d]")
 """Small letters of old Macs, where Windows has a capital within a word, or no letter."""
+_EXTRA_SAMPLES = 338
+"""The tag of TIFF; 0 stands for a selection, or for the infrared of a scanner."""
 _PHOTOSHOP, _CLIPPING = 34377, 2999
 """The tag of TIFF with the resources of Photoshop, and the one that names the path around a product."""
 _DAY, _TIME = (2, 55), (2, 60)
@@ -177,6 +179,7 @@ def passing_fields(image: Any) -> list[str]:
     tags = {part.tag.rpartition("}")[2] for each in _descriptions(image) for part in each}
     names = [name for number, name in _IPTC_ONLY.items() if given.get((2, number))]
     names += ["names of faces"] * bool(tags & {"Regions", "RegionInfo"})
+    names += ["further channels"] * (0 in getattr(image, "tag_v2", {}).get(_EXTRA_SAMPLES, ()))
     names += ["clipping path"] * _has_clipping_path(image)
     comment = image.info.get("comment") or image.info.get("Comment") or ""
     comment = _text(comment) if isinstance(comment, bytes) else str(comment)

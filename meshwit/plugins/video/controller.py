@@ -20,11 +20,11 @@ from meshwit.plugins.video.transcoding import encode_again, joined_metadata
 from meshwit.plugins.video.types import VIDEO, VIDEO_INFO, Video, VideoCollection, VideoInfo
 
 _SUFFIXES = {
-    "video/mp4": (".mp4", ".m4v", ".mov"),
+    "video/mp4": (".mp4", ".m4v", ".mov", ".3gp"),
     "video/webm": (".webm",),
     "video/x-matroska": (".mkv",),
     "video/x-msvideo": (".avi",),
-    "video/mp2t": (".ts",),
+    "video/mp2t": (".ts", ".mts", ".m2ts"),
     "video/mpeg": (".mpg", ".mpeg"),
     "video/ogg": (".ogv",),
     "video/x-flv": (".flv",),
@@ -47,8 +47,9 @@ class Videos(Controller):
 
     Joined and converted videos keep their sound; `Video.AddSound` gives it to one that is composed from images. Of
     several sound tracks the first is used that is not silent. Images are read as an ordinary screen shows them: HDR is
-    tone-mapped, and pixels are square. Videos that are encoded again are deinterlaced, and keep their date and place;
-    transparent parts become black. Images of a film that names no colour space are read as BT.601.
+    tone-mapped, and pixels are square. Videos that are encoded again keep their date and place, and are deinterlaced
+    if they say that they need it; transparent parts become black. Images of a film that names no colour space are read
+    as BT.601.
     """
 
     prefix = "Video"

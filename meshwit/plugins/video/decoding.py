@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 else:
     av = lazy_module("av")
 
-READABLE = "mov,matroska,avi,mpegts,mpeg,ogg,flv,mxf"
+READABLE = "mov,matroska,avi,mpegts,mpeg,ogg,flv,mxf,dv,asf"
 """FFmpeg's names of the formats that are read."""
 _MEDIA_TYPES = {
     "mov": "video/mp4",
@@ -40,6 +40,8 @@ _MEDIA_TYPES = {
     "ogg": "video/ogg",
     "flv": "video/x-flv",
     "mxf": "video/mxf",
+    "dv": "video/dv",
+    "asf": "video/x-ms-wmv",
 }
 _INDEXED = ("mov", "matroska")
 """Formats with an index, where a search arrives exactly."""
@@ -215,6 +217,8 @@ def frames(source: Blob, wanted: range, times: FrameTimes | None = None) -> Iter
                 continue
             if times.exact and frame.pts > time:
                 break
+            if frame.interlaced_frame and number == wanted[0]:
+                print(f"{label_of(source)} is interlaced, so its stills have combs: `Video.Convert` removes them")
             picture = display.picture(frame)
             seconds = (frame.time or 0.0) - float((stream.start_time or 0) * stream.time_base)
             if exif := metadata.of_still(seconds):

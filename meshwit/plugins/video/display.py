@@ -24,6 +24,8 @@ class Display:
     def __init__(self, stream: Any) -> None:
         self._pixel_aspect = stream.sample_aspect_ratio or 1
         self._fields: Any = None
+        self._decoder = stream.codec_context
+        self._first_aspect = self._decoder.sample_aspect_ratio
 
     def size(self, frame: Any) -> tuple[int, int]:
         """Width and height of a frame's image. Raises ValueError."""
@@ -33,6 +35,9 @@ class Display:
     def picture(self, frame: Any) -> Picture:
         """The image of a frame. Raises ValueError."""
         (width, height), rotation = self._unturned_size(frame), frame.rotation
+        if self._first_aspect and self._decoder.sample_aspect_ratio not in (None, 0, self._first_aspect):
+            self._first_aspect = None
+            print("a film changes the shape of its pixels, as from 4:3 to 16:9: all images get the shape of its first")
         kind = av.video.reformatter.Interpolation
         exact = kind.BICUBIC | kind.ACCURATE_RND | kind.FULL_CHR_H_INT  # else white is 253 if scaled, or of 10 bits
         picture: Picture = frame.reformat(width, height, "rgb24", interpolation=exact, threads=1).to_image()

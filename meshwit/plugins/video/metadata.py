@@ -26,6 +26,9 @@ WITH_XMP: Final = {"export_xmp": "1"}
 _OWN_NAME: Final = "meshwit"
 _DEGREES: Final = re.compile(r"([+-]\d\d?(?:\.\d+)?)([+-]\d{1,3}(?:\.\d+)?)(?![\d.])")
 """A place by ISO 6709, as phones write it."""
+_AVCHD: Final = re.compile(rb"\x0c\x9a\x66MDPM.(?:[\0-\x17].{4})*\x18.(..)(.)\x19(.)(.)(.)(.)", re.DOTALL)
+"""The end of the UUID, and fields of five bytes, of which two have the date in decimal digits."""
+_HEAD_BYTES: Final = 1 << 20
 
 
 class FilmMetadata:
@@ -45,6 +48,8 @@ class FilmMetadata:
             texts = [*map(told.get, keys), *(text for each in of_xmp for text in fields.get(each, ()))]
             if text := next(filter(None, texts), ""):
                 self._texts[name] = text
+        if "date" not in self._texts and container.format.name == "mpegts" and (date := _avchd_date(container.name)):
+            self._texts["date"] = date
         local = _moment(self._texts.get("date", ""))
         self.is_made_here = told.get("encoder") == _OWN_NAME
         self.started_at = local or _moment(self._texts.get("creation_time", ""))
@@ -60,6 +65,16 @@ class FilmMetadata:
         degrees = _DEGREES.match(self._texts.get("location", ""))
         place = (float(degrees[1]), float(degrees[2])) if degrees else None
         return new_exif(taken, self._texts.get("artist", ""), self._texts.get("copyright", ""), place)
+
+
+def _avchd_date(path: str) -> str:
+    """The time by the clock of a camcorder, which writes it before each image; empty if there is none."""
+    with open(path, "rb") as file:
+        found = _AVCHD.search(file.read(_HEAD_BYTES).replace(b"\0\0\3", b"\0\0"))  # H.264 puts a 3 behind two zeros
+    if found is None:
+        return ""
+    year, month, day, *clock = (each.hex() for each in found.groups())
+    return date if _moment(date := f"{year}-{month}-{day}T{':'.join(clock)}") else ""
 
 
 def _moment(text: str) -> datetime | None:
