@@ -131,6 +131,16 @@ class FilesRewritten(Event, frozen=True, tag="rewritten"):
     count: int
 
 
+class FoldersFilled(Event, frozen=True, tag="filled"):
+    """The script wrote files with computed names: other files of their kind may be results of an earlier run.
+
+    Attributes:
+        counts: of different files, by folder and ending.
+    """
+
+    counts: dict[str, dict[str, int]]
+
+
 class EarlierRunFound(Event, frozen=True, tag="earlier-run"):
     """An interrupted, held or paused job of the same script has not ended: it may write the same files."""
 
@@ -256,6 +266,7 @@ JobEvent: TypeAlias = (
     | PeersLeftOut
     | WarningFound
     | FilesRewritten
+    | FoldersFilled
     | EarlierRunFound
     | Printed
     | ItemFailed

@@ -73,13 +73,21 @@ def write_result(name: str, value: Any, out: Path) -> Written | None:
     return _write(folder, {folder / file: blob for file, blob in files.items()})
 
 
+def holds_results(folder: Path) -> bool:
+    """True for a folder with a file that a command has written."""
+    return bool(found := _files_in(folder)) and any(WrittenFiles().among(found))
+
+
+def _files_in(folder: Path) -> list[Path]:
+    try:
+        return [path.absolute() for path in folder.iterdir()]
+    except OSError:
+        return []
+
+
 def _is_own(folder: Path) -> bool:
     """True for a folder of the user's own: it has files, of which none was written by a command."""
-    try:
-        found = [path.absolute() for path in folder.iterdir()]
-    except OSError:
-        return False
-    return bool(found) and not any(WrittenFiles().among(found))
+    return bool(_files_in(folder)) and not holds_results(folder)
 
 
 def _write(folder: Path | None, named: dict[Path, Blob]) -> Written:

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 from meshwit.blob import Blob, size_text
 from meshwit.cli.json_values import json_value
-from meshwit.cli.result_files import Written, write_result
+from meshwit.cli.result_files import Written, holds_results, write_result
 from meshwit.cli.sources import write_whole
 from meshwit.cli.terminal import count_text, one_line
 from meshwit.lang.program import CheckedJob
@@ -50,6 +50,7 @@ class JobResults(NamedTuple):
         complete: the job ran to its end.
         chosen: the user asked for these results by name.
         stale: folders with the finished items of an earlier attempt at a result that is whole now.
+        emptied: folders with the files of an earlier run, of a result that is empty now.
     """
 
     variables: list[Result]
@@ -59,6 +60,7 @@ class JobResults(NamedTuple):
     complete: bool
     chosen: bool = False
     stale: tuple[Path, ...] = ()
+    emptied: tuple[Path, ...] = ()
 
 
 def result_names(job: CheckedJob) -> list[str]:
@@ -94,7 +96,9 @@ def collect(
             partial[folder] = len(items)
     complete = outcome.state is JobState.COMPLETED
     stale = tuple(folder for name in names if complete and (folder := out / f"{_file_stem(name)}{PARTIAL}").is_dir())
-    return JobResults(variables, returned, partial, errors, complete, bool(only), stale)
+    empty = (out / one.name for one in variables if type(one.value) is list and not one.value)
+    emptied = tuple(filter(holds_results, empty))
+    return JobResults(variables, returned, partial, errors, complete, bool(only), stale, emptied)
 
 
 def _one_or_all(values: list[Any]) -> Any:
@@ -208,6 +212,8 @@ def notes(results: JobResults) -> Iterator[str]:
         yield f"{count_text(count, 'finished item')} of an unfinished step: {folder}/"
     for folder in results.stale:
         yield f"{folder}/ is of an earlier, unfinished run"
+    for folder in results.emptied:
+        yield f"{folder}/ is of an earlier run: this time the result is empty"
     for one in (*results.variables, results.returned):
         if one and one.files and one.files.older:
             files = count_text(one.files.older, "file")

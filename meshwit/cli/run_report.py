@@ -6,15 +6,18 @@ import json
 import shlex
 import sys
 from collections.abc import Iterator
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
 from meshwit.cli.exit_codes import ExitCode
+from meshwit.cli.older_files import older_files
 from meshwit.cli.result_folders import remember_out
 from meshwit.cli.result_options import ShownOptions
 from meshwit.cli.results import notes, results_json, text_lines
 from meshwit.cli.run_job import FinishedJob
 from meshwit.cli.terminal import duration_text, harmless, painted, wants_color
+from meshwit.incidents import SHOWN_MAX
 from meshwit.lang.diagnostic_output import render, to_json
 from meshwit.lang.diagnostics import Diagnostic, Severity
 from meshwit.lang.program import CheckedJob, Program
@@ -37,8 +40,10 @@ _COLORS = {
 }
 
 
-def print_report(finished: FinishedJob, program: Program, job: CheckedJob, options: ShownOptions) -> ExitCode:
-    """Print the results and the state of the job; returns the exit code."""
+def print_report(
+    finished: FinishedJob, program: Program, job: CheckedJob, options: ShownOptions, root: Path | None = None
+) -> ExitCode:
+    """Print the results and the state of the job; returns the exit code. `root` is its folder, if that is here."""
     outcome = finished.outcome
     is_cut = False
     if options.as_json:
@@ -74,6 +79,9 @@ def print_report(finished: FinishedJob, program: Program, job: CheckedJob, optio
         if incidents is not None:
             for line in incidents.lines():
                 print(line, file=sys.stderr)
+            if root is not None and outcome.state is JobState.COMPLETED:
+                for line in islice(older_files(root, incidents.filled), SHOWN_MAX):
+                    print(line, file=sys.stderr)
         print(_ending(outcome, finished.elapsed_s), file=sys.stderr)
     code = _EXIT_CODES[outcome.state]
     return ExitCode.FAILED if code is ExitCode.COMPLETED and finished.results.errors else code

@@ -78,6 +78,18 @@ def test_files_that_a_loop_wrote_over_are_named_at_the_end(cli, script, tmp_path
     }
 
 
+@pytest.mark.parametrize("loop", ["ForEach", "Grid.ForEach"])
+def test_files_of_an_earlier_run_that_stay_among_the_results_are_told(cli, script, tmp_path, loop):
+    text = f"""Job:Main(Int:count) {{
+        Files.WriteText("picks/all.txt", "");
+        {loop}(x in Int.Range(0, count)) => Files.WriteText("picks/" + x + ".txt", "");
+    }}"""
+    for count, told in (("3", []), ("3", []), ("1", ["picks/ also holds 2 files that this run has not written"])):
+        ended = cli("run", script(text), "--here", "--root", ".", "--count", count)
+        assert [line for line in ended.stderr.splitlines() if "also holds" in line] == told
+        (tmp_path / "picks" / "notes.md").touch()
+
+
 def test_failures_that_were_tried_again_are_summed_up_by_device():
     noted = incidents(failed(1, retried=True), failed(2, retried=True), failed(3, "attic", retried=True))
     assert list(noted.lines()) == [

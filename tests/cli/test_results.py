@@ -189,6 +189,8 @@ def test_files_of_an_earlier_run_are_pointed_out(tmp_path, store):
     results = collect(ended(images=[image]), made, TYPES, tmp_path)
 
     assert list(notes(results)) == [f"{tmp_path / 'images'}/ also holds 2 files from earlier runs"]
+    results = collect(ended(images=[]), made, TYPES, tmp_path)
+    assert list(notes(results)) == [f"{tmp_path / 'images'}/ is of an earlier run: this time the result is empty"]
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ from typing import Final
 
 from meshwit import events
 from meshwit.lang.diagnostics import Diagnostic
-from meshwit.lang.file_uses import EditsInPlace, OutputsAmongInputs, RewrittenFiles, file_uses
+from meshwit.lang.file_uses import EditsInPlace, FilledFolders, OutputsAmongInputs, RewrittenFiles, file_uses
 from meshwit.lang.program import Program
 from meshwit.lang.wishes import CallWish
 
@@ -23,6 +23,7 @@ class ScriptRemarks:
         self._rewritten = RewrittenFiles()
         self._outputs = OutputsAmongInputs()
         self._edits = EditsInPlace()
+        self._folders = FilledFolders()
 
     def warning(self, found: Diagnostic, at: float) -> events.WarningFound:
         """The event for a warning."""
@@ -33,7 +34,7 @@ class ScriptRemarks:
         """Note a call."""
         if wish.call.activity.local:  # others touch no files
             uses = file_uses(wish)
-            for watcher in (self._rewritten, self._outputs, self._edits):
+            for watcher in (self._rewritten, self._outputs, self._edits, self._folders):
                 watcher.called(wish, uses)
 
     def at_end(self, at: float) -> Iterator[events.JobEvent]:
@@ -41,3 +42,5 @@ class ScriptRemarks:
         yield from (self.warning(each, at) for each in (*self._edits.found(), *self._outputs.found(self._edits.edited)))
         if files := self._rewritten.found():
             yield events.FilesRewritten(at=at, files=dict(islice(files.items(), NAMED_MAX)), count=len(files))
+        if folders := self._folders.found():
+            yield events.FoldersFilled(at=at, counts={name: {**folders[name]} for name in islice(folders, NAMED_MAX)})
