@@ -22,8 +22,8 @@ _GENERATORS: Final = frozenset({"Random", "RandomState", "Generator"})
 _IN_PICKLES: Final = (b"numpy.random._pickle", b"\x06random\x94\x8c\x06Random")
 _OWN_SEEDS: Final = _GENERATORS | {"seed", "default_rng", "SystemRandom", "setstate", "set_state", "random_state"}
 """Names by which a function gets numbers that depend on no seed of the program."""
-_DRAWING: Final = frozenset({"sample", "rvs", "train_test_split"})
-"""With these, pandas, scipy and scikit-learn draw from the generator that `numpy.random.seed` sets."""
+_DRAWING: Final = frozenset({"sample", "rvs"})
+"""With these methods, pandas and scipy draw from the generator that `numpy.random.seed` sets."""
 _EXAMINED_MAX: Final = 200
 _ADVICE: Final = "make a generator for each item, as `numpy.random.default_rng([seed, item])`"
 _log = logging.getLogger("meshwit")
@@ -53,14 +53,11 @@ def tell_of_randomness(function: object) -> None:
     uses = [use for each in reached for use in _outer_uses(each)]
     given |= {f"self.{name}": value for name, value in getattr(own, "__dict__", {}).items() if name in names}
     given |= {name: value for name, value, _ in uses}
-    if "rvs" in names and "random_state" not in names:  # a distribution of scipy draws from its own
-        of_scipy = {name: value for name, value in given.items() if type(value).__module__.startswith("scipy.stats")}
-        given |= {name: getattr(value, "random_state", None) for name, value in of_scipy.items()}
-    if shared := next((name for name, value in given.items() if _is_generator(value)), ""):
+    if shared := next((name for name, value in given.items() if _generator_in(value) is not None), ""):
         _log.warning("%s draws the same numbers from `%s` in each process: %s", function.__name__, shared, _ADVICE)
         return
     paths = (f"{value.__name__}.{member}." for _, value, member in uses if type(value) is ModuleType)
-    draws = any(path.startswith(("random.", "numpy.random.")) for path in paths) or not _DRAWING.isdisjoint(names)
+    draws = any(path.startswith(("random.", "numpy.random.")) for path in paths) or any(map(_calls_drawing, reached))
     draws = draws or any(name_of_generator(getattr(value, "__self__", None)) for _, value, _ in uses if callable(value))
     if draws and _OWN_SEEDS.isdisjoint(names) and _is_seeded():
         _log.warning("a seed of the program does not reach %s: %s", function.__name__, _ADVICE)
@@ -75,7 +72,7 @@ class CopiedGenerators:
 
     def packed(self, call: object) -> None:
         """Note a call whose pickle `holds_generator`."""
-        found = None if self._is_told else next(filter(_is_generator, islice(_parts(call), _EXAMINED_MAX)), None)
+        found = None if self._is_told else _generator_in(call)
         if found is None:
             return
         before, self._last = self._last, (id(found), pickle.dumps(found))
@@ -84,15 +81,21 @@ class CopiedGenerators:
             _log.warning("calls get copies of one random generator, and draw the same numbers from them: %s", _ADVICE)
 
 
-def _parts(value: object) -> Iterator[object]:
-    """The value and those within it, the outer ones first. Private attributes are a library's own matter."""
-    waiting = deque([value])
-    while waiting:
-        yield (value := waiting.popleft())
+def _generator_in(whole: object) -> object:
+    """A generator that is a value, or among its first parts; None without one. A list of several has one for each
+    item, and the models of scikit-learn have drawn what they need."""
+    waiting = deque([whole])
+    for _ in range(_EXAMINED_MAX):
+        if not waiting:
+            break
+        if _is_generator(value := waiting.popleft()):
+            return value
         if isinstance(value, tuple | list | dict):
-            waiting += islice(value.values() if isinstance(value, dict) else value, _EXAMINED_MAX)
-        elif not isinstance(value, type | ModuleType):
-            waiting += (each for name, each in getattr(value, "__dict__", {}).items() if name[:1] != "_")
+            parts = [*islice(value.values() if isinstance(value, dict) else value, _EXAMINED_MAX)]
+            waiting += parts if len(parts) < 2 or not all(map(_is_generator, parts)) else ()
+        elif not isinstance(value, type | ModuleType) and not type(value).__module__.startswith("sklearn"):
+            waiting += islice(getattr(value, "__dict__", {}).values(), _EXAMINED_MAX)
+    return None
 
 
 def _reached(function: FunctionType) -> list[FunctionType]:
@@ -103,6 +106,12 @@ def _reached(function: FunctionType) -> list[FunctionType]:
             if type(value) is FunctionType and value.__globals__ is function.__globals__ and value not in found:
                 found.append(value)
     return found
+
+
+def _calls_drawing(function: FunctionType) -> bool:
+    steps = (step for code in nested_code(function.__code__) for step in dis.get_instructions(code))
+    methods = (step for step in steps if step.opname == "LOAD_METHOD" or "NULL|self" in step.argrepr)
+    return any(step.argval in _DRAWING for step in methods)
 
 
 def _keywords(code: CodeType) -> Iterator[object]:

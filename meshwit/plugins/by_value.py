@@ -92,21 +92,23 @@ class _Globals(dict[str, Any]):
 
 
 _caches: weakref.WeakSet[Any] = weakref.WeakSet()
-_made: list[dict[str, Any]] = []
+_made: list[list[dict[str, Any]]] = []
+"""The namespaces of each pickle that `_with_namespaces` is reading, the innermost last."""
 
 
 def _with_namespaces(data: bytes) -> tuple[Any, list[dict[str, Any]]]:
     """The value of a pickle, and the namespaces of its functions. A module that it imports may read further ones."""
-    first = len(_made)
+    _made.append([])
     try:
-        return pickle.loads(data), _made[first:]
+        return pickle.loads(data), _made[-1]
     finally:
-        del _made[first:]
+        _made.pop()
 
 
 def new_globals(names: dict[str, Any]) -> dict[str, Any]:
     """The namespace of functions that are being read."""
-    _made.append(names)
+    if _made:
+        _made[-1].append(names)
     return names
 
 

@@ -15,6 +15,8 @@ from functools import cache, partial
 from types import BuiltinFunctionType, FunctionType, ModuleType
 from typing import Any, Final, TypeAlias
 
+from meshwit.plugins.process_generators import generator_reducers, name_of_generator
+
 Function: TypeAlias = Callable[..., Any]
 MAPPED_BYTES_MIN: Final = 1024 * 1024
 _SHARED: Final = (FunctionType, type, ModuleType, type(cache(int)))
@@ -47,10 +49,13 @@ def _copier(function: Function) -> Callable[[], Function]:
     """A function that returns a copy of the callable, which it holds as a pickle. Raises the errors of pickling."""
     shared: list[object] = []
     buffers: list[pickle.PickleBuffer] = []
+    generators = generator_reducers()
 
     class Writer(pickle.Pickler):
         def persistent_id(self, value: object) -> int | None:
-            if not isinstance(value, _SHARED) and type(value).__name__ != "memmap":  # calls write to its file
+            # Calls write to the file of a memmap, and go on drawing from a generator of the process.
+            is_of_process = type(value) in generators and name_of_generator(value)
+            if not (isinstance(value, _SHARED) or is_of_process or type(value).__name__ == "memmap"):
                 return None
             shared.append(value)
             return len(shared) - 1

@@ -14,9 +14,13 @@ def seeded(item): return [np.random.rand() for _ in range(3)]
 def own(item): return np.random.default_rng([1, item]).random()
 def given(each): return np.mean(each.random(3))
 def plain(item): return np.sqrt(item)
+settings, spawned = {"tables": [{"dice": rng}]}, rng.spawn(2)
+def within(item): return settings["tables"][0]["dice"].random()
+def apart(item): return spawned[item].random()
 def by_helper(item): return shared(item)
 def bound(dice, item): return dice.random()
 def sampled(table): return table.sample(1)
+def measured(row): return row.sample is None
 def sampled_alike(table): return table.sample(1, random_state=3)
 
 class Table:
@@ -36,14 +40,14 @@ def with_seed():
     np.random.seed(1)
     for function in (seeded, own, plain):
         list(meshwit.map(function, range(2)))
-    for function in (sampled, sampled_alike):
+    for function in (sampled, measured, sampled_alike):
         list(meshwit.map(function, [Rows()]))
     list(meshwit.map(given, rng.spawn(2)))
     print("one generator for all", file=sys.stderr)
     list(meshwit.map(given, [rng] * 3))
 
 with meshwit.Executor() as executor:
-    others = by_helper, functools.partial(bound, rng), Table().draw, Table().count
+    others = by_helper, functools.partial(bound, rng), Table().draw, Table().count, within, apart
     for function in (shared, shared, early, enclosing(), *others):
         list(executor.map(function, range(2)))
 with_seed()
@@ -52,15 +56,16 @@ with_seed()
 
 def test_functions_and_distributions_that_hold_the_generator_of_a_module_draw_other_numbers_everywhere(tmp_path):
     (tmp_path / "draw.py").write_text("""
-import meshwit, scipy.stats
+import functools, meshwit, scipy.stats
 from numpy.random import rand
 from random import uniform
 
 pupils, seeded = scipy.stats.norm(60, 8), scipy.stats.norm(60, 8)
 seeded.random_state = 1
 def from_own(item): return seeded.rvs()
+bound = functools.partial(lambda one, _: one.rvs(), pupils)
 
-for function in (lambda _: pupils.rvs(), lambda _: rand(), lambda _: uniform(0, 1), lambda given: given.rvs()):
+for function in (lambda _: pupils.rvs(), lambda _: rand(), lambda _: uniform(0, 1), lambda given: given.rvs(), bound):
     drawn = []
     for _ in range(2):
         with meshwit.Executor() as executor:
@@ -69,7 +74,7 @@ for function in (lambda _: pupils.rvs(), lambda _: rand(), lambda _: uniform(0, 
 list(meshwit.map(from_own, [1]))
 """)
     done = subprocess.run([sys.executable, "draw.py"], cwd=tmp_path, capture_output=True, text=True, timeout=120)
-    assert done.stdout.split() == ["20"] * 4, done.stderr
+    assert done.stdout.split() == ["20"] * 5, done.stderr
     told = [line.partition(":")[0] for line in done.stderr.splitlines() if "generator" in line]
     assert told == ["from_own draws the same numbers from `seeded` in each process"]
 
@@ -84,6 +89,7 @@ def test_shared_generators_and_seeds_of_the_program_are_told_once(tmp_path: Path
         "by_helper draws the same numbers from `rng` in each process",
         "bound draws the same numbers from `args[0]` in each process",
         "draw draws the same numbers from `self.dice` in each process",
+        "within draws the same numbers from `settings` in each process",
         "a seed of the program does not reach seeded",
         "a seed of the program does not reach sampled",
         "one generator for all",
