@@ -179,6 +179,7 @@ def test_old_formats_are_read(desk, name, codec, size):
     film = desk("Video.Open", name)
     desk("Video.Save", film, f"copy {name}")
     assert desk("Video.Probe", desk("Video.Convert", film)).frames == 5
+    assert desk("Video.Probe", film).fps == 25
 
 
 def test_a_recording_that_changes_its_shape_and_combs_in_stills_are_told(desk, clip, capsys):

@@ -794,7 +794,9 @@ def test_a_percentage_among_plain_numbers_of_a_workbook_is_told(desk, capsys, sh
         ("Shop,2025,2024\nNorth,12,7", False),
         ("Shop;31.01.2025;28.02.2025\nNorth;12,5;7", False),
         ("Shop,Q1,5 kg\nNorth,12,7", False),
-        ("Shop,Q1,Q2", False),
+        ("Shop,1st half,2nd half", False),
+        ("Shop,51,52,1,2\nNorth,12,7,30,4", False),
+        ("Ann,2.5,x\nBo,,y", True),
     ],
 )
 def test_names_that_are_written_as_their_values_are_told(desk, capsys, text, is_told):
@@ -810,6 +812,8 @@ def test_names_that_are_written_as_their_values_are_told(desk, capsys, text, is_
         ("Depot,N,Kg\nNorth,100,7\nSouth,201,99\nCompany,301,106", "line 4 has the sum of the rows above"),
         ("Depot,N\nNorth,100\nSouth,200\nWest,300", ""),
         ("Day,N\n13.10,1\n14.11,1\n20.10,1", '"13.10" is read as 13.1'),
+        ("Rate,N\n1.08,1\n1.09,1\n1.10,1", ""),
+        ("Day;N\n30.12.99;1\n31.12.99;1", ""),
         ("Price,N\n13.10,1\n14.11,1\n20.50,1", ""),
         ("Tariff;Until\nA;31.12.25\nB;31.12.99", '"31.12.99" is read as 1999-12-31'),
     ],

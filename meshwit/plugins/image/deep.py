@@ -152,6 +152,11 @@ def has_deep_colors(image: Image.Image) -> bool:
     return image.format == "PNG" and image.mode in ("RGB", "RGBA") and _png_bits(image) == 16
 
 
+def has_further_channels(image: Image.Image) -> bool:
+    """True for a TIFF with a saved selection, or with the infrared of a scanner: these are not read."""
+    return 0 in getattr(image, "tag_v2", {}).get(_EXTRA, ())
+
+
 def _png_bits(image: Image.Image) -> int:
     file: Any = image.fp  # type: ignore[attr-defined]
     place = file.tell()

@@ -75,7 +75,10 @@ _IPTC: Final = {
     122: ("photoshop", "CaptionWriter", ""),
 }
 """Namespace, name and kind of list in XMP, by the number of a field."""
-_IPTC_ONLY: Final = {7: "edit status", 30: "release date", 37: "expiration date", 118: "contact", 121: "local caption"}
+_IPTC_ONLY: Final = {
+    7: "edit status", 22: "fixture", 30: "release date", 37: "expiration date", 118: "contact", 121: "local caption",
+    221: "tag and colour class",
+}  # fmt: skip
 _CREDITS: Final = (f"{{{_KEPT['dc']}}}rights", f"{{{_KEPT['dc']}}}creator")
 _TERMS: Final = (f"{{{_KEPT['xmpRights']}}}UsageTerms", f"{{{_KEPT['photoshop']}}}Instructions")
 _TOLD: Final = {f"{{{_KEPT['dc']}}}description": "captions", f"{{{_KEPT['dc']}}}subject": "lists of keywords"}
@@ -83,8 +86,6 @@ _OF_ENCODERS: Final = re.compile(r"jpe?g|lavc|quality|(created|written|compresse
 """Comments that programs write by themselves."""
 _OF_MACS: Final = re.compile(rb"[A-Za-z][\x8a\x8c\x8e\x9f][a-z]|[a-z][\x8a\x8c\x8e\x9f]|[\x81\x8d\x8f\x90\x9d]")
 """Small letters of old Macs, where Windows has a capital within a word, or no letter."""
-_EXTRA_SAMPLES = 338
-"""The tag of TIFF; 0 stands for a selection, or for the infrared of a scanner."""
 _PHOTOSHOP, _CLIPPING = 34377, 2999
 """The tag of TIFF with the resources of Photoshop, and the one that names the path around a product."""
 _DAY, _TIME = (2, 55), (2, 60)
@@ -179,7 +180,6 @@ def passing_fields(image: Any) -> list[str]:
     tags = {part.tag.rpartition("}")[2] for each in _descriptions(image) for part in each}
     names = [name for number, name in _IPTC_ONLY.items() if given.get((2, number))]
     names += ["names of faces"] * bool(tags & {"Regions", "RegionInfo"})
-    names += ["further channels"] * (0 in getattr(image, "tag_v2", {}).get(_EXTRA_SAMPLES, ()))
     names += ["clipping path"] * _has_clipping_path(image)
     comment = image.info.get("comment") or image.info.get("Comment") or ""
     comment = _text(comment) if isinstance(comment, bytes) else str(comment)

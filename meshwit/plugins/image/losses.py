@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from meshwit.plugins.image.deep import has_deep_colors
+from meshwit.plugins.image.deep import has_deep_colors, has_further_channels
 from meshwit.plugins.image.keywords import passing_fields
 from meshwit.plugins.image.profiles import print_space_of
 
@@ -28,5 +28,5 @@ def tell_of_colors(image: Image.Image) -> None:
 
 def tell_of_fields(image: Image.Image) -> None:
     """Prints metadata that people have entered, and that is not kept."""
-    if names := passing_fields(image):
+    if names := passing_fields(image) + ["further channels"] * has_further_channels(image):
         print(f"a changed picture lacks this metadata of its original: {', '.join(names)}")

@@ -233,8 +233,8 @@ def taken_at(image: Image.Image, *, or_edited: bool = True) -> datetime | None:
         details = found.get_ifd(_EXIF)
         exact = [f"{_text(details.get(tag))}.{_text(details.get(fraction))}" for tag, fraction in _FRACTIONS.items()]
         told = dates_in_xmp(image)
-        # A scan is digitized on another day than it was taken; on the same day EXIF has the finer time.
-        older = [text for text in told[:1] if text[:10].replace("-", ":") != exact[1][:10]]
+        # A scan is digitized later than it was taken; on the same day EXIF has the finer time.
+        older = [text for text in told[:1] if text[:10].replace("-", ":") < exact[1][:10]]
         edited = found.get(_CHANGED) if or_edited else ""
         texts = [exact[0], *older, exact[1], *told, _created_by_png(image), edited]
     except Exception:

@@ -12,7 +12,7 @@ from meshwit.plugins.tables.column_dates import may_be_code, stray_date
 
 _MONTH = re.compile(r"(?:19|20)\d\d\.[0-5]\d|[01]?\d\.(?:19|20)\d\d")
 """A month or week with its year."""
-_DAY = re.compile(r"(?:[12]?\d|3[01])\.(?:0[1-9]|1[0-2])")
+_DAY = re.compile(r"(?:[1-9]|[12]\d|3[01])\.(?:0[1-9]|1[0-2])")
 """A day with its month."""
 _ENTRY = re.compile(r"(?:1[6-9]|20)\d\d\.\d+|\d{3}(?:\.\d{3,6})?")
 """A number of an inventory, or of a library's shelves."""
@@ -21,6 +21,7 @@ _CHOICES = re.compile(r"1?\d(?:,(?:[1-9]|1[0-2]))?")
 _FRACTION = re.compile(r"[.,](\d+)$")
 _CLOCK = re.compile(r"\d+(?::[0-5]\d){1,2}(?:\.\d+)?")
 _YEARS_AHEAD = 10
+_MONTHS = 12
 _OPEN_END = datetime.datetime(1999, 12, 31)
 _NO_TIME = datetime.timedelta(0)
 
@@ -35,7 +36,7 @@ def tell_of_keys(column: Column, numbers: dict[str, Any]) -> None:
     if all(map(str.isalnum, numbers)):
         keys += [text for text in numbers if "E" in text]
     are_entries = all(map(_ENTRY.fullmatch, numbers)) and len({len(text.partition(".")[2]) for text in numbers}) > 1
-    are_days = len(numbers) > 2 and all(map(_DAY.fullmatch, numbers))
+    are_days = len(numbers) > 2 and all(map(_DAY.fullmatch, numbers)) and max(numbers.values()) > _MONTHS + 1
     if are_entries or are_days or all(map(_MONTH.fullmatch, numbers)):
         keys += [text for text in numbers if "." in text and text.endswith("0")]
     if cut := min(filter(_SHORTENED.fullmatch, numbers), default=""):
@@ -92,8 +93,9 @@ def tell_of_late_years(column: Column, dates: dict[str, Any]) -> None:
     text = min((text for text, date in dates.items() if date.year > ahead and str(date.year) not in text), default=None)
     if text is not None:
         print(f'{column.place(text)}: "{text}" is read as {dates[text]:%Y-%m-%d}: write years before 1970 in full')
-    if text := min((text for text, date in dates.items() if date == _OPEN_END and "1999" not in text), default=""):
-        print(f'{column.place(text)}: "{text}" is read as 1999-12-31: write an open end with its full year')
+    match [text for text, date in dates.items() if date.year == _OPEN_END.year]:
+        case [text] if dates[text] == _OPEN_END and "1999" not in text:
+            print(f'{column.place(text)}: "{text}" is read as 1999-12-31: write an open end with its full year')
 
 
 def tell_of_minutes(column: Column) -> None:

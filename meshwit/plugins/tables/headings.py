@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Sequence
-from itertools import zip_longest
+from itertools import pairwise, zip_longest
 from typing import Any, Final, NamedTuple
 
 from meshwit.lang.map_names import known_name
@@ -88,7 +88,7 @@ def _without_repeated_names(names: Row, body: list[Row], what: str) -> list[Row]
 
 def _tell_of_odd_rows(names: Row, body: Sequence[Row], what: str, *, has_title: bool) -> None:
     """Prints that the names look like values, or like a title."""
-    if _look_like_values(names.cells, body[:EXAMINED_ROWS], has_title=has_title) if body else has_values(names.cells):
+    if _look_like_values(names.cells, body[:EXAMINED_ROWS], has_title=has_title):
         print(f"{what}, line {names.line}: these values are taken for names of columns: `header: false` keeps them")
     named = sum(cell is not None for cell in names.cells)
     is_usual = sum(len(row.cells) > named for row in body[:3]) > min(len(body), 3) // 2
@@ -99,13 +99,14 @@ def _tell_of_odd_rows(names: Row, body: Sequence[Row], what: str, *, has_title: 
 def _look_like_values(names: Sequence[Any], body: Sequence[Row], *, has_title: bool) -> bool:
     """True if a name is written as most cells below it are, but for its digits: `10` above `20`, `IMG_1.jpg` above
     `IMG_22.jpg`. Years are names; so are weeks or sizes, which rise or fall, in a row that begins with a name."""
-    columns = list(zip(names, zip_longest(*(row.cells for row in body)), strict=False))
+    columns = list(zip_longest(names, zip_longest(*(row.cells for row in body)), fillvalue=()))
     alike = [str(name) for name, below in columns if _is_written_as(name, below)]
     corner, first_cells = columns[0]
     if len(alike) < 2 or has_title or (corner and corner in first_cells) or not all(map(str.isdecimal, alike)):
         return bool(alike)
-    numbers = sorted({*alike}, key=float)
-    return _is_written_as(corner, first_cells) or alike not in (numbers, numbers[::-1])
+    steps = [later - one for one, later in pairwise(map(float, alike))]
+    is_series = min(steps) > 0 or max(steps) < 0 or steps.count(1) >= max(2, len(steps) - 1)  # a year may end in it
+    return _is_written_as(corner, first_cells) or not is_series
 
 
 def _is_written_as(name: object, below: Sequence[Any]) -> bool:
@@ -113,7 +114,7 @@ def _is_written_as(name: object, below: Sequence[Any]) -> bool:
     if not count or _YEAR.fullmatch(str(name)):
         return False
     shapes = [_NUMBER.sub("0", str(cell)) for cell in below if not _says_nothing(cell)]
-    return 2 * shapes.count(shape) > len(shapes)
+    return 2 * shapes.count(shape) > len(shapes) if shapes else not any(map(str.isalpha, shape))
 
 
 def _row_of_names(rows: Sequence[Row], first: int, what: str) -> int:

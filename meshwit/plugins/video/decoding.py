@@ -97,8 +97,8 @@ def first_frame(source: Blob | Path, container: Any, stream: Any) -> Any:
 
 
 def frame_rate(container: Any, stream: Any) -> Fraction | None:
-    """Frames in a second. The header of an AVI counts empty places between frames too."""
-    told = stream.guessed_rate if container.format.name == "avi" else None
+    """Frames in a second. The header of an AVI counts empty places between frames too; DV has none."""
+    told = stream.guessed_rate if container.format.name in ("avi", "dv") else None
     return told or stream.average_rate or stream.base_rate or None
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import Picture, checked_size
@@ -16,6 +16,9 @@ if TYPE_CHECKING:
 else:
     Image = lazy_module("PIL.Image")
     av = lazy_module("av")
+
+_QUICK: Final = ("yuv420p", "yuvj420p")
+"""FFmpeg converts these rightly in a third of the time, if they are not scaled and have an even height."""
 
 
 class Display:
@@ -39,8 +42,10 @@ class Display:
             self._first_aspect = None
             print("a film changes the shape of its pixels, as from 4:3 to 16:9: all images get the shape of its first")
         kind = av.video.reformatter.Interpolation
-        exact = kind.BICUBIC | kind.ACCURATE_RND | kind.FULL_CHR_H_INT  # else white is 253 if scaled, or of 10 bits
-        picture: Picture = frame.reformat(width, height, "rgb24", interpolation=exact, threads=1).to_image()
+        how = kind.BICUBIC
+        if frame.format.name not in _QUICK or width != frame.width or height % 2:  # white would be 253
+            how |= kind.ACCURATE_RND | kind.FULL_CHR_H_INT
+        picture: Picture = frame.reformat(width, height, "rgb24", interpolation=how, threads=1).to_image()
         if any(part.is_alpha for part in frame.format.components):
             alpha = frame.reformat(width, height, "rgba", interpolation="BICUBIC", threads=1).to_ndarray()[..., 3]
             if alpha.min() < 255:

@@ -63,7 +63,8 @@ def encode_again(
     Raises:
         ValueError: films of different sizes, a number out of range, or a film that is broken.
     """
-    first, rate = _format_of(sources[0])
+    sizes, rates = zip(*map(_format_of, sources), strict=True)
+    first, rate = sizes[0], max(rates)  # by it the film tells players how much they must be able to do
     metadata = {name: text for name, text in joined_metadata(sources).items() if has_place or name != "location"}
     tracks = [heard_track(source) for source in sources]
     size = film_size(first, width, height)
