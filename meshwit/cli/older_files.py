@@ -1,4 +1,4 @@
-"""Notes on files that lie among those which a script has written: a photo that is no longer picked stays delivered."""
+"""Notes on files that stay among the results of a script, such as a photo that is no longer picked."""
 
 from __future__ import annotations
 

@@ -37,17 +37,17 @@ def holds_generator(data: bytes) -> bool:
 
 def tell_of_randomness(function: object) -> None:
     """Warn once for each function that uses a generator of the program, or the one that the program seeds."""
-    given: dict[str, object] = {}
-    if type(function) is partial:
-        given = {f"args[{at}]": each for at, each in enumerate(function.args)} | function.keywords
-        function = function.func
-    own = None
-    if type(function) is MethodType:
-        own = function.__self__
-        function = function.__func__
-    if type(function) is not FunctionType or function.__code__ in _seen:
-        return
-    _seen.add(function.__code__)
+    method = function.func if type(function) is partial else function
+    plain = method.__func__ if type(method) is MethodType else method
+    if type(plain) is FunctionType and plain.__code__ not in _seen:
+        _seen.add(plain.__code__)
+        bound = function if type(function) is partial else partial(plain)
+        with contextlib.suppress(Exception):  # objects such as proxies raise all kinds when they are looked at
+            _examine(plain, bound, getattr(method, "__self__", None))
+
+
+def _examine(function: FunctionType, bound: partial[object], own: object) -> None:
+    given = {f"args[{at}]": each for at, each in enumerate(bound.args)} | bound.keywords
     reached = _reached(function)
     names = {name for each in reached for name in (*names_in(each.__code__), *_keywords(each.__code__))}
     uses = [use for each in reached for use in _outer_uses(each)]
@@ -93,7 +93,7 @@ def _generator_in(whole: object) -> object:
         if isinstance(value, tuple | list | dict):
             parts = [*islice(value.values() if isinstance(value, dict) else value, _EXAMINED_MAX)]
             waiting += parts if len(parts) < 2 or not all(map(_is_generator, parts)) else ()
-        elif not isinstance(value, type | ModuleType) and not type(value).__module__.startswith("sklearn"):
+        elif not isinstance(value, type | ModuleType) and not str(type(value).__module__).startswith("sklearn"):
             waiting += islice(getattr(value, "__dict__", {}).values(), _EXAMINED_MAX)
     return None
 
