@@ -19,6 +19,7 @@ from meshwit.plugins.image.controller import Images
 from meshwit.plugins.image.credits import credit_of
 from meshwit.plugins.image.deep import DeepImage
 from meshwit.plugins.image.filters import FILTERS
+from meshwit.plugins.image.metadata import dots_per_inch
 
 EXIF, INTEROPERABILITY, COLOR_SPACE = 0x8769, 0xA005, 0xA001
 
@@ -274,6 +275,24 @@ def test_a_template_with_the_date_of_its_export_takes_no_credit_away(desk, capsy
     ):
         assert credit_of(load_image(made).info) == "(c) A"
     assert not capsys.readouterr().out
+
+
+def test_a_mat_keeps_its_size_in_print_and_a_pair_tells_that_it_has_none(desk, capsys):
+    mat = desk("Image.WithDpi", desk("Image.Color", 20, 10, "#ffffff"), 300.0)
+    own = desk("Image.WithDpi", with_credit(desk, "(c) A"), 240.0)
+    info = load_image(desk("Image.Overlay", mat, own)).info
+    assert (credit_of(info), dots_per_inch(info["exif"])) == ("(c) A", (300, 300))
+    desk("Image.Join", [own, own], 1)
+    assert not capsys.readouterr().out
+    desk("Image.Join", [own, desk("Image.WithDpi", own, 300.0)], 1)
+    assert "the result has no dpi" in capsys.readouterr().out
+
+
+def test_colours_that_a_picture_loses_within_another_are_told(desk, capsys):
+    wide = photo(desk, {COLOR_SPACE: 0xFFFF, INTEROPERABILITY: {1: "R03"}})
+    for activity, *arguments in (("Image.Overlay", photo(desk), wide), ("Image.ContactSheet", [wide])):
+        desk(activity, *arguments)
+        assert "Adobe RGB is converted to sRGB" in capsys.readouterr().out
 
 
 def test_a_credit_that_a_collage_loses_is_told(desk, capsys):

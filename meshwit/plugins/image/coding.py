@@ -179,6 +179,13 @@ def load_edited_image(source: Blob) -> Picture:
     return load_image(source)
 
 
+def load_placed_image(source: Blob, scale_to: int | None = None) -> Picture:
+    """As `load_image`, for a picture that becomes part of another: prints the colours that it loses."""
+    with opened_image(source) as image:
+        losses.tell_of_colors(image)
+    return load_image(source, scale_to)
+
+
 def _decode(image: Any) -> None:
     """Load the pixels of an opened image. Raises Pillow's errors, see `_reading`."""
     if image.format not in ("JPEG", "MPO"):

@@ -33,6 +33,7 @@ from meshwit.plugins.image.coding import (
     load_deep_image,
     load_edited_image,
     load_image,
+    load_placed_image,
     opened_image,
     stretch_note,
 )
@@ -286,7 +287,7 @@ class Images(Controller):
         def picture(position: int) -> Picture | None:
             if (image := images[position]) is None:
                 return None
-            pixels = load_image(image, scale_to=2 * cell)
+            pixels = load_placed_image(image, scale_to=2 * cell)
             infos.append(pixels.info)
             return pixels
 
@@ -324,9 +325,10 @@ class Images(Controller):
 
         x and y are the distance from the left and upper edge; negative ones, as in `x: -20, y: -20`, from the right and
         lower one. `opacity` goes from 0, not to be seen, to 1. A picture that fills a tenth or more of a ground
-        that is no photo, and mostly of one colour, keeps its own metadata. A note names a credit that is lost.
+        that is no photo, and mostly of one colour, keeps its own metadata, but for the dpi of a ground that has
+        them. A note names a credit that is lost.
         """
-        ground, front = load_edited_image(image), load_image(picture)
+        ground, front = load_edited_image(image), load_placed_image(picture)
         whole = overlaid(ground, front, x, y, width, opacity)
         whole.info = overlaid_info(ground, front, (width or front.width) ** 2 * front.height / front.width)
         return whole

@@ -6,7 +6,14 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from meshwit.plugins.image.keywords import credit_in_xmp, terms_in_xmp
-from meshwit.plugins.image.metadata import common_info, credit_in_exif, has_only_dots
+from meshwit.plugins.image.metadata import (
+    common_info,
+    credit_in_exif,
+    dots_per_inch,
+    has_only_dots,
+    only_dots,
+    with_dots,
+)
 
 if TYPE_CHECKING:
     from meshwit.plugins.image.coding import Picture
@@ -27,6 +34,11 @@ def has_credit(info: PictureInfo) -> bool:
     return bool(credit_of(info) or terms_in_xmp(info.get("xmp", b"")))
 
 
+def _printed_dots(info: PictureInfo) -> float:
+    """Dots per inch; 0 for none, and for those of any screen."""
+    return (dots_per_inch(only_dots(info.get("exif", b""))) or (0, 0))[0]
+
+
 def _is_photo(info: PictureInfo) -> bool:
     """False for a template or a strip, which has no more than the date of its export and its resolution."""
     return not has_only_dots(info.get("exif", b"")) or bool(credit_of(info))
@@ -36,6 +48,8 @@ def joined_info(parts: Sequence[PictureInfo]) -> dict[Any, bytes]:
     """The metadata that all photos among these have alike. Prints a credit that is not among it."""
     info = common_info([each for each in parts if _is_photo(each)] or [each for each in parts if each] or [{}])
     tell_of_lost_credit(parts, info, "its pictures differ in that")
+    if not _printed_dots(info) and any(map(_printed_dots, parts)):
+        print("the result has no dpi, since its pictures differ in them: `Image.WithDpi` sets its size in print")
     return info
 
 
@@ -44,6 +58,8 @@ def overlaid_info(ground: Picture, front: Picture, front_area: float) -> dict[An
     is_large = front_area >= _FRAMED_PART * ground.width * ground.height
     is_frame = is_large and not _is_photo(ground.info) and bool(front.info) and _is_plain(ground)
     info = front.info if is_frame else ground.info
+    if is_frame and (dots := _printed_dots(ground.info)):
+        info = {**info, "exif": with_dots(info.get("exif", b""), dots)}
     tell_of_lost_credit([front.info], info, "it has the metadata of the picture below")
     return info
 
