@@ -24,6 +24,8 @@ _OWN_SEEDS: Final = _GENERATORS | {"seed", "default_rng", "SystemRandom", "setst
 """Names by which a function gets numbers that depend on no seed of the program."""
 _DRAWING: Final = frozenset({"sample", "rvs"})
 """With these methods, pandas and scipy draw from the generator that `numpy.random.seed` sets."""
+_LOOKING: Final = contextlib.suppress(Exception)
+"""Objects such as proxies raise all kinds of errors when they are looked at."""
 _EXAMINED_MAX: Final = 200
 _ADVICE: Final = "make a generator for each item, as `numpy.random.default_rng([seed, item])`"
 _log = logging.getLogger("meshwit")
@@ -42,7 +44,7 @@ def tell_of_randomness(function: object) -> None:
     if type(plain) is FunctionType and plain.__code__ not in _seen:
         _seen.add(plain.__code__)
         bound = function if type(function) is partial else partial(plain)
-        with contextlib.suppress(Exception):  # objects such as proxies raise all kinds when they are looked at
+        with _LOOKING:
             _examine(plain, bound, getattr(method, "__self__", None))
 
 
@@ -72,10 +74,12 @@ class CopiedGenerators:
 
     def packed(self, call: object) -> None:
         """Note a call whose pickle `holds_generator`."""
-        found = None if self._is_told else _generator_in(call)
-        if found is None:
-            return
-        before, self._last = self._last, (id(found), pickle.dumps(found))
+        with _LOOKING:
+            if not self._is_told and (found := _generator_in(call)) is not None:
+                self._compare(found)
+
+    def _compare(self, generator: object) -> None:
+        before, self._last = self._last, (id(generator), pickle.dumps(generator))
         if before == self._last:
             self._is_told = True
             _log.warning("calls get copies of one random generator, and draw the same numbers from them: %s", _ADVICE)

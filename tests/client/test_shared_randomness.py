@@ -95,3 +95,22 @@ def test_shared_generators_and_seeds_of_the_program_are_told_once(tmp_path: Path
         "one generator for all",
         "calls get copies of one random generator, and draw the same numbers from them",
     ]
+
+
+def test_an_argument_that_raises_when_it_is_looked_at_does_not_fail_a_call_with_a_generator(tmp_path):
+    (tmp_path / "record.py").write_text("""
+import random, meshwit
+
+class Record:
+    __slots__ = ("fields",)
+    def __init__(self, fields): self.fields = fields
+    def __getattr__(self, name): return self.fields[name]
+    def __reduce_ex__(self, protocol): return Record, (self.fields,)
+
+def draw(record, dice): return record.sides, dice.randint(1, 1)
+
+with meshwit.Executor() as executor:
+    print(executor.submit(draw, Record({"sides": 6}), random.Random(1)).result())
+""")
+    done = subprocess.run([sys.executable, "record.py"], cwd=tmp_path, capture_output=True, text=True, timeout=120)
+    assert done.stdout == "(6, 1)\n", done.stderr
