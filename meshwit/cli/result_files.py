@@ -87,7 +87,7 @@ def _files_in(folder: Path) -> list[Path]:
 
 def _is_own(folder: Path) -> bool:
     """True for a folder of the user's own: it has files, of which none was written by a command."""
-    return bool(_files_in(folder)) and not holds_results(folder)
+    return bool(found := _files_in(folder)) and not any(WrittenFiles().among(found))
 
 
 def _write(folder: Path | None, named: dict[Path, Blob]) -> Written:

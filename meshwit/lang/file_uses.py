@@ -85,6 +85,14 @@ def _plain(path: str) -> str:
     return posixpath.normpath(PurePath(path).as_posix())
 
 
+def _targets(wish: CallWish) -> tuple[str, ...]:
+    """The paths that a copied or moved file may get: its target may be a file or a folder. Empty for other calls."""
+    if wish.call.activity.name not in ("Files.Copy", "Files.Move"):
+        return ()
+    source, target = (_plain(str(each)) for each in wish.arguments[:2])
+    return target, posixpath.join(target, posixpath.basename(source))
+
+
 def changed_inputs(uses: Iterable[FileUse]) -> list[str]:
     """The files that are removed, or read and then written: the same uses again would change them a second time."""
     read: set[str] = set()
@@ -136,9 +144,7 @@ class FilledFolders:
         if len(self._written) + len(self._mixed) >= NOTED_MAX:
             self._filled.clear()
             return
-        if wish.call.activity.name in ("Files.Copy", "Files.Move"):
-            target = _plain(str(wish.arguments[1]))
-            self._mixed |= {target, posixpath.dirname(target)}
+        self._mixed.update(map(posixpath.dirname, _targets(wish)))
         for access, path in uses:
             if access is not FileAccess.WRITE:
                 self._mixed.add(posixpath.dirname(path))
@@ -169,9 +175,7 @@ class EditsInPlace:
         name = wish.call.activity.name
         if len(self._opened) + len(self._made) >= NOTED_MAX:
             return
-        if name in ("Files.Copy", "Files.Move"):
-            source, target = (_plain(str(each)) for each in wish.arguments[:2])
-            self._made |= {target, posixpath.join(target, posixpath.basename(source))}
+        self._made.update(_targets(wish))
         for access, path in uses if name in _OF_MEDIA else ():
             if access is FileAccess.WRITE and path in self._opened:
                 self.edited[path] = wish.span

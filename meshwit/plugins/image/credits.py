@@ -6,14 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from meshwit.plugins.image.keywords import credit_in_xmp, terms_in_xmp
-from meshwit.plugins.image.metadata import (
-    common_info,
-    credit_in_exif,
-    dots_per_inch,
-    has_only_dots,
-    only_dots,
-    with_dots,
-)
+from meshwit.plugins.image.metadata import common_info, credit_in_exif, has_only_dots, printed_dots, with_dots
 
 if TYPE_CHECKING:
     from meshwit.plugins.image.coding import Picture
@@ -36,7 +29,7 @@ def has_credit(info: PictureInfo) -> bool:
 
 def _printed_dots(info: PictureInfo) -> float:
     """Dots per inch; 0 for none, and for those of any screen."""
-    return (dots_per_inch(only_dots(info.get("exif", b""))) or (0, 0))[0]
+    return (printed_dots(info.get("exif", b"")) or (0, 0))[0]
 
 
 def _is_photo(info: PictureInfo) -> bool:

@@ -131,10 +131,16 @@ def without_gps(exif: bytes) -> bytes:
     return _with_tags(exif, {}, parts=(_EXIF,))
 
 
+def printed_dots(exif: bytes) -> tuple[float, float] | None:
+    """As `dots_per_inch`, but None also for those of any screen."""
+    dots = dots_per_inch(exif)
+    return None if dots is None or round(dots[0]) in _USUAL_DOTS else dots
+
+
 def only_dots(exif: bytes) -> bytes:
     """The result of `lasting_exif` with nothing but its dots per inch; empty if they are those of any screen."""
-    across, down = dots_per_inch(exif) or (0, 0)
-    return b"" if round(across) in _USUAL_DOTS else _with_tags(b"", {_ACROSS: across, _DOWN: down, _UNIT: _INCH}, ())
+    dots = printed_dots(exif)
+    return b"" if dots is None else _with_tags(b"", {_ACROSS: dots[0], _DOWN: dots[1], _UNIT: _INCH}, ())
 
 
 def has_only_dots(exif: bytes) -> bool:

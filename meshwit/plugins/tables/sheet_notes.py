@@ -15,9 +15,8 @@ _FORMATS_MAX: Final = 5
 _STYLES: Final = "xl/styles.xml"
 _SHEET: Final = re.compile(rb'<(?:\w+:)?sheet [^>]*\bid="([^"]*)"')
 _LINK: Final = re.compile(rb'<Relationship (?=[^>]*\bId="([^"]*)")[^>]*\bTarget="(?:/xl/)?([^"]*)"')
-_FORMULA: Final = re.compile(rb'<c r="([A-Z]+\d+)"[^>]*><f[^>]*(?:/>|>[^<]*</f>)(?:<v ?/>|<v></v>)?</c>')
-"""One without a result, as programs write it that do not compute."""
-_RESULT: Final = re.compile(rb'<c r="([A-Z]+\d+)"[^>]*><f[^>]*(?:/>|>[^<]*</f>)<v>([^<]+)</v>')
+_FORMULA: Final = re.compile(rb'<c r="([A-Z]+\d+)"[^>]*><f[^>]*(?:/>|>[^<]*</f>)(?:<v>([^<]*)</v>|(?:<v ?/>)?</c>)')
+"""Its place and its result; programs that do not compute write none."""
 _TO_BE_COMPUTED: Final = b'fullCalcOnLoad="1"'
 """In a workbook whose results may be placeholders."""
 _SAVE: Final = "open the file in a spreadsheet program and save it there"
@@ -47,13 +46,12 @@ def tell_of_sheet(file: Path, sheet: int, what: str, merged: Sequence[tuple[int,
         has_gaps: a cell is read as empty.
     """
     book, cells, styles = _parts(file, sheet)
-    results = _RESULT.findall(cells) if _TO_BE_COMPUTED in book else []
-    if results and all(result == b"0" for _, result in results):
-        first = results[0][0].decode()
-        print(f"{what}: the formula in {first} is not computed yet and counts as 0{_more(results)}: {_SAVE}")
-    if has_gaps and (formulas := _FORMULA.findall(cells)):
-        first = formulas[0].decode()
-        print(f"{what}: the formula in {first} has no stored result and counts as empty{_more(formulas)}: {_SAVE}")
+    is_due = _TO_BE_COMPUTED in book
+    formulas = _FORMULA.findall(cells) if is_due or has_gaps else []
+    if is_due and {result for _, result in formulas if result} == {b"0"}:
+        _tell_of_formulas(what, [place for place, result in formulas if result], "is not computed yet and counts as 0")
+    if has_gaps and (empty := [place for place, result in formulas if not result]):
+        _tell_of_formulas(what, empty, "has no stored result and counts as empty")
     if has_gaps and (errors := _ERROR.findall(cells)):
         place, error = (each.decode(errors="replace") for each in errors[0])
         print(f"{what}: {error} in {place} counts as empty{_more(errors)}")
@@ -64,6 +62,10 @@ def tell_of_sheet(file: Path, sheet: int, what: str, merged: Sequence[tuple[int,
         print(f"{what}: line {hidden[0].decode()} is hidden or filtered out, and counts as any other{_more(hidden)}")
     for note in islice(_of_formats(cells, _marks(styles)), _FORMATS_MAX):
         print(f"{what}: {note}")
+
+
+def _tell_of_formulas(what: str, places: Sequence[bytes], state: str) -> None:
+    print(f"{what}: the formula in {places[0].decode()} {state}{_more(places)}: {_SAVE}")
 
 
 def _parts(file: Path, sheet: int) -> tuple[bytes, bytes, bytes]:
