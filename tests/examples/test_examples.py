@@ -49,8 +49,8 @@ def test_the_contact_sheet_shows_every_photo(tmp_path: Path) -> None:
 def test_photos_are_copied_by_the_date_of_the_camera(tmp_path: Path) -> None:
     image = pytest.importorskip("PIL.Image")
     photos = tmp_path / "photos"
-    photos.mkdir()
-    for name, taken in (("a.jpg", "2024:05:06 07:08:09"), ("b.jpg", "2025:01:31 23:59:59"), ("c.jpg", "")):
+    (photos / "d").mkdir(parents=True)
+    for name, taken in (("a.jpg", "2024:05:06 07:08:09"), ("b.jpg", "2025:01:31 23:59:59"), ("d/c.jpg", "")):
         exif = image.Exif()
         exif.get_ifd(0x8769).update({0x9003: taken} if taken else {})
         image.new("RGB", (8, 8)).save(photos / name, exif=exif)
@@ -58,7 +58,8 @@ def test_photos_are_copied_by_the_date_of_the_camera(tmp_path: Path) -> None:
     assert run_example("photos_by_date", tmp_path, "--root", str(photos))["returned"] == [[]]
     copies = sorted(each.relative_to(photos / "by date").as_posix() for each in photos.glob("by date/**/*.jpg"))
     assert copies == ["2001/09/c.jpg", "2024/05/a.jpg", "2025/01/b.jpg"]
-    assert run_example("photos_by_date", tmp_path, "--root", str(photos))["returned"] == [["a.jpg", "b.jpg", "c.jpg"]]
+    again = run_example("photos_by_date", tmp_path, "--root", str(photos))
+    assert again["returned"] == [["a.jpg", "b.jpg", "d/c.jpg"]]
 
 
 def test_the_sparse_product_is_that_of_scipy(tmp_path: Path) -> None:
