@@ -21,6 +21,11 @@ _UNKNOWN = re.compile("[\udc80-\udcff]")
 """Bytes that are no UTF-8, as `surrogateescape` decodes them."""
 _NOT_WESTERN = re.compile(r"[a-z][£¥¯³¹¿][a-z]|[£¥¯][a-z]{2}|[À-ÿ]{4}|[a-z][ŠŒŽŸ]|[A-Z][ŠŒŽŸ][a-z]")
 """Polish, Russian or Greek letters, or those of old Macs, as windows-1252 shows them."""
+_WAYS_OUT: dict[tuple[str, ...], str] = {
+    ("utf-8",): '; for a text of Windows give the encoding "windows-1252", for texts of both "utf-8, windows-1252"',
+    ("utf-8", "cp1252"): '; give its encoding, such as "cp850" for a text of DOS or "mac-roman" for one of an old Mac',
+}
+"""Advice, by the encodings that were tried."""
 
 
 def decode_text(data: bytes, encoding: str, what: str) -> str:
@@ -59,11 +64,7 @@ def decode_text(data: bytes, encoding: str, what: str) -> str:
     place = f"byte {data[fault.start]:#04x} in line {line}, at position {fault.start}"
     if marked:
         raise ValueError(f"{what} is not {encoding} text: its mark says {marked}, which has no {place}")
-    way_out = (
-        '; for a text of Windows give the encoding "windows-1252", for texts of both "utf-8, windows-1252"'
-        if kinds == ["utf-8"]
-        else ""
-    )
+    way_out = _WAYS_OUT.get(tuple(kinds), "")
     raise ValueError(f"{what} is not {' or '.join(encodings)} text: {place}{way_out}")
 
 

@@ -303,6 +303,13 @@ def test_the_first_encoding_that_fits_is_taken(desk: Desk) -> None:
         desk("Text.Decode", desk.blobs.put(CAFE.encode("windows-1252")), "utf-8, ascii")
 
 
+def test_a_text_that_no_given_encoding_fits_names_one_that_may(desk: Desk) -> None:
+    of_dos = desk.blobs.put("Müller".encode("cp850"))
+    with pytest.raises(ValueError, match='give its encoding, such as "cp850"'):
+        desk("Text.Decode", of_dos, "utf-8, windows-1252")
+    assert desk("Text.Decode", of_dos, "cp850") == "Müller"
+
+
 def test_a_text_in_another_encoding_names_line_and_way_out(desk: Desk) -> None:
     data = ("first\n" + CAFE).encode("windows-1252")
     with pytest.raises(ValueError, match=r'is not utf-8 text: byte 0xe9 in line 2, .* "utf-8, windows-1252"'):

@@ -67,7 +67,7 @@ def named_rows(rows: Sequence[Row], what: str, spelling: Spelling, *, header: bo
     if wide is not None:
         raise ValueError(
             f"{what}, line {wide.line}: {len(wide.cells)} values for {len(names)} columns: "
-            "is a quotation mark missing, as around a number with a comma?"
+            "is a quotation mark missing, as around a text or number with a comma?"
         )
     lines = [line for line, _ in body]
     padded = [cells + [None] * (len(names) - len(cells)) for _, cells in body]
