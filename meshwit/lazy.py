@@ -1,11 +1,15 @@
-"""Modules that are imported on first use, so that a command or worker process loads only what its job needs."""
+"""Modules and objects that are made on first use, so that a process loads only what its job needs."""
 
 from __future__ import annotations
 
 import importlib
 import importlib.util
+import re
+from collections.abc import Callable
 from types import ModuleType
-from typing import Any, Final
+from typing import Any, Final, TypeVar, cast
+
+T = TypeVar("T")
 
 _EXTRAS: Final = {"av": "media", "PIL": "media", "scipy": "matrices"}
 """The extra of the package that brings a module."""
@@ -39,6 +43,28 @@ def _imported(name: str) -> ModuleType:
 def lazy_module(name: str) -> Any:
     """The module `name`, imported on first use. Type checkers see the real import under `TYPE_CHECKING`."""
     return LazyModule(name)
+
+
+class _LazyObject:
+    """Stands in for an object that never changes; each attribute is looked up once."""
+
+    def __init__(self, make: Callable[[], object]) -> None:
+        self._make = make
+
+    def __getattr__(self, attribute: str) -> Any:
+        if attribute.startswith("_"):  # asked by code that inspects or copies a module
+            raise AttributeError(attribute)
+        return vars(self).setdefault(attribute, getattr(self._make(), attribute))
+
+
+def lazy_object(make: Callable[[], T]) -> T:
+    """The public attributes of an object that never changes and is slow to make, such as a decoder of many messages."""
+    return cast("T", _LazyObject(make))
+
+
+def lazy_pattern(pattern: str, flags: int = 0) -> re.Pattern[str]:
+    """A regular expression that few jobs need. Use its methods: the functions of `re` do not take it."""
+    return lazy_object(lambda: re.compile(pattern, flags))
 
 
 def is_installed(name: str) -> bool:

@@ -12,22 +12,26 @@ from __future__ import annotations
 
 import decimal
 import json
-import logging
 import math
-import re
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from meshwit.lang.program import JobParameter
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, CollectionType, ScriptType
 from meshwit.lang.value_text import TYPES_OF_RECORDS, quote_text
+from meshwit.lazy import lazy_module, lazy_pattern
+
+if TYPE_CHECKING:
+    import logging
+else:
+    logging = lazy_module("logging")
 
 VERBATIM = frozenset({"String", "Guid", "Color", "DateTime", "DateTimeOffset", "TimeSpan", "ProcessingOptions"})
 NUMBERS = frozenset(("Byte", "SByte", "Short", "UShort", "Int", "UInt", "Long", "ULong", "Float", "Double", "Decimal"))
-_INTEGER = re.compile(r"[+-]?\d+")
-_FLOAT = re.compile(r"[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d+)?")
-_WITH_COMMA = re.compile(r"[+-]?\d+,\d+")
-_RANGE = re.compile(r"([+-]?\d+):([+-]?\d+)(?::([+-]?\d+))?")
+_INTEGER = lazy_pattern(r"[+-]?\d+")
+_FLOAT = lazy_pattern(r"[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d+)?")
+_WITH_COMMA = lazy_pattern(r"[+-]?\d+,\d+")
+_RANGE = lazy_pattern(r"([+-]?\d+):([+-]?\d+)(?::([+-]?\d+))?")
 _WORDS: dict[str, bool | None] = {"true": True, "false": False, "null": None}
 
 

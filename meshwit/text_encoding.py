@@ -7,7 +7,8 @@ out of several have lines in two encodings: there each byte counts that the firs
 from __future__ import annotations
 
 import codecs
-import re
+
+from meshwit.lazy import lazy_pattern
 
 _MARKS = (
     (codecs.BOM_UTF8, "utf-8"),
@@ -17,9 +18,9 @@ _MARKS = (
     (codecs.BOM_UTF16_BE, "utf-16-be"),
 )
 _EXAMINED_BYTES = 4096
-_UNKNOWN = re.compile("[\udc80-\udcff]")
+_UNKNOWN = lazy_pattern("[\udc80-\udcff]")
 """Bytes that are no UTF-8, as `surrogateescape` decodes them."""
-_NOT_WESTERN = re.compile(r"[a-z][£¥¯³¹¿][a-z]|[£¥¯][a-z]{2}|[À-ÿ]{4}|[a-z][ŠŒŽŸ]|[A-Z][ŠŒŽŸ][a-z]")
+_NOT_WESTERN = lazy_pattern(r"[a-z][£¥¯³¹¿][a-z]|[£¥¯][a-z]{2}|[À-ÿ]{4}|[a-z][ŠŒŽŸ]|[A-Z][ŠŒŽŸ][a-z]")
 """Polish, Russian or Greek letters, or those of old Macs, as windows-1252 shows them."""
 _WAYS_OUT: dict[tuple[str, ...], str] = {
     ("utf-8",): '; for a text of Windows give the encoding "windows-1252", for texts of both "utf-8, windows-1252"',

@@ -3,8 +3,14 @@
 from __future__ import annotations
 
 import re
-from fractions import Fraction
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+from meshwit.lazy import lazy_module
+
+if TYPE_CHECKING:
+    import fractions
+else:
+    fractions = lazy_module("fractions")
 
 UNITS: Final = {
     "TiB": 2**40,
@@ -27,7 +33,7 @@ def parse_size(text: str) -> int:
     if found is None or len(text) > 100 or found[2].upper() not in _BY_CAPITALS:
         shown = text if len(text) <= 40 else f"{text[:39]}…"
         raise ValueError(f'"{shown}" is not a size: write "500MB" or "2GiB"')
-    return int(Fraction(found[1]) * _BY_CAPITALS[found[2].upper()])
+    return int(fractions.Fraction(found[1]) * _BY_CAPITALS[found[2].upper()])
 
 
 def size_in_bytes(size: int | str) -> int:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+
+import msgspec
 
 from meshwit import events
 from meshwit.cli.terminal import duration_text, harmless, one_line
@@ -18,8 +19,7 @@ _NOTES_COUNTED = 10_000
 _NOTING = ("Image.", "Table.Read", "Files.Taken")
 
 
-@dataclass
-class ShownStep:
+class ShownStep(msgspec.Struct):
     """A Grid step; `failed` of its `done` items were skipped.
 
     `started_at` and `ended_at` are seconds since the job started; `ended_at` is None while the step runs.
@@ -41,8 +41,7 @@ class ShownStep:
         return 0.0 if self.ended_at is None else max(0.0, self.ended_at - self.started_at)
 
 
-@dataclass
-class ProgressState:
+class ProgressState(msgspec.Struct):
     """The job as its events describe it.
 
     Attributes:
@@ -57,13 +56,13 @@ class ProgressState:
     """
 
     job: str = ""
-    steps: dict[int, ShownStep] = field(default_factory=dict)
+    steps: dict[int, ShownStep] = msgspec.field(default_factory=dict)
     lanes: tuple[events.Lane, ...] = ()
     now_doing: str = ""
     paused: bool = False
     alike_told: int = 3
-    failures: Counter[str] = field(default_factory=Counter)
-    notes: Counter[str] = field(default_factory=Counter)
+    failures: Counter[str] = msgspec.field(default_factory=Counter)
+    notes: Counter[str] = msgspec.field(default_factory=Counter)
 
     def fold(self, event: events.JobEvent) -> str:
         """Apply an event; returns a text if the event deserves a line of its own, else an empty one."""

@@ -7,13 +7,14 @@ from pathlib import Path
 from typing import NamedTuple
 
 from meshwit.cli.exit_codes import CommandError
+from meshwit.lazy import lazy_pattern
 
 _DURATION = re.compile(r"(\d+(?:\.\d+)?)\s*(sec|min|[smhdw])\s*", re.IGNORECASE)
 _SECONDS = {"s": 1, "sec": 1, "m": 60, "min": 60, "h": 3600, "d": 86400, "w": 7 * 86400}
 KEEP_MAX_S = 366 * 86400
 SIZE_BYTES_MAX = 2**63 - 1
 """The largest size that systems and messages can express."""
-_SIZE = re.compile(r"(\d+(?:\.\d+)?)\s*([kmgt]?)(i?)b?", re.IGNORECASE)
+_SIZE = lazy_pattern(r"(\d+(?:\.\d+)?)\s*([kmgt]?)(i?)b?", re.IGNORECASE)
 _POWERS = {"": 0, "k": 1, "m": 2, "g": 3, "t": 4}
 
 

@@ -12,7 +12,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
-from meshwit.cli.in_process_peer import TURN_FILE, member_folder
+from meshwit.cli.in_process_peer import member_folder
+from meshwit.cli.peer_thread import TURN_FILE
 from meshwit.peer.control import runtime_file
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.file_lock import LOCK_FILE, FileLock

@@ -20,8 +20,6 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from meshwit.bench.sizes import size_in_bytes
 from meshwit.client.job_notes import JobNotes
-from meshwit.client.local_streams import LocalStream
-from meshwit.client.program_state import program_for
 from meshwit.client.streams import Stream
 from meshwit.events import JobEvent
 from meshwit.lang.checker import compile_script
@@ -40,10 +38,12 @@ from meshwit.plugins.registry import Registry
 if TYPE_CHECKING:
     from anyio import to_thread
 
-    from meshwit.client import submitted_jobs
+    from meshwit.client import local_streams, program_state, submitted_jobs
 else:
     to_thread = lazy_module("anyio.to_thread")
     submitted_jobs = lazy_module("meshwit.client.submitted_jobs")
+    program_state = lazy_module("meshwit.client.program_state")
+    local_streams = lazy_module("meshwit.client.local_streams")
 
 T = TypeVar("T")
 _log = logging.getLogger(__name__)
@@ -263,7 +263,7 @@ class Session:
             raise RuntimeError("the session is closed")
         peer = self._ready.result()
         task = item_call(peer.registry.offer, activity, arguments)
-        program = calling or program_for(activity)
+        program = calling or program_state.program_for(activity)
         needs = StreamNeeds(requires, retries, cores, size_in_bytes(memory))
         made: Future[Stream] = Future()
 
@@ -271,7 +271,7 @@ class Session:
             try:
                 if self._stop is None or self._stop.is_set():
                     raise RuntimeError("the session is closed")
-                stream = LocalStream(peer, task, needs, program)
+                stream = local_streams.LocalStream(peer, task, needs, program)
                 made.set_result(stream)
             except BaseException as reason:
                 made.set_exception(reason)

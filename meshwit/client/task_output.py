@@ -9,19 +9,20 @@ from collections.abc import Mapping
 from itertools import groupby
 
 from meshwit.client import progress_line
+from meshwit.lazy import lazy_pattern
 from meshwit.peer.exec.task_messages import HANDLED
 
 _told: set[tuple[str, str]] = set()
 _log = logging.getLogger("meshwit")
-_FILES = re.compile(r"\(((?:uses the file|starts another program).*?)\); it is tried again")
+_FILES = lazy_pattern(r"\(((?:uses the file|starts another program).*?)\); it is tried again")
 """The errors of `peer.exec.foreign_files`, in the reason for a device that is left out."""
-_RECORD = re.compile(
+_RECORD = lazy_pattern(
     r"^(DEBUG|INFO|WARNING|ERROR|CRITICAL):([\w. -]+!?):(.*(?:\nTraceback .*(?:\n .*)+\n.*)?)\n?", re.M
 )
 """A record as `peer.exec.task_messages` prints it, with its traceback."""
-_OF_GROUP = re.compile(r"^\[item (\d{1,18})\] (.*\n?)", re.M)
+_OF_GROUP = lazy_pattern(r"^\[item (\d{1,18})\] (.*\n?)", re.M)
 """A line as `peer.exec.grouped_calls` marks it."""
-_NUMBERS = re.compile(r"\d+")
+_NUMBERS = lazy_pattern(r"\d+")
 
 
 def show_left_out(peers: Mapping[str, str]) -> None:

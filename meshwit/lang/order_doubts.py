@@ -9,18 +9,19 @@ from typing import Any, Final
 
 from meshwit.lang.time_texts import moment_of, reading_in, span_in
 from meshwit.lang.value_doubts import PLACES_MAX, Doubt, shown
+from meshwit.lazy import lazy_pattern
 
 ORDERING: Final = ("Transform.Sort", "Transform.Min", "Transform.Max")
-_WITH_UNIT: Final = re.compile(r"(\d{1,15}(?:\.\d{1,15})?) ?([^\W\d]{1,12}|%|)")
-_HALF_DAY: Final = re.compile(r"\d\d?(?::\d\d){0,2} ?[AP]M", re.IGNORECASE)
-_MONTH: Final = re.compile(r"(Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)[a-z]{0,6}[- ](\d\d){1,2}")
-_DATE: Final = re.compile(r"\d\d?([./-])\d\d?\1\d{4}(?: \d.{3,11})?")
-_DAY_OF_YEAR: Final = re.compile(r"[0-3]\d\.[01]\d\.")
-_GROUPED: Final = re.compile(r"\D{0,4}\d{1,3}(?:(?:[,' ]\d{3})+\.|(?:[. ]\d{3})+,)\d\d\D{0,4}|-?\d+,\d+")
-_GROUPED_MEASURE: Final = re.compile(r"[1-9]\d{0,2}(?:[.,' ]\d{3})+(?:[.,]\d+)? ?[^\W\d]{1,6}")
-_MOMENT: Final = re.compile(r"\d{4}[-/]\d\d[-/]\d\d(?:[ T]\d\d:\d\d(?::\d\d)?(\.\d+)?(Z|[+-][\d:]{2,5})?)?")
-_FRACTION: Final = re.compile(r"-?\d{1,15}\.(\d{1,15})")
-_WORD: Final = re.compile(r"(?!(?:n/?a|n\.[ad]\.|nan|null|none)$)[^\W\d]\D{0,40}", re.IGNORECASE)
+_WITH_UNIT: Final = lazy_pattern(r"(\d{1,15}(?:\.\d{1,15})?) ?([^\W\d]{1,12}|%|)")
+_HALF_DAY: Final = lazy_pattern(r"\d\d?(?::\d\d){0,2} ?[AP]M", re.IGNORECASE)
+_MONTH: Final = lazy_pattern(r"(Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)[a-z]{0,6}[- ](\d\d){1,2}")
+_DATE: Final = lazy_pattern(r"\d\d?([./-])\d\d?\1\d{4}(?: \d.{3,11})?")
+_DAY_OF_YEAR: Final = lazy_pattern(r"[0-3]\d\.[01]\d\.")
+_GROUPED: Final = lazy_pattern(r"\D{0,4}\d{1,3}(?:(?:[,' ]\d{3})+\.|(?:[. ]\d{3})+,)\d\d\D{0,4}|-?\d+,\d+")
+_GROUPED_MEASURE: Final = lazy_pattern(r"[1-9]\d{0,2}(?:[.,' ]\d{3})+(?:[.,]\d+)? ?[^\W\d]{1,6}")
+_MOMENT: Final = lazy_pattern(r"\d{4}[-/]\d\d[-/]\d\d(?:[ T]\d\d:\d\d(?::\d\d)?(\.\d+)?(Z|[+-][\d:]{2,5})?)?")
+_FRACTION: Final = lazy_pattern(r"-?\d{1,15}\.(\d{1,15})")
+_WORD: Final = lazy_pattern(r"(?!(?:n/?a|n\.[ad]\.|nan|null|none)$)[^\W\d]\D{0,40}", re.IGNORECASE)
 _ORDERED_MAX: Final = 1000
 """Texts of one place in a script that are examined for their order."""
 

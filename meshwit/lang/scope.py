@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+import msgspec
 
 from meshwit.lang.tree import Span
 
@@ -10,8 +10,7 @@ SUGGESTED_MAX = 1000
 """Variables that a mistyped name is compared with."""
 
 
-@dataclass(slots=True, eq=False)
-class Space:
+class Space(msgspec.Struct, eq=False):
     """The storage of a job, a branch or an arrow: a row of slots."""
 
     depth: int
@@ -23,8 +22,7 @@ class Space:
         return self.size - 1
 
 
-@dataclass(slots=True, eq=False)
-class Variable:
+class Variable(msgspec.Struct, eq=False):
     """A declared variable."""
 
     id: int
@@ -51,8 +49,7 @@ class Variable:
     """The literal that it was declared with, until another value is assigned."""
 
 
-@dataclass(slots=True, eq=False)
-class Region:
+class Region(msgspec.Struct, eq=False):
     """A parallel block being checked, with the accesses of its branches to variables declared outside of it."""
 
     depth: int
@@ -60,8 +57,8 @@ class Region:
     many: bool
     """True if one body runs as many branches, so that every write to a shared variable conflicts with itself."""
     branch: int = 0
-    touched: dict[int, set[int]] = field(default_factory=dict)
-    written: dict[int, set[int]] = field(default_factory=dict)
+    touched: dict[int, set[int]] = msgspec.field(default_factory=dict)
+    written: dict[int, set[int]] = msgspec.field(default_factory=dict)
 
     def contended(self) -> frozenset[int]:
         """Variables that one branch writes and another touches."""

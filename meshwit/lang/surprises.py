@@ -4,21 +4,21 @@ from __future__ import annotations
 
 import datetime
 import math
-import re
 
 from meshwit.lang import tree
 from meshwit.lang.findings import Findings
 from meshwit.lang.offer import Offer
 from meshwit.lang.scope import Scopes
+from meshwit.lazy import lazy_pattern
 
-_HELD_NAME = re.compile(r"\$\{(\w+)\}|\$(\w+)|\{([^\W\d]\w*)\}")
-_PATH = re.compile(r'"(?:[A-Za-z]:)?[\w .\\/-]*\w\\([nrt])[\w -]*(?:\\[\w -]+)*\.\w{2,5}"')
+_HELD_NAME = lazy_pattern(r"\$\{(\w+)\}|\$(\w+)|\{([^\W\d]\w*)\}")
+_PATH = lazy_pattern(r'"(?:[A-Za-z]:)?[\w .\\/-]*\w\\([nrt])[\w -]*(?:\\[\w -]+)*\.\w{2,5}"')
 """A path as Windows writes it, in which a `\\` begins another character."""
 _CONTROLS = {"n": "a line break", "r": "a line break", "t": "a tab"}
-_DIRECTIVE = re.compile(r"%[-+ 0]?\d*(\.\d+)?[a-zA-Z]")
+_DIRECTIVE = lazy_pattern(r"%[-+ 0]?\d*(\.\d+)?[a-zA-Z]")
 """`%.1f` of other languages."""
-_FILE_NAME = re.compile(r"[\w /.-]+\.[A-Za-z]\w{1,4}")
-_CLASS = re.compile(r"\\[swd]|\[\^?\w-\w[^\]]*\]")
+_FILE_NAME = lazy_pattern(r"[\w /.-]+\.[A-Za-z]\w{1,4}")
+_CLASS = lazy_pattern(r"\\[swd]|\[\^?\w-\w[^\]]*\]")
 """Part of a pattern: any space, letter or digit."""
 
 

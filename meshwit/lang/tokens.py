@@ -14,6 +14,7 @@ import msgspec
 
 from meshwit.lang.diagnostics import Diagnostic
 from meshwit.lang.tree import Span
+from meshwit.lazy import lazy_pattern
 
 # Kinds of tokens; a mark's kind is its own text: `(`, `=>`, `&&`.
 NAME = "name"
@@ -94,7 +95,7 @@ _TOKEN = re.compile(
 )
 _WORD, _NUMBER, _STRING, _COMMENT, _FAULT = range(1, 6)
 
-_UNREADABLE = re.compile(
+_UNREADABLE = lazy_pattern(
     r"""
       (?P<comment>  //[^\r\n]*+ | \#[^\r\n]*+ | /\*(?s:.*?)(?:\*/|\Z) )
     | (?P<open>     ~[^~]*+ )
@@ -107,13 +108,13 @@ _UNREADABLE = re.compile(
     re.VERBOSE,
 )
 
-_HELD_VALUE = re.compile(r"\$\{([^{}]*)\}")
+_HELD_VALUE = lazy_pattern(r"\$\{([^{}]*)\}")
 """A value within a text of another language: `${n}`."""
 
-_COLOUR = re.compile(r"#(?:[0-9A-Fa-f]{8}|[0-9A-Fa-f]{6})(?=\s*[;,)\]])")
-_RANGE = re.compile(r"(\d+)\.\.\.?=?(\d+)")
+_COLOUR = lazy_pattern(r"#(?:[0-9A-Fa-f]{8}|[0-9A-Fa-f]{6})(?=\s*[;,)\]])")
+_RANGE = lazy_pattern(r"(\d+)\.\.\.?=?(\d+)")
 """`1..24` of other languages."""
-_PRODUCT = re.compile(r"(\d+(?:\.\d+)?)([^\W\d_]\w*)")
+_PRODUCT = lazy_pattern(r"(\d+(?:\.\d+)?)([^\W\d_]\w*)")
 """`2x` of mathematics."""
 
 _MEANT = {"->": "=>", "&": "&&", "|": "||", "×": "*", "÷": "/", "≠": "!=", "≤": "<=", "≥": ">=", "–": "-", "−": "-"}

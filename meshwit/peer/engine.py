@@ -15,7 +15,7 @@ from contextlib import AsyncExitStack
 from functools import partial
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -26,6 +26,7 @@ from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.checker import compile_script
 from meshwit.lang.task_packing import activities_in
+from meshwit.lazy import lazy_module
 from meshwit.peer.blobs.service import BlobService
 from meshwit.peer.blobs.store import USER_BYTES_MAX, BlobStore, user_folder
 from meshwit.peer.exec.pool import WorkerPool
@@ -43,15 +44,19 @@ from meshwit.peer.protocol.calling_program import CallingProgram
 from meshwit.peer.protocol.route import RouteLink
 from meshwit.peer.protocol.software import ControllerVersion
 from meshwit.peer.protocol.stream_needs import StreamNeeds
-from meshwit.peer.rates.activity_rates import controller_versions
-from meshwit.peer.replicated_jobs import ReplicatedJobs, Safety
-from meshwit.peer.replication.job_store import JobStore
-from meshwit.peer.replication.past_jobs import PastJobs
+from meshwit.peer.replication.safety import Safety
 from meshwit.peer.system.home import PROMISED_FOLDER
 from meshwit.peer.system.spare_memory import MAPPED_BYTES_MIN
 from meshwit.peer.wire.frames import Channel, FrameTarget
 from meshwit.plugins.packages import change_among
-from meshwit.plugins.registry import Registry
+from meshwit.plugins.registry import Registry, controller_versions
+
+if TYPE_CHECKING:
+    from meshwit.peer.replicated_jobs import ReplicatedJobs
+    from meshwit.peer.replication import job_store, past_jobs
+else:  # a peer in no mesh stores no jobs
+    job_store = lazy_module("meshwit.peer.replication.job_store")
+    past_jobs = lazy_module("meshwit.peer.replication.past_jobs")
 
 HERE: Final = PeerId("here")
 """The id of a peer that is in no mesh."""
@@ -181,8 +186,8 @@ class JobEngine:
             linked_peers=self.routes.peers,
             compile_script=lambda text, filename: compile_script(text, self.registry.offer, filename),
             defaults=self._defaults,
-            open_store=None if settings.journal is None else partial(JobStore, settings.journal),
-            past=None if settings.journal is None else PastJobs(settings.journal),
+            open_store=None if settings.journal is None else partial(job_store.JobStore, settings.journal),
+            past=None if settings.journal is None else past_jobs.PastJobs(settings.journal),
             find_file=self.blobs.find,
             wall=time.time,
             functions=settings.functions,

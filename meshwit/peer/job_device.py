@@ -6,9 +6,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
+
+import msgspec
 
 from meshwit.blob import Blob
 from meshwit.codec import Buffer, Codec
@@ -18,10 +19,12 @@ from meshwit.peer.leader.step_settings import StepSettings
 from meshwit.peer.protocol.messages import PeerMessage
 from meshwit.peer.protocol.software import ControllerVersion
 from meshwit.peer.protocol.tasks import BlobRef
-from meshwit.peer.replication.job_store import JobStorage
-from meshwit.peer.replication.past_jobs import PastJobs
 from meshwit.peer.worker.worker_service import TaskPool
 from meshwit.plugins.registry import Registry
+
+if TYPE_CHECKING:
+    from meshwit.peer.replication.job_store import JobStorage
+    from meshwit.peer.replication.past_jobs import PastJobs
 
 
 class JobBlobs(Protocol):
@@ -49,8 +52,7 @@ class JobBlobs(Protocol):
         """Allows eviction of blobs that are not pinned: all that stored jobs need are pinned now."""
 
 
-@dataclass(frozen=True, slots=True)
-class JobDevice:
+class JobDevice(msgspec.Struct, frozen=True):
     """See the module.
 
     Attributes:

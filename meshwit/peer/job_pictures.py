@@ -8,22 +8,25 @@ import re
 import weakref
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 import msgspec
 
+from meshwit.lazy import lazy_object
 from meshwit.outcome import Outcome
 from meshwit.peer.control.job_results import FileView, ResultView, result_views
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.previews import Previews
-from meshwit.peer.replication.past_jobs import PastJobs
-from meshwit.peer.replication.replication_service import ReplicationService
+
+if TYPE_CHECKING:
+    from meshwit.peer.replication.past_jobs import PastJobs
+    from meshwit.peer.replication.replication_service import ReplicationService
 
 KEPT_MAX: Final = 100
 """Small pictures that are kept of a job, spread evenly over its results."""
 Ask: TypeAlias = Callable[[str, int], Awaitable[bytes]]
 _HASH: Final = re.compile("[0-9a-f]{64}")
-_views: Final = msgspec.msgpack.Decoder(list[ResultView])
+_views: Final = lazy_object(lambda: msgspec.msgpack.Decoder(list[ResultView]))
 
 
 class JobPictures:

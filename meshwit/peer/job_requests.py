@@ -48,8 +48,8 @@ from meshwit.peer.protocol.stream_needs import StreamNeeds
 from meshwit.peer.protocol.timeline import TimelineView, TimelineWindow
 from meshwit.peer.rates.item_durations import ActivityDurations
 from meshwit.peer.remote_jobs.followed_job import FollowedJob
-from meshwit.peer.replicated_jobs import Safety
 from meshwit.peer.replication.job_store import StoreError
+from meshwit.peer.replication.safety import Safety
 from meshwit.peer.sched.rate_model import ObservedPace
 from meshwit.peer.typed_scripts import checked, submission
 from meshwit.peer.wire.frames import Channel

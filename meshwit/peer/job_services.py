@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from meshwit.codec import Buffer
 from meshwit.ids import PeerId
+from meshwit.lazy import lazy_module
 from meshwit.peer.job_device import JobDevice
 from meshwit.peer.job_mesh import JobMesh
 from meshwit.peer.job_pictures import JobPictures
@@ -25,10 +26,17 @@ from meshwit.peer.protocol.messages import PeerMessage
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.software import installed
 from meshwit.peer.remote_jobs.client import RemoteJobsClient
-from meshwit.peer.replicated_jobs import ReplicatedJobs
-from meshwit.peer.replication.replication_service import ReplicationService
-from meshwit.peer.replication.takeover_handler import TakeoverHandler
 from meshwit.peer.worker.worker_service import WorkerService
+
+if TYPE_CHECKING:
+    from meshwit.peer import replicated_jobs
+    from meshwit.peer.replicated_jobs import ReplicatedJobs
+    from meshwit.peer.replication import replication_service
+    from meshwit.peer.replication.replication_service import ReplicationService
+    from meshwit.peer.replication.takeover_handler import TakeoverHandler
+else:  # a peer in no mesh stores no jobs
+    replicated_jobs = lazy_module("meshwit.peer.replicated_jobs")
+    replication_service = lazy_module("meshwit.peer.replication.replication_service")
 
 
 class ServiceTypes(NamedTuple):
@@ -36,8 +44,8 @@ class ServiceTypes(NamedTuple):
 
     worker: Callable[..., WorkerService] = WorkerService
     leader: Callable[..., LeaderService] = LeaderService
-    replicated: Callable[..., ReplicatedJobs] = ReplicatedJobs
-    replication: Callable[..., ReplicationService] = ReplicationService
+    replicated: Callable[..., ReplicatedJobs] = lambda *given: replicated_jobs.ReplicatedJobs(*given)
+    replication: Callable[..., ReplicationService] = lambda *given: replication_service.ReplicationService(*given)
 
 
 class JobServices:

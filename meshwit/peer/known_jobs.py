@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Callable
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -14,6 +14,7 @@ from meshwit.codec import CodecError
 from meshwit.events import Cancelled, JobEvent, Progressed
 from meshwit.ids import PeerId
 from meshwit.lang.lines import LineIndex
+from meshwit.lazy import lazy_module
 from meshwit.outcome import JobError, JobState, Outcome
 from meshwit.peer.control.api import JobView, PeerError, PictureView
 from meshwit.peer.control.job_names import OF_A_PROGRAM
@@ -28,11 +29,15 @@ from meshwit.peer.protocol.event_encoding import decode_event
 from meshwit.peer.protocol.job_account import JobAccount
 from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.timeline import TimelineView, TimelineWindow
-from meshwit.peer.replicated_jobs import ReplicatedJobs
-from meshwit.peer.replication.job_store import StoreError
-from meshwit.peer.replication.past_jobs import PastJob
-from meshwit.peer.replication.records import JobSpec
-from meshwit.peer.replication.tracked_job import TrackedJob
+
+if TYPE_CHECKING:
+    from meshwit.peer.replicated_jobs import ReplicatedJobs
+    from meshwit.peer.replication import job_store
+    from meshwit.peer.replication.past_jobs import PastJob
+    from meshwit.peer.replication.records import JobSpec
+    from meshwit.peer.replication.tracked_job import TrackedJob
+else:  # a peer in no mesh stores no jobs
+    job_store = lazy_module("meshwit.peer.replication.job_store")
 
 VIEWS_MAX: Final = 256
 """Limit for the ended jobs in a list; the latest ones are shown. Jobs that have not ended are always shown."""
@@ -211,7 +216,7 @@ class KnownJobs:
         try:
             account = await self._replicated.replication.remembered.account(job)
             encoded = account.events or await self._recorded_events(job)
-        except (LookupError, StoreError, CodecError):
+        except (LookupError, job_store.StoreError, CodecError):
             return []
         found = map(decode_event, encoded)
         return [event for event in found if event is not None and event.number > after]

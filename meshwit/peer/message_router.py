@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
-from typing import Final, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 from meshwit.codec import Buffer
 from meshwit.ids import PeerId
@@ -43,9 +43,11 @@ from meshwit.peer.protocol.tasks import (
     WorkerHeartbeat,
     WorkerProcessDied,
 )
-from meshwit.peer.replication.replication_service import ReplicationService
 from meshwit.peer.system.sleep_detection import SleepDetector
 from meshwit.peer.worker.worker_service import WorkerService
+
+if TYPE_CHECKING:
+    from meshwit.peer.replication.replication_service import ReplicationService
 
 BEAT_S: Final = 0.25
 

@@ -43,6 +43,7 @@ from meshwit.peer.replication.record_builder import content_of
 from meshwit.peer.replication.records import EndRecord, JobSpec
 from meshwit.peer.replication.replay import Replay
 from meshwit.peer.replication.replication_service import ReplicationService
+from meshwit.peer.replication.safety import Safety
 from meshwit.peer.replication.takeover_handler import CannotLeadError, TakenOverJob, TakeoverHandler
 from meshwit.peer.stored_outcomes import StoredOutcomes
 from meshwit.peer.value_release import release_values
@@ -60,18 +61,6 @@ LONG_SCRIPT_CHARS: Final = 10_000
 PREPARED_S: Final = 60.0
 """A program that was compiled for a takeover is dropped after this time: another peer may lead the job by then."""
 _log = logging.getLogger(__name__)
-
-
-class Safety(msgspec.Struct, frozen=True):
-    """Settings for the replication of a job.
-
-    Attributes:
-        keep_s: seconds for which its results are kept after its end.
-        standbys: number of peers that stand by to lead it on.
-    """
-
-    keep_s: float = 86_400.0
-    standbys: int = 2
 
 
 class ReplicatedJobs:

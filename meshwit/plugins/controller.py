@@ -257,21 +257,21 @@ def read_form(method: Callable[..., Any], note: Declared) -> tuple[Form, int | N
     if inspect.iscoroutinefunction(method) or inspect.isasyncgenfunction(method):
         raise TypeError(f"{method.__qualname__}: an activity cannot be `async`: write `def`, and `asyncio.run` inside")
     try:
-        signature = inspect.signature(method, eval_str=True)
+        signature, hints = _signature(method)
     except NameError as reason:
         raise TypeError(f"{method.__qualname__}: an annotation cannot be read: {reason}") from None
     parameters: list[Parameter] = []
     context_at: int | None = None
     roles: set[Role] = set()
     for position, given in enumerate(signature.parameters.values()):
-        if given.annotation is Context:
+        if hints[given.name] is Context:
             context_at = position
             continue
-        if given.annotation is inspect.Parameter.empty:
+        if hints[given.name] is inspect.Parameter.empty:
             raise TypeError(f"{method.__qualname__}: parameter `{given.name}` has no annotation")
         if control and given.name == "clauses":
             continue
-        mark = _read(method, given.annotation, given.name)
+        mark = _read(method, hints[given.name], given.name)
         if mark is None:
             raise TypeError(f"{method.__qualname__}: parameter `{given.name}` is annotated as None")
         optional = given.default is not inspect.Parameter.empty
@@ -283,14 +283,26 @@ def read_form(method: Callable[..., Any], note: Declared) -> tuple[Form, int | N
         parameters.append(Parameter(given.name, kind, role, optional, default, rest))
     returns: str | None = None
     if not control:
-        if signature.return_annotation is inspect.Signature.empty:
+        if hints["return"] is inspect.Signature.empty:
             raise TypeError(f"{method.__qualname__}: the result has no annotation; write `-> None` if there is none")
-        result = _read(method, signature.return_annotation)
+        result = _read(method, hints["return"])
         returns = result.name if isinstance(result, Script) else None
     shape = Shape.TRANSFORM if Role.ARROW in roles else Shape.COMPOSITE if Role.BODY in roles else Shape.CALL
     if note.clause:
         shape = Shape.CLAUSE
     return Form(tuple(parameters), returns, shape, control), context_at
+
+
+def _signature(method: Callable[..., Any]) -> tuple[inspect.Signature, dict[str, Any]]:
+    """The signature and its evaluated annotations. Most are names, which need no compiling. Raises NameError."""
+    names = getattr(inspect.unwrap(method), "__globals__", {})
+    signature = inspect.signature(method, eval_str=not names)
+    hints = {name: one.annotation for name, one in signature.parameters.items()}
+    hints["return"] = signature.return_annotation
+    for name, hint in hints.items():
+        if isinstance(hint, str):
+            hints[name] = names[hint] if hint in names else eval(hint, names)
+    return signature, hints
 
 
 def _read(method: Callable[..., Any], annotation: Any, parameter: str = "") -> Script | Takes | None:

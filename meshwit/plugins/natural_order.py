@@ -7,12 +7,14 @@ from collections.abc import Callable, Iterable
 from decimal import Decimal
 from typing import Any, Final
 
-_PARTS: Final = re.compile(r"([^0-9]*)([0-9]*)")
-_MISSING: Final = re.compile(r"[-\u2013?\s]*|#?n/?a|n\.[ad]\.|nan|null|none", re.IGNORECASE)
-_WHOLE: Final = re.compile(r"-[0-9]+")
+from meshwit.lazy import lazy_pattern
+
+_PARTS: Final = lazy_pattern(r"([^0-9]*)([0-9]*)")
+_MISSING: Final = lazy_pattern(r"[-\u2013?\s]*|#?n/?a|n\.[ad]\.|nan|null|none", re.IGNORECASE)
+_WHOLE: Final = lazy_pattern(r"-[0-9]+")
 _LIMIT: Final = "(?:[<>≤≥] ?)?"
-_NUMBER: Final = re.compile(_LIMIT + r"-?[0-9]+(?:\.(?P<fraction>[0-9]+))?(?P<unit>)")
-_AMOUNT: Final = re.compile(_LIMIT + r"([-+]?[0-9]+(?:[.,](?P<fraction>[0-9]+))?)\s?(?P<unit>[^\d\s.,_-][^\d.]{0,7})")
+_NUMBER: Final = lazy_pattern(_LIMIT + r"-?[0-9]+(?:\.(?P<fraction>[0-9]+))?(?P<unit>)")
+_AMOUNT: Final = lazy_pattern(_LIMIT + r"([-+]?[0-9]+(?:[.,](?P<fraction>[0-9]+))?)\s?(?P<unit>[^\d\s.,_-][^\d.]{0,7})")
 
 Key = list[tuple[str, Any, str]]
 

@@ -11,11 +11,12 @@ import inspect
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
+import meshwit
 from meshwit.codec import Codec, WireType
 from meshwit.lang.offer import Activity, Form, Offer, Operator, Parameter
 from meshwit.lang.types import CollectionType, ScriptType
 from meshwit.plugins.controller import Controller, Implementation, read_controller
-from meshwit.plugins.packages import ControllerPackage, installed_packages
+from meshwit.plugins.packages import ControllerPackage, installed_packages, package_of
 from meshwit.plugins.programs.places import command_of
 from meshwit.plugins.requires import PROGRAM, programs_in
 from meshwit.plugins.structs import StructType, constructor, records_in
@@ -272,3 +273,15 @@ def load_controller(reference: str) -> Controller:
         raise TypeError(f"{reference} is not a controller: it must be a subclass of meshwit.plugins.Controller")
     make: Callable[[], Controller] = found
     return make()
+
+
+def controller_versions(registry: Registry) -> dict[str, str]:
+    """Version of each controller by its reference (`module:class`); if it is not installed as a package, the version of
+    meshwit.
+
+    An entry point may name a class in a module that only imports it, so the package decides which distribution it
+    belongs to. The versions are those that the registry was loaded from, also after an upgrade.
+    """
+    installed = {package: found.version for package, found in registry.packages.items()}
+    installed[package_of(__name__)] = meshwit.__version__  # also for a checkout that was never installed
+    return {one: installed.get(package_of(one), meshwit.__version__) for one in registry.controllers}

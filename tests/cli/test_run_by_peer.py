@@ -397,4 +397,12 @@ def test_a_command_that_a_peer_serves_loads_no_leader():
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
 
     heavy = {"meshwit.client.session", "meshwit.peer.engine", "meshwit.peer.mesh_peer", "numpy", "cryptography"}
-    assert not heavy & set(done.stdout.split())
+    assert not (heavy | {"logging", "subprocess", "concurrent.futures"}) & set(done.stdout.split())
+
+
+def test_a_job_outside_a_mesh_loads_neither_storage_nor_the_code_of_films():
+    code = "import sys, meshwit; meshwit.run('Job:A() { Return(1); }', here=True); print(*sorted(sys.modules))"
+    loaded = set(subprocess.check_output([sys.executable, "-c", code], text=True).split())
+
+    assert "meshwit.peer.engine" in loaded
+    assert not {"sqlite3", "meshwit.peer.replicated_jobs", "meshwit.plugins.video.decoding"} & loaded

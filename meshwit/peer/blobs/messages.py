@@ -13,6 +13,7 @@ import msgspec
 from msgspec import Meta
 
 from meshwit.ids import ID_BYTES
+from meshwit.lazy import lazy_object
 
 CHUNK_BYTES: Final = 256 * 1024
 """A frame holds 1 MiB. Smaller chunks need more messages; larger ones reach waiting peers later."""
@@ -120,7 +121,7 @@ class Got(msgspec.Struct, frozen=True, array_like=True, tag=8):
 
 Message: TypeAlias = AskBlob | HasChunks | AskHashes | Hashes | WantChunks | Chunk | RefuseChunks | Got
 
-_DECODER: Final[msgspec.msgpack.Decoder[Message]] = msgspec.msgpack.Decoder(Message)
+_DECODER: Final[msgspec.msgpack.Decoder[Message]] = lazy_object(lambda: msgspec.msgpack.Decoder(Message))
 _ENCODER: Final = msgspec.msgpack.Encoder()
 
 

@@ -7,6 +7,7 @@ from typing import Final, Generic, TypeVar
 
 import msgspec
 
+from meshwit.lazy import lazy_object
 from meshwit.peer.control.views import MeshEvent
 
 E = TypeVar("E")
@@ -14,7 +15,7 @@ WAITING_BYTES_MAX: Final = 1024 * 1024
 """Limit for an unfinished event."""
 
 
-MESH_EVENTS: Final = msgspec.json.Decoder(MeshEvent)
+MESH_EVENTS: Final = lazy_object(lambda: msgspec.json.Decoder(MeshEvent))
 
 
 class EventReader(Generic[E]):

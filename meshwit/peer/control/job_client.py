@@ -8,17 +8,17 @@ from __future__ import annotations
 
 import contextlib
 import json
-import logging
 import threading
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import msgspec
 
 from meshwit.codec import Codec
 from meshwit.events import JobEvent
 from meshwit.lang.diagnostics import ScriptError
+from meshwit.lazy import lazy_module
 from meshwit.outcome import Outcome
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.client import ControlClient, NoAnswerError, OtherVersionError
@@ -49,6 +49,11 @@ from meshwit.peer.control.job_messages import (
 from meshwit.peer.control.web_socket import OPEN_TIMEOUT_S, ClosedError, NotOpenedError, WebSocket
 from meshwit.surroundings import own_surroundings
 
+if TYPE_CHECKING:
+    import logging
+else:
+    logging = lazy_module("logging")
+
 R = TypeVar("R", Accepted, Planned)
 A = TypeVar("A", bound=Asked)
 OnEvent = Callable[[JobEvent], None]
@@ -61,8 +66,6 @@ ATTACH_TIMEOUT_S: Final = 90.0
 """Until a job is found in the mesh."""
 WAIT_SLICE_S: Final = 0.5
 """On Windows a wait without a timeout cannot be interrupted from the keyboard."""
-
-_log = logging.getLogger(__name__)
 
 
 class PeerLostError(PeerError):
@@ -215,7 +218,7 @@ class RemoteJob:
             self._on_event(event)
         except Exception:
             self._on_event = None  # an error of the watcher must not affect the job
-            _log.exception("the watcher of a job failed and receives no more events")
+            logging.getLogger(__name__).exception("the watcher of a job failed and receives no more events")
 
     def _tell_not_done(self, message: NotDone) -> None:
         try:
@@ -223,7 +226,7 @@ class RemoteJob:
                 self._on_not_done(message.message, message.hint)
         except Exception:
             self._on_not_done = None
-            _log.exception("the watcher of a job failed and receives no more events")
+            logging.getLogger(__name__).exception("the watcher of a job failed and receives no more events")
 
 
 def start_job(

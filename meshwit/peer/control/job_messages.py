@@ -19,6 +19,7 @@ from meshwit.codec import Codec, CodecError
 from meshwit.events import JobEvent
 from meshwit.lang.diagnostics import Diagnostic
 from meshwit.lang.value_text import short_text
+from meshwit.lazy import lazy_object
 from meshwit.outcome import JobError, JobState, Outcome, TaskFault
 from meshwit.peer.control.job_outline import JobOutline
 from meshwit.peer.protocol.calling_program import CallingProgram
@@ -227,8 +228,8 @@ class StreamEnded(msgspec.Struct, frozen=True, tag="stream_ended"):
 
 ToClient: TypeAlias = Accepted | NotDone | JobRefused | Planned | Happened | Piece | Ended | Outcomes | StreamEnded
 
-_TO_PEER: Final[msgspec.msgpack.Decoder[Any]] = msgspec.msgpack.Decoder(ToPeer)
-_TO_CLIENT: Final[msgspec.msgpack.Decoder[Any]] = msgspec.msgpack.Decoder(ToClient)
+_TO_PEER: Final[msgspec.msgpack.Decoder[Any]] = lazy_object(lambda: msgspec.msgpack.Decoder(ToPeer))
+_TO_CLIENT: Final[msgspec.msgpack.Decoder[Any]] = lazy_object(lambda: msgspec.msgpack.Decoder(ToClient))
 
 
 def encode(message: ToPeer | ToClient | JobEvent) -> bytes:

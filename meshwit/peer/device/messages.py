@@ -13,6 +13,7 @@ import msgspec
 from msgspec import Meta
 
 from meshwit.ids import PeerId
+from meshwit.lazy import lazy_object
 
 NONCE_BYTES: Final = 16
 SECRET_BYTES: Final = 32
@@ -53,7 +54,7 @@ class MemoryFreed(msgspec.Struct, frozen=True, array_like=True, tag=3):
 
 Message: TypeAlias = MemoryOffer | MemoryProof | MemoryFreed
 
-_decoder: Final[msgspec.msgpack.Decoder[Message]] = msgspec.msgpack.Decoder(Message)
+_decoder: Final[msgspec.msgpack.Decoder[Message]] = lazy_object(lambda: msgspec.msgpack.Decoder(Message))
 
 
 def encode(message: Message) -> bytes:

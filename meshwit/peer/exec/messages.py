@@ -13,6 +13,8 @@ from typing import Final, Literal, TypeAlias
 
 import msgspec
 
+from meshwit.lazy import lazy_object
+
 
 class SegmentRef(msgspec.Struct, frozen=True, array_like=True):
     """Bytes ``offset`` to ``offset + size`` of the segment file ``name``."""
@@ -150,8 +152,8 @@ ToWorker: TypeAlias = PrepareProgram | RunItems | RecallItems | Flush | Release 
 FromWorker: TypeAlias = WorkerReady | RunResults | Recalled | SegmentsFreed
 
 _encoder: Final = msgspec.msgpack.Encoder()
-_to_worker: Final[msgspec.msgpack.Decoder[ToWorker]] = msgspec.msgpack.Decoder(ToWorker)
-_from_worker: Final[msgspec.msgpack.Decoder[FromWorker]] = msgspec.msgpack.Decoder(FromWorker)
+_to_worker: Final[msgspec.msgpack.Decoder[ToWorker]] = lazy_object(lambda: msgspec.msgpack.Decoder(ToWorker))
+_from_worker: Final[msgspec.msgpack.Decoder[FromWorker]] = lazy_object(lambda: msgspec.msgpack.Decoder(FromWorker))
 
 
 def write_message(message: ToWorker | FromWorker) -> bytes:

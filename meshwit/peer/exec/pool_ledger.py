@@ -10,8 +10,9 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Sequence
 from collections.abc import Set as AbstractSet
-from dataclasses import dataclass, field
 from enum import Enum, auto
+
+import msgspec
 
 from meshwit.peer.exec.messages import TaskFailure
 from meshwit.peer.exec.pool_effects import (
@@ -41,8 +42,7 @@ class Recalling(Enum):
     ANSWERED = auto()
 
 
-@dataclass(slots=True, eq=False)
-class RunRecord:
+class RunRecord(msgspec.Struct, eq=False):
     """Some positions of a batch, sent to a worker process together. Outcomes come in order, so ``done`` counts from the
     front."""
 
@@ -70,8 +70,7 @@ class RunRecord:
         return [position for position in rest if position in wanted]
 
 
-@dataclass(slots=True)
-class PoolStep:
+class PoolStep(msgspec.Struct):
     """The settings of a step, and its deaths while loading.
 
     Attributes:
@@ -87,8 +86,7 @@ class PoolStep:
     load_deaths: int = 0
 
 
-@dataclass(slots=True)
-class BatchRecord:
+class BatchRecord(msgspec.Struct):
     """A submitted batch.
 
     Attributes:
@@ -103,16 +101,15 @@ class BatchRecord:
 
     step_id: int
     open: int
-    kills: dict[int, int] = field(default_factory=dict)
+    kills: dict[int, int] = msgspec.field(default_factory=dict)
     started: bool = False
     taking_back: bool = False
     wanted_back: AbstractSet[int] | None = None
-    dropped: set[int] = field(default_factory=set)
+    dropped: set[int] = msgspec.field(default_factory=set)
     thinned: bool = False
 
 
-@dataclass(slots=True)
-class Verdict:
+class Verdict(msgspec.Struct):
     """The failure for which a worker process is being killed, with position and run."""
 
     serial: int
@@ -120,8 +117,7 @@ class Verdict:
     failure: TaskFailure
 
 
-@dataclass(slots=True)
-class Slot:
+class Slot(msgspec.Struct):
     """A place for one worker process, and the runs that the process holds.
 
     Attributes:
@@ -139,7 +135,7 @@ class Slot:
     state: SlotState = SlotState.EMPTY
     since: float = 0.0
     not_before: float = 0.0
-    prepared: set[int] = field(default_factory=set)
+    prepared: set[int] = msgspec.field(default_factory=set)
     tenant: str = ""
     tasks: int = 0
     is_spent: bool = False

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from meshwit.lazy import lazy_module
+from meshwit.lazy import lazy_module, lazy_object
 from meshwit.peer.protocol.timeline import (
     DONE,
     FAILED,
@@ -41,7 +41,7 @@ MARKS_MAX: Final = 1_000
 _PACKED: Final = struct.Struct("<IIIIHHB")
 _TIME_MAX: Final = 2**32 - 1
 _encode: Final = msgspec.msgpack.encode
-_decoder: Final = msgspec.msgpack.Decoder(TimelineRecord)
+_decoder: Final = lazy_object(lambda: msgspec.msgpack.Decoder(TimelineRecord))
 
 
 class Timeline:

@@ -12,9 +12,9 @@ from meshwit.bench.capabilities import capabilities
 from meshwit.bench.cores import usable_cores
 from meshwit.peer.control.options import UpOptions
 from meshwit.peer.mesh.profile import MemberProfile, encode, plain
-from meshwit.peer.rates.activity_rates import controller_versions
 from meshwit.peer.wire.handshake_messages import PROTOCOL, PROTOCOL_MIN
 from meshwit.plugins.discovery import installed
+from meshwit.plugins.registry import controller_versions
 from meshwit.records import RECORD_BYTES_MAX
 from meshwit.version import __version__
 

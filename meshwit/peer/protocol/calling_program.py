@@ -7,12 +7,13 @@ take its variables, except those that describe a device or a session, or name a 
 
 from __future__ import annotations
 
-import re
 from typing import Final
 
 import msgspec
 
-_OF_DEVICE: Final = re.compile(
+from meshwit.lazy import lazy_pattern
+
+_OF_DEVICE: Final = lazy_pattern(
     r"(PATH|HOME|USER|LOGNAME|SHELL|PWD|OLDPWD|SHLVL|HOSTNAME|HOSTTYPE|MAIL|EDITOR|VISUAL|PAGER|LANG|LANGUAGE|"
     r"DISPLAY|WINDOWID|XAUTHORITY|TMPDIR|TEMP|TMP|INVOCATION_ID|JOURNAL_STREAM|MANAGERPID|_)$"
     r"|(__|LC_|XDG_|DBUS_|SSH_|GPG_|LD_|DYLD_|PYTHON|VIRTUAL_ENV|CONDA|TERM|COLORTERM|WAYLAND|DESKTOP|GNOME|KDE|QT_|GTK_"

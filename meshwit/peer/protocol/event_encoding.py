@@ -7,9 +7,10 @@ from typing import Any, Final
 import msgspec
 
 from meshwit.events import JobEvent
+from meshwit.lazy import lazy_object
 
 _ENCODER: Final = msgspec.msgpack.Encoder()
-_DECODER: Final[msgspec.msgpack.Decoder[JobEvent]] = msgspec.msgpack.Decoder(JobEvent)
+_DECODER: Final[msgspec.msgpack.Decoder[JobEvent]] = lazy_object(lambda: msgspec.msgpack.Decoder(JobEvent))
 
 
 def encode_printable(message: object) -> bytes:

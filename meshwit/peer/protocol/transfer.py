@@ -16,6 +16,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from meshwit.codec import Buffer
+from meshwit.lazy import lazy_object
 from meshwit.peer.exec.messages import SegmentRef
 from meshwit.peer.protocol.messages import PeerMessage
 from meshwit.peer.wire.frames import FrameTarget
@@ -71,7 +72,7 @@ class Envelope(msgspec.Struct, frozen=True, array_like=True):
 
 
 _encoder: Final = msgspec.msgpack.Encoder()
-_decoder: Final = msgspec.msgpack.Decoder(Envelope)
+_decoder: Final = lazy_object(lambda: msgspec.msgpack.Decoder(Envelope))
 
 
 class Packer:

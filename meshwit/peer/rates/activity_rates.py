@@ -18,11 +18,9 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-import meshwit
 from meshwit.bench.requirements import parse_requirement
 from meshwit.bench.score_cache import write_whole
-from meshwit.plugins.packages import package_of
-from meshwit.plugins.registry import Registry
+from meshwit.plugins.registry import Registry, controller_versions
 from meshwit.records import RECORD_BYTES_MAX
 
 TOPIC: Final = "rates"
@@ -162,18 +160,6 @@ def rate_of(benchmark: Benchmark, version: str, run: RunBenchmark, clock: Callab
         for _ in range(count):
             trial.took(run(benchmark.activity, benchmark.arguments))
     return benchmark.rate(trial.seconds, version, clock())
-
-
-def controller_versions(registry: Registry) -> dict[str, str]:
-    """Version of each controller by its reference (`module:class`); if it is not installed as a package, the version of
-    meshwit.
-
-    An entry point may name a class in a module that only imports it, so the package decides which distribution it
-    belongs to. The versions are those that the registry was loaded from, also after an upgrade.
-    """
-    installed = {package: found.version for package, found in registry.packages.items()}
-    installed[package_of(__name__)] = meshwit.__version__  # also for a checkout that was never installed
-    return {one: installed.get(package_of(one), meshwit.__version__) for one in registry.controllers}
 
 
 def rates_needed(

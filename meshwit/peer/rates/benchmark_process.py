@@ -15,9 +15,10 @@ import threading
 
 import msgspec
 
-from meshwit.peer.rates.activity_rates import RateError, controller_versions
+from meshwit.peer.rates.activity_rates import RateError
 from meshwit.peer.rates.benchmark_runner import measure_alone
 from meshwit.plugins.discovery import installed
+from meshwit.plugins.registry import controller_versions
 
 
 def main() -> None:

@@ -12,6 +12,7 @@ from typing import Any, Final
 import msgspec
 
 from meshwit.ids import PeerId
+from meshwit.lazy import lazy_object
 from meshwit.peer.control.api import JobView, PeerError
 from meshwit.peer.protocol.remote_jobs import (
     LINES_MAX,
@@ -33,7 +34,7 @@ LOST_LATELY_S: Final = 5.0
 ASKED_MAX: Final = 32
 """Peers that are asked for a picture; with more, the question would cost more than the file."""
 DATA_BYTES_MAX: Final = 4 * 1024 * 1024
-_views: Final = msgspec.msgpack.Decoder(list[JobView])
+_views: Final = lazy_object(lambda: msgspec.msgpack.Decoder(list[JobView]))
 
 
 class JobQueries:

@@ -7,8 +7,9 @@ much of it was told early.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from typing import Final
+
+import msgspec
 
 from meshwit.events import Lane
 from meshwit.peer.exec.output_capture import OUTPUT_BYTES_MAX
@@ -23,8 +24,7 @@ _FORGOTTEN_AFTER_S: Final = 10.0
 """Since a task was last seen: it was cancelled."""
 
 
-@dataclass(slots=True)
-class _SeenTask:
+class _SeenTask(msgspec.Struct):
     first_at: float
     last_at: float
     told: bytes = b""

@@ -5,16 +5,16 @@ from __future__ import annotations
 import tempfile
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
 from meshwit.bench.cores import ALL_CORES
+from meshwit.lazy import lazy_module
 from meshwit.plugins.annotations import Blob, BlobCollection, Bool, Double, Int, String
 from meshwit.plugins.blender import engine
 from meshwit.plugins.blender import results as rendered
 from meshwit.plugins.blender.blenders import ask_blender, blender_capabilities, installed_blenders, version_for
-from meshwit.plugins.blender.stored_scenes import unpacked
 from meshwit.plugins.blender.types import (
     BLEND_MEDIA_TYPE,
     BLEND_MODES,
@@ -46,8 +46,14 @@ from meshwit.plugins.image import Image, ImageCollection
 from meshwit.plugins.image.coding import load_image, put_image_bytes
 from meshwit.plugins.renderer.tiles import tile_grid
 from meshwit.plugins.video import Video
-from meshwit.plugins.video.composing import compose
-from meshwit.plugins.video.encoding import checked_fps
+
+if TYPE_CHECKING:
+    from meshwit.plugins.blender import stored_scenes
+    from meshwit.plugins.video import composing, encoding
+else:
+    composing = lazy_module("meshwit.plugins.video.composing")
+    encoding = lazy_module("meshwit.plugins.video.encoding")
+    stored_scenes = lazy_module("meshwit.plugins.blender.stored_scenes")
 
 FRAME_MAX = 1_048_574
 _OPTIONS, _TILE_OPTIONS, _VIDEO_OPTIONS = RenderOptionsValue(), TileOptionsValue(), VideoOptionsValue()
@@ -105,12 +111,12 @@ class Render(Controller):
     @activity
     def SceneInfo(self, context: Context, scene: Blob) -> RenderSceneInfo:
         """The settings of a `.blend` file: FrameStart, FrameEnd, FrameStep, Width, Height, Fps, Engine, Samples."""
-        return RenderSceneInfoValue(*engine.scene_info(*unpacked(scene, (), context.cache)))
+        return RenderSceneInfoValue(*engine.scene_info(*stored_scenes.unpacked(scene, (), context.cache)))
 
     @activity
     def Output(self, context: Context, scene: Blob) -> RenderOutput:
         """Where and in which format a scene writes its frames: Path, Format, Overwrite."""
-        return RenderOutputValue(*_output(*unpacked(scene, (), context.cache)))
+        return RenderOutputValue(*_output(*stored_scenes.unpacked(scene, (), context.cache)))
 
     @activity(inline=True)
     def Split(
@@ -211,7 +217,7 @@ class Render(Controller):
     @activity
     def EncodeVideo(self, context: Context, frames: BlobCollection, video: VideoOptions = _VIDEO_OPTIONS) -> Video:
         """A video of the images in their order, H.264 in MP4."""
-        return compose(context, frames, video.frame_rate, video.constant_rate_factor)
+        return composing.compose(context, frames, video.frame_rate, video.constant_rate_factor)
 
     @activity(name="Render.EncodeVideo")
     def encode_results(
@@ -219,7 +225,7 @@ class Render(Controller):
     ) -> Video:
         """A video of the rendered frames in order, H.264 in MP4."""
         images = rendered.frames(results, context.blobs)
-        return compose(context, images, video.frame_rate, video.constant_rate_factor)
+        return composing.compose(context, images, video.frame_rate, video.constant_rate_factor)
 
     @activity(volatile=True)
     def BlenderVersion(self) -> String:
@@ -254,7 +260,7 @@ class Render(Controller):
     @activity(inline=True, name="VideoOptions")
     def video_options(self, frameRate: Double = 24.0, constantRateFactor: Int = 23) -> VideoOptions:
         """Settings of a video: frames per second, and quality from 0 (best) to 51 (smallest file)."""
-        checked_fps(frameRate)
+        encoding.checked_fps(frameRate)
         if not 0 <= constantRateFactor <= 51:
             raise ValueError(f"constantRateFactor must be from 0 to 51, got {constantRateFactor}")
         return VideoOptionsValue(frameRate, constantRateFactor)
@@ -304,7 +310,7 @@ def _changed(
 
 
 def _render(context: Context, task: RenderTaskValue, kind: str) -> RenderResultValue:
-    path, root = unpacked(task.scene, (), context.cache, task.frame)
+    path, root = stored_scenes.unpacked(task.scene, (), context.cache, task.frame)
     info = engine.scene_info(path, root)
     options = task.options
     width, height = _frame_size(options.resolution_x, options.resolution_y, info.width, info.height)

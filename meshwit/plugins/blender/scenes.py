@@ -8,16 +8,15 @@ import shutil
 import tempfile
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
 from meshwit.bench.cores import ALL_CORES
 from meshwit.blob import SUFFIXES
+from meshwit.lazy import lazy_module
 from meshwit.plugins.annotations import Blob, BlobCollection, Bool, Int, IntCollection, String
 from meshwit.plugins.blender.blenders import INSTALL, ask_blender, commands
-from meshwit.plugins.blender.frame_files import as_one
-from meshwit.plugins.blender.scene_archive import named_beside, pack_scene, write_archive
 from meshwit.plugins.blender.scene_types import (
     SCENE_TYPES,
     SceneFileCollection,
@@ -27,7 +26,6 @@ from meshwit.plugins.blender.scene_types import (
     SceneSettings,
     SceneSettingsValue,
 )
-from meshwit.plugins.blender.stored_scenes import StoredScene, baked, lay_out, unpacked
 from meshwit.plugins.blender.types import (
     BLEND_MEDIA_TYPE,
     RenderSceneRef,
@@ -37,6 +35,13 @@ from meshwit.plugins.blender.types import (
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
 from meshwit.plugins.owned_files import existing_file
+
+if TYPE_CHECKING:
+    from meshwit.plugins.blender import frame_files, scene_archive, stored_scenes
+else:
+    stored_scenes = lazy_module("meshwit.plugins.blender.stored_scenes")
+    scene_archive = lazy_module("meshwit.plugins.blender.scene_archive")
+    frame_files = lazy_module("meshwit.plugins.blender.frame_files")
 
 _SETTINGS = SceneSettingsValue()
 
@@ -60,11 +65,11 @@ class Scenes(Controller):
             whole = Path(folder) / "scene.zip"
             if not commands():
                 print(f"of the files that {file.name} uses only those below its folder travel. For all: {INSTALL}")
-                beside = named_beside(file.resolve())
+                beside = scene_archive.named_beside(file.resolve())
                 if beside:
-                    write_archive([file.resolve(), *beside], whole)
+                    scene_archive.write_archive([file.resolve(), *beside], whole)
             else:
-                pack_scene(file, whole, ignore_missing=ignoreMissing)
+                scene_archive.pack_scene(file, whole, ignore_missing=ignoreMissing)
             if whole.exists():
                 return checked_blend(context.blobs.put_file(whole, BLEND_MEDIA_TYPE, file.name))
         return checked_blend(context.blobs.put_file(file, BLEND_MEDIA_TYPE, file.name))
@@ -84,13 +89,13 @@ class Scenes(Controller):
         Without `name` it is the active scene of the file, without `frames` they are those of the scene. `files` are
         large ones that travel beside the scene.
         """
-        blend, root = unpacked(scene, files or (), context.cache)
+        blend, root = stored_scenes.unpacked(scene, files or (), context.cache)
         return planned(blend, name, frames or (), camera, root)
 
     @activity(requires="blender", cores=ALL_CORES)
     def Bake(self, context: Context, scene: Blob, name: String = "", files: BlobCollection | None = None) -> Blob:
         """A scene with its simulations baked, which needs the same `files`."""
-        return baked(StoredScene(scene, files or []), name, context.blobs, context.cache)
+        return stored_scenes.baked(stored_scenes.StoredScene(scene, files or []), name, context.blobs, context.cache)
 
     @activity(requires="blender", cores=ALL_CORES)
     def SceneFrame(
@@ -114,7 +119,7 @@ class Scenes(Controller):
         files: BlobCollection | None = None,
     ) -> Blob:
         """The files of `Render.SceneFrame` as one: the picture, or an archive if there are several."""
-        return as_one(self.SceneFrame(context, scene, frame, settings, files), context.blobs)
+        return frame_files.as_one(self.SceneFrame(context, scene, frame, settings, files), context.blobs)
 
     @activity(requires="blender", cores=ALL_CORES)
     def ScenePart(
@@ -155,7 +160,7 @@ class Scenes(Controller):
         with tempfile.TemporaryDirectory(dir=context.scratch) as folder:
             paths = [Path(folder) / f"{number:06}.exr" for number in range(len(parts))]
             for path, each in zip(paths, parts, strict=True):
-                lay_out(each.path, path)
+                stored_scenes.lay_out(each.path, path)
             return _files(
                 context, scene, files, settings, "cut_frames.whole", frame=frame, parts=[str(each) for each in paths],
                 by_samples=samples,
@@ -176,7 +181,7 @@ class Scenes(Controller):
         missing = [number for number, each in enumerate(parts) if each is None]
         if missing:
             raise ValueError(f"part {missing[0]} of the frame could not be made")
-        return as_one(
+        return frame_files.as_one(
             self.SceneOfParts(context, scene, frame, parts, settings, files, samples), context.blobs, named=True
         )
 
@@ -201,7 +206,7 @@ class Scenes(Controller):
         """
         if not frames or step < 1:
             raise ValueError(f"a film has at least one frame, in steps of at least 1: got {len(frames)}, step {step}")
-        blend, root = unpacked(scene, files or (), context.cache)
+        blend, root = stored_scenes.unpacked(scene, files or (), context.cache)
         with tempfile.TemporaryDirectory(dir=context.scratch) as folder:
             (here := Path(folder) / "film").mkdir()
             pictures = [Path(folder) / f"{number:06}.png" for number in range(len(frames))]
@@ -251,7 +256,7 @@ def _ask(
     context: Context, scene: Blob, files: BlobCollection | None, settings: SceneSettings, call: str, **arguments: Any
 ) -> Any:
     """Ask the Blender that the settings want for a scene."""
-    blend, root = unpacked(scene, files or (), context.cache, arguments["frame"])
+    blend, root = stored_scenes.unpacked(scene, files or (), context.cache, arguments["frame"])
     wanted = msgspec.structs.asdict(settings)
     version = tuple(map(int, filter(None, wanted.pop("blender").split(".")))) or None
     needs, scripts = wanted.pop("needs"), wanted.pop("scripts")

@@ -8,18 +8,23 @@ from __future__ import annotations
 import datetime
 import decimal
 import math
-import statistics
 from collections.abc import Sequence
 from itertools import chain, compress
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from meshwit.lang import control
 from meshwit.lang.control import Control
 from meshwit.lang.offer import Gives
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, describe
+from meshwit.lazy import lazy_module
 from meshwit.plugins.annotations import Array, Arrow, Bool, Double, Each, Int, Object, Test
 from meshwit.plugins.collections.comparing import are_equal, extreme, has_nan, identity, in_order, two_kinds
 from meshwit.plugins.controller import Controller, activity, composite
+
+if TYPE_CHECKING:
+    import statistics
+else:
+    statistics = lazy_module("statistics")
 
 
 class Collections(Controller):

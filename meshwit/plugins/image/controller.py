@@ -38,16 +38,13 @@ from meshwit.plugins.image.coding import (
     stretch_note,
 )
 from meshwit.plugins.image.credits import PictureInfo, joined_info, overlaid_info
-from meshwit.plugins.image.dates import tell_of_sidecar, when_taken
 from meshwit.plugins.image.deep import FORMATS as DEEP_FORMATS
 from meshwit.plugins.image.deep import DeepImage
 from meshwit.plugins.image.filters import apply_filter, with_contrast
 from meshwit.plugins.image.keywords import without_position
 from meshwit.plugins.image.making import joined, overlaid, padded, picture_of
 from meshwit.plugins.image.metadata import only_dots, upright_size, without_gps
-from meshwit.plugins.image.originals import spare_photo
 from meshwit.plugins.image.photo_facts import photo_facts
-from meshwit.plugins.image.relabelling import relabelled
 from meshwit.plugins.image.sheet import contact_sheet, write_text
 from meshwit.plugins.image.types import IMAGE, Image, ImageCollection
 from meshwit.plugins.owned_files import existing_file, save
@@ -58,10 +55,15 @@ if TYPE_CHECKING:
     import numpy as np
     from PIL import Image as Pillow
     from PIL import ImageEnhance
+
+    from meshwit.plugins.image import dates, originals, relabelling
 else:
     np = lazy_module("numpy")
     Pillow = lazy_module("PIL.Image")
     ImageEnhance = lazy_module("PIL.ImageEnhance")
+    dates = lazy_module("meshwit.plugins.image.dates")
+    originals = lazy_module("meshwit.plugins.image.originals")
+    relabelling = lazy_module("meshwit.plugins.image.relabelling")
 
 _FORMATS = {
     ".png": "PNG",
@@ -106,7 +108,7 @@ class Images(Controller):
     def Open(self, context: Context, path: String) -> Image:
         """The image in a file on the leading device, unchanged; the file must be in an allowed folder."""
         file = existing_file(context, path)
-        tell_of_sidecar(file, path)
+        dates.tell_of_sidecar(file, path)
         with file.open("rb") as content:
             media_type = identify(content, str(file))
         return context.blobs.put_file(file, media_type, path)
@@ -129,7 +131,7 @@ class Images(Controller):
     @activity
     def Taken(self, image: Image) -> DateTime:
         """When a photo was taken, by the clock of its camera, else when it was last edited; fails without a date."""
-        return when_taken(image)
+        return dates.when_taken(image)
 
     @activity
     def Metadata(self, image: Image) -> Map:
@@ -152,8 +154,8 @@ class Images(Controller):
         Android phones, and of cameras that know their time zone, tell the time in UTC.
         """
         file = existing_file(context, path)
-        tell_of_sidecar(file, path)
-        return when_taken(file)
+        dates.tell_of_sidecar(file, path)
+        return dates.when_taken(file)
 
     @activity(work=_bytes_of)
     def Resize(self, image: Image, width: Int, height: Int | None = None) -> Image:
@@ -246,17 +248,17 @@ class Images(Controller):
         """
         if not 1 <= dots <= _DOTS_MAX:
             raise ValueError(f"dots per inch must be from 1 to {_DOTS_MAX:,}, got {dots:g}")
-        return relabelled(context, image, dots)
+        return relabelling.relabelled(context, image, dots)
 
     @activity(work=_bytes_of)
     def WithoutGps(self, context: Context, image: Image) -> Image:
         """The image without the position at which it was taken. Names of places in captions and other fields stay."""
-        return relabelled(context, image, exif=without_gps, xmp=without_position)
+        return relabelling.relabelled(context, image, exif=without_gps, xmp=without_position)
 
     @activity(work=_bytes_of)
     def WithoutMetadata(self, context: Context, image: Image) -> Image:
         """The image without date, place, camera, author, copyright and keywords."""
-        return relabelled(context, image, is_bare=True, exif=only_dots, xmp=lambda _: b"")
+        return relabelling.relabelled(context, image, is_bare=True, exif=only_dots, xmp=lambda _: b"")
 
     @activity(work=_bytes_of)
     def Convert(self, context: Context, image: Image, format: String, quality: Int | None = None) -> Image:
@@ -404,7 +406,7 @@ class Images(Controller):
             raise ValueError(f'"{path}" does not end like an image file: {", ".join(_FORMATS)}')
         is_ready = image.media_type == MEDIA_TYPES[kind] and quality is None
         content = image if is_ready else encode_image(_loaded_for(kind, image), kind, quality)
-        save(context, path, content, lambda file, was: spare_photo(file, path, image, was))
+        save(context, path, content, lambda file, was: originals.spare_photo(file, path, image, was))
 
 
 def _size(image: BlobHandle) -> tuple[int, int]:

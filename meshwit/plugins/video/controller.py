@@ -3,21 +3,30 @@
 from __future__ import annotations
 
 import math
-from fractions import Fraction
 from pathlib import PurePath
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
+from meshwit.lazy import lazy_module
 from meshwit.plugins.annotations import Blob, Bool, Double, Int, Script, String
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
 from meshwit.plugins.image import Image, ImageCollection, store_image
 from meshwit.plugins.owned_files import existing_file, save
-from meshwit.plugins.video import decoding, encoding
-from meshwit.plugins.video.composing import compose, new_film
-from meshwit.plugins.video.originals import spare_film
-from meshwit.plugins.video.sound import add_sound
-from meshwit.plugins.video.transcoding import encode_again, joined_metadata
 from meshwit.plugins.video.types import VIDEO, VIDEO_INFO, Video, VideoCollection, VideoInfo
+
+if TYPE_CHECKING:
+    import fractions
+
+    from meshwit.plugins.video import composing, decoding, encoding, originals, transcoding
+    from meshwit.plugins.video import sound as sound_tracks
+else:
+    decoding = lazy_module("meshwit.plugins.video.decoding")
+    encoding = lazy_module("meshwit.plugins.video.encoding")
+    composing = lazy_module("meshwit.plugins.video.composing")
+    originals = lazy_module("meshwit.plugins.video.originals")
+    sound_tracks = lazy_module("meshwit.plugins.video.sound")
+    transcoding = lazy_module("meshwit.plugins.video.transcoding")
+    fractions = lazy_module("fractions")
 
 _SUFFIXES = {
     "video/mp4": (".mp4", ".m4v", ".mov", ".3gp"),
@@ -74,7 +83,7 @@ class Videos(Controller):
         the proportions. `missing` decides about images that are NULL because their task was skipped: "Fail" names them,
         "Hold" shows the image before for longer, so that the video keeps its length, "Skip" leaves them out.
         """
-        return compose(context, images, fps, crf, width, height, missing)
+        return composing.compose(context, images, fps, crf, width, height, missing)
 
     @activity(work=_bytes_of)
     def Probe(self, video: Video) -> Info:
@@ -105,11 +114,11 @@ class Videos(Controller):
         if not videos or None in videos:
             what = f"videos[{videos.index(None)}] is NULL" if videos else "there are none"
             raise ValueError(f"these videos cannot be joined: {what}")
-        with new_film(context) as path:
+        with composing.new_film(context) as path:
             if decoding.alike(videos):
-                encoding.join_films([video.path for video in videos], path, joined_metadata(videos))
+                encoding.join_films([video.path for video in videos], path, transcoding.joined_metadata(videos))
             else:
-                encode_again(videos, path, crf=18)
+                transcoding.encode_again(videos, path, crf=18)
             return context.blobs.put_file(path, "video/mp4")
 
     @activity(work=_bytes_of)
@@ -127,8 +136,8 @@ class Videos(Controller):
         With `bars` it keeps its proportions within `width` and `height`, and the rest is black: so an upright clip can
         be joined with wide ones.
         """
-        with new_film(context) as path:
-            encode_again([video], path, crf, width, height, bars=bars)
+        with composing.new_film(context) as path:
+            transcoding.encode_again([video], path, crf, width, height, bars=bars)
             return context.blobs.put_file(path, "video/mp4")
 
     @activity(work=_bytes_of)
@@ -139,16 +148,16 @@ class Videos(Controller):
         """
         if not 0 <= start < (math.inf if stop is None else stop) or stop == math.inf:
             raise ValueError(f"a part begins at 0 s or later and ends after that, not from {start} to {stop}")
-        part = Fraction(str(start)), None if stop is None else Fraction(str(stop))
-        with new_film(context) as path:
-            encode_again([video], path, crf, part=part)
+        part = fractions.Fraction(str(start)), None if stop is None else fractions.Fraction(str(stop))
+        with composing.new_film(context) as path:
+            transcoding.encode_again([video], path, crf, part=part)
             return context.blobs.put_file(path, "video/mp4")
 
     @activity(work=_bytes_of)
     def WithoutGps(self, context: Context, video: Video, crf: Int = 18) -> Video:
         """The video without the position at which it was taken; with its sound, encoded again."""
-        with new_film(context) as path:
-            encode_again([video], path, crf, has_place=False)
+        with composing.new_film(context) as path:
+            transcoding.encode_again([video], path, crf, has_place=False)
             return context.blobs.put_file(path, "video/mp4")
 
     @activity(work=_bytes_of)
@@ -158,12 +167,12 @@ class Videos(Controller):
         It replaces the video's own sound. The images of an MP4 are copied without loss, unless it is trimmed; others
         are encoded again. A longer sound is cut, a shorter one is not repeated.
         """
-        with new_film(context) as path:
+        with composing.new_film(context) as path:
             images = video.path
             if not decoding.can_be_copied(video):
                 images = path.with_name("images.mp4")
-                encode_again([video], images, crf=18)
-            add_sound(images, sound, path)
+                transcoding.encode_again([video], images, crf=18)
+            sound_tracks.add_sound(images, sound, path)
             return context.blobs.put_file(path, "video/mp4")
 
     @activity(local=True, volatile=True)
@@ -187,4 +196,4 @@ class Videos(Controller):
         endings = _SUFFIXES.get(video.media_type, (video.suffix,))
         if PurePath(path).suffix.lower() not in endings:
             raise ValueError(f'"{path}" does not end like a file of type {video.media_type}: {", ".join(endings)}')
-        save(context, path, video, lambda file, _: spare_film(file, path, video))
+        save(context, path, video, lambda file, _: originals.spare_film(file, path, video))

@@ -7,9 +7,10 @@ import asyncio
 import psutil
 import pytest
 
-from meshwit.peer.rates.activity_rates import RateError, controller_versions
+from meshwit.peer.rates.activity_rates import RateError
 from meshwit.peer.rates.isolated_benchmark import measure_apart
 from meshwit.plugins.discovery import installed
+from meshwit.plugins.registry import controller_versions
 
 MEASURABLE = "GustavsonMultiply"
 
