@@ -196,6 +196,13 @@ import near
 def use(x):
     assert (near.K, near.names()) == (100, ["near.json"])
 """
+ABOVE = """
+Path("../tariff.txt").touch()
+Path("near.py").write_text("from pathlib import Path\\ndef root(): return Path(__file__).resolve().parents[1]\\n")
+import near
+def use(x):
+    assert (%s / "tariff.txt").exists()
+"""
 CAUGHT = """
 def use(x):
     try:
@@ -221,8 +228,9 @@ def use(x):
 
 @pytest.mark.parametrize(
     "text",
-    [COPY, ASK, SEARCH, MASKED, LIST, DELETE, MAPPED, FILMED, PARTITIONED, LETTERED, HIDDEN, BESIDE, CAUGHT, IN_THREAD],
-)
+    [COPY, ASK, SEARCH, MASKED, LIST, DELETE, MAPPED, FILMED, PARTITIONED, LETTERED, HIDDEN, BESIDE, CAUGHT, IN_THREAD,
+     ABOVE % "Path('..')", ABOVE % "near.root()"],
+)  # fmt: skip
 def test_functions_that_use_files_run_where_the_program_does(three, program, text):
     """On another device the same names lead to other files, or to none."""
     found, messages = results(

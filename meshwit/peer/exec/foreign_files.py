@@ -25,6 +25,7 @@ from typing import Any, Final
 import meshwit
 from meshwit.lazy import lazy_module
 from meshwit.peer.exec import native_files
+from meshwit.peer.exec.unpacked_modules import ABOVE
 from meshwit.plugins.mapped_arrays import PROGRAM_FILE
 
 psutil = lazy_module("psutil")
@@ -40,8 +41,12 @@ _PATHS_IN: Final[dict[str, int]] = {
 """Audit events of Python, with the number of their leading arguments that are paths."""
 _LISTS: Final = frozenset({"os.listdir", "os.scandir", "glob.glob", "pathlib.Path.glob", "pathlib.Path.rglob"})
 _PROGRAMS: Final = frozenset({"subprocess.Popen", "os.system", "os.exec", "os.posix_spawn", "os.spawn"})
+_WITH_DATA: Final = ("/opt", "/var", "/run")
+"""Folders of the system in which people also keep data."""
+_OF_PEOPLE: Final = ("/run/media/", "/var/log/", "/var/www/", "/var/mnt/")
+"""No package uses these on its own account."""
 _SYSTEM: Final = (
-    "/usr", "/etc", "/lib", "/lib32", "/lib64", "/bin", "/sbin", "/proc", "/sys", "/dev", "/opt", "/var", "/run",
+    "/usr", "/etc", "/lib", "/lib32", "/lib64", "/bin", "/sbin", "/proc", "/sys", "/dev", *_WITH_DATA,
     "/System", "/Library", "/Applications", "/private/etc", "/private/var/db",
 )  # fmt: skip
 _CACHES: Final = frozenset({"__pycache__", "AppData", "Library", "site-packages", "dist-packages"})
@@ -71,7 +76,7 @@ class ForeignFiles:
     """Watches over the files that functions use in this worker process.
 
     Args:
-        folder: the current one of the process; empty before each call.
+        folder: the current one of the process, below `ABOVE`; empty before each call.
         own: folders that the process itself needs.
         modules: beginning of the folders with the program's modules, which other files lie beside at home.
     """
@@ -84,7 +89,7 @@ class ForeignFiles:
         self._modules = os.path.realpath(modules)
         self._home = _as_folder(Path.home())
         self._folder = _as_folder(folder)
-        self._here = os.path.dirname(self._folder)
+        self._here = os.path.dirname(self._folder).removesuffix(f"{os.sep}{ABOVE}")
         packages = [sys.prefix, sys.base_prefix, sys.exec_prefix, *site.getsitepackages()]
         self._installed = (*map(_as_folder, packages), *(os.path.join(each, "") for each in packages))
         others = [sys.pycache_prefix or sys.prefix, os.environ.get("SYSTEMROOT", sys.prefix)]
@@ -93,6 +98,8 @@ class ForeignFiles:
         self._free = (*self._needed, *temporary, *map(_as_folder, _SYSTEM))
         self._free_at_home = (*self._needed, *(each for each in self._free if each.startswith(self._home)))
         """A home may itself lie in a folder of the system, such as `/var/home`."""
+        self._scratch = (*self._needed, *temporary, _as_folder("/var/tmp"), "/var/tmp/")
+        self._with_data = tuple(map(_as_folder, _WITH_DATA))
         self._made_now: list[str] = []
         self._written_now: set[str] = set()
         self._tells_left = True
@@ -191,15 +198,16 @@ class ForeignFiles:
         inside = os.path.join(full, "")
         if inside.startswith(self._folder):
             return inside == self._folder or not self._exists(full)  # else the call has made it
-        if full.startswith(self._modules):
+        if full.startswith((self._modules, self._here)):
             return lists or not self._exists(full)
-        if inside.startswith(self._free_at_home if inside.startswith(self._home) else self._free):
+        if inside.startswith(_network_folders()):
             return False
-        if _is_hidden(full):
-            return inside.startswith(self._home) and self._is_asked_by_program()
-        if any(each.startswith(inside) for each in (*self._free, self._folder)):
+        if not lists and any(each.startswith(inside) for each in (*self._free, self._folder)):
             return False  # a folder above, which a search passes through
-        return not inside.startswith(_network_folders())
+        if inside.startswith(self._free_at_home if inside.startswith(self._home) else self._free):
+            may_be_data = inside.startswith(self._with_data) and not inside.startswith(self._scratch)
+            return may_be_data and (inside.startswith(_OF_PEOPLE) or self._is_asked_by_program())
+        return not _is_hidden(full) or self._is_asked_by_program()
 
     def _is_asked_by_program(self) -> bool:
         """True if code of the program asks for a file, and no package on its account."""

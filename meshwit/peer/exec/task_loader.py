@@ -28,7 +28,7 @@ from meshwit.peer.exec.messages import UnfitWorkerError
 from meshwit.peer.exec.program_settings import ProgramSettings
 from meshwit.peer.exec.progress_page import tell_progress
 from meshwit.peer.exec.task_threads import THREADS
-from meshwit.peer.exec.unpacked_modules import MODULES, unpacked
+from meshwit.peer.exec.unpacked_modules import ABOVE, MODULES, unpacked
 from meshwit.plugins.by_value import FUNCTIONS
 from meshwit.plugins.context import Context, leave_scratch
 from meshwit.plugins.controller import Controller
@@ -96,7 +96,8 @@ class Workshop(Codec):
         else:
             path = [str(unpacked(self._blobs, each, self._scratch)) for each in calling["modules"]]
             if self.foreign_files is None:
-                folder = Path(tempfile.mkdtemp(dir=self.context.cache))
+                folder = Path(tempfile.mkdtemp(dir=self.context.cache)) / ABOVE
+                folder.mkdir(parents=True)
                 os.chdir(folder)
                 self.foreign_files = ForeignFiles(folder, [self._blobs.folder, self._scratch], self._scratch / MODULES)
         if path != self._path:

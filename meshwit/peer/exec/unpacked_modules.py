@@ -11,6 +11,9 @@ from meshwit.plugins.unpacking import unpack
 
 MODULES: Final = "modules-"
 """Beginning of the names of such folders."""
+ABOVE: Final = Path(*"_" * 8)
+"""Empty folders that stand for those above a folder of the program. Without them, `../data` or `parents[1] / "data"`
+would lead into the temporary folder, which tasks may use."""
 
 
 def unpacked(blobs: BlobStore, archive: Sequence[Any], scratch: Path) -> Path:
@@ -21,7 +24,7 @@ def unpacked(blobs: BlobStore, archive: Sequence[Any], scratch: Path) -> Path:
         scratch: for such folders.
     """
     hash, size = archive
-    folder = scratch / f"{MODULES}{hash[:32]}"
+    folder = scratch / f"{MODULES}{hash[:32]}" / ABOVE
     if not folder.exists():
         unpack(blobs.path(blobs.bind(hash, size, DEFAULT_MEDIA_TYPE)), folder)
     return folder

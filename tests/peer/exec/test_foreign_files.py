@@ -4,6 +4,8 @@ import os
 import subprocess
 import sys
 
+import pytest
+
 WATCHED = """
 import sys
 from pathlib import Path
@@ -25,3 +27,42 @@ def test_a_home_within_a_folder_of_the_system_holds_files_of_its_own_device(tmp_
     variables = os.environ | {"HOME": home, "USERPROFILE": home, "TMPDIR": str(tmp_path)}
     said = subprocess.check_output([sys.executable, "-c", WATCHED, str(tmp_path)], env=variables, text=True)
     assert said.startswith(f"uses the file {home}")
+
+
+ASKED = """
+import glob, os, pickle, sys, tempfile
+from pathlib import Path
+from meshwit.peer.exec.foreign_files import ForeignFileError, ForeignFiles
+from meshwit.peer.exec.unpacked_modules import ABOVE
+
+scratch = Path(sys.argv[1])
+(scratch / "work" / ABOVE).mkdir(parents=True)
+os.chdir(scratch / "work" / ABOVE)
+watch = ForeignFiles(Path.cwd(), [scratch, Path("/projects/gas/.venv")], scratch / "modules")
+try:
+    watch.checked(lambda text: (pickle.dumps(eval(text)),))(sys.argv[2])
+except ForeignFileError:
+    print("at home")
+"""
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="folders of Linux")
+@pytest.mark.parametrize(
+    ("use", "is_foreign"),
+    [
+        ("glob.glob('../data/*.csv')", True),
+        ("os.makedirs('../../reports', exist_ok=True)", True),
+        ("os.listdir('..')", True),
+        ("(Path.cwd().parents[2] / 'data').exists()", True),
+        ("os.path.abspath('../data')", True),
+        ("os.listdir('/projects/gas')", True),
+        ("os.path.exists('/projects/gas/.cache/fit')", True),
+        ("os.path.exists('/opt/data/a.csv')", True),
+        ("glob.glob('/run/media/card/*')", True),
+        ("os.path.realpath('/projects/gas/.venv/lib')", False),
+        ("os.path.exists('/proc/cpuinfo')", False),
+        ("tempfile.TemporaryDirectory().cleanup()", False),
+    ],
+)
+def test_paths_that_lead_out_of_the_folder_of_a_program(tmp_path, use, is_foreign):
+    assert bool(subprocess.check_output([sys.executable, "-c", ASKED, str(tmp_path), use])) is is_foreign
