@@ -135,10 +135,12 @@ class FoldersFilled(Event, frozen=True, tag="filled"):
     """The script wrote files with computed names: other files of their kind may be results of an earlier run.
 
     Attributes:
-        counts: of different files, by folder and ending.
+        counts: of different files, by folder and ending; empty if there are `patterns`.
+        patterns: the same by a pattern of their paths, in which `*` is any part of a name.
     """
 
-    counts: dict[str, dict[str, int]]
+    counts: dict[str, dict[str, int]] = {}
+    patterns: dict[str, int] = {}
 
 
 class EarlierRunFound(Event, frozen=True, tag="earlier-run"):

@@ -41,7 +41,7 @@ class JobIncidents:
         retried: number of failures after which an item was tried again, by peer, with the latest error.
         retried_items: the first of these failures, by peer.
         rewritten: how often the script wrote the same file, by path; `rewritten_count` is the number of all.
-        filled: the number of files that it wrote into folders, by folder and ending.
+        filled: the number of files that it wrote, by a pattern of their paths.
         earlier_runs: ids of interrupted, held or paused jobs of the same script that had not ended.
         warnings: what the values of the run showed, by place in the script.
         doubt: why this may not be the latest run or outcome; empty if it is.
@@ -58,7 +58,7 @@ class JobIncidents:
         self.left_out: dict[tuple[str, str], str] = {}
         self.rewritten: dict[str, int] = {}
         self.rewritten_count = 0
-        self.filled: dict[str, dict[str, int]] = {}
+        self.filled: dict[str, int] = {}
         self.earlier_runs: list[str] = []
         self.notes: list[events.Printed] = []
         self.notes_count = 0
@@ -90,8 +90,8 @@ class JobIncidents:
                 self.warnings.setdefault((span, message), event)
             case events.FilesRewritten(files=files, count=count):
                 self.rewritten, self.rewritten_count = files, count
-            case events.FoldersFilled(counts=counts):
-                self.filled = counts
+            case events.FoldersFilled(patterns=patterns):
+                self.filled = patterns
             case events.EarlierRunFound(job=job):
                 self.earlier_runs.append(job)
             case events.PeersLeftOut(activity=activity, peers=peers):
@@ -132,7 +132,7 @@ class JobIncidents:
         if self.rewritten:
             were, have = ("was", "has") if self.rewritten_count == 1 else ("were", "have")
             many = f"{count_text(self.rewritten_count, 'file')} {were} written more than once"
-            yield f"{many}, and {have} what came last; to keep all, join it and write it once:"
+            yield f"{many}, and {have} what came last; to keep all, use other names, or join it and write it once:"
             for path, count in islice(self.rewritten.items(), SHOWN_MAX):
                 yield f"  {one_line(path, 200)}: {count:,} times"
             if self.rewritten_count > SHOWN_MAX:

@@ -3,18 +3,40 @@
 from __future__ import annotations
 
 import os
-from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from meshwit.cli.terminal import count_text, one_line
+from meshwit.incidents import SHOWN_MAX
+from meshwit.lazy import lazy_module, lazy_pattern
+
+if TYPE_CHECKING:
+    import glob
+else:
+    glob = lazy_module("glob")
+
+_SET_ASIDE = lazy_pattern(r"\.own\d+\.\w+$")
+"""Such a file had a note of its own."""
 
 
-def older_files(root: Path, filled: Mapping[str, Mapping[str, int]]) -> Iterator[str]:
-    """For people, the folders that hold more files of a kind than were written; `filled` has the numbers of these."""
-    for folder, written in filled.items():
-        with suppress(OSError):
-            there = Counter(os.path.splitext(name)[1] for name in os.listdir(root / folder) if name[0] != ".")
-            if more := sum(max(0, there[ending] - count) for ending, count in written.items() if ending):
-                yield f"{one_line(folder, 200)}/ also holds {count_text(more, 'file')} that this run has not written"
+def older_files(root: Path, filled: Mapping[str, int]) -> list[str]:
+    """The files that match a pattern, but for the newest, which were written. A drive may have another clock."""
+    found: set[str] = set()
+    for pattern, written in filled.items():
+        with suppress(OSError, ValueError):
+            matches = glob.glob("*".join(map(glob.escape, pattern.split("*"))), root_dir=root)
+            there = [path for path in matches if not _SET_ASIDE.search(path)]
+            if len(there) > written:
+                found.update(sorted(there, key=lambda path: -os.lstat(root / path).st_mtime_ns)[written:])
+    return sorted(Path(path).as_posix() for path in found)
+
+
+def older_lines(paths: Sequence[str]) -> Iterator[str]:
+    """The same for people."""
+    if paths:
+        yield f"the results lie beside {count_text(len(paths), 'file')} that this run has not written:"
+        yield from (f"  {one_line(path, 200)}" for path in paths[:SHOWN_MAX])
+    if len(paths) > SHOWN_MAX:
+        yield f"  and {len(paths) - SHOWN_MAX:,} more: --json names them"

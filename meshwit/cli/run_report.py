@@ -6,18 +6,16 @@ import json
 import shlex
 import sys
 from collections.abc import Iterator
-from itertools import islice
 from pathlib import Path
 from typing import Any
 
 from meshwit.cli.exit_codes import ExitCode
-from meshwit.cli.older_files import older_files
+from meshwit.cli.older_files import older_files, older_lines
 from meshwit.cli.result_folders import remember_out
 from meshwit.cli.result_options import ShownOptions
 from meshwit.cli.results import notes, results_json, text_lines
 from meshwit.cli.run_job import FinishedJob
 from meshwit.cli.terminal import duration_text, harmless, painted, wants_color
-from meshwit.incidents import SHOWN_MAX
 from meshwit.lang.diagnostic_output import render, to_json
 from meshwit.lang.diagnostics import Diagnostic, Severity
 from meshwit.lang.program import CheckedJob, Program
@@ -44,10 +42,11 @@ def print_report(
     finished: FinishedJob, program: Program, job: CheckedJob, options: ShownOptions, root: Path | None = None
 ) -> ExitCode:
     """Print the results and the state of the job; returns the exit code. `root` is its folder, if that is here."""
-    outcome = finished.outcome
+    outcome, incidents = finished.outcome, finished.incidents
+    older = older_files(root, incidents.filled) if root and incidents and outcome.state is JobState.COMPLETED else []
     is_cut = False
     if options.as_json:
-        record = outcome_json(finished, program, job)
+        record = outcome_json(finished, program, job) | {"older_files": older}
         print(json.dumps({"event": "outcome", **record} if options.watch else record, allow_nan=False))
     else:
         lines = list(text_lines(finished.results))
@@ -62,7 +61,6 @@ def print_report(
         print("\n".join(_decision_lines(finished.job_id)), file=sys.stderr)
     for error in finished.results.errors:
         print(f"{painted('error', 'red', sys.stderr)}: {error}", file=sys.stderr)
-    incidents = finished.incidents
     if outcome.state is not JobState.COMPLETED or (incidents is not None and incidents.skipped_count):
         remember_out(finished.job_id, options.out)
     if incidents is not None and (not options.quiet or not options.as_json):
@@ -77,11 +75,8 @@ def print_report(
         for note in notes(finished.results):
             print(note, file=sys.stderr)
         if incidents is not None:
-            for line in incidents.lines():
+            for line in (*incidents.lines(), *older_lines(older)):
                 print(line, file=sys.stderr)
-            if root is not None and outcome.state is JobState.COMPLETED:
-                for line in islice(older_files(root, incidents.filled), SHOWN_MAX):
-                    print(line, file=sys.stderr)
         print(_ending(outcome, finished.elapsed_s), file=sys.stderr)
     code = _EXIT_CODES[outcome.state]
     return ExitCode.FAILED if code is ExitCode.COMPLETED and finished.results.errors else code

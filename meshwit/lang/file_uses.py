@@ -85,7 +85,7 @@ def _plain(path: str) -> str:
     return posixpath.normpath(PurePath(path).as_posix())
 
 
-def _targets(wish: CallWish) -> tuple[str, ...]:
+def targets_of(wish: CallWish) -> tuple[str, ...]:
     """The paths that a copied or moved file may get: its target may be a file or a folder. Empty for other calls."""
     if wish.call.activity.name not in ("Files.Copy", "Files.Move"):
         return ()
@@ -131,37 +131,6 @@ class RewrittenFiles:
         return {path: count for path, count in self._written.items() if count > 1}
 
 
-class FilledFolders:
-    """Counts the files that a script writes into folders. Folders that it reads, or copies to, hold more on purpose."""
-
-    def __init__(self) -> None:
-        self._written: set[str] = set()
-        self._filled: set[str] = set()
-        self._mixed = {""}
-
-    def called(self, wish: CallWish, uses: Sequence[FileUse]) -> None:
-        """Note a call, with its `file_uses`."""
-        if len(self._written) + len(self._mixed) >= NOTED_MAX:
-            self._filled.clear()
-            return
-        self._mixed.update(map(posixpath.dirname, _targets(wish)))
-        for access, path in uses:
-            if access is not FileAccess.WRITE:
-                self._mixed.add(posixpath.dirname(path))
-            elif (at := written_path(wish.call)) is not None:
-                self._written.add(path)
-                if not isinstance(wish.call.arguments[at], ir.Constant):
-                    self._filled.add(posixpath.dirname(path))
-
-    def found(self) -> dict[str, Counter[str]]:
-        """The number of files by folder and ending."""
-        counts: dict[str, Counter[str]] = {folder: Counter() for folder in sorted(self._filled - self._mixed)}
-        for path in self._written if counts else ():
-            if (folder := path.rpartition("/")[0]) in counts:
-                counts[folder][posixpath.splitext(path)[1]] += 1
-        return counts
-
-
 class EditsInPlace:
     """Notices pictures and films that a script saves over the files that it opened: each run changes them again."""
 
@@ -175,7 +144,7 @@ class EditsInPlace:
         name = wish.call.activity.name
         if len(self._opened) + len(self._made) >= NOTED_MAX:
             return
-        self._made.update(_targets(wish))
+        self._made.update(targets_of(wish))
         for access, path in uses if name in _OF_MEDIA else ():
             if access is FileAccess.WRITE and path in self._opened:
                 self.edited[path] = wish.span

@@ -78,16 +78,28 @@ def test_files_that_a_loop_wrote_over_are_named_at_the_end(cli, script, tmp_path
     }
 
 
-@pytest.mark.parametrize("loop", ["ForEach", "Grid.ForEach"])
-def test_files_of_an_earlier_run_that_stay_among_the_results_are_told(cli, script, tmp_path, loop):
+@pytest.mark.parametrize(
+    ("loop", "path", "left"),
+    [
+        ("ForEach", '"picks/" + x + ".txt"', "picks/{}.txt"),
+        ("Grid.ForEach", '"picks/" + x + ".txt"', "picks/{}.txt"),
+        ("ForEach", '"picks/[a]/" + x + "/web.txt"', "picks/[a]/{}/web.txt"),
+        ("ForEach", 'Text.Format("page{0}.txt", x)', "page{}.txt"),
+    ],
+)
+def test_files_of_an_earlier_run_that_stay_among_the_results_are_told(cli, script, tmp_path, loop, path, left):
     text = f"""Job:Main(Int:count) {{
         Files.WriteText("picks/all.txt", "");
-        {loop}(x in Int.Range(0, count)) => Files.WriteText("picks/" + x + ".txt", "");
+        {loop}(x in Int.Range(0, count)) => Files.WriteText({path}, "");
     }}"""
-    for count, told in (("3", []), ("3", []), ("1", ["picks/ also holds 2 files that this run has not written"])):
-        ended = cli("run", script(text), "--here", "--root", ".", "--count", count)
-        assert [line for line in ended.stderr.splitlines() if "also holds" in line] == told
-        (tmp_path / "picks" / "notes.md").touch()
+    run = "run", script(text), "--here", "--root", ".", "--count"
+    cli(*run, "3")
+    for other in ("picks/notes.md", "picks/0.own1.txt", "notes.txt"):
+        (tmp_path / other).touch()
+    assert "has not written" not in cli(*run, "3").stderr
+    ended = cli(*run, "1", "--json")
+    assert json.loads(ended.stdout)["older_files"] == [left.format(1), left.format(2)]
+    assert f"2 files that this run has not written:\n  {left.format(1)}\n" in ended.stderr
 
 
 def test_failures_that_were_tried_again_are_summed_up_by_device():

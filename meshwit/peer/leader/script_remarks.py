@@ -8,7 +8,8 @@ from typing import Final
 
 from meshwit import events
 from meshwit.lang.diagnostics import Diagnostic
-from meshwit.lang.file_uses import EditsInPlace, FilledFolders, OutputsAmongInputs, RewrittenFiles, file_uses
+from meshwit.lang.file_uses import EditsInPlace, OutputsAmongInputs, RewrittenFiles, file_uses
+from meshwit.lang.filled_folders import FilledFolders
 from meshwit.lang.program import Program
 from meshwit.lang.wishes import CallWish
 
@@ -42,5 +43,5 @@ class ScriptRemarks:
         yield from (self.warning(each, at) for each in (*self._edits.found(), *self._outputs.found(self._edits.edited)))
         if files := self._rewritten.found():
             yield events.FilesRewritten(at=at, files=dict(islice(files.items(), NAMED_MAX)), count=len(files))
-        if folders := self._folders.found():
-            yield events.FoldersFilled(at=at, counts={name: {**folders[name]} for name in islice(folders, NAMED_MAX)})
+        if patterns := self._folders.found():
+            yield events.FoldersFilled(at=at, patterns=patterns)

@@ -1,0 +1,84 @@
+"""Patterns of the files that a script writes under computed names: others that match may be of an earlier run."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import Final, TypeAlias
+
+from meshwit.lang import program as ir
+from meshwit.lang.file_claims import written_path
+from meshwit.lang.file_uses import NOTED_MAX, FileAccess, FileUse, targets_of
+from meshwit.lang.wishes import CallWish
+
+_PATTERNS_MAX: Final = 100
+_Level: TypeAlias = tuple[str, int]
+"""The first folder of a path, and its depth. No pattern spans two of them."""
+
+
+class FilledFolders:
+    """Counts the files that a script writes. Folders that it reads, or copies to, hold more on purpose."""
+
+    def __init__(self) -> None:
+        self._calls = 0
+        self._written: defaultdict[_Level, set[str]] = defaultdict(set)
+        self._mixed: defaultdict[_Level, set[str]] = defaultdict(set)
+        self._patterns: dict[tuple[_Level, int, str], list[str]] = {}
+        """The parts of a pattern for folders, by level, place in the script, and pattern for names."""
+
+    def called(self, wish: CallWish, uses: Sequence[FileUse]) -> None:
+        """Note a call, with its `file_uses`."""
+        self._calls += 1
+        if self._calls > NOTED_MAX:
+            self._patterns.clear()
+            return
+        for access, path in (*uses, *((FileAccess.LOOK, each) for each in targets_of(wish))):
+            *folders, name = path.split("/")
+            level = "".join(folders[:1]), len(folders)
+            if access is not FileAccess.WRITE:
+                self._mixed[level].add("/".join(folders))
+            elif (at := written_path(wish.call)) is not None:
+                self._written[level].add(path)
+                if "*" not in path and not isinstance(node := wish.call.arguments[at], ir.Constant):
+                    self._widen(level, wish.call.site, node, folders, name)
+
+    def _widen(self, level: _Level, site: int, node: ir.Expression, folders: list[str], name: str) -> None:
+        """Let the pattern of a call match one more path. The job's own folder holds all sorts of files: there, names
+        need a common beginning."""
+        head, tail = _fixed_ends(node)
+        ending = posixpath.splitext(name)[1]
+        if not ending or not (folders or (head and name.startswith(head))):
+            return
+        if len(folders) > 1 and tail == f"/{name}":  # a folder for each item, even if one item is left
+            folders[-1] = "*"
+        key = level, site, f"*{ending}" if folders else f"{head}*{ending}"
+        if key in self._patterns or len(self._patterns) < _PATTERNS_MAX:
+            pairs = zip(folders, self._patterns.get(key, folders), strict=True)
+            self._patterns[key] = [new if new == old else "*" for new, old in pairs]
+
+    def found(self) -> dict[str, int]:
+        """The number of written files by pattern; `*` is any part of a name, all else is plain."""
+        counts = {}
+        for (level, _, name), folders in self._patterns.items():
+            if not (folders and _matches("/".join(folders), self._mixed[level])):
+                pattern = "/".join([*folders, name])
+                counts[pattern] = _matches(pattern, self._written[level])
+        return counts
+
+
+def _matches(pattern: str, paths: set[str]) -> int:
+    return len([*filter(re.compile("[^/]*".join(map(re.escape, pattern.split("*")))).fullmatch, paths)])
+
+
+def _fixed_ends(node: ir.Expression) -> tuple[str, str]:
+    """The texts with which a computed path begins and ends, as far as `+` or `Text.Format` shows them."""
+    match node:
+        case ir.Constant(value=str(text)):
+            return text, text
+        case ir.Operate(symbol="+") if node.left is not None:
+            return _fixed_ends(node.left)[0], _fixed_ends(node.right)[1]
+        case ir.Invoke(arguments=(ir.Constant(value=str(text)), *_)) if node.activity.name == "Text.Format":
+            return text.partition("{")[0], text.rpartition("}")[2]
+    return "", ""
