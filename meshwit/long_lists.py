@@ -15,9 +15,9 @@ import msgspec
 
 T = TypeVar("T")
 
-PART_ITEMS: Final = 10_000
-"""Items of one part: rows of a table take some 5 ms to be encoded or sorted."""
-PART_BYTES: Final = 512 * 1024
+PART_ITEMS: Final = 2_500
+"""Items of one part: rows of a table take up to 5 ms to be encoded or sorted."""
+PART_BYTES: Final = 128 * 1024
 """MessagePack of one part, which takes as long to be decoded."""
 _ITEM_BYTES_MIN: Final = 16
 """Shorter items, such as numbers, are decoded faster than they are told apart."""
@@ -55,7 +55,7 @@ def free_in_parts(values: list[Any]) -> None:
 def empty_in_parts(values: list[Any]) -> None:
     """As `clear`."""
     while values:
-        del values[-PART_ITEMS // 4 :]
+        del values[-PART_ITEMS:]
 
 
 def sorted_in_parts(values: Sequence[T], key: Callable[[T], Any], *, reverse: bool = False) -> list[T]:

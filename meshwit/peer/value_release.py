@@ -15,8 +15,8 @@ async def release_values(leader: JobLeader) -> None:
     leader.release()
     lists: list[list[object]] = []
     while held:
-        lists += gradual_release.long_lists(held[-PART_ITEMS // 4 :])
-        del held[-PART_ITEMS // 4 :]
+        lists += gradual_release.long_lists(held[-PART_ITEMS:])
+        del held[-PART_ITEMS:]
         await asyncio.sleep(0)
     if lists := gradual_release.long_lists(lists):
         await gradual_release.release(lists)

@@ -10,6 +10,7 @@ import msgspec
 
 from meshwit.lang.value_files import digits_of, file_stem, places
 from meshwit.lang.value_text import short_text
+from meshwit.long_lists import PART_ITEMS
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control.api import JobsApi
 from meshwit.peer.control.job_messages import RETURNED
@@ -104,8 +105,13 @@ def result_views(outcome: Outcome, *, only_files: bool = False) -> list[ResultVi
     unfinished = {f"{name} (unfinished)": items for name, items in outcome.partial.items()}
     named = {**outcome.variables, **returned, **unfinished}
     if only_files:
-        named = {name: value for name, value in named.items() if next(places(value), None) is not None}
+        named = {name: value for name, value in named.items() if _begins_with_files(value)}
     return [_result(name, value) for name, value in named.items() if value is not None]
+
+
+def _begins_with_files(value: object) -> bool:
+    """A search through all rows of a long table would hold up the sending of that table."""
+    return next(places(value[:PART_ITEMS] if type(value) is list else value), None) is not None
 
 
 async def job_timeline(jobs: JobsApi, job: str, window: TimelineWindow) -> TimelineView:

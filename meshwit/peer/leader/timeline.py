@@ -164,7 +164,7 @@ class Timeline:
         """The timeline to be kept, coarser if it is long."""
         is_long = len(self._rows) > KEPT_ROWS_MAX * _PACKED.size
         rows = _coarser(self._bars(), KEPT_ROWS_MAX).tobytes() if is_long else self._rows
-        return self._about(max(self._ends, default=0.0), zlib.compress(rows))
+        return self._about(max(self._ends, default=0.0), zlib.compress(rows, 1))  # others take 30 ms
 
 
 def _packed(bars: npt.NDArray[np.void]) -> bytes:

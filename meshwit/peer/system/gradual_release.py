@@ -26,7 +26,7 @@ async def release(lists: list[list[Any]]) -> None:
         alone, *counts = (sys.getrefcount(lists[at]) for at in range(len(lists)))
         for at in [at for at, count in enumerate(counts, 1) if count == alone]:
             while lists[at]:
-                del lists[at][-PART_ITEMS // 4 :]
+                del lists[at][-PART_ITEMS:]
                 await asyncio.sleep(0)
         if not any(lists):
             return

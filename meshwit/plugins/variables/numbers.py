@@ -340,7 +340,7 @@ def _arithmetic(kind: ScriptType, symbol: str) -> Callable[[Any, Any], Any]:
     return _decimals(symbol, _DECIMALS[symbol])
 
 
-RANGE_PART: Final = 100_000
+RANGE_PART: Final = 20_000
 """Numbers of a range that are made at a time, in some milliseconds."""
 
 
