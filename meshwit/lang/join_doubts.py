@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from functools import cached_property
 from typing import Any, Final, TypeAlias
 
-from meshwit.lang.map_names import known_name
+from meshwit.lang.map_names import bare_name, known_name
 from meshwit.lang.time_texts import span_in
 from meshwit.lang.value_doubts import Doubt, date_as_text, number_in, shown, with_and_without_offset
 from meshwit.lang.value_text import text_of
@@ -112,6 +112,15 @@ def _replaced(join: TableJoin, *_: Any) -> Doubt:
     return f'both tables have "{name}": {change}{also}', "give one another name, or leave it out by `Table.Select`"
 
 
+def _named_alike(join: TableJoin, *_: Any) -> Doubt:
+    """Why a price is the old one: the right table spells its column otherwise, so both stay."""
+    names: dict[str, str] = {}
+    for name in join.rows[0] if join.rows else ():
+        if (first := names.setdefault(bare_name(name), name)) in join.left[0] and name not in join.left[0]:
+            return f'the tables have "{first}" and "{name}": both columns stay', "leave one out by `Table.Select`"
+    return None
+
+
 def _first_change(pairs: Sequence[tuple[dict[str, Any], dict[str, Any]]], name: str) -> str:
     for row, partner in pairs:
         if (own := row.get(name)) is not None and (other := partner.get(name)) != own:
@@ -176,6 +185,7 @@ OF_JOINS: Final[dict[Callable[..., Doubt], int]] = {
     _missed: 1,
     _multiplied: 1,
     _replaced: 1,
+    _named_alike: 1,
     _without_partner: 12,
 }
 """With how often one place tells each: a loop over the files of a year loses other rows in each."""

@@ -547,3 +547,19 @@ def test_the_language_starts_without_numpy_or_scipy() -> None:
         "Registry([Matrices()]); sys.exit(bool({'numpy', 'scipy'} & set(sys.modules)))"
     )
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
+
+
+def test_a_nearly_singular_matrix_is_told_but_none_in_odd_units(capsys):
+    assert np.allclose(call("Matrix.Solve", np.array([[1e12, 1e-9], [2e12, 1e-9]]), np.array([2.0, 3.0])), [0, 1e9])
+    assert not capsys.readouterr().out
+    call("Matrix.Inverse", 1 / (np.arange(1.0, 15)[:, None] + np.arange(14)))
+    assert "nearly singular" in capsys.readouterr().out
+
+
+def test_a_fit_is_that_of_least_squares_also_with_a_column_too_many(capsys):
+    x, y = np.array([1.0, 2, 4, 7]), np.array([3.0, 4, 9, 13])
+    assert np.allclose(call("Matrix.Fit", np.column_stack([x, x**0]), y), np.polyfit(x, y, 1))
+    assert not capsys.readouterr().out
+    wide = np.column_stack([x, 18 - x, x**0])
+    assert np.allclose(wide @ call("Matrix.Fit", wide, y), np.polyval(np.polyfit(x, y, 1), x))
+    assert "follows from the others" in capsys.readouterr().out

@@ -948,3 +948,45 @@ def test_a_row_with_too_many_values_does_not_make_a_title_of_the_names(desk, cap
     with pytest.raises(ValueError, match="line 2: 4 values for 2 columns"):
         desk("Table.Parse", "a,b\nx,1,2,3\ny,2\nz,3\n")
     assert "title" not in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        " Meter | Use \n-------+-----\n A     |  10\n B     |  20\n(2 rows)\n\n",
+        "Meter  Use\n------ -----\nA      10\nB      20\n\n(2 rows affected)\n",
+        "| Meter | Use |\r\n|:---|---:|\r\n| A | 10 |\r\n| B | 20 |\r\n",
+        "+-----+---+\n|Meter|Use|\n+-----+---+\n|A    | 10|\n|B    | 20|\n+-----+---+\n2 rows in set (0.00 sec)\n",
+        "List 31.01.2026\n-----------\n|Meter|Use|\n|---------|\n|A    | 10|\n|B    | 20|\n-----------\n",
+    ],
+)
+def test_tables_as_databases_draw_them(desk, text):
+    assert desk("Table.Parse", text) == [{"Meter": "A", "Use": 10}, {"Meter": "B", "Use": 20}]
+
+
+@pytest.mark.parametrize(
+    ("text", "last", "note"),
+    [
+        ("Meter,Use,Note\nA,5,\nB,1,200,\nC,7,\n", ["C", 7, None], "line 3: 4 values for 3 columns"),
+        ("Water sold,in m3,\nDistrict,2024,2025\nNorth,5,6\n", ["North", 5, 6], "above line 2 are taken for a title"),
+        ("Host;Load\n192.168.100.101;0,5\n", [192168100101, 0.5], '`texts: ["Host"]`'),
+        ("Use;Latitude\n980;48.2211\n12.345;48.13712\n", [12.345, 48.13712], '"12.345" is read as 12.345'),
+        ("Name,Balance\nA,$4.50\nB, $-   \n", ["B", 0], ""),
+        ("Name,From,To\nA,2024,2025\nB,2021,2022\n", ["B", 2021, 2022], ""),
+    ],
+)
+def test_rows_that_may_be_meant_otherwise_are_told(desk, capsys, text, last, note):
+    assert list(desk("Table.Parse", text)[-1].values()) == last
+    said = capsys.readouterr().out
+    assert note in said if note else not said
+
+
+def test_a_list_without_rows_is_told(desk, capsys):
+    assert desk("Table.Parse", "Name,Class\n") == []
+    assert "but no rows" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("name", ["a.csv", "a.xlsx"])
+def test_lines_above_the_names_are_skipped(desk, name):
+    desk("Table.Write", name, [{"Town": "Name", "Graz": "Class"}, {"Town": "A", "Graz": "b"}])
+    assert desk("Table.Read", name, "", True, "", "", "utf-8", None, 1) == [{"Name": "A", "Class": "b"}]

@@ -25,6 +25,9 @@ else:
 Value: TypeAlias = "Floats | SparseMatrix | SparseVector"
 AnyMatrix: TypeAlias = "Floats | SparseMatrix"
 AnyVector: TypeAlias = "Floats | SparseVector"
+_PROBES = 3
+_ERROR_MAX = 1e-3
+"""Relative error of a solution from which it gets a note."""
 
 
 def shape_of(value: Value) -> tuple[int, ...]:
@@ -142,12 +145,40 @@ def solution(matrix: Floats, right: Floats) -> Floats:
     """The `x` of `matrix * x == right`. Raises ValueError unless there is exactly one."""
     if matrix.shape[0] != matrix.shape[1]:
         raise ValueError(f"{named(matrix)} has no inverse: it needs as many rows as columns")
-    if len(right) != len(matrix):
-        raise ValueError(f"{named(matrix)} and {named(right)} make no equations: both need the same number of rows")
+    _check_equations(matrix, right)
+    # Equations with known solutions show how many digits are lost, at a small part of the cost of a condition number.
+    known = np.random.default_rng(0).uniform(1, 2, (len(matrix), _PROBES)) / _units(matrix)[:, None]
     try:
-        return np.asarray(np.linalg.solve(matrix, right), np.float64)
+        with np.errstate(all="ignore"):
+            found = np.linalg.solve(matrix, np.column_stack([matrix @ known, right]))
+            if np.any(np.abs(found[:, :_PROBES] / known - 1) > _ERROR_MAX):
+                print(f"{named(matrix)} is nearly singular, so the result may be far off: see `Matrix.Fit`")
     except np.linalg.LinAlgError:
         raise ValueError(f"{named(matrix)} has no inverse: one of its rows follows from the others") from None
+    return np.ascontiguousarray(found[:, _PROBES:], np.float64).reshape(right.shape)
+
+
+def fit(matrix: Floats, right: Floats) -> Floats:
+    """The `x` for which `matrix * x` is nearest to `right`, by least squares. Raises ValueError."""
+    _check_equations(matrix, right)
+    if not (np.isfinite(matrix).all() and np.isfinite(right).all()):
+        raise ValueError("NaN and infinite numbers cannot be fitted: leave out their rows")
+    units = _units(matrix)
+    found, _, rank, _ = np.linalg.lstsq(matrix / units, right, rcond=None)
+    if rank < len(units):
+        print(f"a column of {named(matrix)} follows from the others, so other coefficients fit as well as these")
+    return np.asarray(found / units, np.float64)
+
+
+def _units(matrix: Floats) -> Floats:
+    """The largest amount in each column, or 1: columns in euros and in millions count alike."""
+    largest = np.abs(matrix).max(axis=0, initial=0)
+    return np.where(largest > np.finfo(float).tiny, largest, 1.0)
+
+
+def _check_equations(matrix: Floats, right: Floats) -> None:
+    if len(right) != len(matrix):
+        raise ValueError(f"{named(matrix)} and {named(right)} make no equations: both need the same number of rows")
 
 
 def inverse_work(matrix: Any, *_: Any) -> float:

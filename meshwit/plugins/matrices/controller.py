@@ -309,6 +309,15 @@ class Matrices(Controller):
         """The `x` for which `matrix * x` is `right`: the solution of linear equations."""
         return arithmetic.solution(matrix, right)
 
+    @activity
+    @forms("Matrix, Vector -> Vector")
+    def Fit(self, matrix: Floats, values: Floats) -> Floats:
+        """The `x` for which `matrix * x` is nearest to the values, by least squares: a linear regression.
+
+        The matrix has a row for each value; a column of ones gives the intercept.
+        """
+        return arithmetic.fit(matrix, values)
+
     @activity(operator="+", light=True)
     @forms(
         "Matrix, Matrix -> Matrix",

@@ -117,6 +117,8 @@ def _without_dress(text: str) -> str:
     if not text.isascii():
         text = unicodedata.normalize("NFKC", text).replace("\u2212", "-")
     text = text.strip(_MONEY)
+    if text == "-":  # `$ -`, the zero of accountants
+        return "0"
     if not text[-1:].isdecimal():
         text = _NO_CENTS.sub("00", text)
     if "." in text[:2] or "," in text[:2]:

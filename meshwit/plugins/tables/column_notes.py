@@ -16,6 +16,7 @@ _DAY = re.compile(r"(?:[1-9]|[12]\d|3[01])\.(?:0[1-9]|1[0-2])")
 """A day with its month."""
 _ENTRY = re.compile(r"(?:1[6-9]|20)\d\d\.\d+|\d{3}(?:\.\d{3,6})?")
 """A number of an inventory, or of a library's shelves."""
+_ADDRESS = re.compile(r"[12]?\d\d(?:\.(?:1\d\d|2[0-5]\d)){3}")
 _SHORTENED = re.compile(r"\d[.,]\d{4,5}E\+1[1-9]")
 _CHOICES = re.compile(r"1?\d(?:,(?:[1-9]|1[0-2]))?")
 _FRACTION = re.compile(r"[.,](\d+)$")
@@ -32,17 +33,28 @@ def _tell_as_read(column: Column, text: str, value: object, kind: str = "") -> N
 
 def tell_of_keys(column: Column, numbers: dict[str, Any]) -> None:
     """Prints that keys such as `1.10` beside `1.3`, or `12E3`, are read as numbers."""
-    keys = _with_meant_zeros(numbers)
-    if all(map(str.isalnum, numbers)):
-        keys += [text for text in numbers if "E" in text]
-    are_entries = all(map(_ENTRY.fullmatch, numbers)) and len({len(text.partition(".")[2]) for text in numbers}) > 1
-    are_days = len(numbers) > 2 and all(map(_DAY.fullmatch, numbers)) and max(numbers.values()) > _MONTHS + 1
-    if are_entries or are_days or all(map(_MONTH.fullmatch, numbers)):
-        keys += [text for text in numbers if "." in text and text.endswith("0")]
+    keys = [text for find in (_with_meant_zeros, _with_letters, _with_last_zeros, _addresses) for text in find(numbers)]
     if cut := min(filter(_SHORTENED.fullmatch, numbers), default=""):
         print(f'{column.place(cut)}: "{cut}" may be a long number whose last digits a spreadsheet has cut off')
     if keys:
         _tell_as_read(column, min(keys), numbers[min(keys)])
+
+
+def _with_letters(numbers: dict[str, Any]) -> list[str]:
+    return [text for text in numbers if "E" in text] if all(map(str.isalnum, numbers)) else []
+
+
+def _addresses(numbers: dict[str, Any]) -> list[str]:
+    return list(numbers) if all(map(_ADDRESS.fullmatch, numbers)) else []
+
+
+def _with_last_zeros(numbers: dict[str, Any]) -> list[str]:
+    """Days, months and entries of an inventory that would lose the zero at their end."""
+    are_entries = all(map(_ENTRY.fullmatch, numbers)) and len({len(text.partition(".")[2]) for text in numbers}) > 1
+    are_days = len(numbers) > 2 and all(map(_DAY.fullmatch, numbers)) and max(numbers.values()) > _MONTHS + 1
+    if are_entries or are_days or all(map(_MONTH.fullmatch, numbers)):
+        return [text for text in numbers if "." in text and text.endswith("0")]
+    return []
 
 
 def _with_meant_zeros(numbers: dict[str, Any]) -> list[str]:

@@ -14,7 +14,7 @@ from meshwit.lang.offer import Gives
 from meshwit.lang.types import describe
 from meshwit.lang.value_text import text_of
 from meshwit.lazy import lazy_module
-from meshwit.plugins.annotations import Bool, Script, String, StringCollection
+from meshwit.plugins.annotations import Bool, Int, Script, String, StringCollection
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
 from meshwit.plugins.owned_files import existing_file, inside, save
@@ -55,6 +55,7 @@ class Tables(Controller):
         dates: String = "",
         encoding: String = "utf-8, windows-1252",
         texts: StringCollection | None = None,
+        skip: Int = 0,
     ) -> Rows:
         """The rows of a table in a file: `.csv`, `.tsv`, `.txt`, `.jsonl`, `.json`, `.xlsx`, `.xls` or `.ods`.
 
@@ -67,13 +68,15 @@ class Tables(Controller):
         other, and texts of a spreadsheet that look like numbers are numbers. A column with words among its numbers is
         one of texts, as are times such as `37:30` in a text file, and dates in JSON. Among numbers or dates, `-`,
         `n/a`, `NA`, `NaN`, `null` and `none` are empty cells. Numbers with a fraction are Doubles: `Decimal(row.Net)`
-        is exact.
+        is exact. `skip: 3` leaves out the first three lines, where a title is not found out.
         """
         file = existing_file(context, path)
         kind = file.suffix.lower()
+        if skip < 0 or (skip and kind in (*_LINES, ".json")):
+            raise ValueError(f"{path}: `skip` is a number of lines above the names of the columns, not {skip}")
         spelling = cells.spelling_of(decimal, dates, texts or ())
         if kind in sheets.KINDS:
-            return sheets.read_sheet(file, sheet, path, spelling, header=header)
+            return sheets.read_sheet(file, sheet, path, spelling, header=header, skip=skip)
         if file.stat().st_size > TEXT_BYTES_MAX:
             raise ValueError(
                 f"{path} has {size_text(file.stat().st_size)}: at most {size_text(TEXT_BYTES_MAX)} are read"
@@ -84,7 +87,7 @@ class Tables(Controller):
             return [_object(line, f"{path}, line {at}") for at, line in enumerate(lines, 1) if line.strip()]
         if kind == ".json":
             return _objects(text, path)
-        return text_tables.read_text(text, path, spelling, header=header)
+        return text_tables.read_text(text, path, spelling, header=header, skip=skip)
 
     @activity
     def Parse(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Sequence
+from datetime import datetime
 from itertools import pairwise, zip_longest
 from typing import Any, Final, NamedTuple
 
@@ -46,6 +47,8 @@ def named_rows(rows: Sequence[Row], what: str, spelling: Spelling, *, header: bo
         print(f"{what}, line {body[0].line}: {units} are units of the columns, no values: they are left out")
         body = body[1:]
     body = _without_repeated_names(filled[first], body, what) if header else body
+    if not body:
+        print(f"{what} has names of columns, but no rows")
     columns = max(len(cells) for _, cells in filled[first:])
     wanted = len(next(cells for line, cells in rows if line == filled[first].line))
     unnamed = [None] * (min(columns, wanted) - len(filled[first].cells))
@@ -93,7 +96,8 @@ def _tell_of_odd_rows(names: Row, body: Sequence[Row], what: str, *, has_title: 
     named = sum(cell is not None for cell in names.cells)
     is_usual = sum(len(row.cells) > named for row in body[:3]) > min(len(body), 3) // 2
     if is_usual and 2 * named <= len(body[0].cells) > 2 and None not in body[0].cells:
-        print(f"{what}, line {names.line} names {named} of {len(body[0].cells)} columns: remove it if it is a title")
+        skip = f"`skip: {names.line}`"
+        print(f"{what}, line {names.line} names {named} of {len(body[0].cells)} columns: if a title, add {skip}")
 
 
 def _look_like_values(names: Sequence[Any], body: Sequence[Row], *, has_title: bool) -> bool:
@@ -125,7 +129,8 @@ def _row_of_names(rows: Sequence[Row], first: int, what: str) -> int:
         if len(rows[first].cells) >= len(rows[first + 1].cells):
             print(f"{what}, line {rows[first].line} is taken for a title, since an empty line follows, and left out")
         first += 1
-    later = next((at for at in range(first + 1, min(len(rows), TITLE_ROWS_MAX)) if _are_names(rows, at)), None)
+    below = range(first + 1, min(len(rows), TITLE_ROWS_MAX))
+    later = next((at for at in below if _are_names(rows, at) or _are_periods(rows, at)), None)
     if later is None or rows[later].cells == rows[first].cells:  # see `_without_repeated_names`
         return first
     above = rows[first:later]
@@ -141,7 +146,7 @@ def _row_of_names(rows: Sequence[Row], first: int, what: str) -> int:
         return first
     print(
         f"{what}, line {rows[later].line} has only texts above numbers, and counts as values: "
-        "if it has the names of the columns, put an empty line above it; if it has units, put them in brackets"
+        f"if it has the names of the columns, add `skip: {rows[later].line - 1}`; if it has units, put them in brackets"
     )
     return first
 
@@ -156,6 +161,21 @@ def _are_names(rows: Sequence[Row], at: int) -> bool:
     if at + 1 >= len(rows) or has_values(rows[at].cells) or _are_units(rows[at].cells):
         return False
     return heads_values(rows[at : at + EXAMINED_ROWS])
+
+
+def _are_periods(rows: Sequence[Row], at: int) -> bool:
+    """True for a row with a series of years, or with dates, above other numbers; those before it have none."""
+    if at + 1 >= len(rows) or any(has_values(row.cells) or len(_periods(row)) > 1 for row in rows[:at]):
+        return False
+    periods, below = _periods(rows[at]), rows[at + 1]
+    is_series = all(isinstance(one, datetime) or abs(later - one) == 1 for one, later in pairwise(periods))
+    is_wider = len(rows[at].cells) > len(rows[at - 1].cells)
+    return len(periods) > 1 and is_series and is_wider and has_values(below.cells) and not _periods(below)
+
+
+def _periods(row: Row) -> list[Any]:
+    dates = [cell for cell in row.cells if isinstance(cell, datetime)]
+    return dates or [int(cell) for cell in row.cells if _YEAR.fullmatch(str(cell))]
 
 
 def heads_values(rows: Sequence[Row]) -> bool:

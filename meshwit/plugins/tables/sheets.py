@@ -47,7 +47,9 @@ def _need(module: str) -> None:
         raise ValueError("spreadsheets need a library that is not installed here: pip install 'meshwit[tables]'")
 
 
-def read_sheet(file: Path, sheet: str, what: str, spelling: Spelling, *, header: bool) -> list[dict[str, Any]]:
+def read_sheet(
+    file: Path, sheet: str, what: str, spelling: Spelling, *, header: bool, skip: int = 0
+) -> list[dict[str, Any]]:
     """The rows of a sheet by the names of its columns; of the first visible one with values if none is named.
 
     Raises:
@@ -77,7 +79,7 @@ def read_sheet(file: Path, sheet: str, what: str, spelling: Spelling, *, header:
     if found:
         tall = [first for first, last in merged if last[0] > first[0]]
         tell_of_sheet(file, book.sheet_names.index(name), what, tall, has_gaps=any(None in row.cells for row in found))
-    return named_rows(found, what, spelling._replace(typed=True), header=header)
+    return named_rows(found[skip:], what, spelling._replace(typed=True), header=header)
 
 
 def _cell(value: Any) -> Any:

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from meshwit.lang.gc_pause import without_collecting
 from meshwit.lang.types import STRING_CHARS_MAX
-from meshwit.plugins.tables.aligned import with_tabs
+from meshwit.plugins.tables.aligned import with_tabs, without_frame
 from meshwit.plugins.tables.column import Spelling
 from meshwit.plugins.tables.headings import EXAMINED_ROWS, TITLE_ROWS_MAX, Row, has_values, heads_values, named_rows
 
@@ -28,18 +28,23 @@ _GUARDED = re.compile(r"'+[=+\-@\t\r]")
 """A text that spreadsheets would compute, with the quote that keeps them from it, see `writing`."""
 
 
-def read_text(text: str, what: str, spelling: Spelling, *, header: bool = True) -> list[dict[str, Any]]:
+def read_text(text: str, what: str, spelling: Spelling, *, header: bool = True, skip: int = 0) -> list[dict[str, Any]]:
     """The rows of a text with separators, each by the names of its columns.
 
     Args:
         what: name of the file, for errors.
         spelling: how numbers and dates are spelled; what it leaves open is found out.
         header: the first row has the names of the columns; else they are `Column1` and so on.
+        skip: lines at the top that are left out.
 
     Raises:
         ValueError: names the line and the cause.
     """
     text = text.removeprefix("\ufeff")
+    if skip:
+        below = io.StringIO(text, newline="")
+        text = "".join("\n" for _ in islice(below, skip)) + below.read()
+    text = without_frame(text)
     text = _without_comments(_without_zeros(text, what), what) if header else _without_zeros(text, what)
     lines, hinted = text, _HINT.match(text)
     skipped = 0
@@ -57,7 +62,7 @@ def read_text(text: str, what: str, spelling: Spelling, *, header: bool = True) 
     with without_collecting():  # a large table would take twice as long
         rows = list(_rows(lines, separator, what, skipped))
         _tell_of_quoted_rows(rows, separator, what)
-        _tell_of_short_rows(rows, what, is_open=not lines.endswith(("\n", "\r")))
+        _tell_of_uneven_rows(rows, what, is_open=not lines.endswith(("\n", "\r")))
         return named_rows(rows, what, spelling._replace(plain=separator in ",\t"), header=header)
 
 
@@ -122,11 +127,16 @@ def _tell_of_quoted_rows(rows: Sequence[Row], separator: str, what: str) -> None
                 return
 
 
-def _tell_of_short_rows(rows: Sequence[Row], what: str, *, is_open: bool) -> None:
-    """Prints that a row with values has fewer separators than the one above and most others: its values may have
-    slipped. If the text `is_open`, without the end of its last line, it may have been cut off there."""
+def _tell_of_uneven_rows(rows: Sequence[Row], what: str, *, is_open: bool) -> None:
+    """Prints that a row with values has more or fewer separators than the one above and most others: its values may
+    have slipped. If the text `is_open`, without the end of its last line, it may have been cut off there."""
     widths = Counter(len(cells) for _, cells in rows if cells)
     width = max(widths, key=lambda each: (widths[each], each), default=0)
+    for above, row in pairwise(rows) if len(widths) > 1 else ():
+        if len(row.cells) > width == len(above.cells) and row.cells[-1] is None and has_values(row.cells):
+            doubt = "has one slipped, as behind a comma without quotation marks?"
+            print(f"{what}, line {row.line}: {len(row.cells)} values for {width} columns, the last one empty: {doubt}")
+            break
     for above, row in pairwise(rows) if len(widths) > 1 else ():
         is_cut = is_open and row is rows[-1] and any(row.cells)
         if len(row.cells) < width == len(above.cells) and (is_cut or has_values(row.cells)) and any(above.cells):

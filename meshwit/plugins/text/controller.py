@@ -121,8 +121,8 @@ class Text(Controller):
         """The template with `{0}`, `{1}` replaced by the values' texts.
 
         `{0:8}` makes a column of 8 characters, `{0:-8}` one whose texts begin at the left, `{0:04}` fills with zeros,
-        `{0:.2}` and `{0:0.00}` round to two digits, halves to the even one: for money write `Math.Round(x, 2)` as the
-        value. `{0:N2}` puts commas between thousands too. `{{` and `}}` stand for braces.
+        `{0:.2}` and `{0:0.00}` round to two digits, halves up or down (2.675 is 2.67): for money write
+        `Math.Round(x, 2)` as the value. `{0:N2}` puts commas between thousands too. `{{` and `}}` stand for braces.
         """
         return _assembled(_filled(template, values))
 
