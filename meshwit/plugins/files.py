@@ -20,7 +20,7 @@ from meshwit.plugins.annotations import Blob, Bool, DateTime, Long, String, Stri
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
 from meshwit.plugins.file_patterns import listed_files
-from meshwit.plugins.owned_files import existing_file, found_path, media_type_of, save
+from meshwit.plugins.owned_files import existing_file, found_path, media_type_of, save, tell_of_misnamed
 from meshwit.plugins.saved_files import Replaced
 from meshwit.plugins.text import TEXT_BYTES_MAX, decode_text
 
@@ -76,9 +76,7 @@ class Files(Controller):
 
         Photos and films that no script has written are kept as by `Image.Save`. `Files.Copy` never replaces one.
         """
-        named = media_type_of(path)
-        if named != blob.media_type and named.startswith("image/") and blob.media_type.startswith("image/"):
-            print(f'"{path}" holds {blob.media_type} in spite of its name: `Image.Save` converts a picture')
+        tell_of_misnamed(path, blob.media_type)
         return save(context, path, blob, lambda file, was: _spare(file, path, blob, was))
 
     @activity(local=True, effect=True)
@@ -149,4 +147,4 @@ def _spare(file: Path, path: str, blob: Blob, was: Replaced) -> bool:
     if blob.media_type.startswith("image/"):
         return is_installed("PIL") and photos.spare_photo(file, path, blob, was, keeps=keeps)
     is_film = blob.media_type.startswith("video/") and is_installed("av")
-    return is_film and films.spare_film(file, path, blob, keeps=keeps)
+    return is_film and films.spare_film(file, path, blob, was, keeps=keeps)

@@ -14,7 +14,16 @@ from contextlib import contextmanager
 from pathlib import Path, PurePath
 
 from meshwit.plugins.context import Context
-from meshwit.plugins.owned_files import composed, existing_file, inside, make_folder, shown_path, sidecar_of
+from meshwit.plugins.owned_files import (
+    composed,
+    existing_file,
+    inside,
+    make_folder,
+    media_type_of,
+    shown_path,
+    sidecar_of,
+    tell_of_misnamed,
+)
 from meshwit.plugins.saved_files import SavedFile
 from meshwit.whole_files import rename_to_new, whole_file
 
@@ -100,7 +109,10 @@ def _new_file(context: Context, source: Path, target: str) -> Iterator[Path]:
             raise FileExistsError
         yield place
     except FileExistsError:
-        raise FileExistsError(f'there is a file "{shown_path(context, place)}" already: it stays as it is') from None
+        content = "the same" if place.is_file() and filecmp.cmp(place, source, shallow=False) else "other"
+        there = f'there is a file "{shown_path(context, place)}" already'
+        raise FileExistsError(f"{there}: it stays as it is, and has {content} content") from None
+    tell_of_misnamed(shown_path(context, place), media_type_of(source.name))
     SavedFile(place).forget()
     if (sidecar := sidecar_of(source)) and not sidecar_of(place):
         print(f'"{sidecar}" has the ratings and edits of "{shown_path(context, source)}", and needs a call of its own')

@@ -1,5 +1,6 @@
 """Films as cameras leave them: turned, trimmed, interlaced, in HDR, with two sound tracks, copied in part."""
 
+import wave as waves
 from fractions import Fraction
 
 import numpy as np
@@ -294,3 +295,17 @@ def test_a_credit_and_a_date_that_stand_only_in_xmp_stay(desk):
         facts = desk("Image.Metadata", still)
         assert (facts["Author"], facts["Copyright"]) == ("Studio", "CC BY")
         assert str(desk("Image.Taken", still)) == "2026-09-20 10:00:00"
+
+
+def test_an_earlier_clip_that_is_replaced_is_told(desk, clip, capsys):
+    for count in (25, 10):
+        desk("Video.Save", desk("Video.Convert", clip([TOP] * count)), "goal.mp4")
+    assert '"goal.mp4" was an earlier result of 1.0 s' in capsys.readouterr().out
+
+
+def test_surround_sound_that_becomes_stereo_is_told(desk, clip, tmp_path, capsys):
+    with waves.open(str(tmp_path / "a.wav"), "w") as file:
+        file.setparams((6, 2, 48000, 0, "NONE", ""))
+        file.writeframes(bytes(6 * 2 * 48000))
+    desk("Video.AddSound", clip(), desk.blobs.put((tmp_path / "a.wav").read_bytes()))
+    assert "6 channels" in capsys.readouterr().err

@@ -94,3 +94,24 @@ def test_an_earlier_picture_is_replaced_with_a_note_unless_it_stays_the_same(des
     assert not capsys.readouterr().out
     desk("Image.Save", desk("Image.Text", one, "proof"), "web.jpg")
     assert '"web.jpg" was an earlier result of 256 x 256 pixels' in capsys.readouterr().out
+
+
+def test_a_copy_tells_of_a_wrong_ending_and_whether_it_is_there_already(desk, capsys):
+    (desk.root / "a.png").write_text("a")
+    (desk.root / "b.png").write_text("b")
+    desk("Files.Copy", "a.png", "a.jpg")
+    assert "holds image/png in spite of its name" in capsys.readouterr().out
+    for name, content in (("a.png", "the same"), ("b.png", "other")):
+        with pytest.raises(FileExistsError, match=f"has {content} content"):
+            desk("Files.Copy", name, "a.jpg")
+
+
+def test_a_size_in_print_is_kept_or_told(desk, capsys):
+    old = Pillow.Exif()
+    old.update({0x011A: 72.0, 0x011B: 72.0, 0x0128: 2})
+    Pillow.new("RGB", (8, 8), "red").save(desk.root / "a.png", dpi=(300, 300), exif=old)
+    part = desk("Image.Crop", desk("Image.Open", "a.png"), 0, 0, 4, 4)
+    with Pillow.open(part.path) as opened:
+        assert round(opened.info["dpi"][0]) == 300
+    desk("Image.Overlay", desk("Image.Color", 40, 40, "#ffffff"), part)
+    assert "has no dpi" in capsys.readouterr().out

@@ -282,7 +282,7 @@ class Images(Controller):
         """All images on one sheet, in rows; each in a square of `cell` pixels. Without `columns` it is about square.
 
         A NULL, from a skipped task, leaves its place empty. `font` is that of `Image.Text`. Metadata is kept as by
-        `Image.Join`.
+        `Image.Join`. A caption is one line.
         """
         infos: list[PictureInfo] = []
 

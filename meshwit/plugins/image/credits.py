@@ -53,6 +53,8 @@ def overlaid_info(ground: Picture, front: Picture, front_area: float) -> dict[An
     info = front.info if is_frame else ground.info
     if is_frame and (dots := _printed_dots(ground.info)):
         info = {**info, "exif": with_dots(info.get("exif", b""), dots)}
+    if _printed_dots(front.info) and not _printed_dots(info) and not _is_photo(info) and _is_plain(ground):
+        print("the result has no dpi, since the picture below has none: `Image.WithDpi` sets its size in print")
     tell_of_lost_credit([front.info], info, "it has the metadata of the picture below")
     return info
 

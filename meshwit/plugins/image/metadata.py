@@ -62,7 +62,7 @@ def lasting_exif(image: Image.Image) -> bytes:
         texts = {tag: image.info.get(name) for name, tag in _PNG_TEXTS.items() if tag not in lasting}
         lasting.update({tag: text.encode() for tag, text in texts.items() if isinstance(text, str) and text})
         dots = image.info.get("dpi", (0, 0))
-        if _ACROSS not in lasting and round(dots[0]) not in _USUAL_DOTS:
+        if lasting.get(_ACROSS, 0) in _USUAL_DOTS and round(dots[0]) not in _USUAL_DOTS:
             lasting[_ACROSS], lasting[_DOWN], lasting[_UNIT] = float(dots[0]), float(dots[1]), _INCH
         dropped = (_MAKER_NOTE, _WIDTH, _HEIGHT, _INTEROPERABILITY)
         details: dict[int, Any] = {tag: value for tag, value in found.get_ifd(_EXIF).items() if tag not in dropped}

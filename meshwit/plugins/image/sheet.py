@@ -128,7 +128,7 @@ def write_text(
         print(
             f"the text at ({x}, {y}) is cut at the edge: it reaches from ({left:.0f}, {top:.0f}) to ({right:.0f}, "
             f"{bottom:.0f}), and the image has {image.width} x {image.height} pixels; change `size`, `corner` or "
-            "its lines"
+            f"the lines of {text[:60]!r}"
         )
     layer = Image.new("RGBA", image.size, (ink.r, ink.g, ink.b, 0))
     ImageDraw.Draw(layer).multiline_text((x, y), text, (ink.r, ink.g, ink.b, ink.a), letters)

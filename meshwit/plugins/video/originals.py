@@ -6,11 +6,12 @@ from pathlib import Path
 
 from meshwit.blob import Blob
 from meshwit.plugins.owned_files import spare_camera_file
+from meshwit.plugins.saved_files import Replaced
 from meshwit.plugins.video.decoding import opened_film
 from meshwit.plugins.video.metadata import FilmMetadata
 
 
-def spare_film(file: Path, path: str, video: Blob, *, keeps: bool = True) -> bool:
+def spare_film(file: Path, path: str, video: Blob, was: Replaced, *, keeps: bool = True) -> bool:
     """Give a film from a camera another name before a video replaces it; False for a file that is no original.
 
     Args:
@@ -23,6 +24,8 @@ def spare_film(file: Path, path: str, video: Blob, *, keeps: bool = True) -> boo
         with opened_film(file) as (there, _), opened_film(video) as (new, _):
             old = FilmMetadata(there)
             if old.started_at is None or old.is_made_here:
+                if was is Replaced.RESULT:
+                    print(f'"{path}" was an earlier result of {(there.duration or 0) / 1e6:.1f} s, and is replaced')
                 return False
             is_other = old.started_at != FilmMetadata(new).started_at
     except (ValueError, OSError):

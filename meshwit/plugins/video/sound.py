@@ -172,10 +172,12 @@ def add_sound(film: Path, sound: Blob, path: Path) -> None:
 def heard_track(source: Blob) -> int | None:
     """The number of the track whose sound is used; None if there is none. Tells of others. Raises ValueError."""
     with _opened(source) as container:
-        tracks = [int(stream.index) for stream in container.streams.audio]
-    if len(tracks) < 2:
-        return next(iter(tracks), None)
-    heard = [track for track in tracks if _is_heard(source, track)] or tracks[:1]
+        channels = {int(each.index): getattr(each.codec_context, "channels", 0) for each in container.streams.audio}
+    if not channels:
+        return None
+    heard = [track for track in channels if len(channels) > 1 and _is_heard(source, track)] or [min(channels)]
+    if channels[heard[0]] > 2:
+        print(f"{label_of(source)} has {channels[heard[0]]} channels of sound: they become stereo", file=sys.stderr)
     if len(heard) > 1:
         print(f"{label_of(source)} has {len(heard)} sound tracks: only the first is used", file=sys.stderr)
     return heard[0]
