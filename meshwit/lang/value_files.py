@@ -48,10 +48,15 @@ _PLAIN = frozenset((int, float, str, bool, type(None), datetime, timedelta, Deci
 """Types without parts, so that rows of a million numbers are passed over at once."""
 
 
+def are_plain(values: Sequence[Any]) -> bool:
+    """True if their types show that none of the values is or holds a file."""
+    return types_in(values) <= _PLAIN
+
+
 def _parts(value: Any) -> Iterable[tuple[int | str, Any]]:
     match value:
         case list() | tuple():
-            return () if types_in(value) <= _PLAIN else enumerate(value)
+            return () if are_plain(value) else enumerate(value)
         case dict() | Mapping():
             return value.items()
         case msgspec.Struct():

@@ -28,7 +28,8 @@ from meshwit.peer.protocol.job_script import JobScript
 from meshwit.surroundings import Surroundings
 
 MESSAGE_BYTES_MAX: Final = 256 * 1024 * 1024
-PIECE_BYTES: Final = 4 * 1024 * 1024
+PIECE_BYTES: Final = 512 * 1024
+"""Of an outcome. The loop copies a piece several times as it sends it."""
 TEXT_CHARS: Final = 200
 """Length of the text that replaces a value that cannot be encoded."""
 

@@ -331,7 +331,7 @@ def _text(raw: object) -> str | None:
 
 def _sealed(data: bytes, *place: object) -> bytes:
     """Data with a checksum in front, which covers the data and its key."""
-    return _check(data, place) + data
+    return b"".join([_check(data, place), data])  # `+` would keep the global lock while it copies
 
 
 def _unsealed(sealed: object, *place: object) -> bytes | None:
