@@ -106,7 +106,8 @@ class ProgressState(msgspec.Struct):
             if event.activity.startswith(_NOTING) and len(self.notes) < _NOTES_COUNTED:
                 self.notes[gist] += 1
             if (count := self.notes[gist]) <= self.alike_told:
-                told.append(f"[{_source(event)}] {line}{'; further ones are not shown' * (count == self.alike_told)}")
+                last = "; further such notes are not shown" * (count == self.alike_told)
+                told.append(f"[{_source(event)}] {line}{last}")
         return "\n".join(told)
 
     def _failed(self, event: events.ItemFailed) -> str:

@@ -5,10 +5,12 @@ from __future__ import annotations
 import fnmatch
 import os
 import re
+import unicodedata
 from collections import defaultdict
 from collections.abc import Iterator
+from contextlib import suppress
 from functools import lru_cache
-from itertools import pairwise
+from itertools import pairwise, takewhile
 from pathlib import Path
 
 from meshwit.plugins.context import Context
@@ -81,6 +83,8 @@ def _hints(pattern: str, root: Path, paths: list[str], in_other_case: list[str])
         yield f'no file matches "{pattern}" in {root}: "{deep}" looks into all folders'
     elif not paths:
         yield f'no file matches "{pattern}" in {root}'
+    if paths and (missing := _missing_choice(pattern, root)):
+        yield f'"{pattern}" names the folder {missing}, which is not there'
     results = list(WrittenFiles().among(root / path for path in paths))
     if results:
         first = results[0].relative_to(root).as_posix()
@@ -100,6 +104,18 @@ def _hints(pattern: str, root: Path, paths: list[str], in_other_case: list[str])
             f"paths are in the order of their letters: {late[0]} comes before {late[1]}; "
             "Transform.Sort(path in paths) => String(path) sorts them by number"
         )
+
+
+def _missing_choice(pattern: str, root: Path) -> str:
+    """The first of the folders in `{cardA,cardB}/*` that does not exist; else empty."""
+    for one in _paths_in(pattern) if _CHOICE.search(pattern) else ():
+        folders = "/".join(takewhile(lambda part: not {*part} & {*"*?["}, _pattern_parts(one)[:-1]))
+        with suppress(ValueError):  # more choices than anybody types
+            for folder in () if os.path.isdir(root / folders) else _choices(folders):
+                spellings = folder, unicodedata.normalize("NFD", folder)
+                if not _CHOICE.search(folder) and not any(os.path.isdir(root / each) for each in spellings):
+                    return folder
+    return ""
 
 
 def _pattern_parts(pattern: str) -> list[str]:

@@ -10,7 +10,7 @@ PRINTED = [Printed(at=0.0, item=None, worker=0, text=f"{each}\n", activity="Tabl
 
 def test_the_screen_has_three_of_a_kind():
     told = list(filter(None, map(ProgressState().fold, PRINTED)))
-    assert len(told) == 4 and told[2].endswith("further ones are not shown") and told[3].endswith(UNITS[40])
+    assert len(told) == 4 and told[2].endswith("further such notes are not shown") and told[3].endswith(UNITS[40])
 
 
 def test_a_later_report_begins_with_the_rare_one():

@@ -33,7 +33,7 @@ def clip(desk, tmp_path):
     ):
         path = tmp_path / name
         with av.open(str(path), "w", options={"movflags": "+faststart"}) as container:
-            container.metadata["creation_time"] = "2025-06-14T10:00:00Z"
+            container.metadata["creation_time"] = settings.pop("taken", "2025-06-14T10:00:00Z")
             stream = container.add_stream(codec, rate=fps, width=64, height=48)
             stream.set_display_rotation(turn)
             for setting, value in settings.items():
@@ -309,3 +309,15 @@ def test_surround_sound_that_becomes_stereo_is_told(desk, clip, tmp_path, capsys
         file.writeframes(bytes(6 * 2 * 48000))
     desk("Video.AddSound", clip(), desk.blobs.put((tmp_path / "a.wav").read_bytes()))
     assert "6 channels" in capsys.readouterr().err
+
+
+def test_frames_that_lose_their_times_are_told(desk, clip, capsys):
+    desk("Video.ExtractFrames", clip())
+    assert "longer than others" not in capsys.readouterr().out
+    desk("Video.ExtractFrames", desk("Video.Concatenate", [clip([TOP] * 2, fps=1), clip()]))
+    assert "longer than others" in capsys.readouterr().out
+
+
+def test_the_date_of_an_old_intro_is_told(desk, clip, capsys):
+    desk("Video.Concatenate", [clip(taken="2020-01-02T10:00:00Z"), clip()])
+    assert "the date of videos[0], 2020-01-02" in capsys.readouterr().out

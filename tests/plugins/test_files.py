@@ -438,3 +438,10 @@ def test_a_sidecar_that_stays_behind_is_told(desk: Desk, capsys, activity: str) 
     desk(activity, "photos/cat.xmp", "picked/tom.xmp")
     desk(activity, "photos/2024/dog.jpg", "picked/")
     assert not capsys.readouterr().out
+
+
+@pytest.mark.parametrize(("pattern", "missing"), [("{a,b}/x/*", "b/x"), ("{a/x,c/d}/*", "c/d"), ("a/x/*.{txt,md}", "")])
+def test_a_folder_among_choices_that_is_not_there_is_told(desk, capsys, pattern, missing):
+    desk("Files.WriteText", "a/x/1.txt", "")
+    assert desk("Files.Glob", pattern) == ["a/x/1.txt"]
+    assert capsys.readouterr().out == (missing and f'"{pattern}" names the folder {missing}, which is not there\n')

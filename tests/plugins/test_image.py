@@ -82,7 +82,7 @@ def test_filters_change_the_picture_and_keep_its_size(desk, photo, name):
     small = desk("Image.Thumbnail", photo, 64)
     changed = desk("Image.Filter", small, name.lower())
     assert size(desk, changed) == size(desk, small)
-    assert desk("Image.Difference", small, changed) > 0.1
+    assert (desk("Image.Difference", small, changed) > 0.1) is (name != "None")
 
 
 def test_filters_keep_transparency(desk):

@@ -115,3 +115,14 @@ def test_a_size_in_print_is_kept_or_told(desk, capsys):
         assert round(opened.info["dpi"][0]) == 300
     desk("Image.Overlay", desk("Image.Color", 40, 40, "#ffffff"), part)
     assert "has no dpi" in capsys.readouterr().out
+
+
+def test_a_panorama_stays_one_or_is_told(desk, capsys):
+    xmp = b"""<x:xmpmeta xmlns:x="adobe:ns:meta/"><rdf:RDF xmlns:rdf="http://www.w3.org/1999/02/22-rdf-syntax-ns#">
+        <rdf:Description xmlns:p="http://ns.google.com/photos/1.0/panorama/" p:ProjectionType="equirectangular"/>
+        </rdf:RDF></x:xmpmeta>"""
+    Pillow.new("RGB", (16, 8)).save(desk.root / "a.jpg", xmp=xmp)
+    photo = desk("Image.WithoutGps", desk("Image.Open", "a.jpg"))
+    assert b'GPano:ProjectionType="equirectangular"' in photo.read() and not capsys.readouterr().out
+    desk("Image.Crop", photo, 0, 0, 4, 4)
+    assert "360° panorama" in capsys.readouterr().out

@@ -971,6 +971,8 @@ def test_tables_as_databases_draw_them(desk, text):
         ("Water sold,in m3,\nDistrict,2024,2025\nNorth,5,6\n", ["North", 5, 6], "above line 2 are taken for a title"),
         ("Host;Load\n192.168.100.101;0,5\n", [192168100101, 0.5], '`texts: ["Host"]`'),
         ("Use;Latitude\n980;48.2211\n12.345;48.13712\n", [12.345, 48.13712], '"12.345" is read as 12.345'),
+        ("Flat;Price\n1.1;450.000\n", [1.1, 450.0], '"450.000" is read as 450.0'),
+        ("Flat,Price\nA,450.000\n", ["A", 450.0], '"450.000" is read with a decimal point'),
         ("Name,Balance\nA,$4.50\nB, $-   \n", ["B", 0], ""),
         ("Name,From,To\nA,2024,2025\nB,2021,2022\n", ["B", 2021, 2022], ""),
     ],

@@ -222,6 +222,7 @@ class Images(Controller):
     def Filter(self, image: Image, name: String) -> Image:
         """The image after a filter: Blur, Sharpen, Contour, Edges, Emboss, Detail, Smooth, Grayscale, Sepia, Invert,
         Autocontrast or Equalize. The last two stretch each colour by itself, which removes a tint, also a wanted one.
+        None changes nothing.
         """
         return _changed(image, lambda pixels: apply_filter(pixels, name))
 

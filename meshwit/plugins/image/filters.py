@@ -32,6 +32,7 @@ FILTERS: dict[str, Callable[[Picture], Picture]] = {
     "Invert": lambda image: ImageOps.invert(image),
     "Autocontrast": lambda image: ImageOps.autocontrast(image, cutoff=1),
     "Equalize": lambda image: ImageOps.equalize(image),
+    "None": lambda image: image,
 }
 _OF_VISIBLE: dict[str, Callable[[Picture, Picture], Picture]] = {
     "autocontrast": lambda image, alpha: ImageOps.autocontrast(image, cutoff=1, mask=alpha),

@@ -50,8 +50,19 @@ _OF_PROGRAMS: Final = {
     "MicrosoftPhoto": "http://ns.microsoft.com/photo/1.0/",
 }
 _TAGS: Final = (f"{{{_OF_PROGRAMS['digiKam']}}}TagsList", f"{{{_OF_PROGRAMS['MicrosoftPhoto']}}}LastKeywordXMP")
+_SPHERE: Final = "http://ns.google.com/photos/1.0/panorama/"
+"""Makes viewers show a panorama; it is true of the whole picture only."""
+PANORAMA: Final = "mark of a 360° panorama"
 _ALSO: Final = (f"{{{_XMP}}}Rating", f"{{{_XMP}}}Label", *_DATES, *_TAGS)
-_PREFIXES: Final = {"x": "adobe:ns:meta/", "rdf": _RDF, "xmp": _XMP, "exif": _EXIF, **_KEPT, **_OF_PROGRAMS}
+_PREFIXES: Final = {
+    "x": "adobe:ns:meta/",
+    "rdf": _RDF,
+    "xmp": _XMP,
+    "exif": _EXIF,
+    "GPano": _SPHERE,
+    **_KEPT,
+    **_OF_PROGRAMS,
+}
 _IPTC: Final = {
     5: ("dc", "title", "Alt"),
     10: ("photoshop", "Urgency", ""),
@@ -99,7 +110,7 @@ def lasting_xmp(image: Image.Image) -> bytes:
 
 def _lasting(image: Image.Image) -> tuple[bytes, list[str]]:
     """The packet, and the names of the longest fields, for which it has no room."""
-    made = ElementTree.Element(f"{{{_RDF}}}Description", {f"{{{_RDF}}}about": ""})
+    made = _empty_description()
     for description in _descriptions(image):
         for name, value in description.attrib.items():
             if _lasts(name):
@@ -113,9 +124,33 @@ def _lasting(image: Image.Image) -> tuple[bytes, list[str]]:
     sizes = {name: len(ElementTree.tostring(part, encoding="utf-8")) for name, part in fields.items()}
     names = sorted(sizes, key=sizes.__getitem__)
     count = sum(size <= XMP_BYTES_MAX - _FRAME_BYTES for size in accumulate(map(sizes.__getitem__, names)))
-    made = ElementTree.Element(made.tag, {f"{{{_RDF}}}about": ""})
+    made = _empty_description()
     made.extend(fields[name] for name in names[:count])
     return _packet(made), [name.rpartition("}")[2] for name in names[count:]]
+
+
+def with_panorama(packet: bytes, image: Image.Image) -> bytes:
+    """The result of `lasting_xmp` for the very same pixels."""
+    if not (fields := _panorama(image)):
+        return packet
+    made = next(iter(_parsed(packet)), _empty_description())
+    made.attrib |= fields
+    return _packet(made) or packet
+
+
+def _panorama(image: Image.Image) -> dict[str, str]:
+    return _plain_fields(image, f"{{{_SPHERE}}}")
+
+
+def _plain_fields(image: Image.Image, start: str) -> dict[str, str]:
+    """The fields with one text whose names have this start."""
+    descriptions = _descriptions(image)
+    pairs = [pair for each in descriptions for pair in (*each.attrib.items(), *((one.tag, one.text) for one in each))]
+    return {name: text.strip() for name, text in pairs if text and name.startswith(start)}
+
+
+def _empty_description() -> ElementTree.Element:
+    return ElementTree.Element(f"{{{_RDF}}}Description", {f"{{{_RDF}}}about": ""})
 
 
 def without_position(packet: bytes) -> bytes:
@@ -129,7 +164,7 @@ def without_position(packet: bytes) -> bytes:
 
 def common_xmp(packets: Sequence[bytes]) -> bytes:
     """The XMP with the fields that all of these packets of `lasting_xmp` have alike."""
-    made = ElementTree.Element(f"{{{_RDF}}}Description", {f"{{{_RDF}}}about": ""})
+    made = _empty_description()
     fields = [dict(_fields(_parsed(packet))) for packet in dict.fromkeys(packets)]
     made.extend(
         part
@@ -151,9 +186,7 @@ def texts_in_xmp(packet: bytes) -> dict[str, list[str]]:
 
 def lens_in_xmp(image: Image.Image) -> dict[str, str]:
     """The fields in which RAW converters repeat the notes of a camera's maker, such as `Lens` and `SerialNumber`."""
-    descriptions = _descriptions(image)
-    pairs = [pair for each in descriptions for pair in (*each.attrib.items(), *((one.tag, one.text) for one in each))]
-    return {name.removeprefix(_AUX): text.strip() for name, text in pairs if text and name.startswith(_AUX)}
+    return {name.removeprefix(_AUX): text for name, text in _plain_fields(image, _AUX).items()}
 
 
 def credit_in_xmp(packet: bytes) -> str:
@@ -180,6 +213,7 @@ def passing_fields(image: Any) -> list[str]:
     tags = {part.tag.rpartition("}")[2] for each in _descriptions(image) for part in each}
     names = [name for number, name in _IPTC_ONLY.items() if given.get((2, number))]
     names += ["names of faces"] * bool(tags & {"Regions", "RegionInfo"})
+    names += [PANORAMA] * bool(_panorama(image))
     names += ["clipping path"] * _has_clipping_path(image)
     comment = image.info.get("comment") or image.info.get("Comment") or ""
     comment = _text(comment) if isinstance(comment, bytes) else str(comment)

@@ -26,7 +26,8 @@ def tell_of_colors(image: Image.Image) -> None:
         print(f"a picture in {name} is converted to sRGB, which lacks its strongest colours")
 
 
-def tell_of_fields(image: Image.Image) -> None:
+def tell_of_fields(image: Image.Image, kept: str = "") -> None:
     """Prints metadata that people have entered, and that is not kept."""
-    if names := passing_fields(image) + ["further channels"] * has_further_channels(image):
+    passing = [name for name in passing_fields(image) if name != kept]
+    if names := passing + ["further channels"] * has_further_channels(image):
         print(f"a changed picture lacks this metadata of its original: {', '.join(names)}")

@@ -10,6 +10,7 @@ from meshwit.plugins.context import Context
 from meshwit.plugins.image import jpeg_segments, losses
 from meshwit.plugins.image.coding import MEDIA_TYPES, Picture, load_deep_image, opened_image
 from meshwit.plugins.image.deep import DeepImage
+from meshwit.plugins.image.keywords import PANORAMA, with_panorama
 from meshwit.plugins.image.metadata import for_same_pixels, lasting_info, with_dots
 
 
@@ -37,7 +38,8 @@ def relabelled(
         if image.format in ("JPEG", "MPO"):
             info = changed(lasting_info(image))
             if not is_bare:
-                losses.tell_of_fields(image)
+                losses.tell_of_fields(image, kept=PANORAMA)
+                info["xmp"] = with_panorama(info.get("xmp", b""), image)
             info["exif"] = for_same_pixels(info.get("exif", b""), image)
             info["icc_profile"] = image.info.get("icc_profile") or b""
             data = jpeg_segments.with_metadata(source.read(), info, dots)

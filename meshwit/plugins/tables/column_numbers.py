@@ -24,7 +24,8 @@ def numbers_of(column: Column, given: Spelling, points: set[str]) -> dict[str, A
     if len(fitting) > 1 and unclear is not None:
         if len(points) == 1:
             (point,) = points
-            if not given.decimal and (point not in unclear or _may_be_thousands(column, point)):
+            is_unusual = point == "." and not given.plain  # semicolons come with decimal commas
+            if not given.decimal and (is_unusual or point not in unclear or _may_be_thousands(column, point)):
                 number = _number(column.written[unclear], point)
                 why = f'other columns have "{point}" as point; `texts: ["{column.name}"]` keeps it'
                 print(f'{column.place(unclear)}: "{unclear}" is read as {number}: {why}')
@@ -59,9 +60,10 @@ def _are_thousands(column: Column, point: str) -> bool:
 
 
 def _may_be_thousands(column: Column, point: str) -> bool:
-    """True for `1.234` beside `987`, or with a currency: amounts rarely have three digits behind their point."""
+    """True for `1.234` beside `987`, with a currency, or all round as `450.000`: few amounts have three decimals."""
     has_whole = any(point not in each and each != "0" for each in column.written.values())
-    return has_whole or bool(column.currencies) or _are_thousands(column, point)
+    are_round = all(each.endswith("00") for each in column.written.values())
+    return has_whole or are_round or bool(column.currencies) or _are_thousands(column, point)
 
 
 def _number(text: str, point: str) -> int | float | None:

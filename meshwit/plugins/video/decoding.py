@@ -133,6 +133,14 @@ class FrameTimes(msgspec.Struct, frozen=True):
     def __len__(self) -> int:
         return len(self.shown)
 
+    def are_even(self, wanted: range) -> bool:
+        """True if these frames would be shown at about their times at one rate."""
+        if not self.exact or len(wanted) < 3:
+            return True
+        first = self.shown[wanted[0]][0]
+        step = (self.shown[wanted[-1]][0] - first) / (len(wanted) - 1)
+        return all(abs(self.shown[each][0] - first - at * step) <= 3 * step for at, each in enumerate(wanted))
+
     def start_before(self, time: int) -> int | None:
         """The time of decoding to seek, for the frame shown at `time`; None to decode from the beginning.
 
@@ -203,6 +211,8 @@ def frames(source: Blob, wanted: range, times: FrameTimes | None = None) -> Iter
     if wanted[0] < 0 or wanted[-1] >= len(times):
         number = wanted[0] if wanted[0] < 0 else wanted[-1]
         raise ValueError(f"{label_of(source)} has the frames 0 to {len(times) - 1}, there is no frame {number}")
+    if not times.are_even(wanted):
+        print(f"{label_of(source)} shows some frames longer than others: a film made of them has other times")
     with opened_film(source) as (container, stream):
         left, display, metadata = iter(wanted), Display(stream), FilmMetadata(container)
         number = next(left)

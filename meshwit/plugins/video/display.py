@@ -29,6 +29,7 @@ class Display:
         self._fields: Any = None
         self._decoder = stream.codec_context
         self._first_aspect = self._decoder.sample_aspect_ratio
+        self._is_first = True
 
     def size(self, frame: Any) -> tuple[int, int]:
         """Width and height of a frame's image. Raises ValueError."""
@@ -41,6 +42,9 @@ class Display:
         if self._first_aspect and self._decoder.sample_aspect_ratio not in (None, 0, self._first_aspect):
             self._first_aspect = None
             print("a film changes the shape of its pixels, as from 4:3 to 16:9: all images get the shape of its first")
+        if self._is_first and frame.side_data.get("SPHERICAL") is not None:
+            print("a film loses its mark of a 360° panorama: players show the result flat")
+        self._is_first = False
         kind = av.video.reformatter.Interpolation
         how = kind.BICUBIC
         if frame.format.name not in _QUICK or width != frame.width or height % 2:  # white would be 253

@@ -39,7 +39,7 @@ EXACT = "cpu-independent=1"
 
 With AVX-512 the result even depends on earlier contents of the memory, so one process gave different bytes.
 """
-MUXING = {"movflags": "+faststart", "fflags": "+bitexact"}
+MUXING = {"movflags": "+faststart", "fflags": "+bitexact", "strict": "unofficial"}  # a copied panorama stays one
 _BT709, _LIMITED, _FULL = 1, 1, 2
 _ENCODERS = ("libx264", "libopenh264", "mpeg4")
 _MPEG4_QUANTISER_MAX = 31
@@ -105,7 +105,7 @@ def encode_film(
         if first is None:
             raise ValueError("a video without images: at least 1 is needed")
         container.mux(stream.encode(None))
-    tell_of_lost_credit(credited, {}, "a video has none of its images")
+    tell_of_lost_credit(credited, {}, "a video does not take that of its images")
     if stretch := stretch_note(first, size):
         print(f"each image {stretch}: `width` or `height` alone keeps the proportions")
     return count

@@ -126,15 +126,18 @@ def encode_again(
 
 
 def joined_metadata(sources: Sequence[Blob]) -> dict[str, str]:
-    """The metadata of the first film that has any: a title card has none. Prints a position that is taken over."""
-    for position, source in enumerate(sources):
+    """The metadata of the first film that has any: a title card has none. Prints a doubtful position or day."""
+    found = []
+    for source in sources:
         with opened_film(source) as (container, _):
-            metadata = FilmMetadata(container).lasting()
-        if position and "location" in metadata:
-            print(f"the joined video tells where videos[{position}] was taken: `Video.WithoutGps` removes that")
-        if metadata:
-            return metadata
-    return {}
+            found.append(FilmMetadata(container))
+    position = next((at for at, each in enumerate(found) if each.lasting()), 0)
+    metadata, start = found[position].lasting(), found[position].started_at
+    if position and "location" in metadata:
+        print(f"the joined video tells where videos[{position}] was taken: `Video.WithoutGps` removes that")
+    if start and any(each.started_at and abs(each.started_at - start).days for each in found):
+        print(f"the joined video has the date of videos[{position}], {start.date()}; other parts are of other days")
+    return metadata
 
 
 def _format_of(source: Blob) -> tuple[tuple[int, int], Fraction]:
