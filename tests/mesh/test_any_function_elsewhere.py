@@ -203,6 +203,15 @@ import near
 def use(x):
     assert (%s / "tariff.txt").exists()
 """
+PLANNED = """
+import polars, pyarrow.dataset
+HOME = os.path.expanduser(f"~/meshwit-test-{os.getpid()}")
+os.makedirs(HOME, exist_ok=True)
+Path(HOME, "a.csv").write_text("a\\n1\\n")
+rows = %s
+def use(x):
+    rows()
+"""
 CAUGHT = """
 def use(x):
     try:
@@ -229,7 +238,8 @@ def use(x):
 @pytest.mark.parametrize(
     "text",
     [COPY, ASK, SEARCH, MASKED, LIST, DELETE, MAPPED, FILMED, PARTITIONED, LETTERED, HIDDEN, BESIDE, CAUGHT, IN_THREAD,
-     ABOVE % "Path('..')", ABOVE % "near.root()"],
+     ABOVE % "Path('..')", ABOVE % "near.root()", PLANNED % "polars.scan_csv(HOME + '/a.csv').collect",
+     PLANNED % "pyarrow.dataset.dataset(HOME, format='csv').count_rows"],
 )  # fmt: skip
 def test_functions_that_use_files_run_where_the_program_does(three, program, text):
     """On another device the same names lead to other files, or to none."""

@@ -19,6 +19,7 @@ import sys
 import tempfile
 from collections.abc import Callable, Iterator
 from functools import lru_cache
+from itertools import dropwhile
 from pathlib import Path
 from typing import Any, Final
 
@@ -170,6 +171,8 @@ class ForeignFiles:
                 self._written_now.add(os.fsdecode(arguments[0]))
         elif event == PROGRAM_FILE:
             self._refuse(_told(arguments[0]))
+        elif event == "pickle.find_class" and arguments[0] in native_files.HOLDERS:
+            self._refuse(_told("of a dataset"))
         elif event in _PROGRAMS and not _asks_for_itself():
             self._refuse(f"{STARTS}, which would find the files of another device")
 
@@ -191,7 +194,14 @@ class ForeignFiles:
             return  # the number of an open file
         path = os.fsdecode(given)
         if path and path != ":memory:" and self._is_foreign(path, lists=lists) and not _asks_for_itself():
-            self._refuse(_told(path))
+            self._refuse(_told(self._as_written(path)))
+
+    def _as_written(self, path: str) -> str:
+        """The path without the folders that stand for those of the program."""
+        if not path.startswith((self._modules, self._here)):
+            return path
+        below = Path(path).parts[len(Path(self._modules).parts) :]
+        return os.path.join("…", *dropwhile(ABOVE.name.__eq__, below))
 
     def _is_foreign(self, path: str, *, lists: bool) -> bool:
         full = os.path.normpath(path if os.path.isabs(path) else self._folder + path)

@@ -6,20 +6,28 @@ program `foreign_files` has to hear of it. So the functions listed here raise th
 
 from __future__ import annotations
 
+import fnmatch
 import os
+import re
 import sys
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
-from functools import wraps
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from functools import partial, wraps
+from itertools import islice
 from types import ModuleType
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
+from meshwit.lazy import lazy_pattern
 from meshwit.peer.exec.import_watch import ImportWatch
 
 OPENERS: Final[Mapping[str, tuple[str, ...]]] = {
     "av": ("open",),
     "cv2": ("imread", "imreadmulti", "imwrite", "imwritemulti", "VideoCapture", "VideoWriter"),
-    "duckdb": ("connect",),
+    "duckdb": (
+        "connect", "read_*", "from_csv_auto", "from_parquet", "write_csv", "DuckDBPyConnection.read_*",
+        "DuckDBPyConnection.from_csv_auto", "DuckDBPyConnection.from_parquet", "DuckDBPyRelation.write_*",
+        "DuckDBPyRelation.to_csv", "DuckDBPyRelation.to_parquet",
+    ),
     "fitz": ("open",),
     "h5py": ("File",),
     "lxml.etree": ("parse",),
@@ -27,29 +35,48 @@ OPENERS: Final[Mapping[str, tuple[str, ...]]] = {
     "onnxruntime": ("InferenceSession",),
     "osgeo.gdal": ("Open", "OpenEx"),
     "PIL.ImageFont": ("truetype",),
-    "polars": ("read_csv", "read_ipc", "read_ndjson", "read_parquet", "scan_csv", "scan_ipc", "scan_parquet"),
+    "polars": ("read_[!d]*", "read_delta", "scan_*", "DataFrame.write_*", "LazyFrame.sink_*"),
     "pyarrow": ("OSFile", "memory_map"),
     "pyarrow.csv": ("open_csv", "read_csv", "write_csv"),
     "pyarrow.dataset": ("dataset", "parquet_dataset", "write_dataset"),
     "pyarrow.feather": ("read_feather", "read_table", "write_feather"),
     "pyarrow.json": ("open_json", "read_json"),
     "pyarrow.orc": ("ORCFile", "ORCWriter"),
-    "pyarrow.parquet": ("ParquetDataset", "ParquetFile", "ParquetWriter", "read_table", "write_table"),
+    "pyarrow.parquet": ("ParquetDataset", "ParquetFile", "ParquetWriter", "read_*", "write_*"),
     "pymupdf": ("open",),
+    "python_calamine": ("load_workbook", "CalamineWorkbook.from_path", "CalamineWorkbook.from_object"),
     "rasterio": ("open",),
     "scipy.io": ("mminfo", "mmread", "mmwrite"),
     "SimpleITK": ("ReadImage", "WriteImage"),
     "soundfile": ("SoundFile", "read", "write"),
-}
+}  # fmt: skip
 """Functions and classes by module. Their path is the first argument that is one, or a list that begins with one."""
+HOLDERS: Final = frozenset({"pyarrow._fs"})
+"""Modules of objects that stand for files, as those in a dataset do: to unpickle one is to use a file."""
+QUERIES: Final[Mapping[str, tuple[str, ...]]] = {
+    "duckdb": tuple(
+        f"{owner}{name}"
+        for owner in ("", "DuckDBPyConnection.", "DuckDBPyRelation.")
+        for name in ("execute", "executemany", "from_query", "query", "sql", "table", "table_function")
+    ),
+    "polars": ("sql", "SQLContext.execute"),
+}
+"""Functions that take SQL, which names files in quotes or among its parameters."""
+_QUOTED: Final = lazy_pattern(r"""'([^']*)'|"([^"]*)\"""")
+_PATH: Final = lazy_pattern(
+    r"^(?:~|\.\.?|[A-Z]:)?[/\\][\w.]|/\*$|\.(?:[ct]sv|txt|parquet|(?:nd)?jsonl?|xlsx|(?:duck)?db|sqlite3?|gz|zst)$",
+    re.IGNORECASE,
+)
+_SCAN: Final = lazy_pattern(r"SCAN \[([^\],]+)")
+_Wrapper: TypeAlias = Callable[[Callable[..., Any]], Callable[..., Any]]
 
 
 def install() -> None:
     """Watch these functions in all modules, those that are imported later included."""
-    for name in OPENERS:
-        if name in sys.modules:
-            _watch(sys.modules[name])
-    sys.meta_path.insert(0, ImportWatch(OPENERS, _watched_once_loaded))
+    modules = {module for table, _ in _WATCHED for module in table}
+    for name in modules & sys.modules.keys():
+        _watch(sys.modules[name])
+    sys.meta_path.insert(0, ImportWatch(modules, _watched_once_loaded))
 
 
 @contextmanager
@@ -59,31 +86,100 @@ def _watched_once_loaded(module: ModuleType) -> Iterator[None]:
 
 
 def _watch(module: ModuleType) -> None:
-    for name in OPENERS[module.__name__]:
-        found = getattr(module, name, None)
-        if isinstance(found, type):
-            try:
-                found.__init__ = _telling(found.__init__)  # type: ignore[misc]
-                continue
-            except TypeError:  # a class written in C
-                pass
-        if found is not None:
-            telling = _telling(found)
-            setattr(module, name, telling)
-            home = sys.modules.get(getattr(found, "__module__", None) or "")  # where a pickle looks for it
-            if getattr(home, name, None) is found:
-                setattr(home, name, telling)
+    for table, wrapper in _WATCHED:
+        for each in table.get(module.__name__, ()):
+            within, _, pattern = each.rpartition(".")
+            owner = getattr(module, within, None) if within else module
+            for name in fnmatch.filter(dir(owner), pattern) if "*" in pattern else [pattern]:
+                with suppress(TypeError, AttributeError):  # this version lacks it, or its class takes no changes
+                    _replace(owner, name, wrapper)
 
 
-def _telling(function: Callable[..., Any]) -> Callable[..., Any]:
+def _replace(owner: object, name: str, wrapper: _Wrapper) -> None:
+    found = getattr(owner, name)
+    if isinstance(found, type):
+        with suppress(TypeError):  # a class written in C
+            found.__init__ = wrapper(found.__init__)  # type: ignore[misc]
+            return
+    telling = wrapper(found)
+    setattr(owner, name, telling)
+    home = sys.modules.get(getattr(found, "__module__", None) or "")  # where a pickle looks for it
+    if getattr(home, name, None) is found:
+        setattr(home, name, telling)
+
+
+def _tell(paths: Iterable[str]) -> None:
+    for path in paths:
+        if "://" not in path:
+            sys.audit("open", os.path.expanduser(path), None, 0)
+
+
+def _opening(function: Callable[..., Any]) -> Callable[..., Any]:
     """The function, which raises the audit event `open` for its path."""
 
     @wraps(function, updated=())
     def call(*arguments: Any, **named: Any) -> Any:
         given = (each[0] if isinstance(each, list) and each else each for each in (*arguments, *named.values()))
-        path = next((each for each in given if isinstance(each, str | os.PathLike)), None)
-        if path is not None and "://" not in os.fspath(path):
-            sys.audit("open", os.fspath(path), None, 0)
+        _tell(islice((os.fspath(each) for each in given if isinstance(each, str | os.PathLike)), 1))
         return function(*arguments, **named)
 
     return call
+
+
+def _querying(function: Callable[..., Any]) -> Callable[..., Any]:
+    """The same for the paths in a query."""
+
+    @wraps(function, updated=())
+    def call(*arguments: Any, **named: Any) -> Any:
+        for text in _texts([arguments, named]):
+            _tell(filter(_PATH.search, map("".join, _QUOTED.findall(text) or [text])))
+        caller = sys._getframe(1)  # a query finds tables among the variables of the frame that makes it
+        variables = {**caller.f_locals, "__query": partial(function, *arguments, **named)}
+        return eval("__query()", caller.f_globals, variables)
+
+    return call
+
+
+def _texts(value: object, levels: int = 4) -> Iterator[str]:
+    if isinstance(value, str | os.PathLike):
+        yield os.fsdecode(value)
+    elif levels and isinstance(value, list | tuple | dict):
+        for each in islice(value.values() if isinstance(value, dict) else value, 16):  # rows of data may be many
+            yield from _texts(each, levels - 1)
+
+
+def _planning(restore: Callable[..., Any]) -> Callable[..., Any]:
+    """The same for a lazy frame of polars that the program has made, as it is unpickled."""
+
+    def call(frame: Any, state: object) -> None:
+        restore(frame, state)
+        with suppress(Exception):  # its use will fail alike
+            _tell(_SCAN.findall(frame.explain(optimized=False)))
+
+    return call
+
+
+def _attaching(connect: Callable[..., Any]) -> Callable[..., Any]:
+    """The same for further databases of an SQLite connection. Their names may be parameters, which it does not tell."""
+    sqlite = sys.modules["sqlite3"]
+
+    def allow(action: int, path: str | None, *_: object) -> Any:
+        if action == sqlite.SQLITE_ATTACH:
+            _tell(["of an ATTACH" if path is None else path])
+        return sqlite.SQLITE_OK
+
+    @wraps(connect, updated=())
+    def call(*arguments: Any, **named: Any) -> Any:
+        connection = connect(*arguments, **named)
+        connection.set_authorizer(allow)
+        return connection
+
+    return call
+
+
+_WATCHED: Final[tuple[tuple[Mapping[str, tuple[str, ...]], _Wrapper], ...]] = (
+    (OPENERS, _opening),
+    (QUERIES, _querying),
+    ({"polars": ("LazyFrame.__setstate__",)}, _planning),
+    ({"sqlite3": ("connect",)}, _attaching),
+)

@@ -81,7 +81,7 @@ def tell_of_other_signs(column: Column, numbers: dict[str, Any], given: Spelling
 
 def tell_of_typed_texts(column: Column, numbers: dict[str, Any]) -> None:
     """Prints that cells which a spreadsheet holds as texts are read as numbers; one that changes, if there is one."""
-    text = min(numbers, key=lambda each: (each == str(numbers[each]), each))
+    text = min(numbers, key=lambda each: (each == str(numbers[each]), each.isdecimal(), each))
     read = f"the number {text}" if text == str(numbers[text]) else numbers[text]
     _tell_as_read(column, text, read, "the text ")
 

@@ -40,7 +40,7 @@ scratch = Path(sys.argv[1])
 os.chdir(scratch / "work" / ABOVE)
 watch = ForeignFiles(Path.cwd(), [scratch, Path("/projects/gas/.venv")], scratch / "modules")
 try:
-    watch.checked(lambda text: (pickle.dumps(eval(text)),))(sys.argv[2])
+    watch.checked(lambda text: (pickle.dumps(eval(text, {**globals(), "use": __import__})),))(sys.argv[2])
 except ForeignFileError:
     print("at home")
 """
@@ -59,6 +59,15 @@ except ForeignFileError:
         ("os.path.exists('/projects/gas/.cache/fit')", True),
         ("os.path.exists('/opt/data/a.csv')", True),
         ("glob.glob('/run/media/card/*')", True),
+        (r"""use('duckdb').sql("from '/projects/a.csv'")""", True),
+        (r"""use('duckdb').sql("from glob('data/*')")""", True),
+        ("use('duckdb').connect().execute('from read_csv(?)', ['/projects/a'])", True),
+        ("use('duckdb').sql('select 1').write_csv('/projects/a')", True),
+        ("use('polars').DataFrame({'a': [1]}).write_parquet('/projects/a')", True),
+        ("use('sqlite3').connect(':memory:').execute('attach ? as a', ['/projects/a'])", True),
+        ("use('python_calamine').CalamineWorkbook.from_path('/projects/a.xlsx')", True),
+        ("use('sqlite3').connect(':memory:').execute('vacuum').fetchall()", False),
+        (r"""(lambda t: use('duckdb').sql("select 'a/b' from t").fetchall())(use('polars').DataFrame([1]))""", False),
         ("os.path.realpath('/projects/gas/.venv/lib')", False),
         ("os.path.exists('/proc/cpuinfo')", False),
         ("tempfile.TemporaryDirectory().cleanup()", False),
