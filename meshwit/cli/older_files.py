@@ -29,8 +29,13 @@ def older_files(root: Path, filled: Mapping[str, int]) -> list[str]:
             matches = glob.glob("*".join(map(glob.escape, pattern.split("*"))), root_dir=root)
             there = [path for path in matches if not _SET_ASIDE.search(path)]
             if len(there) > written:
-                found.update(sorted(there, key=lambda path: -os.lstat(root / path).st_mtime_ns)[written:])
+                found.update(sorted(there, key=lambda path: -_made_ns(root / path))[written:])
     return sorted(Path(path).as_posix() for path in found)
+
+
+def _made_ns(file: Path) -> int:
+    """A copy may bring any time of change along. Only Windows has no time that programs cannot set."""
+    return file.lstat().st_mtime_ns if os.name == "nt" else file.lstat().st_ctime_ns
 
 
 def older_lines(paths: Sequence[str]) -> Iterator[str]:

@@ -134,6 +134,10 @@ def _of_warnings(_: ModuleType) -> Iterator[Setting]:
     yield Setting("filters", filters, [], f"{_MESSAGES}.filter_warnings")
 
 
+def _of_calendar(calendar: ModuleType) -> Iterator[Setting]:
+    yield Setting("day", calendar.firstweekday(), 0, "calendar.setfirstweekday")
+
+
 def _of_numpy(numpy: ModuleType) -> Iterator[Setting]:
     for setter, values in (("seterr", numpy.geterr()), ("set_printoptions", numpy.get_printoptions())):
         for name, default in _NUMPY[setter].items():
@@ -179,6 +183,7 @@ _READERS: Final[dict[str, tuple[Callable[[ModuleType], Iterator[Setting]], Calla
     "logging": (_of_logging, lambda: (_root_log(), _log_levels())),
     "warnings": (_of_warnings, lambda: warnings.filters),
     "locale": (_of_locale, lambda: locale.setlocale(locale.LC_ALL)),
+    "calendar": (_of_calendar, lambda: sys.modules["calendar"].firstweekday()),
     "numpy": (_of_numpy, lambda: (sys.modules["numpy"].geterr(), sys.modules["numpy"].get_printoptions())),
     "scipy.special": (_of_special_functions, lambda: sys.modules["scipy.special"].geterr()),
     "pandas": (_of_pandas, _pandas_options),

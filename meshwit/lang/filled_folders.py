@@ -38,7 +38,7 @@ class FilledFolders:
             *folders, name = path.split("/")
             level = "".join(folders[:1]), len(folders)
             if access is not FileAccess.WRITE:
-                self._mixed[level].add("/".join(folders))
+                self._mixed[level].add("/".join(folders) or name)
             elif (at := written_path(wish.call)) is not None:
                 self._written[level].add(path)
                 if "*" not in path and not isinstance(node := wish.call.arguments[at], ir.Constant):
@@ -51,9 +51,10 @@ class FilledFolders:
         ending = posixpath.splitext(name)[1]
         if not ending or not (folders or (head and name.startswith(head))):
             return
+        names = f"*{ending}" if folders else f"{head}*{ending}"
         if len(folders) > 1 and tail == f"/{name}":  # a folder for each item, even if one item is left
-            folders[-1] = "*"
-        key = level, site, f"*{ending}" if folders else f"{head}*{ending}"
+            folders[-1], names = "*", name
+        key = level, site, names
         if key in self._patterns or len(self._patterns) < _PATTERNS_MAX:
             pairs = zip(folders, self._patterns.get(key, folders), strict=True)
             self._patterns[key] = [new if new == old else "*" for new, old in pairs]
@@ -62,7 +63,7 @@ class FilledFolders:
         """The number of written files by pattern; `*` is any part of a name, all else is plain."""
         counts = {}
         for (level, _, name), folders in self._patterns.items():
-            if not (folders and _matches("/".join(folders), self._mixed[level])):
+            if not _matches("/".join(folders) or name, self._mixed[level]):
                 pattern = "/".join([*folders, name])
                 counts[pattern] = _matches(pattern, self._written[level])
         return counts

@@ -20,7 +20,7 @@ from meshwit.plugins.annotations import Blob, Bool, DateTime, Long, String, Stri
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
 from meshwit.plugins.file_patterns import listed_files
-from meshwit.plugins.owned_files import existing_file, found_path, media_type_of, save, tell_of_misnamed
+from meshwit.plugins.owned_files import existing_file, found_path, media_type_of, save
 from meshwit.plugins.saved_files import Replaced
 from meshwit.plugins.text import TEXT_BYTES_MAX, decode_text
 
@@ -76,7 +76,9 @@ class Files(Controller):
 
         Photos and films that no script has written are kept as by `Image.Save`. `Files.Copy` never replaces one.
         """
-        tell_of_misnamed(path, blob.media_type)
+        named = media_type_of(path)
+        if named != blob.media_type and named.startswith("image/") and blob.media_type.startswith("image/"):
+            print(f'"{path}" holds {blob.media_type} in spite of its name: `Image.Save` converts a picture')
         return save(context, path, blob, lambda file, was: _spare(file, path, blob, was))
 
     @activity(local=True, effect=True)

@@ -22,7 +22,6 @@ from meshwit.plugins.owned_files import (
     media_type_of,
     shown_path,
     sidecar_of,
-    tell_of_misnamed,
 )
 from meshwit.plugins.saved_files import SavedFile
 from meshwit.whole_files import rename_to_new, whole_file
@@ -109,10 +108,12 @@ def _new_file(context: Context, source: Path, target: str) -> Iterator[Path]:
             raise FileExistsError
         yield place
     except FileExistsError:
-        content = "the same" if place.is_file() and filecmp.cmp(place, source, shallow=False) else "other"
+        content = "the same" if place.is_file() and filecmp.cmp(place, source) else "other"
         there = f'there is a file "{shown_path(context, place)}" already'
         raise FileExistsError(f"{there}: it stays as it is, and has {content} content") from None
-    tell_of_misnamed(shown_path(context, place), media_type_of(source.name))
+    kinds = {media_type_of(each.name) for each in (source, place)}
+    if len(kinds) > 1 and all(each.startswith("image/") for each in kinds):
+        print(f'"{shown_path(context, place)}" has another ending, but its format stays: `Image.Save` converts it')
     SavedFile(place).forget()
     if (sidecar := sidecar_of(source)) and not sidecar_of(place):
         print(f'"{sidecar}" has the ratings and edits of "{shown_path(context, source)}", and needs a call of its own')

@@ -32,13 +32,6 @@ def media_type_of(name: str) -> str:
     return _PACKED.get(packed, DEFAULT_MEDIA_TYPE) if packed else guessed or DEFAULT_MEDIA_TYPE
 
 
-def tell_of_misnamed(path: str, held: str) -> None:
-    """Prints that the ending of a picture's file is not that of its media type."""
-    named = media_type_of(path)
-    if named != held and named.startswith("image/") and held.startswith("image/"):
-        print(f'"{path}" holds {held} in spite of its name: `Image.Save` converts a picture')
-
-
 def sidecar_of(file: Path) -> str:
     """The name of the `.xmp` file in which a program keeps the ratings and edits of this one; empty without one."""
     names = (f"{stem}{ending}" for stem in (file.name, file.stem) for ending in (".xmp", ".XMP"))

@@ -330,14 +330,15 @@ with meshwit.Executor(initializer=prepare, initargs=(2 * tools.DATA,), requires=
 def test_settings_of_the_process_are_those_of_the_program_everywhere(three, program):
     found, _ = results(
         three[0], program, """
-import decimal
+import calendar, decimal
+calendar.setfirstweekday(6)
 decimal.getcontext().prec = 5
 os.environ["TZ"] = "Asia/Tokyo"
 time.tzset()
-show(lambda x: (place(), str(decimal.Decimal(1) / 7), time.localtime(0).tm_hour), 30)
+show(lambda x: (place(), str(decimal.Decimal(1) / 7), time.localtime(0).tm_hour, calendar.firstweekday()), 30)
 """)  # fmt: skip
     assert {where for where, *_ in found} == {"d0", "d1"}
-    assert all(each[1:] == ["0.14286", 9] for each in found)
+    assert all(each[1:] == ["0.14286", 9, 6] for each in found)
 
 
 def test_temporary_files_and_packages_are_used_everywhere(three, program):

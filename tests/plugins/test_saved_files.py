@@ -100,7 +100,7 @@ def test_a_copy_tells_of_a_wrong_ending_and_whether_it_is_there_already(desk, ca
     (desk.root / "a.png").write_text("a")
     (desk.root / "b.png").write_text("b")
     desk("Files.Copy", "a.png", "a.jpg")
-    assert "holds image/png in spite of its name" in capsys.readouterr().out
+    assert "its format stays" in capsys.readouterr().out
     for name, content in (("a.png", "the same"), ("b.png", "other")):
         with pytest.raises(FileExistsError, match=f"has {content} content"):
             desk("Files.Copy", name, "a.jpg")

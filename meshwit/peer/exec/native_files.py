@@ -7,13 +7,14 @@ program `foreign_files` has to hear of it. So the functions listed here raise th
 from __future__ import annotations
 
 import fnmatch
+import io
 import os
 import re
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import partial, wraps
-from itertools import islice
+from itertools import islice, takewhile
 from types import ModuleType
 from typing import Any, Final, TypeAlias
 
@@ -57,17 +58,24 @@ QUERIES: Final[Mapping[str, tuple[str, ...]]] = {
     "duckdb": tuple(
         f"{owner}{name}"
         for owner in ("", "DuckDBPyConnection.", "DuckDBPyRelation.")
-        for name in ("execute", "executemany", "from_query", "query", "sql", "table", "table_function")
+        for name in ("execute", "executemany", "from_query", "query", "sql", "table")
     ),
     "polars": ("sql", "SQLContext.execute"),
 }
 """Functions that take SQL, which names files in quotes or among its parameters."""
-_QUOTED: Final = lazy_pattern(r"""'([^']*)'|"([^"]*)\"""")
-_PATH: Final = lazy_pattern(
-    r"^(?:~|\.\.?|[A-Z]:)?[/\\][\w.]|/\*$|\.(?:[ct]sv|txt|parquet|(?:nd)?jsonl?|xlsx|(?:duck)?db|sqlite3?|gz|zst)$",
+_READER: Final = r"\b(?:read_\w+|\w+_scan|parquet_\w+|sniff_csv|st_read|glob)\s*+\([\s\[]*+"
+_IN_QUERY: Final = lazy_pattern(
+    rf"{_READER}'([^']+)"
+    r"""|\b(?:from|join|to|attach|database)\s++['"]([^'"./\\]*+[^'"]+)"""
+    r"|(?:'|^)((?:~|[A-Z]:)?[/\\][^'%]+\.(?:[ct]sv|parquet|(?:nd)?jsonl?|xlsx|(?:duck)?db|gz))(?:'|$)",
     re.IGNORECASE,
 )
-_SCAN: Final = lazy_pattern(r"SCAN \[([^\],]+)")
+"""A path: in a function that reads, behind a keyword, or a full one of a table anywhere."""
+_COMPUTED: Final = lazy_pattern(rf"{_READER}[^']|\bcopy\s+\w+\s+from\s+[?$]|\bto\s+[?$]", re.IGNORECASE)
+"""A path that a parameter or an expression gives."""
+_SCAN: Final = lazy_pattern(r"SCAN \[(?!\d+ in-mem)([^\],]*)")
+_OF_PATHS: Final = lazy_pattern(r"file|path|source|where|dir|database|dest|font|workbook|target|^(?:name|fp)$", re.I)
+"""Names of arguments that may be paths; `compression="zstd"` is none."""
 _Wrapper: TypeAlias = Callable[[Callable[..., Any]], Callable[..., Any]]
 
 
@@ -119,7 +127,9 @@ def _opening(function: Callable[..., Any]) -> Callable[..., Any]:
 
     @wraps(function, updated=())
     def call(*arguments: Any, **named: Any) -> Any:
-        given = (each[0] if isinstance(each, list) and each else each for each in (*arguments, *named.values()))
+        values = *arguments, *(value for name, value in named.items() if _OF_PATHS.search(name))
+        unopened = takewhile(lambda each: not isinstance(each, io.IOBase), values)
+        given = (each[0] if isinstance(each, list) and each else each for each in unopened)
         _tell(islice((os.fspath(each) for each in given if isinstance(each, str | os.PathLike)), 1))
         return function(*arguments, **named)
 
@@ -131,8 +141,8 @@ def _querying(function: Callable[..., Any]) -> Callable[..., Any]:
 
     @wraps(function, updated=())
     def call(*arguments: Any, **named: Any) -> Any:
-        for text in _texts([arguments, named]):
-            _tell(filter(_PATH.search, map("".join, _QUOTED.findall(text) or [text])))
+        for text in (each for each in (*arguments, *named.values()) if isinstance(each, str)):
+            _tell(["of a query"] if _COMPUTED.search(text) else map("".join, _IN_QUERY.findall(text)))
         caller = sys._getframe(1)  # a query finds tables among the variables of the frame that makes it
         variables = {**caller.f_locals, "__query": partial(function, *arguments, **named)}
         return eval("__query()", caller.f_globals, variables)
@@ -140,21 +150,16 @@ def _querying(function: Callable[..., Any]) -> Callable[..., Any]:
     return call
 
 
-def _texts(value: object, levels: int = 4) -> Iterator[str]:
-    if isinstance(value, str | os.PathLike):
-        yield os.fsdecode(value)
-    elif levels and isinstance(value, list | tuple | dict):
-        for each in islice(value.values() if isinstance(value, dict) else value, 16):  # rows of data may be many
-            yield from _texts(each, levels - 1)
-
-
 def _planning(restore: Callable[..., Any]) -> Callable[..., Any]:
     """The same for a lazy frame of polars that the program has made, as it is unpickled."""
 
     def call(frame: Any, state: object) -> None:
         restore(frame, state)
-        with suppress(Exception):  # its use will fail alike
-            _tell(_SCAN.findall(frame.explain(optimized=False)))
+        try:
+            paths = _SCAN.findall(frame.explain(optimized=False))
+        except Exception:  # polars raises several kinds for a file that is not here
+            paths = [""]
+        _tell(path or "of a lazy frame" for path in paths)
 
     return call
 

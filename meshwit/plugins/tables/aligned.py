@@ -12,23 +12,6 @@ _NUMBER = re.compile(r"-?\d+(\.\d+)?([eE][+-]?\d+)?")
 _RULE = re.compile(r"^ *+[-=]{3,}+(?: ++[-=]{2,}+)*+ *+\r?$", re.MULTILINE)
 """A line below the names, or above the totals."""
 _BETWEEN_WORDS = re.compile(r"(?<=\S) +(?=\S)")
-_FRAME = re.compile(r"^(?=.*---)[-+|: ]++\r?$", re.MULTILINE)
-_SIDES = re.compile(r"^ *+\|(.*)\| *+\r?$", re.MULTILINE)
-_COUNT = re.compile(r"^(?:\(\d++ rows?(?: affected)?\)|\d++ rows? in set.*+)\s*+\Z", re.MULTILINE)
-_HEAD_CHARS = 4096
-
-
-def without_frame(text: str) -> str:
-    """A table as databases and Markdown draw it, without its rules, outer bars and count of rows; others unchanged."""
-    head = text[:_HEAD_CHARS]
-    rule = _FRAME.search(head)
-    if rule is None or '"' in head[: rule.start()] or head.count("\n", 0, rule.start()) > 3:
-        return text
-    text = _COUNT.sub("", text)
-    if "|" not in head:
-        return text
-    has_sides = rule[0].lstrip()[0] in "|+" or head[rule.end() :].startswith("\n|")
-    return _SIDES.sub(r"\1", _FRAME.sub("", text)) if has_sides else _FRAME.sub("", text)
 
 
 def with_tabs(text: str, what: str) -> str:

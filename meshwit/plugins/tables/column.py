@@ -116,8 +116,8 @@ def _without_dress(text: str) -> str:
     """A number without currency, with plain digits, one before its point, and a minus for brackets or one behind."""
     if not text.isascii():
         text = unicodedata.normalize("NFKC", text).replace("\u2212", "-")
-    text = text.strip(_MONEY)
-    if text == "-":  # `$ -`, the zero of accountants
+    text, whole = text.strip(_MONEY), text
+    if text == "-" and has_currency(whole):  # `$ -`, the zero of accountants
         return "0"
     if not text[-1:].isdecimal():
         text = _NO_CENTS.sub("00", text)

@@ -25,7 +25,7 @@ def numbers_of(column: Column, given: Spelling, points: set[str]) -> dict[str, A
         if len(points) == 1:
             (point,) = points
             is_unusual = point == "." and not given.plain  # semicolons come with decimal commas
-            if not given.decimal and (is_unusual or point not in unclear or _may_be_thousands(column, point)):
+            if not given.decimal and (is_unusual or point not in unclear or _are_thousands(column, point)):
                 number = _number(column.written[unclear], point)
                 why = f'other columns have "{point}" as point; `texts: ["{column.name}"]` keeps it'
                 print(f'{column.place(unclear)}: "{unclear}" is read as {number}: {why}')
@@ -36,7 +36,7 @@ def numbers_of(column: Column, given: Spelling, points: set[str]) -> dict[str, A
                 'say which character is the decimal point, `decimal: "."` or `decimal: ","`; '
                 f'`texts: ["{column.name}"]` keeps it'
             )
-        elif _may_be_thousands(column, "."):
+        elif _may_be_thousands(column):
             print(f'{column.place(unclear)}: "{unclear}" is read with a decimal point: `decimal: ","` makes thousands')
     found = {text: _number(written, point) for text, written in column.written.items()}
     if None in found.values():
@@ -59,11 +59,11 @@ def _are_thousands(column: Column, point: str) -> bool:
     return any(point not in each for each in written) and any(point in each and each[-1] == "0" for each in written)
 
 
-def _may_be_thousands(column: Column, point: str) -> bool:
+def _may_be_thousands(column: Column) -> bool:
     """True for `1.234` beside `987`, with a currency, or all round as `450.000`: few amounts have three decimals."""
-    has_whole = any(point not in each and each != "0" for each in column.written.values())
-    are_round = all(each.endswith("00") for each in column.written.values())
-    return has_whole or are_round or bool(column.currencies) or _are_thousands(column, point)
+    has_whole = any("." not in each and each != "0" for each in column.written.values())
+    are_round = all(each.endswith("000") for each in column.written.values())
+    return has_whole or are_round or bool(column.currencies) or _are_thousands(column, ".")
 
 
 def _number(text: str, point: str) -> int | float | None:

@@ -13,8 +13,9 @@ from typing import Any, Final
 
 from meshwit.lang.gc_pause import without_collecting
 from meshwit.lang.types import STRING_CHARS_MAX
-from meshwit.plugins.tables.aligned import with_tabs, without_frame
+from meshwit.plugins.tables.aligned import with_tabs
 from meshwit.plugins.tables.column import Spelling
+from meshwit.plugins.tables.drawn import barred_rows, without_count
 from meshwit.plugins.tables.headings import EXAMINED_ROWS, TITLE_ROWS_MAX, Row, has_values, heads_values, named_rows
 
 SEPARATORS: Final = ",;\t|"
@@ -44,7 +45,9 @@ def read_text(text: str, what: str, spelling: Spelling, *, header: bool = True, 
     if skip:
         below = io.StringIO(text, newline="")
         text = "".join("\n" for _ in islice(below, skip)) + below.read()
-    text = without_frame(text)
+    text = without_count(text)
+    if (drawn := barred_rows(text)) is not None:
+        return named_rows(drawn, what, spelling, header=header)
     text = _without_comments(_without_zeros(text, what), what) if header else _without_zeros(text, what)
     lines, hinted = text, _HINT.match(text)
     skipped = 0
