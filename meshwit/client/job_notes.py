@@ -29,7 +29,7 @@ class JobNotes:
             if event.early or self._printed <= PRINTED_MAX:
                 item = "" if event.item is None else f", item {event.item}"
                 peer = f" at {harmless(event.peer)}" if event.peer and item else ""
-                _log.warning("%s%s%s: %s", event.activity, item, peer, harmless(event.text.rstrip()))
+                _log.warning("%s%s%s: %s", event.activity or "a job", item, peer, harmless(event.text.rstrip()))
         elif isinstance(event, events.Completed | events.JobFailed | events.Cancelled):
             error = event.failure if isinstance(event, events.JobFailed) else None
             for line in (*self._incidents.lines(), *self._incidents.missing(error, more="")):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final, TypeAlias
 
 from meshwit.lang import program as ir
@@ -36,7 +36,7 @@ class FilledFolders:
             return
         for access, path in (*uses, *((FileAccess.LOOK, each) for each in targets_of(wish))):
             *folders, name = path.split("/")
-            level = "".join(folders[:1]), len(folders)
+            level = _level_of(folders)
             if access is not FileAccess.WRITE:
                 self._mixed[level].add("/".join(folders) or name)
             elif (at := written_path(wish.call)) is not None:
@@ -59,6 +59,17 @@ class FilledFolders:
             pairs = zip(folders, self._patterns.get(key, folders), strict=True)
             self._patterns[key] = [new if new == old else "*" for new, old in pairs]
 
+    def add_uncalled(self, nodes: Iterable[object]) -> None:
+        """Note the series of which a job has written no file, as far as its nodes show them: `"out/" + … + ".csv"`."""
+        called = {site for _, site, _ in self._patterns}
+        for node in nodes if self._calls <= NOTED_MAX else ():
+            if isinstance(node, ir.Invoke) and node.site not in called and (at := written_path(node)) is not None:
+                head, tail = _fixed_ends(path := node.arguments[at])
+                if head and not isinstance(path, ir.Constant) and node.activity.name != "Files.Delete":
+                    *folders, name = posixpath.normpath(f"{head}*{tail}").split("/")
+                    if "*" not in (level := _level_of(folders))[0]:
+                        self._widen(level, node.site, path, folders, name)
+
     def found(self) -> dict[str, int]:
         """The number of written files by pattern; `*` is any part of a name, all else is plain."""
         counts = {}
@@ -67,6 +78,10 @@ class FilledFolders:
                 pattern = "/".join([*folders, name])
                 counts[pattern] = _matches(pattern, self._written[level])
         return counts
+
+
+def _level_of(folders: Sequence[str]) -> _Level:
+    return "".join(folders[:1]), len(folders)
 
 
 def _matches(pattern: str, paths: set[str]) -> int:

@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
-import re
 import sys
 from collections.abc import Collection, Iterable, Iterator
 from functools import lru_cache
 from types import CodeType, ModuleType
 from typing import Final
 
-_IN_QUERY: Final = re.compile(r"(?<![\w.])@([^\W\d]\w*)")
-"""As in `table.query("price < @LIMIT")`: pandas looks the name up among the variables of its caller."""
+from meshwit.lazy import lazy_pattern
+
+_IN_TEXTS: Final = (
+    (("query", "eval"), "@", lazy_pattern(r"(?<![\w.])@([^\W\d]\w*)")),
+    (("sql", "duckdb"), "", lazy_pattern(r"(?i)\b(?:from|join)\s+([^\W\d]\w*)")),
+    ((), "~", lazy_pattern(r"(?<![\w.])([^\W\d]\w*+)[\w.]*+\(")),
+)
+"""Libraries look up names of texts among the variables of their caller: `price < @LIMIT` of pandas, `from sales` of
+DuckDB, the formula `np.log(y) ~ x`. For each: names of which the code uses one, a mark of the text, and a pattern."""
 
 
 @lru_cache(1024)
@@ -23,12 +29,12 @@ def names_in(code: CodeType) -> tuple[str, ...]:
 
 @lru_cache(1024)
 def names_in_queries(code: CodeType) -> tuple[str, ...]:
-    """Names of variables that stand in the texts of its queries."""
+    """Names of variables that stand in the texts of its queries and formulas."""
     codes = list(nested_code(code))
-    if not any(name in each.co_names for each in codes for name in ("query", "eval")):
-        return ()
-    texts = (text for each in codes for text in each.co_consts if isinstance(text, str))
-    return tuple(name for text in texts for name in _IN_QUERY.findall(text))
+    used = {name for each in codes for name in each.co_names}
+    texts = [text for each in codes for text in each.co_consts if isinstance(text, str)]
+    kinds = [(mark, pattern) for names, mark, pattern in _IN_TEXTS if not names or used.intersection(names)]
+    return tuple(name for mark, pattern in kinds for text in texts if mark in text for name in pattern.findall(text))
 
 
 def submodules(values: Iterable[object], names: Collection[str]) -> Iterator[ModuleType]:

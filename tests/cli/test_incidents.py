@@ -100,6 +100,7 @@ def test_files_of_an_earlier_run_that_stay_among_the_results_are_told(cli, scrip
     ended = cli(*run, "1", "--json")
     assert json.loads(ended.stdout)["older_files"] == [left.format(1), left.format(2)]
     assert f"2 files that this run has not written:\n  {left.format(1)}\n" in ended.stderr
+    assert json.loads(cli(*run, "0", "--json").stdout)["older_files"] == [left.format(x) for x in range(3)]
 
 
 def test_failures_that_were_tried_again_are_summed_up_by_device():

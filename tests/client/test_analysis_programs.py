@@ -62,6 +62,11 @@ def cheap(table):
 with meshwit.Executor() as executor:
     for LIMIT in (2, 4):
         assert executor.submit(cheap, pd.DataFrame({"price": range(9)})).result() == LIMIT
+
+    import duckdb
+    sales, scale = pd.DataFrame({"price": range(9)}), abs
+    assert executor.submit(lambda: duckdb.sql("select sum(price) from sales").fetchall()).result() == [(36,)]
+    assert executor.submit(lambda: eval("scale(-2) ~ x".split("~")[0])).result() == 2
 """
 SUBMODULE = """
 import xml.dom.minidom

@@ -977,6 +977,7 @@ def test_tables_as_databases_draw_them(desk, text):
         ("| name |\n|---|\n| Graz, AT |\n| Ulm, DE |\n", ["Ulm, DE"], ""),
         ("n,p,w\nb,2.25,2\na,1.5,1.125\n", ["a", 1.5, 1.125], ""),
         ("n,v\na,5\nb,7\nc,\u2212\n", ["c", "\u2212"], "line 4"),
+        ("n,v\na,<0.5\nb,12.5\nc,>1000\n", ["c", ">1000"], "counts as text"),
         ("Name,Balance\nA,$4.50\nB, $-   \n", ["B", 0], ""),
         ("Name,From,To\nA,2024,2025\nB,2021,2022\n", ["B", 2021, 2022], ""),
     ],

@@ -41,6 +41,10 @@ OPENERS: Final[Mapping[str, tuple[str, ...]]] = {
     "pyarrow.csv": ("open_csv", "read_csv", "write_csv"),
     "pyarrow.dataset": ("dataset", "parquet_dataset", "write_dataset"),
     "pyarrow.feather": ("read_feather", "read_table", "write_feather"),
+    "pyarrow.fs": (
+        "FileSelector", "copy_files", "LocalFileSystem.open_*", "LocalFileSystem.*_file*", "LocalFileSystem.*_dir*",
+        "LocalFileSystem.move",
+    ),
     "pyarrow.json": ("open_json", "read_json"),
     "pyarrow.orc": ("ORCFile", "ORCWriter"),
     "pyarrow.parquet": ("ParquetDataset", "ParquetFile", "ParquetWriter", "read_*", "write_*"),
@@ -76,6 +80,8 @@ _COMPUTED: Final = lazy_pattern(rf"{_READER}[^']|\bcopy\s+\w+\s+from\s+[?$]|\bto
 _SCAN: Final = lazy_pattern(r"SCAN \[(?!\d+ in-mem)([^\],]*)")
 _OF_PATHS: Final = lazy_pattern(r"file|path|source|where|dir|database|dest|font|workbook|target|^(?:name|fp)$", re.I)
 """Names of arguments that may be paths; `compression="zstd"` is none."""
+_IMMUTABLE: Final = 1 << 8
+"""`Py_TPFLAGS_IMMUTABLETYPE`."""
 _Wrapper: TypeAlias = Callable[[Callable[..., Any]], Callable[..., Any]]
 
 
@@ -97,10 +103,20 @@ def _watch(module: ModuleType) -> None:
     for table, wrapper in _WATCHED:
         for each in table.get(module.__name__, ()):
             within, _, pattern = each.rpartition(".")
-            owner = getattr(module, within, None) if within else module
+            owner = _changeable(module, within) if within else module
             for name in fnmatch.filter(dir(owner), pattern) if "*" in pattern else [pattern]:
-                with suppress(TypeError, AttributeError):  # this version lacks it, or its class takes no changes
+                with suppress(TypeError, AttributeError):  # this version lacks it
                     _replace(owner, name, wrapper)
+
+
+def _changeable(module: ModuleType, name: str) -> object:
+    """A class of a module. One that takes no other methods is replaced by a subclass with the same instances."""
+    found = getattr(module, name, None)
+    if isinstance(found, type) and found.__flags__ & _IMMUTABLE:
+        with suppress(TypeError):
+            kind = type("SameInstances", (type(found),), {"__instancecheck__": lambda _, each: isinstance(each, found)})
+            setattr(module, name, kind(name, (found,), {"__module__": module.__name__}))
+    return getattr(module, name, None)
 
 
 def _replace(owner: object, name: str, wrapper: _Wrapper) -> None:
@@ -112,7 +128,7 @@ def _replace(owner: object, name: str, wrapper: _Wrapper) -> None:
     telling = wrapper(found)
     setattr(owner, name, telling)
     home = sys.modules.get(getattr(found, "__module__", None) or "")  # where a pickle looks for it
-    if getattr(home, name, None) is found:
+    if getattr(home, name, None) is found and not isinstance(found, type):  # extensions import classes from there
         setattr(home, name, telling)
 
 

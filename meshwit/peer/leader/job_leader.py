@@ -106,7 +106,7 @@ class JobLeader(Leader):
         self._begun = self._only_replays = self._had_long_answer = False
         self._traced = 0
         self._warnings: list[Diagnostic] = []
-        self._remarks = ScriptRemarks(program)
+        self._remarks = ScriptRemarks(program, job)
 
     @property
     def journal(self) -> Journal:

@@ -10,17 +10,20 @@ from meshwit import events
 from meshwit.lang.diagnostics import Diagnostic
 from meshwit.lang.file_uses import EditsInPlace, OutputsAmongInputs, RewrittenFiles, file_uses
 from meshwit.lang.filled_folders import FilledFolders
+from meshwit.lang.job_analysis import nodes_of
 from meshwit.lang.program import Program
 from meshwit.lang.wishes import CallWish
 
 NAMED_MAX: Final = 100
+_SEARCHED_CHARS_MAX: Final = 20_000
+"""A longer script would hold up the loop while it is searched."""
 
 
 class ScriptRemarks:
     """The remarks on one job."""
 
-    def __init__(self, program: Program) -> None:
-        self._program = program
+    def __init__(self, program: Program, job: str) -> None:
+        self._program, self._job = program, job
         self._rewritten = RewrittenFiles()
         self._outputs = OutputsAmongInputs()
         self._edits = EditsInPlace()
@@ -43,5 +46,7 @@ class ScriptRemarks:
         yield from (self.warning(each, at) for each in (*self._edits.found(), *self._outputs.found(self._edits.edited)))
         if files := self._rewritten.found():
             yield events.FilesRewritten(at=at, files=dict(islice(files.items(), NAMED_MAX)), count=len(files))
+        if len(self._program.text) <= _SEARCHED_CHARS_MAX:
+            self._folders.add_uncalled(nodes_of(self._program, self._job))
         if patterns := self._folders.found():
             yield events.FoldersFilled(at=at, patterns=patterns)

@@ -17,6 +17,7 @@ _DAY = re.compile(r"(?:[1-9]|[12]\d|3[01])\.(?:0[1-9]|1[0-2])")
 _ENTRY = re.compile(r"(?:1[6-9]|20)\d\d\.\d+|\d{3}(?:\.\d{3,6})?")
 """A number of an inventory, or of a library's shelves."""
 _ADDRESS = re.compile(r"[12]?\d\d(?:\.(?:1\d\d|2[0-5]\d)){3}")
+_LIMIT = re.compile(r"[<>]=? ?\d")
 _SHORTENED = re.compile(r"\d[.,]\d{4,5}E\+1[1-9]")
 _CHOICES = re.compile(r"1?\d(?:,(?:[1-9]|1[0-2]))?")
 _FRACTION = re.compile(r"[.,](\d+)$")
@@ -146,7 +147,7 @@ def tell_of_strays(column: Column, given: Spelling) -> None:
         print(f'{column.place(one)}: "{one}" and "{other}" are of two currencies, so the whole column counts as text')
     elif plain := _among_percentages(column):
         print(f'{column.place(plain)}: "{plain}" has no percent sign, so the whole column counts as text')
-    elif strays and (are_numbers or len(strays) <= few):
+    elif strays and (are_numbers or len(strays) <= few or all(map(_LIMIT.match, strays))):
         why = "has another decimal point" if are_numbers else "is no number"
         first = next(filter({*strays}.__contains__, column.cells))
         print(f'{column.place(first)}: "{first}" {why}, so the whole column counts as text')

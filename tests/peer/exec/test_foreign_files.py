@@ -71,6 +71,8 @@ except ForeignFileError:
         (r"""use('duckdb').sql("-- don't\nfrom '/projects/a.txt'")""", True),
         (r"""use('duckdb').sql(r"select regexp_extract('/a1.txt', '\d+')").fetchall()""", False),
         ("use('polars').DataFrame([1]).write_csv(separator=';')", False),
+        ("use('pyarrow.fs').fs.LocalFileSystem().get_file_info('data/a.csv').is_file", True),
+        ("(use('pandas').DataFrame({'a': [1]}).to_parquet(p := scratch / 'a'), use('pandas').read_parquet(p))", False),
         ("os.path.realpath('/projects/gas/.venv/lib')", False),
         ("os.path.exists('/proc/cpuinfo')", False),
         ("tempfile.TemporaryDirectory().cleanup()", False),
