@@ -2,7 +2,7 @@
 
 Arguments go to pytest: `python -m tests -k video`. Ends with the first check that fails.
 
-`python -m tests --long` runs what takes too long for that: about an hour and a half on two cores, on which nothing else
+`python -m tests --long` runs what takes too long for that: about two hours on two cores, on which nothing else
 should run. It goes on after a failure.
 """
 

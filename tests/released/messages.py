@@ -61,6 +61,8 @@ def families() -> dict[str, Family]:
         found |= {f"{module.name} {name}": family_of(kind) for name, kind in decoded_types(loaded)}
         for name, value in vars(loaded).items():
             for key, decoder in value.items() if isinstance(value, dict) else [("", value)]:
+                if type(decoder).__name__ == "_LazyObject":  # by name: the first release has no such class
+                    decoder = decoder._make()
                 if isinstance(decoder, msgspec.msgpack.Decoder | msgspec.json.Decoder):
                     found[f"{module.name}.{name}{key and f' {key}'}"] = family_of(decoder.type)
     return {name: family for name, family in found.items() if family}

@@ -12,6 +12,8 @@ from simulations.scenarios import SCENARIOS
 RANGES = 40
 SEEDS_EACH = 50
 """Two thousand seeds of the scenario with random faults, in parts that the processes of pytest share."""
+QUICK_RANGES = 8
+"""The others are long checks: all together would take a quarter of the time of the tests."""
 
 
 @pytest.mark.parametrize(("scenario", "seed", "what"), KNOWN_SEEDS)
@@ -19,7 +21,9 @@ def test_what_once_went_wrong_is_right(scenario, seed, what):
     assert play(Task(scenario, seed, 6, 0.0)).faults == [], what
 
 
-@pytest.mark.parametrize("first", range(0, RANGES * SEEDS_EACH, SEEDS_EACH))
+@pytest.mark.parametrize(
+    "first", [pytest.param(at * SEEDS_EACH, marks=[pytest.mark.long] * (at >= QUICK_RANGES)) for at in range(RANGES)]
+)
 def test_jobs_end_whatever_happens(first):
     wrong = {seed: faults for seed in range(first, first + SEEDS_EACH) if (faults := _faults(seed))}
     assert wrong == {}
