@@ -108,7 +108,7 @@ def _new_file(context: Context, source: Path, target: str) -> Iterator[Path]:
             raise FileExistsError
         yield place
     except FileExistsError:
-        content = "the same" if place.is_file() and filecmp.cmp(place, source) else "other"
+        content = "the same" if place.is_file() and filecmp.cmp(place, source, shallow=False) else "other"
         there = f'there is a file "{shown_path(context, place)}" already'
         raise FileExistsError(f"{there}: it stays as it is, and has {content} content") from None
     kinds = {media_type_of(each.name) for each in (source, place)}

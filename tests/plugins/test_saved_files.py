@@ -99,6 +99,8 @@ def test_an_earlier_picture_is_replaced_with_a_note_unless_it_stays_the_same(des
 def test_a_copy_tells_of_a_wrong_ending_and_whether_it_is_there_already(desk, capsys):
     (desk.root / "a.png").write_text("a")
     (desk.root / "b.png").write_text("b")
+    for name in ("a.png", "b.png"):
+        os.utime(desk.root / name, (1, 1))
     desk("Files.Copy", "a.png", "a.jpg")
     assert "its format stays" in capsys.readouterr().out
     for name, content in (("a.png", "the same"), ("b.png", "other")):
