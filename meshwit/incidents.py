@@ -90,8 +90,13 @@ class JobIncidents:
                 self.warnings.setdefault((span, message), event)
             case events.FilesRewritten(files=files, count=count):
                 self.rewritten, self.rewritten_count = files, count
-            case events.FoldersFilled(patterns=patterns):
-                self.filled = patterns
+            case events.FoldersFilled(counts=counts, patterns=patterns):
+                self.filled = patterns or {
+                    f"{folder}/*{ending}": count
+                    for folder in counts
+                    for ending, count in counts[folder].items()
+                    if ending
+                }
             case events.EarlierRunFound(job=job):
                 self.earlier_runs.append(job)
             case events.PeersLeftOut(activity=activity, peers=peers):

@@ -207,3 +207,7 @@ def test_retried_items_and_devices_that_lack_something_are_named():
     [retried] = noted.json()["retried"]
     assert (retried["peer"], [each["item_text"] for each in retried["items"]]) == ("den", ["3.png", "7.png"])
     assert {each["peer"]: each["reason"] for each in noted.json()["left_out"]} == away
+
+
+def test_a_peer_that_counts_files_by_folder_is_understood():
+    assert incidents(events.FoldersFilled(at=0, counts={"web": {".jpg": 2, "": 1}})).filled == {"web/*.jpg": 2}
