@@ -48,6 +48,23 @@ SCRIPTS = {
 """,
     "a step of 1,000,000 items": STEP.format(1_000_000),
     "a step of 10,000,000 items": STEP.format(10_000_000),
+    "groups and a join of that table": """Job:Main()
+{
+    MapCollection:sales = Table.Read("sales.csv");
+    TupleCollection:shops = Transform.GroupBy(row in sales) => row.Shop;
+    MapCollection:counts = ForEach(shop in shops) => Map(Shop: shop.Item1, Sales: shop.Item2.Count);
+    Return(Table.Join(sales, counts, "Shop"));
+}
+""",
+    "the same file as a text": """Job:Main()
+{
+    String:text = Files.ReadText("sales.csv");
+    StringCollection:cells = Text.Split(Text.Replace(text, "\\n", ","), ",");
+    TupleCollection:numbered = Zip(Int.Range(0, cells.Count), cells);
+    Files.WriteText("cells.txt", Text.Join(" ", Transform.Distinct(cells)));
+    Return(numbered);
+}
+""",
 }
 
 

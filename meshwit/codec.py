@@ -340,8 +340,8 @@ class _Decoding:
         self.depth = depth
         self.left = left
 
-    def value(self, data: Buffer) -> Any:
-        return msgspec.msgpack.decode(data, ext_hook=self.extension)
+    def value(self, data: Buffer, **options: Any) -> Any:
+        return msgspec.msgpack.decode(data, ext_hook=self.extension, **options)
 
     def extension(self, code: int, data: memoryview) -> object:
         match code:

@@ -36,6 +36,13 @@ def parts_of(values: Sequence[T]) -> Iterator[Sequence[T]]:
     return (values[first : first + PART_ITEMS] for first in range(0, len(values), PART_ITEMS))
 
 
+def picked(values: list[T], places: Sequence[int]) -> list[T]:
+    """The values at these places."""
+    if type(places) is range and places.step == 1:
+        return values[places.start : places.stop]
+    return [values[place] for place in places]
+
+
 def types_in(values: Sequence[Any]) -> set[type]:
     """The types of the values."""
     if len(values) <= PART_ITEMS:
@@ -92,8 +99,17 @@ def joined(tree: object, encode: Callable[[object], bytes], long: Mapping[int, b
     return b"".join(pieces(tree, _LEVELS))
 
 
-def decoded_in_parts(data: Any, decode: Callable[[Any], Any], levels: int = _LEVELS) -> Any:
-    """The value in MessagePack; `decode` reads a short one."""
+def encoded_around(data: bytes, encode: Callable[[bytes], bytes]) -> bytes:
+    """As `encode(data)`, which writes MessagePack with these bytes as one of its values; see `joined`."""
+    if len(data) <= PART_BYTES:
+        return encode(data)
+    empty = encode(b"")
+    at = next(at for at, byte in enumerate(encode(b"\0")) if byte != empty[at])  # the place of their length
+    return b"".join([empty[: at - 1], b"\xc6", len(data).to_bytes(4, "big"), data, empty[at + 1 :]])
+
+
+def decoded_in_parts(data: Any, decode: Callable[..., Any], levels: int = _LEVELS) -> Any:
+    """The value in MessagePack; `decode` reads a short one, and takes the options of msgspec."""
     if len(data) <= PART_BYTES or not levels:
         return decode(data)
     view = memoryview(data)
@@ -103,6 +119,10 @@ def decoded_in_parts(data: Any, decode: Callable[[Any], Any], levels: int = _LEV
     is_list = 0x90 <= mark < 0xA0 or mark in (0xDC, 0xDD)
     if not is_list or (mark == 0xDD and len(data) < _ITEM_BYTES_MIN * int.from_bytes(view[1:5], "big")):
         return decode(data)
+    if mark == 0x91:  # the one result of a call
+        return [decoded_in_parts(view[1:], decode, levels - 1)]
+    if mark == 0xDD:  # too many items to be told apart at once; Python switches threads in the hook
+        return decode(data, type=list[object], dec_hook=lambda _, item: item)
     values = []
     for part in _grouped(_ITEMS.decode(data)):
         if len(part) == 1:

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import datetime
 import random
+import sys
 
 import msgspec
 import pytest
 
 from meshwit.codec import Codec, CodecError, UnreadValue
-from meshwit.long_lists import PART_BYTES, PART_ITEMS, decoded_in_parts, free_in_parts, sorted_in_parts
+from meshwit.long_lists import PART_BYTES, PART_ITEMS, decoded_in_parts, encoded_around, free_in_parts, sorted_in_parts
 
 codec = Codec()
 DAY = datetime.datetime(2026, 3, 1)
@@ -30,7 +31,7 @@ def test_long_values_come_back_as_they_were(item):
 
 
 def test_no_part_of_a_table_is_decoded_that_is_longer_than_a_part():
-    value = {"variables": [7, [{"name": f"the row {number}"} for number in range(100_000)], 8]}
+    value = {"variables": [7, [{"name": f"the row {number}"} for number in range(60_000)], 8]}
     lengths = []
 
     def decode(data):
@@ -39,6 +40,28 @@ def test_no_part_of_a_table_is_decoded_that_is_longer_than_a_part():
 
     assert decoded_in_parts(msgspec.msgpack.encode(value), decode) == value
     assert max(lengths) <= PART_BYTES + 5 < sum(lengths)
+
+
+def test_threads_can_switch_after_each_row_of_a_very_long_table():
+    rows = [{"name": f"the long row {number}"} for number in range(70_000)]
+    header, _ = codec.encode([rows])
+    calls = []
+    sys.setprofile(lambda frame, event, _: event == "call" and calls.append(1))
+    try:
+        decoded = codec.decode(header)
+    finally:
+        sys.setprofile(None)
+    assert decoded == [rows]
+    assert len(calls) > len(rows)
+
+
+@pytest.mark.parametrize("size", [0, PART_BYTES, PART_BYTES + 1])
+@pytest.mark.parametrize("around", [lambda data: data, lambda data: [b"", {"a": data}, b"\0"]])
+def test_long_bytes_are_written_as_the_encoder_writes_them(size, around):
+    def encode(data):
+        return msgspec.msgpack.encode(around(data))
+
+    assert encoded_around(b"x" * size, encode) == encode(b"x" * size)
 
 
 def test_a_long_value_that_is_cut_is_refused():

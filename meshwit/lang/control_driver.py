@@ -32,6 +32,7 @@ from meshwit.lang.meter import Meter
 from meshwit.lang.tree import Span
 from meshwit.lang.value_text import short_text
 from meshwit.lang.wishes import ItemFailure, Leaving, Path, SleepWish, StepWish, Tracing, called_in, failed_at
+from meshwit.long_lists import empty_in_parts
 
 
 class CompiledBody(NamedTuple):
@@ -84,7 +85,9 @@ class ControlDriver:
         """The same for a transform, which collects the results of its arrow."""
         results: list[Any] = []
         with self.meter.held.within(results):
-            return (yield from self.drive(frame, control, results))
+            value = yield from self.drive(frame, control, results)
+        empty_in_parts(results)
+        return value
 
     def drive(self, frame: Frame, control: Generator[Any, Any, Any], results: list[Any] | None = None) -> Waiting:
         """Runs the control activity to its end; returns its signal or value."""

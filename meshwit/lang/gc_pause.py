@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
 
-MANY_OBJECTS: Final = 100_000
-"""The next search for cycles takes about 20 ms for so many new objects."""
+MANY_OBJECTS: Final = 20_000
+"""The next search for cycles takes up to 10 ms for so many new objects."""
 after_many: Final[list[Callable[[], None]]] = []
 """Called at the end of a pause that has made more, before that search."""
 

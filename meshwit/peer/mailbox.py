@@ -15,8 +15,9 @@ from meshwit.codec import Buffer
 from meshwit.ids import PeerId
 from meshwit.peer.protocol.messages import PeerMessage
 
-TURN_S: Final = 0.01
-"""Time for which own messages are delivered before others have their turn."""
+TURN_S: Final = 0.002
+"""Time for which own messages are delivered before others have their turn. Each link has as much, and the answer to a
+request takes up to three turns of all."""
 Deliver = Callable[[PeerId, PeerMessage, Sequence[Buffer]], None]
 """Takes a message to, or of, a peer."""
 

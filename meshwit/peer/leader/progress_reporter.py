@@ -12,6 +12,7 @@ from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.tree import Span
 from meshwit.lang.value_files import are_plain, file_of
+from meshwit.long_lists import picked
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.step_progress import StepProgress
 from meshwit.peer.leader.step_run import StepRun
@@ -96,7 +97,7 @@ class ProgressReporter:
     def finished(self, step: StepRun, items: Sequence[int], now: float) -> None:
         """Report the results of items that are files."""
         values = step.values
-        if are_plain([values[item] for item in items]):
+        if are_plain(picked(values, items)):
             return
         files = [
             events.ItemFile(item, file.hash, file.size, file.media_type)

@@ -13,6 +13,7 @@ from typing import Any, Final
 from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.wishes import Path, StepWish
+from meshwit.long_lists import picked
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.journal import Answer, Journal
 from meshwit.peer.leader.journal_effects import JournalEffects
@@ -80,7 +81,7 @@ class WishAnswers:
     def record_results(self, step: StepRun, items: Sequence[int], peer: PeerId) -> None:
         """Record results of items of a Grid step; `peer` reported all of them at once, or is empty."""
         if items:
-            values = [step.values[item] for item in items]
+            values = picked(step.values, items)
             self.journal.record_items(step.path, items, values)
             self._effects.results(step.path, step.number, peer, items, values)
 

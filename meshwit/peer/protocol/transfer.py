@@ -151,6 +151,7 @@ class Unpacker:
         self._room = room or (lambda size: memoryview(bytearray(size)))
         self._bytes_max = bytes_max
         self._view = view
+        self._decode = _decoder.decode  # made with the first link, not amid the start of a job
         self._bytes = 0
         self._streams: dict[int, _Stream] = {}
 
@@ -206,7 +207,7 @@ class Unpacker:
 
     def _message(self, payload: Buffer) -> Parcel:
         try:
-            envelope = _decoder.decode(payload)
+            envelope = self._decode(payload)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
             raise TransferError(f"not a job message: {error}") from None
         sent = (self._taken(stream) for stream in envelope.streams)

@@ -17,6 +17,7 @@ import msgspec
 
 from meshwit.codec import Buffer
 from meshwit.ids import PeerId
+from meshwit.long_lists import encoded_around
 from meshwit.peer.protocol.replication import LogId, Versions
 from meshwit.peer.replication.job_database import Database, NotOursError
 from meshwit.peer.replication.records import EndRecord, LogRecord, decode_body, decode_spec
@@ -141,7 +142,7 @@ def insert(db: Database, job: str, log: LogId, number: int, body: bytes, buffers
         digest.update(piece)
         db.execute("INSERT INTO pieces VALUES (?, ?, ?, ?, ?, ?)", (*key, place, piece))
     sizes = [memoryview(buffer).nbytes for buffer in buffers]
-    sealed = _sealed(_encode(RecordRow(body, sizes, digest.digest())), *key)
+    sealed = _sealed(encoded_around(body, lambda data: _encode(RecordRow(data, sizes, digest.digest()))), *key)
     db.execute("INSERT INTO entries VALUES (?, ?, ?, ?, ?)", (*key, sealed))
     return len(sealed) + sum(sizes)
 

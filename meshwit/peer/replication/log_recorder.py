@@ -24,6 +24,8 @@ from meshwit.peer.replication.record_builder import RecordBuilder
 from meshwit.peer.replication.records import Body, JobSpec, LogRecord
 from meshwit.peer.replication.store_thread import StoreThread
 
+CONFIRMED_MAX: Final = 64
+"""Steps that are confirmed in one turn of the loop."""
 FLUSH_S: Final = 0.05
 """Interval at which new records are closed; each time costs a message to each standby, and one write."""
 RETRY_S: Final = 1.0
@@ -178,11 +180,19 @@ class LogRecorder:
         confirmed: dict[tuple[int, PeerId], int] = {}
         for step, peer, number in reports:
             confirmed[step, peer] = log.durable_reports.add(step, peer, number) or confirmed.get((step, peer), 0)
-        for (step, peer), upto_number in confirmed.items():
-            if upto_number:
-                self._listener.confirm_reports(peer, step, upto_number)
+        self._confirm([(peer, step, number) for (step, peer), number in confirmed.items() if number])
         for intent in intents:
             self._listener.intended(job, intent)
+
+    def _confirm(self, reports: list[tuple[PeerId, int, int]], first: int = 0) -> None:
+        """Some in each turn of the loop: a standby that comes late makes thousands of steps durable at once."""
+        if first and self._closed:
+            return
+        stop = first + CONFIRMED_MAX
+        for each in reports[first:stop]:
+            self._listener.confirm_reports(*each)
+        if stop < len(reports):
+            self._loop.call_soon(self._confirm, reports, stop)
 
     def recent(self, job: str, log: LogId, first: int, stop: int) -> list[LogRecord] | None:
         """Records from memory; None if they are not there."""

@@ -180,7 +180,7 @@ class LogShipper:
             effect = shipment.queue[0]
             stop = min(effect.stop, effect.first + RECORDS_MAX)
             records = self._recorder.recent(effect.job, effect.log, effect.first, stop)
-            if records is None or any(map(_is_long, records)):
+            if records is None or _are_long(records):
                 shipment.reading = True
                 self._spawn(self._read(key, shipment, effect, records or []))
             elif records:
@@ -197,7 +197,7 @@ class LogShipper:
             with contextlib.suppress(StoreError):
                 records = await self._disk.run(read)
         encode = partial(_messages, effect, records)
-        messages = await asyncio.to_thread(encode) if any(map(_is_long, records)) else encode()
+        messages = await asyncio.to_thread(encode) if _are_long(records) else encode()
         if self._shipments.get(key) is not shipment:
             return
         shipment.reading = False
@@ -220,6 +220,10 @@ class LogShipper:
 
 def _messages(effect: do.SendRecords, records: Sequence[LogRecord]) -> _Messages:
     return list(append_messages(effect.job, effect.log, effect.first, records))
+
+
+def _are_long(records: Sequence[LogRecord]) -> bool:
+    return len(records) > RECORDS_MAX // 4 or any(map(_is_long, records))
 
 
 def _is_long(record: LogRecord) -> bool:

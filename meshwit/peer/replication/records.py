@@ -18,6 +18,7 @@ from meshwit.codec import Buffer
 from meshwit.ids import PeerId
 from meshwit.lang.control import Failure
 from meshwit.lang.wishes import Path
+from meshwit.long_lists import PART_BYTES, encoded_around
 from meshwit.outcome import JobState
 from meshwit.peer.protocol.job_account import JobAccount
 from meshwit.peer.protocol.tasks import BlobRef, Span
@@ -217,6 +218,11 @@ _spec_decoder: Final = msgspec.msgpack.Decoder(JobSpec)
 
 def encode_body(body: Body) -> bytes:
     """Encode a record's body for the disk and for messages."""
+    if isinstance(body, AnswerRecord) and (content := body.content) is not None and len(content.header) > PART_BYTES:
+        replace = msgspec.structs.replace
+        return encoded_around(
+            content.header, lambda data: _encoder.encode(replace(body, content=replace(content, header=data)))
+        )
     return _encoder.encode(body)
 
 

@@ -34,7 +34,7 @@ _JOINED_BYTES: Final = 64 * 1024
 _SHORT_BYTES: Final = 4096
 _QUIET_S: Final = 0.0005
 """Time since the last write after which a short frame does not wait for others: its sender may have more to do."""
-_HANDLING_S: Final = 0.01
+_HANDLING_S: Final = 0.002
 """Time in the handlers of frames after which the rest of the loop gets a turn."""
 _BURST_S: Final = 1.0
 """Seconds of input above the allowed rate before reading pauses."""
