@@ -65,6 +65,13 @@ SCRIPTS = {
     Return(numbered);
 }
 """,
+    "statistics of 500,000 numbers": """Job:Main()
+{
+    DoubleCollection:drawn = Random.Shuffle(Random.Numbers(500000));
+    Trace(Transform.Median(drawn) + Transform.Average(drawn) + Transform.Deviation(drawn) + Transform.Max(drawn));
+    Return(Vector(Transform.Reverse(Transform.Sort(drawn))));
+}
+""",
 }
 
 

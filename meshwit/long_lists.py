@@ -9,6 +9,7 @@ from __future__ import annotations
 import heapq
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from typing import Any, Final, TypeVar
 
 import msgspec
@@ -34,6 +35,23 @@ FIELDS: Final = msgspec.msgpack.Decoder(dict[str, msgspec.Raw])
 def parts_of(values: Sequence[T]) -> Iterator[Sequence[T]]:
     """The values in parts."""
     return (values[first : first + PART_ITEMS] for first in range(0, len(values), PART_ITEMS))
+
+
+def one_by_one(values: Iterable[T]) -> Iterator[T]:
+    """The values for a function in C, such as `list` or `sum`: Python can switch threads after each."""
+    return (value for value in values)
+
+
+def split_in_parts(text: str, separator: str) -> list[str]:
+    """As `str.split`."""
+    found: list[str] = []
+    start, size = 0, PART_BYTES
+    while start + size < len(text):
+        *whole, rest = text[start : start + size].split(separator)
+        found += whole
+        start, size = start + size - len(rest), PART_BYTES if whole else 2 * size
+    found += text[start:].split(separator)
+    return found
 
 
 def picked(values: list[T], places: Sequence[int]) -> list[T]:
@@ -65,10 +83,21 @@ def empty_in_parts(values: list[Any]) -> None:
         del values[-PART_ITEMS:]
 
 
+@contextmanager
+def emptied(*lists: list[Any]) -> Iterator[None]:
+    """A block after which these lists are of no use: the end of a function would free them all at once."""
+    yield
+    for each in lists:
+        empty_in_parts(each)
+
+
 def sorted_in_parts(values: Sequence[T], key: Callable[[T], Any], *, reverse: bool = False) -> list[T]:
     """As `sorted`."""
     runs = [sorted(part, key=key, reverse=reverse) for part in parts_of(values)]
-    return runs[0] if len(runs) == 1 else list(heapq.merge(*runs, key=key, reverse=reverse))
+    if len(runs) == 1:
+        return runs[0]
+    with emptied(*runs):
+        return list(heapq.merge(*runs, key=key, reverse=reverse))
 
 
 def encoded_in_parts(values: Sequence[T], encode: Callable[[Sequence[T]], bytes]) -> bytes:

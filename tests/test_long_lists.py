@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime
+import gc
 import random
 import sys
 
@@ -10,7 +11,17 @@ import msgspec
 import pytest
 
 from meshwit.codec import Codec, CodecError, UnreadValue
-from meshwit.long_lists import PART_BYTES, PART_ITEMS, decoded_in_parts, encoded_around, free_in_parts, sorted_in_parts
+from meshwit.lang.gc_pause import without_collecting
+from meshwit.long_lists import (
+    PART_BYTES,
+    PART_ITEMS,
+    decoded_in_parts,
+    encoded_around,
+    free_in_parts,
+    sorted_in_parts,
+    split_in_parts,
+)
+from meshwit.plugins.collections.comparing import identity
 
 codec = Codec()
 DAY = datetime.datetime(2026, 3, 1)
@@ -62,6 +73,20 @@ def test_long_bytes_are_written_as_the_encoder_writes_them(size, around):
         return msgspec.msgpack.encode(around(data))
 
     assert encoded_around(b"x" * size, encode) == encode(b"x" * size)
+
+
+@pytest.mark.parametrize("separator", ["a", "aa", "aba", "abababababababababa", "c"])
+def test_a_long_text_is_split_as_a_short_one(separator):
+    text = "".join(random.Random(1).choices("ab", k=5 * PART_BYTES))
+    assert split_in_parts(text, separator) == text.split(separator)
+
+
+def test_keys_for_groups_leave_nothing_to_the_collector():
+    gc.collect()
+    with without_collecting():
+        for number in range(1000):
+            identity((number, "a"))
+        assert gc.collect() < 1000
 
 
 def test_a_long_value_that_is_cut_is_refused():

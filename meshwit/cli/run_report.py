@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Any
 
 from meshwit.cli.exit_codes import ExitCode
-from meshwit.cli.older_files import older_files, older_lines
 from meshwit.cli.result_folders import remember_out
 from meshwit.cli.result_options import ShownOptions
 from meshwit.cli.results import notes, results_json, text_lines
@@ -19,6 +18,7 @@ from meshwit.cli.terminal import duration_text, harmless, painted, wants_color
 from meshwit.lang.diagnostic_output import render, to_json
 from meshwit.lang.diagnostics import Diagnostic, Severity
 from meshwit.lang.program import CheckedJob, Program
+from meshwit.older_files import older_files, older_lines
 from meshwit.outcome import JobError, JobState, Outcome
 
 RUN_TIME_CODE = "WIT500"

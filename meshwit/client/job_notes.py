@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import logging
+from pathlib import Path
 from typing import Final
 
 from meshwit import events
 from meshwit.incidents import JobIncidents
+from meshwit.lang.lines import LineIndex
+from meshwit.lang.program import Program
+from meshwit.older_files import older_files, older_lines
 from meshwit.shown_texts import harmless
 
 PRINTED_MAX: Final = 100
@@ -14,10 +18,19 @@ PRINTED_MAX: Final = 100
 _log = logging.getLogger("meshwit")
 
 
-class JobNotes:
-    """To be called with the events of one job."""
+def tell_of_warnings(program: Program) -> None:
+    """Log the warnings of the checker."""
+    lines = LineIndex(program.text if program.warnings else "")
+    for each in program.warnings[:PRINTED_MAX]:
+        text = harmless(": ".join(filter(None, (each.code, each.message, each.help))))
+        _log.warning("%s:%d: %s", program.filename, lines.locate(each.span[0])[0], text)
 
-    def __init__(self) -> None:
+
+class JobNotes:
+    """To be called with the events of one job; `root` is its folder, if that is known."""
+
+    def __init__(self, root: Path | None = None) -> None:
+        self._root = root
         self._incidents = JobIncidents()
         self._printed = 0
 
@@ -32,7 +45,13 @@ class JobNotes:
                 _log.warning("%s%s%s: %s", event.activity or "a job", item, peer, harmless(event.text.rstrip()))
         elif isinstance(event, events.Completed | events.JobFailed | events.Cancelled):
             error = event.failure if isinstance(event, events.JobFailed) else None
-            for line in (*self._incidents.lines(), *self._incidents.missing(error, more="")):
+            is_whole = isinstance(event, events.Completed)
+            older = older_files(self._root, self._incidents.filled) if self._root and is_whole else []
+            for line in (
+                *self._incidents.lines(),
+                *older_lines(older, more=""),
+                *self._incidents.missing(error, more=""),
+            ):
                 _log.warning("%s", line)
             if self._printed > PRINTED_MAX:
                 _log.warning("%d more notes of activities are not shown", self._printed - PRINTED_MAX)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import atexit
+import json
 import logging
 import os
 import threading
@@ -19,7 +20,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from meshwit.bench.sizes import size_in_bytes
-from meshwit.client.job_notes import JobNotes
+from meshwit.client.job_notes import JobNotes, tell_of_warnings
 from meshwit.client.streams import Stream
 from meshwit.events import JobEvent
 from meshwit.lang.checker import compile_script
@@ -318,14 +319,18 @@ def load_program(script: str | Path | Program, registry: Registry | None = None)
     """Load a program from a text, a file or a compiled program.
 
     A string is the path of a file if it ends in `.wit` or such a file exists; any other string is a script. Raises
-    ScriptError and OSError.
+    ScriptError and OSError. Its warnings are logged.
     """
-    if isinstance(script, Program):
-        return script
+    program = script if isinstance(script, Program) else _compiled(script, registry)
+    tell_of_warnings(program)
+    return program
+
+
+def _compiled(script: str | Path, registry: Registry | None) -> Program:
     if isinstance(script, str) and ("{" in script or "\n" in script or not _is_path(script)):
         return compile(script, registry=registry)
     path = Path(script)
-    return compile(path.read_text(encoding="utf-8"), str(path), registry)
+    return compile(path.read_text(encoding=json.detect_encoding(path.read_bytes())), str(path), registry)
 
 
 def _is_path(text: str) -> bool:
@@ -427,8 +432,8 @@ def _started(program: Program, job: str | None, args: Sequence[object], params: 
     named = dict(params)
     is_parameter = any(each.name == "here" for each in named_job(program, job).parameters)
     here = not is_parameter and named.pop("here", False)
-    submitted = None if here else submitted_jobs.start(program, job, args, named, JobNotes())
-    return submitted or _shared_session().start(program, job, args, named, JobNotes(), roots=(Path.cwd(),))
+    submitted = None if here else submitted_jobs.start(program, job, args, named, JobNotes(Path.cwd()))
+    return submitted or _shared_session().start(program, job, args, named, JobNotes(Path.cwd()), roots=(Path.cwd(),))
 
 
 def _finished(handle: Handle) -> Outcome:

@@ -14,6 +14,7 @@ from meshwit.lang.file_uses import NOTED_MAX, FileAccess, FileUse, targets_of
 from meshwit.lang.wishes import CallWish
 
 _PATTERNS_MAX: Final = 100
+_ANY_ENDING: Final = ".*"
 _Level: TypeAlias = tuple[str, int]
 """The first folder of a path, and its depth. No pattern spans two of them."""
 
@@ -48,7 +49,7 @@ class FilledFolders:
         """Let the pattern of a call match one more path. The job's own folder holds all sorts of files: there, names
         need a common beginning."""
         head, tail = _fixed_ends(node)
-        ending = posixpath.splitext(name)[1]
+        ending = tail if tail == _ANY_ENDING else posixpath.splitext(name)[1]
         if not ending or not (folders or (head and name.startswith(head))):
             return
         names = f"*{ending}" if folders else f"{head}*{ending}"
@@ -97,4 +98,6 @@ def _fixed_ends(node: ir.Expression) -> tuple[str, str]:
             return _fixed_ends(node.left)[0], _fixed_ends(node.right)[1]
         case ir.Invoke(arguments=(ir.Constant(value=str(text)), *_)) if node.activity.name == "Text.Format":
             return text.partition("{")[0], text.rpartition("}")[2]
+        case ir.Invoke() if node.activity.name == "Files.Name":
+            return "", _ANY_ENDING
     return "", ""

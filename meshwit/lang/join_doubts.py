@@ -14,6 +14,7 @@ from meshwit.lang.map_names import bare_name, known_name
 from meshwit.lang.time_texts import span_in
 from meshwit.lang.value_doubts import Doubt, date_as_text, number_in, shown, with_and_without_offset
 from meshwit.lang.value_text import text_of
+from meshwit.long_lists import one_by_one
 
 _Rows: TypeAlias = Sequence[dict[str, Any]]
 
@@ -63,7 +64,7 @@ def _missed(join: TableJoin, *_: Any) -> Doubt:
 def _multiplied(join: TableJoin, *_: Any) -> Doubt:
     """Why sums grow: a key stands several times in both tables, or few keys do in the right one."""
     right, keys = join.right, join.right_keys
-    ones, others = Counter(join.left_keys), Counter(keys)
+    ones, others = Counter(one_by_one(join.left_keys)), Counter(one_by_one(keys))
     repeated = [key for key, count in others.items() if key is not None and count > 1 and key in ones]
     cells = ", ".join(f'row["{name}"]' for name in join.names)
     distinct = f"`Transform.Distinct(row in …) => {f'Tuple({cells})' if len(join.names) > 1 else cells}`"

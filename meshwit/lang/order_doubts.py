@@ -14,7 +14,14 @@ from meshwit.lazy import lazy_pattern
 ORDERING: Final = ("Transform.Sort", "Transform.Min", "Transform.Max")
 _WITH_UNIT: Final = lazy_pattern(r"(\d{1,15}(?:\.\d{1,15})?) ?([^\W\d]{1,12}|%|)")
 _HALF_DAY: Final = lazy_pattern(r"\d\d?(?::\d\d){0,2} ?[AP]M", re.IGNORECASE)
-_MONTH: Final = lazy_pattern(r"(Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)[a-z]{0,6}[- ](\d\d){1,2}")
+_MONTH: Final = lazy_pattern(
+    r"(?:\w{2,10}, )?(?:\d\d?\.?[- ])?(Jan|Feb|M[aä]r|Apr|Ma[yi]|Jun|Jul|Aug|Sep|O[ck]t|Nov|De[cz])[a-z]{0,6}\.?"
+    r"[- ](?:\d\d?,? )?(?:\d\d){1,2}(?:,? .{4,24})?",
+    re.IGNORECASE,
+)
+"""A month by its name, alone or in a date."""
+_PERIOD: Final = lazy_pattern(r"(?:\d\d?[./-]|(?:[QH]|[CK]?W|Week) ?\d\d?[ /-])((?:19|20)\d\d)")
+"""A week, month or quarter before its year."""
 _DATE: Final = lazy_pattern(r"\d\d?([./-])\d\d?\1\d{4}(?: \d.{3,11})?")
 _DAY_OF_YEAR: Final = lazy_pattern(r"[0-3]\d\.[01]\d\.")
 _GROUPED: Final = lazy_pattern(r"\D{0,4}\d{1,3}(?:(?:[,' ]\d{3})+\.|(?:[. ]\d{3})+,)\d\d\D{0,4}|-?\d+,\d+")
@@ -31,7 +38,9 @@ def by_letters(_: Any, left: Any, right: Any) -> Doubt:
     if type(left) is not str or type(right) is not str:
         return None
     for one_text, other_text in ((left, right), (right, left)) if left != right else ():
-        if _DATE.fullmatch(one_text) and (_DATE.fullmatch(other_text) or _MOMENT.fullmatch(other_text)):
+        is_date = _DATE.fullmatch(one_text) or _MONTH.fullmatch(one_text)
+        are_dates = is_date and any(each.fullmatch(other_text) for each in (_DATE, _MONTH, _MOMENT))
+        if are_dates or _are_of_two_years(one_text, other_text):
             return f"the text {shown(one_text)} is compared letter by letter", "read it by `DateTime.Parse(…)`"
     if (early := span_in(left)) is not None and (late := span_in(right)) is not None:
         kind = "TimeSpan"
@@ -53,6 +62,11 @@ def by_letters(_: Any, left: Any, right: Any) -> Doubt:
         return None
     message = f"texts are compared letter by letter: {shown(min(left, right))} is less than {shown(max(left, right))}"
     return message, f"compare them as `{kind}(…)`{', which reads 9:58 as hours and minutes' * (kind == 'TimeSpan')}"
+
+
+def _are_of_two_years(one: str, other: str) -> bool:
+    first, second = _PERIOD.fullmatch(one), _PERIOD.fullmatch(other)
+    return first is not None and second is not None and first[1] != second[1]
 
 
 def by_utc(_: Any, left: Any, right: Any) -> Doubt:
@@ -101,11 +115,13 @@ class TextOrder:
         before, self._before = self._before, value
         if before not in ("", value) and any(each.fullmatch(value) for each in (_DATE, _DAY_OF_YEAR, _HALF_DAY)):
             return f"the text {shown(value)} is put in order by its first number", "read it by `DateTime.Parse(…)`"
-        if _MONTH.fullmatch(value) and _MONTH.fullmatch(before) and before[:3] != value[:3]:
+        if _MONTH.fullmatch(value) and _MONTH.fullmatch(before) and before != value:
             return (
                 f"months such as {shown(value)} are put in order by their letters",
                 "read them by `DateTime.Parse(…)`",
             )
+        if _are_of_two_years(before, value):
+            return f"the text {shown(value)} is put in order by its first number", "put the year first"
         if _GROUPED.fullmatch(value) or _GROUPED_MEASURE.fullmatch(value):
             return f"the text {shown(value)} is put in order by its first number", "make a number of it first"
         if (value[:1] == "-" or "." in value.partition(":")[0]) and span_in(value) is not None:  # a sign, or days

@@ -264,6 +264,7 @@ class StatementCompiler:
                 for part in rest:
                     joined += part
                     meter.made(part, span)
+                    meter.held.largest = max(meter.held.largest, len(joined))
                     if meter.steps >= meter.breath:
                         yield BREATHE
             except (ValueError, ArithmeticError, MemoryError) as reason:

@@ -11,6 +11,7 @@ from typing import Annotated, Any, Final
 
 from meshwit.lang.offer import Gives
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, describe
+from meshwit.long_lists import emptied, parts_of, sorted_in_parts
 from meshwit.plugins.annotations import Array, Decimal, Double, DoubleCollection, Int, Object, Script
 from meshwit.plugins.controller import Controller, Declared, activity
 
@@ -118,6 +119,13 @@ class Math(Controller):
         return rounded if isinstance(x, decimal.Decimal) else float(rounded)
 
 
+def _drawn_parts(count: int, seed: int | None = None) -> Iterator[list[float]]:
+    if not 0 <= count <= COLLECTION_ITEMS_MAX:
+        raise ValueError(f"Random.Numbers gives 0 to {COLLECTION_ITEMS_MAX:,} numbers, not {count:,}")
+    draw = random.Random(seed).random
+    return ([draw() for _ in part] for part in parts_of(range(count)))
+
+
 class Random(Controller):
     """Random numbers, the same on every run of a job, whichever device leads it.
 
@@ -137,10 +145,9 @@ class Random(Controller):
     @activity(inline=True, seeded=True)
     def Numbers(self, count: Int, seed: Int | None = None) -> DoubleCollection:
         """So many numbers from 0 up to but without 1; the same in each run, unless with `seed: Random.Seed()`."""
-        if not 0 <= count <= COLLECTION_ITEMS_MAX:
-            raise ValueError(f"Random.Numbers gives 0 to {COLLECTION_ITEMS_MAX:,} numbers, not {count:,}")
-        draw = random.Random(seed).random
-        return [draw() for _ in range(count)]
+        return [number for part in _drawn_parts(count, seed) for number in part]
+
+    Numbers.in_parts = _drawn_parts  # type: ignore[attr-defined]  # for the leader, see `statement_compiler`
 
     @activity(inline=True, seeded=True)
     def Integer(self, start: Int, stop: Int, seed: Int | None = None) -> Int:
@@ -161,7 +168,8 @@ class Random(Controller):
         """The items in a random order; the same in each run, unless with `seed: Random.Seed()`."""
         draw = random.Random(seed).random
         keys = [draw() for _ in items]
-        return [items[at] for at in sorted(range(len(items)), key=keys.__getitem__)]
+        with emptied(keys, places := sorted_in_parts(range(len(items)), keys.__getitem__)):
+            return [items[at] for at in places]
 
 
 def _drawn(seed: int | None) -> float:

@@ -470,3 +470,20 @@ def test_columns_of_dates_are_taken(session):
     assert session.run("Job:Main(MapCollection:rows) { Return(rows[0].Day.Day); }", rows).returned == [2]
     column = pytest.importorskip("pandas").Series(moments)
     assert session.run(text, column, column - column).returned == wanted
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_warnings_of_the_checker_are_logged(tmp_path, caplog, encoding):
+    (tmp_path / "rate.wit").write_text("Job:Main(Int:a, Int:b) {\nDouble:rate = a / b; Return(rate); }", encoding)
+    assert meshwit.run(tmp_path / "rate.wit", 1, 2, here=True).returned == [0.0]
+    assert "rate.wit:2: WIT905" in caplog.text
+
+
+@pytest.mark.parametrize("left", [["a.jpg"], []])
+def test_older_files_are_logged_with_any_ending_that_came_with_their_names(tmp_path, monkeypatch, caplog, left):
+    monkeypatch.chdir(tmp_path)
+    script = 'Job:Main(StringCollection:all) { ForEach(p in all) { Files.WriteText("out/" + Files.Name(p), ""); } }'
+    meshwit.run(script, ["b.heic", "a.jpg"], here=True)
+    assert "has not written" not in caplog.text
+    meshwit.run(script, left, here=True)
+    assert "out/b.heic" in caplog.text

@@ -285,6 +285,7 @@ def test_a_credit_and_a_date_that_stand_only_in_xmp_stay(desk):
         container.mux([*stream.encode(av.VideoFrame.from_ndarray(TOP, "rgb24")), *stream.encode(None)])
     xmp = b"""<rdf:RDF xmlns:rdf="http://www.w3.org/1999/02/22-rdf-syntax-ns#"><rdf:Description
      xmlns:dc="http://purl.org/dc/elements/1.1/" xmlns:exif="http://ns.adobe.com/exif/1.0/"
+     exif:GPSLatitude="48,30.0N" exif:GPSLongitude="11,15,0W"
      exif:DateTimeOriginal="2026-09-20T10:00:00"><dc:rights><rdf:Alt><rdf:li>CC BY</rdf:li></rdf:Alt></dc:rights>
      </rdf:Description></rdf:RDF>"""
     with (desk.root / "a.mov").open("ab") as file:
@@ -294,6 +295,7 @@ def test_a_credit_and_a_date_that_stand_only_in_xmp_stay(desk):
         still = desk("Video.ExtractFrame", each, 0)
         facts = desk("Image.Metadata", still)
         assert (facts["Author"], facts["Copyright"]) == ("Studio", "CC BY")
+        assert load_image(still).getexif().get_ifd(0x8825) == {1: "N", 2: (48, 30, 0), 3: "W", 4: (11, 15, 0)}
         assert str(desk("Image.Taken", still)) == "2026-09-20 10:00:00"
 
 

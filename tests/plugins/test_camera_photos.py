@@ -311,3 +311,53 @@ def test_terms_of_use_that_a_pair_loses_are_told(desk, capsys):
     desk("Image.Overlay", with_credit(desk, "(c) A"), photo(desk, xmp=xmp.encode()))
     assert 'lacks the terms "web only"' in capsys.readouterr().out
     assert credit_of(load_image(with_credit(desk, "\u00a9 A".encode())).info) == "\u00a9 A"
+
+
+def described(desk, space, fields):
+    xmp = f"""<rdf:RDF xmlns:rdf="http://www.w3.org/1999/02/22-rdf-syntax-ns#">
+        <rdf:Description rdf:about="" xmlns:a="http://{space}/" {fields}/></rdf:RDF>"""
+    return photo(desk, xmp=xmp.encode())
+
+
+@pytest.mark.parametrize("change", [("Image.WithoutGps",), ("Image.Resize", 4)])
+@pytest.mark.parametrize(
+    ("space", "fields", "told"),
+    [
+        ("ns.adobe.com/camera-raw-settings/1.0", 'a:HasCrop="True"', "neither applied nor kept"),
+        ("ns.adobe.com/camera-raw-settings/1.0", 'a:HasCrop="True" a:AlreadyApplied="True"', ""),
+        ("ns.acdsee.com/iptc/1.0", 'a:notes="for the album"', "XMP such as notes"),
+        ("ns.adobe.com/exif/1.0/aux", 'a:Lens="50 mm"', ""),
+    ],
+)
+def test_xmp_is_kept_or_told(desk, capsys, change, space, fields, told):
+    source = described(desk, space, fields)
+    changed = desk(change[0], source, *change[1:])
+    notes = capsys.readouterr().out
+    assert told in notes if told else not notes
+    assert desk("Image.Metadata", changed) == desk("Image.Metadata", source)
+
+
+def test_authors_with_one_copyright_are_all_named_when_they_are_lost(desk, capsys):
+    desk("Image.Join", [photo(desk, tags={0x013B: name, 0x8298: "Studio"}) for name in ("first", "second")], 2)
+    assert 'lacks the credit "first", "second":' in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("name", ["a.xmp", "a.JPG.xmp", "a.AAE"])
+def test_a_sidecar_has_the_date_of_its_photo(desk, name):
+    (desk.root / "a.JPG").write_bytes(photo(desk, {0x9003: "2020:06:20 14:00:01"}).read())
+    (desk.root / name).touch()
+    assert str(desk("Files.Taken", name)) == "2020-06-20 14:00:01"
+
+
+@pytest.mark.parametrize(
+    ("corner", "gap", "box"),
+    [("BottomRight", 0, (24, 12, 40, 20)), ("Center", 3, (12, 6, 28, 14)), ("Top", 3, (12, 3, 28, 11))],
+)
+def test_a_logo_at_a_corner_or_in_the_middle(desk, corner, gap, box):
+    ground = desk("Image.FromNumbers", [[0] * 40] * 20)
+    assert load_image(desk("Image.Overlay", ground, photo(desk), gap, gap, None, 1.0, corner)).getbbox() == box
+
+
+def test_a_size_is_filled_with_the_middle_of_a_picture(desk):
+    filled = load_image(desk("Image.Fill", desk("Image.FromNumbers", [[0, 0, 1, 1, 0, 0]] * 2), 5, 5))
+    assert filled.getcolors() == [(25, (255, 255, 255))]

@@ -997,3 +997,19 @@ def test_a_list_without_rows_is_told(desk, capsys):
 def test_lines_above_the_names_are_skipped(desk, name):
     desk("Table.Write", name, [{"Town": "Name", "Graz": "Class"}, {"Town": "A", "Graz": "b"}])
     assert desk("Table.Read", name, "", True, "", "", "utf-8", None, 1) == [{"Name": "A", "Class": "b"}]
+
+
+@pytest.mark.parametrize(
+    ("text", "hour"),
+    [("Dec 31, 2025", 0), ("December 31st 2025", 0), ("Wed, 31 Dec 2025 13:00:00", 13), ("31-DEC-25 1:00 pm", 13),
+     ("Wednesday, December 31, 2025 at 1:00\u202fPM", 13), ("Decal 31 2025", None), ("Dec 31 25", None)],
+)  # fmt: skip
+def test_dates_with_the_name_of_their_month(desk, text, hour):
+    wanted = text if hour is None else datetime.datetime(2025, 12, 31, hour)
+    assert desk("Table.Parse", f"Day;Sum\n{text};1\n{text};2")[0]["Day"] == wanted
+
+
+@pytest.mark.parametrize("value", [5, datetime.datetime(2026, 1, 2)])
+def test_words_for_nothing_are_empty_cells_in_a_workbook_too(desk, value):
+    desk("Table.Write", "a.xlsx", [{"Order": at, "Refund": each} for at, each in enumerate([value, "n/a", "-"])])
+    assert [row["Refund"] for row in desk("Table.Read", "a.xlsx")] == [value, None, None]

@@ -43,6 +43,8 @@ UNACKNOWLEDGED_S: Final = 30.0
 asks for those that it lacks."""
 _Key: TypeAlias = tuple[PeerId, str]
 _Messages: TypeAlias = list[tuple[AppendRecords, list[Buffer]]]
+_MANY_RECORDS, _LONG_BYTES = 1024, 1024 * 1024
+"""More take over 5 ms to be encoded."""
 
 
 class _Shipment:
@@ -223,10 +225,10 @@ def _messages(effect: do.SendRecords, records: Sequence[LogRecord]) -> _Messages
 
 
 def _are_long(records: Sequence[LogRecord]) -> bool:
-    return len(records) > RECORDS_MAX // 4 or any(map(_is_long, records))
+    return len(records) > _MANY_RECORDS or any(map(_is_long, records))
 
 
 def _is_long(record: LogRecord) -> bool:
     """True for an answer such as a table, whose copies would hold up the loop."""
     body = record.body
-    return isinstance(body, AnswerRecord) and body.content is not None and len(body.content.header) > APPEND_BYTES_MAX
+    return isinstance(body, AnswerRecord) and body.content is not None and len(body.content.header) > _LONG_BYTES

@@ -10,7 +10,7 @@ from typing import Any, Final
 from meshwit.lang.equality import same
 from meshwit.lang.types import describe
 from meshwit.lang.value_text import NESTING_MAX
-from meshwit.long_lists import sorted_in_parts
+from meshwit.long_lists import emptied, sorted_in_parts
 from meshwit.plugins.natural_order import key_for
 
 _PARTS_MAX: Final = 1_000_000
@@ -37,7 +37,8 @@ def in_order(items: Sequence[Any], keys: Sequence[Any], *, descending: bool = Fa
     except TypeError:
         message = "only values of one kind can be put in order, such as numbers, dates or texts"
         raise ValueError(message + two_kinds([keys[at] for at in given])) from None
-    return [items[at] for at in places + missing]
+    with emptied(given, made, places):
+        return [items[at] for part in (places, missing) for at in part]
 
 
 def _with_missing_last(key: tuple[Any, ...], descending: bool) -> tuple[Any, ...]:
@@ -62,24 +63,23 @@ class _NullPart:
 
 def identity(value: Any) -> Hashable:
     """A key that is the same for equal values only. Raises ValueError for values that have none, such as pictures."""
-    left = _PARTS_MAX
+    return _key(value, 0, [_PARTS_MAX])
 
-    def key(part: Any, depth: int) -> Hashable:
-        nonlocal left
-        left -= 1
-        if left < 0 or depth > NESTING_MAX:
-            raise ValueError("a value is nested too deeply, or has too many parts, to be compared")
-        if isinstance(part, (list, tuple)):
-            return type(part), tuple(key(each, depth + 1) for each in part)
-        if isinstance(part, dict):
-            return dict, frozenset((name, key(each, depth + 1)) for name, each in part.items())
-        try:
-            hash(part)
-        except TypeError:
-            raise ValueError(f"{describe(part)} cannot be compared with others") from None
-        return (bool, part) if isinstance(part, bool) else part  # True == 1 in Python
 
-    return key(value, 0)
+def _key(part: Any, depth: int, left: list[int]) -> Hashable:
+    """No inner function: one that calls itself leaves a cycle for each value, which the collector has to find."""
+    left[0] -= 1
+    if left[0] < 0 or depth > NESTING_MAX:
+        raise ValueError("a value is nested too deeply, or has too many parts, to be compared")
+    if isinstance(part, (list, tuple)):
+        return type(part), tuple(_key(each, depth + 1, left) for each in part)
+    if isinstance(part, dict):
+        return dict, frozenset((name, _key(each, depth + 1, left)) for name, each in part.items())
+    try:
+        hash(part)
+    except TypeError:
+        raise ValueError(f"{describe(part)} cannot be compared with others") from None
+    return (bool, part) if isinstance(part, bool) else part  # True == 1 in Python
 
 
 def are_equal(one: Any, other: Any) -> bool:
@@ -101,7 +101,8 @@ def extreme(values: Sequence[Any], choose: Callable[..., Any], name: str) -> Any
         return math.nan
     keys = [_with_missing_last(key, choose is max) if type(key) is tuple else key for key in sort_keys(given)]
     try:
-        return given[choose(range(len(given)), key=lambda at: (keys[at],))]
+        with emptied(given, keys):
+            return given[choose(range(len(given)), key=lambda at: (keys[at],))]
     except TypeError:
         message = f"{name} needs values of one kind, such as numbers, dates or texts"
         raise ValueError(message + two_kinds(given)) from None

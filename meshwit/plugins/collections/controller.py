@@ -9,7 +9,7 @@ import datetime
 import decimal
 import math
 from collections.abc import Sequence
-from itertools import chain, compress
+from itertools import compress, islice
 from typing import TYPE_CHECKING, Any
 
 from meshwit.lang import control
@@ -17,6 +17,7 @@ from meshwit.lang.control import Control
 from meshwit.lang.offer import Gives
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, describe
 from meshwit.lazy import lazy_module
+from meshwit.long_lists import emptied, one_by_one, sorted_in_parts
 from meshwit.plugins.annotations import Array, Arrow, Bool, Double, Each, Int, Object, Test
 from meshwit.plugins.collections.comparing import are_equal, extreme, has_nan, identity, in_order, two_kinds
 from meshwit.plugins.controller import Controller, activity, composite
@@ -37,7 +38,7 @@ class Collections(Controller):
     @composite(gives=Gives.COLLECTION)
     def Filter(self, each: Each, test: Test) -> Control:
         """The items for which the value behind `=>` is true, in their order."""
-        return list(compress(each, (yield from _truths("Filter", each, test))))
+        return list(one_by_one(compress(each, (yield from _truths("Filter", each, test)))))
 
     @activity(inline=True, gives=Gives.COLLECTION)
     def Take(self, items: Array, count: Int) -> Array:
@@ -84,7 +85,7 @@ class Collections(Controller):
     @activity(inline=True, gives=Gives.COLLECTION)
     def Reverse(self, items: Array) -> Array:
         """The items from the last to the first."""
-        return items[::-1]
+        return list(one_by_one(reversed(items)))
 
     # --- other collections ---------------------------------------------------------------------------------------
 
@@ -210,7 +211,7 @@ def _first_of_each(items: Sequence[Any], values: Sequence[Any]) -> list[Any]:
     first: dict[Any, Any] = {}
     for item, value in zip(items, values, strict=True):
         first.setdefault(identity(value), item)
-    return list(first.values())
+    return list(one_by_one(first.values()))
 
 
 def _count(name: str, count: int) -> int:
@@ -225,7 +226,7 @@ def _flat(parts: Sequence[Any]) -> list[Any]:
         raise ValueError(f"Transform.Flatten takes collections of collections, {describe(wrong)} is none")
     if sum(len(part) for part in parts if part) > COLLECTION_ITEMS_MAX:
         raise ValueError(f"a collection holds at most {COLLECTION_ITEMS_MAX:,} items")
-    return list(chain.from_iterable(part for part in parts if part))
+    return [item for part in parts if part for item in part]
 
 
 def _numbers(values: Sequence[Any], name: str) -> list[Any]:
@@ -241,8 +242,8 @@ def _sum(values: Sequence[Any]) -> Any:
     given = _numbers(values, "Sum")
     try:
         if any(isinstance(each, float) for each in given):
-            return math.fsum(given)
-        return sum(given[1:], start=given[0]) if given else 0
+            return math.fsum(one_by_one(given))
+        return sum(one_by_one(islice(given, 1, None)), start=given[0]) if given else 0
     except TypeError:
         message = "Transform.Sum takes values of one kind: a Decimal or TimeSpan adds to its like"
         raise ValueError(message + two_kinds(given)) from None
@@ -255,14 +256,17 @@ def _average(values: Sequence[Any]) -> float:
 
 def _median(values: Sequence[Any]) -> float:
     given = _plain_numbers(values, "Median")
-    return math.nan if has_nan(given) else float(statistics.median(given))
+    if has_nan(given):
+        return math.nan
+    with emptied(given, ordered := sorted_in_parts(given, lambda each: each)):
+        return float(statistics.median(ordered[(len(given) - 1) // 2 : len(given) // 2 + 1]))
 
 
 def _deviation(values: Sequence[Any]) -> float:
     given = _plain_numbers(values, "Deviation")
     if len(given) < 2:
         raise ValueError("Deviation of one value: a sample has two or more")
-    return float(statistics.stdev(given)) if all(map(math.isfinite, given)) else math.nan
+    return float(statistics.stdev(given)) if all(math.isfinite(each) for each in given) else math.nan
 
 
 def _plain_numbers(values: Sequence[Any], name: str) -> list[Any]:

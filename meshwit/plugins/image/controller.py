@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from pathlib import PurePath
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -24,6 +24,7 @@ from meshwit.plugins.annotations import (
 )
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
+from meshwit.plugins.image.changes import changed_image, enhanced_image, fitted_image
 from meshwit.plugins.image.coding import (
     MEDIA_TYPES,
     Picture,
@@ -45,6 +46,7 @@ from meshwit.plugins.image.keywords import without_position
 from meshwit.plugins.image.making import joined, overlaid, padded, picture_of
 from meshwit.plugins.image.metadata import only_dots, upright_size, without_gps
 from meshwit.plugins.image.photo_facts import photo_facts
+from meshwit.plugins.image.placing import middle_part
 from meshwit.plugins.image.sheet import contact_sheet, write_text
 from meshwit.plugins.image.types import IMAGE, Image, ImageCollection
 from meshwit.plugins.owned_files import existing_file, save
@@ -151,11 +153,12 @@ class Images(Controller):
         """When the photo or film in a file was taken, as `Image.Taken`, without reading all of it.
 
         An `.xmp` file beside a photo is not read, here and elsewhere: have its program write into the photo. Films of
-        Android phones, and of cameras that know their time zone, tell the time in UTC.
+        Android phones, and of cameras that know their time zone, tell the time in UTC. The time of an `.xmp` or `.aae`
+        file is that of its photo, so that both stay together.
         """
         file = existing_file(context, path)
         dates.tell_of_sidecar(file, path)
-        return dates.when_taken(file)
+        return dates.when_taken(dates.photo_of(file))
 
     @activity(work=_bytes_of)
     def Resize(self, image: Image, width: Int, height: Int | None = None) -> Image:
@@ -171,17 +174,23 @@ class Images(Controller):
     @activity(work=_bytes_of)
     def Thumbnail(self, image: Image, size: Int) -> Image:
         """The image scaled down to fit a square of `size` pixels, proportions kept; a smaller one stays as it is."""
-        return _fitted(image, size, size)
+        return fitted_image(image, size, size)
 
     @activity(name="Image.Thumbnail")
     def thumbnail_in_box(self, image: Image, width: Int, height: Int) -> Image:
         """The image scaled down to fit a box, proportions kept; a smaller one stays as it is."""
-        return _fitted(image, width, height)
+        return fitted_image(image, width, height)
 
     @activity(work=_bytes_of)
     def Pad(self, image: Image, width: Int, height: Int, background: ColorValue = _BLACK) -> Image:
         """The image in the middle of a ground of this size, scaled down if it is larger: for slide shows and mats."""
-        return _changed(image, lambda pixels: padded(pixels, checked_size(width, height), background))
+        return changed_image(image, lambda pixels: padded(pixels, checked_size(width, height), background))
+
+    @activity(work=_bytes_of)
+    def Fill(self, image: Image, width: Int, height: Int) -> Image:
+        """The image scaled to cover this size, and cut evenly at the two edges that stand out: for prints and tiles."""
+        size, pixels = checked_size(width, height), load_deep_image(image)
+        return pixels.crop(middle_part(pixels.size, size)).resize(size, Pillow.Resampling.LANCZOS)
 
     @activity(work=_bytes_of)
     def Crop(self, image: Image, x: Int, y: Int, width: Int, height: Int) -> Image:
@@ -224,22 +233,22 @@ class Images(Controller):
         Autocontrast or Equalize. The last two stretch each colour by itself, which removes a tint, also a wanted one.
         None changes nothing.
         """
-        return _changed(image, lambda pixels: apply_filter(pixels, name))
+        return changed_image(image, lambda pixels: apply_filter(pixels, name))
 
     @activity(work=_bytes_of)
     def Brightness(self, image: Image, factor: Double) -> Image:
         """The image made brighter: 0 gives black, 1 changes nothing, 2 doubles the brightness."""
-        return _enhanced(image, lambda pixels: ImageEnhance.Brightness(pixels).enhance(factor), factor)
+        return enhanced_image(image, lambda pixels: ImageEnhance.Brightness(pixels).enhance(factor), factor)
 
     @activity(work=_bytes_of)
     def Contrast(self, image: Image, factor: Double) -> Image:
         """The image with more contrast: 0 gives plain grey, 1 changes nothing."""
-        return _enhanced(image, lambda pixels: with_contrast(pixels, factor), factor)
+        return enhanced_image(image, lambda pixels: with_contrast(pixels, factor), factor)
 
     @activity(work=_bytes_of)
     def Saturation(self, image: Image, factor: Double) -> Image:
         """The image with stronger colours: 0 gives black and white, 1 changes nothing."""
-        return _enhanced(image, lambda pixels: ImageEnhance.Color(pixels).enhance(factor), factor)
+        return enhanced_image(image, lambda pixels: ImageEnhance.Color(pixels).enhance(factor), factor)
 
     @activity(work=_bytes_of)
     def WithDpi(self, context: Context, image: Image, dots: Double) -> Image:
@@ -312,27 +321,35 @@ class Images(Controller):
         corner: String = "TopLeft",
     ) -> Image:
         """The image with a text on it, `size` pixels high; x and y are its distance from a `corner` of the image:
-        TopLeft, TopRight, BottomLeft or BottomRight.
+        TopLeft, TopRight, BottomLeft or BottomRight. Top, Bottom, Left, Right and Center put it in the middle of that
+        edge, or of the image; a distance along the edge does not count.
 
         `font` is a TrueType or OpenType file; without one, a text with letters beyond ASCII is written in a font of the
         device, and so looks unlike others.
         """
         letters = b"" if font is None else font.read()
-        return _changed(image, lambda pixels: write_text(pixels, text, x, y, size, color, letters, corner))
+        return changed_image(image, lambda pixels: write_text(pixels, text, x, y, size, color, letters, corner))
 
     @activity(work=_bytes_of)
     def Overlay(
-        self, image: Image, picture: Image, x: Int = 0, y: Int = 0, width: Int | None = None, opacity: Double = 1.0
+        self,
+        image: Image,
+        picture: Image,
+        x: Int = 0,
+        y: Int = 0,
+        width: Int | None = None,
+        opacity: Double = 1.0,
+        corner: String = "TopLeft",
     ) -> Image:
         """The image with another picture on it, such as a logo, in `width` pixels if given.
 
         x and y are the distance from the left and upper edge; negative ones, as in `x: -20, y: -20`, from the right and
         lower one. `opacity` goes from 0, not to be seen, to 1. A picture that fills a tenth or more of a ground
         that is no photo, and mostly of one colour, keeps its own metadata, but for the dpi of a ground that has
-        them. A note names a credit that is lost.
+        them. A note names a credit that is lost. With a `corner`, as of `Image.Text`, x and y count from there.
         """
         ground, front = load_edited_image(image), load_placed_image(picture)
-        whole = overlaid(ground, front, x, y, width, opacity)
+        whole = overlaid(ground, front, x, y, width, opacity, corner)
         whole.info = overlaid_info(ground, front, (width or front.width) ** 2 * front.height / front.width)
         return whole
 
@@ -418,25 +435,3 @@ def _size(image: BlobHandle) -> tuple[int, int]:
 def _loaded_for(kind: str, image: BlobHandle) -> Picture | DeepImage:
     """The pixels of an image, with as many bits as the format can hold."""
     return load_deep_image(image) if kind in DEEP_FORMATS else load_edited_image(image)
-
-
-def _fitted(image: BlobHandle, width: int, height: int) -> Picture | DeepImage:
-    checked_size(width, height, "a box")
-    pixels = load_deep_image(image, scale_to=2 * max(width, height))
-    pixels.thumbnail((width, height), Pillow.Resampling.LANCZOS)
-    return pixels
-
-
-def _enhanced(image: BlobHandle, change: Callable[[Picture], Picture], factor: float) -> Picture:
-    if not (math.isfinite(factor) and 0 <= factor <= 1000):
-        raise ValueError(f"factor must be from 0 to 1000, got {factor}")
-    return _changed(image, change)
-
-
-def _changed(image: BlobHandle, change: Callable[[Picture], Picture]) -> Picture:
-    """The image after a change that makes new pixels; it is still the same photo, with its metadata."""
-    pixels = load_edited_image(image)
-    metadata = pixels.info
-    changed = change(pixels)
-    changed.info = metadata
-    return changed

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from meshwit.plugins.image.keywords import credit_in_xmp, terms_in_xmp
-from meshwit.plugins.image.metadata import common_info, credit_in_exif, has_only_dots, printed_dots, with_dots
+from meshwit.plugins.image.keywords import credits_in_xmp, terms_in_xmp
+from meshwit.plugins.image.metadata import common_info, credits_in_exif, has_only_dots, printed_dots, with_dots
 
 if TYPE_CHECKING:
     from meshwit.plugins.image.coding import Picture
@@ -14,12 +14,19 @@ if TYPE_CHECKING:
 PictureInfo: TypeAlias = Mapping[Any, Any]
 """`exif` and `xmp`, as `lasting_info` gives them."""
 _PLAIN_COLORS_MAX: Final = 4096
+_NAMED_MAX: Final = 4
 _FRAMED_PART: Final = 0.1
 
 
 def credit_of(info: PictureInfo) -> str:
     """The copyright of a picture, else its author; empty if it names none."""
-    return credit_in_xmp(info.get("xmp", b"")) or credit_in_exif(info.get("exif", b""))
+    return "".join(_credits(info)[:1])
+
+
+def _credits(info: PictureInfo) -> list[str]:
+    """The copyright, then the authors; XMP counts before EXIF."""
+    pairs = zip(credits_in_xmp(info.get("xmp", b"")), credits_in_exif(info.get("exif", b"")), strict=True)
+    return [" ".join(text.split()) for of_xmp, of_exif in pairs for text in of_xmp or [of_exif] if text]
 
 
 def has_credit(info: PictureInfo) -> bool:
@@ -60,11 +67,12 @@ def overlaid_info(ground: Picture, front: Picture, front_area: float) -> dict[An
 
 
 def tell_of_lost_credit(parts: Sequence[PictureInfo], result: PictureInfo, why: str) -> None:
-    """Prints the first credit of the parts that their result lacks, and the first terms of use."""
-    for what, text_of in (("credit", credit_of), ("terms", lambda info: terms_in_xmp(info.get("xmp", b"")))):
-        kept = ("", text_of(result))
-        if lost := next((text for text in map(text_of, parts) if text not in kept), ""):
-            print(f'the metadata of the result lacks the {what} "{lost[:80]}": {why}')
+    """Prints the credits and terms of use of the parts that their result lacks."""
+    for what, texts_of in (("credit", _credits), ("terms", lambda info: [terms_in_xmp(info.get("xmp", b""))])):
+        kept = ("", *texts_of(result))
+        if lost := [*dict.fromkeys(f'"{text[:80]}"' for part in parts for text in texts_of(part) if text not in kept)]:
+            named = ", ".join(lost[:_NAMED_MAX] + ["…"] * (len(lost) > _NAMED_MAX))
+            print(f"the metadata of the result lacks the {what} {named}: {why}")
 
 
 def _is_plain(ground: Picture) -> bool:

@@ -14,6 +14,10 @@ from meshwit.plugins.image.metadata import taken_at
 from meshwit.plugins.owned_files import media_type_of, sidecar_of
 from meshwit.plugins.video.decoding import filmed_at
 
+_WITH_SIDECARS: Final = (
+    "", ".cr2", ".cr3", ".nef", ".arw", ".dng", ".raf", ".orf", ".rw2", ".pef", ".jpg", ".jpeg", ".heic", ".tif",
+    ".tiff", ".png", ".mov", ".mp4",
+)  # fmt: skip
 _YEAR_OR_MONTH: Final = re.compile(r"\d{4}(?:-\d\d)?")
 
 
@@ -32,6 +36,14 @@ def when_taken(source: Blob | Path) -> datetime:
     if found is None:
         raise ValueError(f"{label_of(source)} does not tell when it was taken: Files.Changed tells its file's time")
     return found
+
+
+def photo_of(file: Path) -> Path:
+    """The photo or film that a file with edits belongs to; any other file itself."""
+    if file.suffix.lower() not in (".xmp", ".aae"):
+        return file
+    beside = (file.with_suffix(ending) for each in _WITH_SIDECARS for ending in (each, each.upper()))
+    return next((each for each in beside if each.is_file() and not each.is_symlink()), file)
 
 
 def tell_of_sidecar(file: Path, path: str) -> None:

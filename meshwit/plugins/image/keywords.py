@@ -53,12 +53,22 @@ _TAGS: Final = (f"{{{_OF_PROGRAMS['digiKam']}}}TagsList", f"{{{_OF_PROGRAMS['Mic
 _SPHERE: Final = "http://ns.google.com/photos/1.0/panorama/"
 """Makes viewers show a panorama; it is true of the whole picture only."""
 PANORAMA: Final = "mark of a 360° panorama"
-_ALSO: Final = (f"{{{_XMP}}}Rating", f"{{{_XMP}}}Label", *_DATES, *_TAGS)
+_OF_CAMERA: Final = (f"{_AUX}Lens", f"{_AUX}LensInfo", f"{_AUX}LensSerialNumber", f"{_AUX}SerialNumber")
+_MEDIA, _HISTORY = "http://ns.adobe.com/xmp/1.0/DynamicMedia/", f"{_XMP}mm/"
+_OF_CHOICE: Final = (f"{{{_MEDIA}}}good", f"{{{_MEDIA}}}pick", f"{{{_HISTORY}}}PreservedFileName")
+_ALSO: Final = (f"{{{_XMP}}}Rating", f"{{{_XMP}}}Label", *_DATES, *_TAGS, *_OF_CAMERA, *_OF_CHOICE)
+_RAW: Final = "{http://ns.adobe.com/camera-raw-settings/1.0/}"
+_TECHNICAL: Final = re.compile(r"\{http://(?:ns\.(?:adobe|apple|google)\.com|www\.(?:w3|gimp)\.org|cipa\.jp)/")
+"""The other fields of these makers describe a file; those of further namespaces may be the work of people."""
+_FACES: Final = frozenset({"Regions", "RegionInfo"})
 _PREFIXES: Final = {
     "x": "adobe:ns:meta/",
     "rdf": _RDF,
     "xmp": _XMP,
     "exif": _EXIF,
+    "aux": _AUX[1:-1],
+    "xmpDM": _MEDIA,
+    "xmpMM": _HISTORY,
     "GPano": _SPHERE,
     **_KEPT,
     **_OF_PROGRAMS,
@@ -90,7 +100,6 @@ _IPTC_ONLY: Final = {
     7: "edit status", 22: "fixture", 30: "release date", 37: "expiration date", 118: "contact", 121: "local caption",
     221: "tag and colour class",
 }  # fmt: skip
-_CREDITS: Final = (f"{{{_KEPT['dc']}}}rights", f"{{{_KEPT['dc']}}}creator")
 _TERMS: Final = (f"{{{_KEPT['xmpRights']}}}UsageTerms", f"{{{_KEPT['photoshop']}}}Instructions")
 _TOLD: Final = {f"{{{_KEPT['dc']}}}description": "captions", f"{{{_KEPT['dc']}}}subject": "lists of keywords"}
 _OF_ENCODERS: Final = re.compile(r"jpe?g|lavc|quality|(created|written|compressed|optimized) (with|by)", re.IGNORECASE)
@@ -184,24 +193,16 @@ def texts_in_xmp(packet: bytes) -> dict[str, list[str]]:
     return found
 
 
-def lens_in_xmp(image: Image.Image) -> dict[str, str]:
-    """The fields in which RAW converters repeat the notes of a camera's maker, such as `Lens` and `SerialNumber`."""
-    return {name.removeprefix(_AUX): text for name, text in _plain_fields(image, _AUX).items()}
-
-
-def credit_in_xmp(packet: bytes) -> str:
-    """The copyright, else the author, in the result of `lasting_xmp`; empty if it has neither."""
-    return _first_text(packet, _CREDITS)
+def credits_in_xmp(packet: bytes) -> tuple[list[str], list[str]]:
+    """The copyright and the authors in the result of `lasting_xmp`."""
+    texts = texts_in_xmp(packet)
+    return texts.get("rights", [])[:1], texts.get("creator", [])
 
 
 def terms_in_xmp(packet: bytes) -> str:
     """The terms of use in the result of `lasting_xmp`; empty if it has none."""
-    return _first_text(packet, _TERMS)
-
-
-def _first_text(packet: bytes, names: Sequence[str]) -> str:
     fields = dict(_fields(_parsed(packet)))
-    return next(filter(None, (" ".join(_words(fields[name])) for name in names if name in fields)), "")
+    return next(filter(None, (" ".join(_words(fields[name])) for name in _TERMS if name in fields)), "")
 
 
 def passing_fields(image: Any) -> list[str]:
@@ -210,15 +211,23 @@ def passing_fields(image: Any) -> list[str]:
         given = IptcImagePlugin.getiptcinfo(image) or {}
     except Exception:
         given = {}  # the image is usable even with damaged metadata
-    tags = {part.tag.rpartition("}")[2] for each in _descriptions(image) for part in each}
+    fields = {name for each in _descriptions(image) for name in (*each.attrib, *(part.tag for part in each))}
+    tags = {name.rpartition("}")[2] for name in fields if "}" in name and not (_lasts(name) or _TECHNICAL.match(name))}
     names = [name for number, name in _IPTC_ONLY.items() if given.get((2, number))]
-    names += ["names of faces"] * bool(tags & {"Regions", "RegionInfo"})
-    names += [PANORAMA] * bool(_panorama(image))
+    names += ["names of faces"] * bool(tags & _FACES)
+    names += [f"XMP such as {name[:40]}" for name in sorted(tags - _FACES)[:1]]
+    names += [PANORAMA] * any(name.startswith(f"{{{_SPHERE}}}") for name in fields)
     names += ["clipping path"] * _has_clipping_path(image)
     comment = image.info.get("comment") or image.info.get("Comment") or ""
     comment = _text(comment) if isinstance(comment, bytes) else str(comment)
     names += ["comment"] * bool(comment.strip() and not _OF_ENCODERS.search(comment))
     return names + [f"{name} (too long)" for name in _lasting(image)[1][-3:]]
+
+
+def has_open_edits(image: Image.Image) -> bool:
+    """True if Lightroom or Camera Raw has noted edits in a file, and not applied them to its pixels."""
+    flags = {name.removeprefix(_RAW) for name, text in _plain_fields(image, _RAW).items() if text.lower() == "true"}
+    return "AlreadyApplied" not in flags and not flags.isdisjoint(("HasSettings", "HasCrop"))
 
 
 def _has_clipping_path(image: Any) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from meshwit.plugins.image.deep import has_deep_colors, has_further_channels
-from meshwit.plugins.image.keywords import passing_fields
+from meshwit.plugins.image.keywords import has_open_edits, passing_fields
 from meshwit.plugins.image.profiles import print_space_of
 
 if TYPE_CHECKING:
@@ -28,6 +28,8 @@ def tell_of_colors(image: Image.Image) -> None:
 
 def tell_of_fields(image: Image.Image, kept: str = "") -> None:
     """Prints metadata that people have entered, and that is not kept."""
+    if has_open_edits(image):
+        print("a picture has edits of Lightroom or Camera Raw, which are neither applied nor kept: export it there")
     passing = [name for name in passing_fields(image) if name != kept]
     if names := passing + ["further channels"] * has_further_channels(image):
         print(f"a changed picture lacks this metadata of its original: {', '.join(names)}")

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 from meshwit.lang.types import describe
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import Picture, checked_size
+from meshwit.plugins.image.placing import place_at
 from meshwit.plugins.variables.simple import Color
 
 if TYPE_CHECKING:
@@ -86,15 +87,20 @@ def joined(tiles: Sequence[Picture], columns: int) -> Picture:
     return whole
 
 
-def overlaid(image: Picture, picture: Picture, x: int, y: int, width: int | None, opacity: float) -> Picture:
-    """The image with a picture on it; negative distances are those from the right and lower edge. Raises ValueError."""
+def overlaid(
+    image: Picture, picture: Picture, x: int, y: int, width: int | None, opacity: float, corner: str
+) -> Picture:
+    """The image with a picture on it; negative distances are those from the opposite edges. Raises ValueError."""
     if not 0 <= opacity <= 1:
         raise ValueError(f"opacity must be from 0 to 1, got {opacity}")
     if width is not None:
         height = max(1, round(picture.height * width / max(1, picture.width)))
         picture = picture.resize(checked_size(width, height, "a picture"), Image.Resampling.LANCZOS)
-    left = x if x >= 0 else image.width + x - picture.width
-    top = y if y >= 0 else image.height + y - picture.height
+    if corner != "TopLeft" and min(x, y) < 0:
+        raise ValueError(f'distances from the corner "{corner}" must not be negative, got ({x}, {y})')
+    if corner == "TopLeft":
+        corner = ("Bottom" if y < 0 else "Top") + ("Right" if x < 0 else "Left")
+    left, top = place_at(corner, image.size, picture.size, (abs(x), abs(y)))
     if left + picture.width <= 0 or top + picture.height <= 0 or left >= image.width or top >= image.height:
         raise ValueError(
             f"a picture of {picture.width} x {picture.height} pixels at ({x}, {y}) lies beside the image of "

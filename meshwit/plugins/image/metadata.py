@@ -94,11 +94,11 @@ def common_info(infos: Sequence[Mapping[Any, Any]]) -> dict[Any, bytes]:
     return {name: data for name, data in made.items() if data}
 
 
-def credit_in_exif(exif: bytes) -> str:
-    """The copyright, else the author, in the result of `lasting_exif`; empty if it has neither."""
+def credits_in_exif(exif: bytes) -> list[str]:
+    """The copyright and the author in the result of `lasting_exif`; each may be empty."""
     found = Image.Exif()
     found.load(exif)
-    return next(filter(None, (text_of_tag(found.get(_PNG_TEXTS[name], "")) for name in ("Copyright", "Author"))), "")
+    return [text_of_tag(found.get(_PNG_TEXTS[name], "")) for name in ("Copyright", "Author")]
 
 
 def text_of_tag(value: object) -> str:

@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from meshwit.lazy import lazy_module
-from meshwit.plugins.image.keywords import lasting_xmp, lens_in_xmp, texts_in_xmp
+from meshwit.plugins.image.keywords import lasting_xmp, texts_in_xmp
 from meshwit.plugins.image.metadata import lasting_exif, text_of_tag
 from meshwit.plugins.owned_files import composed
 
@@ -40,8 +40,7 @@ def photo_facts(image: Image.Image) -> dict[str, Any]:
     tags: dict[Any, Any] = {**exif.get_ifd(_EXIF), **exif}
     fields = texts_in_xmp(lasting_xmp(image))
     facts: dict[str, Any] = {name: text_of_tag(tags.get(tag, "")) for name, tag in _OF_CAMERA.items()}
-    of_maker = lens_in_xmp(image)
-    facts |= {name: facts[name] or of_maker.get(field, "") for name, field in _OF_MAKER.items()}
+    facts |= {name: facts[name] or "".join(fields.get(field, ())) for name, field in _OF_MAKER.items()}
     facts |= {name: _number(tags.get(tag)) for name, tag in _MEASURES.items()}
     iso = _number(tags.get(_ISO))
     facts["Iso"] = None if iso is None else round(iso)

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import Picture, checked_size
 from meshwit.plugins.image.fonts import Font, font_for
+from meshwit.plugins.image.placing import place_at
 from meshwit.plugins.variables.simple import Color
 
 if TYPE_CHECKING:
@@ -19,8 +20,6 @@ else:
     ImageDraw = lazy_module("PIL.ImageDraw")
 
 CELL_MIN, CELL_MAX = 16, 4096
-
-_CORNERS = ("TopLeft", "TopRight", "BottomLeft", "BottomRight")
 
 
 def contact_sheet(
@@ -113,14 +112,12 @@ def write_text(
 
     Raises ValueError: a size out of range, a font that cannot be used, an unknown corner.
     """
-    if corner not in _CORNERS:
-        raise ValueError(f'unknown corner "{corner}": there are {", ".join(_CORNERS)}')
     if not 4 <= size <= 2048:
         raise ValueError(f"size must be from 4 to 2048 pixels, got {size}")
     letters = font_for(text, size, font)
     *_, wide, high = ImageDraw.Draw(image).multiline_textbbox((0, 0), text, letters)
-    x = image.width - x - math.ceil(wide) if corner.endswith("Right") else x
-    y = image.height - y - math.ceil(high) if corner.startswith("Bottom") else y
+    x, y = place_at(corner, image.size, (math.ceil(wide), math.ceil(high)), (x, y))
+    align = "left" if corner.endswith(("Left", "Right")) else "center"
     left, top, right, bottom = ImageDraw.Draw(image).multiline_textbbox((x, y), text, letters)
     if text.strip() and (left >= image.width or top >= image.height or right <= 0 or bottom <= 0):
         print(f"the text at ({x}, {y}) lies outside of the image, which has {image.width} x {image.height} pixels")
@@ -131,6 +128,6 @@ def write_text(
             f"the lines of {text[:60]!r}"
         )
     layer = Image.new("RGBA", image.size, (ink.r, ink.g, ink.b, 0))
-    ImageDraw.Draw(layer).multiline_text((x, y), text, (ink.r, ink.g, ink.b, ink.a), letters)
+    ImageDraw.Draw(layer).multiline_text((x, y), text, (ink.r, ink.g, ink.b, ink.a), letters, align=align)
     written = Image.alpha_composite(image.convert("RGBA"), layer)
     return written if image.mode == "RGBA" else written.convert("RGB")

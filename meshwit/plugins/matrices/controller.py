@@ -23,7 +23,7 @@ from meshwit.plugins.annotations import (
 from meshwit.plugins.controller import Controller, Declared, activity
 from meshwit.plugins.matrices import arithmetic, making
 from meshwit.plugins.matrices.arithmetic import AnyMatrix, AnyVector, Value, shape_of
-from meshwit.plugins.matrices.convert import as_matrix, as_sparse_matrix, as_sparse_vector, named
+from meshwit.plugins.matrices.convert import as_matrix, as_sparse_matrix, as_sparse_vector, doubles_of, named
 from meshwit.plugins.matrices.forms import each_form, forms
 from meshwit.plugins.matrices.sparse import SparseMatrix, SparseVector
 from meshwit.plugins.matrices.types import TYPES, scalar_operators
@@ -98,7 +98,7 @@ class Matrices(Controller):
     @activity(name="Vector", inline=True)
     def vector(self, values: DoubleCollection) -> Vector:
         """A vector from its values, or from a sparse one."""
-        return np.array(values, np.float64)
+        return doubles_of(values)
 
     @activity(name="Vector", inline=True)
     def vector_from_sparse(self, vector: VectorSparse) -> Vector:
@@ -142,7 +142,7 @@ class Matrices(Controller):
         """A sparse vector from the indices of its nonzeros and their values, or from a dense one."""
         if length < 0:
             raise ValueError(f"a vector of length {length} is not possible: the length must not be negative")
-        return SparseVector.from_pairs(length, np.array(indices, np.int64), np.array(values, np.float64))
+        return SparseVector.from_pairs(length, np.array(indices, np.int64), doubles_of(values))
 
     @activity(name="VectorSparse", inline=True)
     def sparse_vector_from_dense(self, vector: Vector) -> VectorSparse:

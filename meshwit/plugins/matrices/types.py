@@ -51,7 +51,9 @@ class _VectorType(_Numeric):
     name = "Vector"
     element = "Double"
     literal_forms = "an array of numbers, [1, 2.5, -3]"
-    widens_from = frozenset({"Array", *(f"{name}Collection" for name in _NUMBERS if name not in ("Long", "ULong"))})
+    widens_from = frozenset(
+        {"Array", "ObjectCollection", *(f"{name}Collection" for name in _NUMBERS if name not in ("Long", "ULong"))}
+    )
     members = _counts(Length=len, Count=len)
     convert_from = staticmethod(convert.as_vector)
 

@@ -108,7 +108,10 @@ def _as_spans(column: Column) -> list[object] | None:
 def _among_values(column: Column, given: Spelling, points: set[str], orders: set[str]) -> Sequence[object]:
     """A spreadsheet's column of numbers or dates in which some were typed as texts. Prints what became of these."""
     if not column.written:
-        return column.cells
+        if not column.kinds <= {int, float, datetime.datetime, datetime.timedelta}:
+            return column.cells
+        tell_of_errors(column)
+        return [None if isinstance(cell, str) else cell for cell in column.cells]
     read: dict[str, Any] | None = None
     with suppress(ValueError):  # they have two meanings
         if column.kinds <= {int, float}:

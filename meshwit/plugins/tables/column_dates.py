@@ -14,11 +14,18 @@ from typing import Any, Final
 from meshwit.plugins.tables.column import NOTHING, Column
 from meshwit.plugins.variables.times import parse_date
 
-_TIME = r"(?:[ T]+(\d{1,2}:\d{2}(?::\d{2}(?:\.\d+)?)?)(?: ?([APap])\.?[Mm]\.?)?)?"
+_TIME = r"(?:[ T]+(\d{1,2}:\d{2}(?::\d{2}(?:\.\d+)?)?)(?:\s?([APap])\.?[Mm]\.?)?)?"
 _YEAR_FIRST = re.compile(r"\d{4}[-/.]\d{1,2}[-/.]\d{1,2}(?:[ T].*)?")
 _YEAR_LAST = re.compile(rf"(\d{{1,2}})([-/.])(\d{{1,2}})\2(\d{{4}}|\d{{2}}){_TIME}")
 _MONTHS: Final = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
-_MONTH_NAME = re.compile(rf"(\d{{1,2}})[ -]({'|'.join(_MONTHS)})[a-z]*\.?[ -](\d{{4}}|\d{{2}})", re.IGNORECASE)
+_MONTH: Final = f"({'|'.join(_MONTHS)})"
+_MONTH_NAME = re.compile(
+    rf"(?:(?:mon|tue|wed|thu|fri|sat|sun)[a-z]{{0,6}},? )?(?:(\d\d?)(?:st|nd|rd|th)?[ -]{_MONTH}[a-z]*\.?[ -]"
+    rf"|{_MONTH}(?:r?uary|ch|il|e|y|ust|t|t?ember|ober)?\.? (\d\d?)(?:st|nd|rd|th)?,? (?=\d{{4}}))"
+    rf"(\d{{4}}|\d\d)(?:(?:,| at)(?= ))?{_TIME}",
+    re.IGNORECASE,
+)
+"""`31-Dec-25`, or `Wednesday, December 31, 2025 at 1:00 PM`."""
 _CODE = re.compile(r"(?:\d\.\d{1,2}\.|\d\d\.\d\.|\d{1,2}-\d{1,2}-)\d\d|\d{4}\.(?:\d\.\d\d?|\d\d\.\d)")
 _END_OF_DAY = re.compile(r"(?<![^ T])24:00(?::00)?(?![:.\d])")
 """Meters write it for the beginning of the next day."""
@@ -154,7 +161,8 @@ def _is_date(text: str) -> bool:
 def _moment(text: str) -> datetime.datetime:
     named = _MONTH_NAME.fullmatch(text)
     if named is not None:
-        return datetime.datetime(_year(named[3]), _MONTHS.index(named[2].casefold()) + 1, int(named[1]))
+        month = _MONTHS.index((named[2] or named[3]).casefold()) + 1
+        return _at(datetime.date(_year(named[5]), month, int(named[1] or named[4])), named[6], named[7])
     text, days = _END_OF_DAY.subn("00:00", text)
     try:
         return _later(parse_date(text, offset=False), days)
@@ -174,10 +182,14 @@ def _year(digits: str) -> int:
 
 def _year_last(found: re.Match[str], order: str) -> datetime.datetime:
     parts = dict(zip(order.split("/"), (found[1], found[3], found[4]), strict=True))
-    day, month, year = int(parts["d"]), int(parts["m"]), _year(parts["y"])
-    clock, days = _END_OF_DAY.subn("00:00", found[5] or "00:00")
+    return _at(datetime.date(_year(parts["y"]), int(parts["m"]), int(parts["d"])), *found.group(5, 6))
+
+
+def _at(day: datetime.date, clock: str | None, half: str | None) -> datetime.datetime:
+    """A moment of a day; `half` is the first letter of AM or PM. Raises ValueError."""
+    clock, days = _END_OF_DAY.subn("00:00", clock or "00:00")
     time = datetime.time.fromisoformat(clock if clock[2] == ":" else f"0{clock}")
-    moment = _later(datetime.datetime.combine(datetime.date(year, month, day), time), days)
-    if found[6] and not 1 <= moment.hour <= 12:
+    moment = _later(datetime.datetime.combine(day, time), days)
+    if half and not 1 <= moment.hour <= 12:
         raise ValueError("no hour of a clock with twelve")
-    return moment.replace(hour=moment.hour % 12 + 12 * (found[6] in "Pp")) if found[6] else moment
+    return moment.replace(hour=moment.hour % 12 + 12 * (half in "Pp")) if half else moment

@@ -68,7 +68,8 @@ class Tables(Controller):
         other, and texts of a spreadsheet that look like numbers are numbers. A column with words among its numbers is
         one of texts, as are times such as `37:30` in a text file, and dates in JSON. Among numbers or dates, `-`,
         `n/a`, `NA`, `NaN`, `null` and `none` are empty cells. Numbers with a fraction are Doubles: `Decimal(row.Net)`
-        is exact. `skip: 3` leaves out the first three lines, where a title is not found out.
+        is exact. `skip: 3` leaves out the first three lines, where a title is not found out. Dates are written as
+        `2025-12-31`, `31.12.2025`, `12/31/2025`, `31 Dec 2025` or `Dec 31, 2025`, with a time or without.
         """
         file = existing_file(context, path)
         kind = file.suffix.lower()

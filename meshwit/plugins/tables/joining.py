@@ -9,6 +9,7 @@ from decimal import Decimal
 from typing import Any, TypeAlias
 
 from meshwit.lang.value_text import text_of
+from meshwit.long_lists import one_by_one
 from meshwit.plugins.collections.comparing import identity
 from meshwit.plugins.tables.writing import columns_of, named_alike
 
@@ -25,7 +26,7 @@ def joined_rows(left: _Rows, right: _Rows, columns: Sequence[str], *, keeps_all:
             if not any(column in row for row in rows):
                 raise ValueError(f'the {side} table has no column "{column}": it has {", ".join(columns_of(rows))}')
     both = left + right
-    keys = list(zip(*(_keys([row.get(column) for row in both]) for column in columns), strict=True))
+    keys = list(one_by_one(zip(*(_keys([row.get(column) for row in both]) for column in columns), strict=True)))
     partners: dict[tuple[object, ...], _Rows] = {}
     for row, key in zip(right, keys[len(left) :], strict=True):
         if None not in key:

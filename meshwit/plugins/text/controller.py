@@ -17,6 +17,7 @@ from typing import Any
 from meshwit.blob import size_text
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, STRING_CHARS_MAX, describe
 from meshwit.lang.value_text import text_of
+from meshwit.long_lists import parts_of, split_in_parts
 from meshwit.plugins.annotations import Array, Blob, Bool, Int, Object, String, StringCollection, TupleCollection
 from meshwit.plugins.controller import Controller, activity
 from meshwit.plugins.text.patterns import compiled, replaced, replacement_parts, tell_of_line_ends
@@ -26,7 +27,6 @@ from meshwit.text_encoding import decode_text
 PATTERN_TIMEOUT_S = 60.0
 TEXT_BYTES_MAX = STRING_CHARS_MAX
 """Limit for a file that is read as a text; no encoding has more characters than bytes."""
-_LINE_END = re.compile(r"\r\n|\n|\r")
 _PLACE = re.compile(r"\{\{|\}\}|\{([^{}]*)\}|[{}]")
 _PLACE_INSIDE = re.compile(r"(\d{1,4})(?::(-?0?\d{0,3})(?:\.(\d{1,2}|0{3,9}))?|:N(\d))?")
 
@@ -91,17 +91,17 @@ class Text(Controller):
     def Join(self, separator: String, values: Array) -> String:
         """The texts of the values in order, with the separator between them."""
         texts = [text_of(value) for value in values]
-        _check_size(sum(map(len, texts)) + len(separator) * max(0, len(texts) - 1))
-        return separator.join(texts)
+        _check_size(sum(len(text) for text in texts) + len(separator) * max(0, len(texts) - 1))
+        return separator.join(separator.join(part) for part in parts_of(texts))
 
     @activity(inline=True)
     def Split(self, text: String, separator: String) -> StringCollection:
         """The parts of a text between the separators; a text without separators is one part."""
         if not separator:
             raise ValueError("the separator is empty: use Text.Lines or Text.Matches to divide a text differently")
-        if text.count(separator) >= COLLECTION_ITEMS_MAX:
+        if len(text) >= COLLECTION_ITEMS_MAX and text.count(separator) >= COLLECTION_ITEMS_MAX:
             raise ValueError(f"the text has more than {COLLECTION_ITEMS_MAX:,} parts")
-        return text.split(separator)
+        return split_in_parts(text, separator)
 
     @activity(inline=True)
     def Lines(self, text: String) -> StringCollection:
@@ -214,8 +214,10 @@ def _assembled(parts: Iterable[str]) -> str:
 
 
 def _lines(text: str) -> list[str]:
-    lines = _LINE_END.split(text)
-    return lines[:-1] if not lines[-1] else lines
+    lines = split_in_parts(text.replace("\r\n", "\n").replace("\r", "\n") if "\r" in text else text, "\n")
+    if not lines[-1]:
+        lines.pop()
+    return lines
 
 
 def _filled(template: str, values: tuple[Any, ...]) -> Iterator[str]:

@@ -10,6 +10,7 @@ from typing import Annotated, Any
 
 from meshwit.lang.time_texts import parse_span
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, ScriptType, describe
+from meshwit.long_lists import one_by_one
 from meshwit.plugins.annotations import (
     Array,
     Blob,
@@ -268,7 +269,7 @@ class Variables(Controller):
     @activity(inline=True)
     def Zip(self, first: Array, second: Array, *more: Array) -> TupleCollection:
         """Tuples of the first items, the second items and so on, as many as the shortest collection has."""
-        return list(zip(first, second, *more, strict=False))
+        return list(one_by_one(zip(first, second, *more, strict=False)))
 
 
 def _span(**parts: int) -> datetime.timedelta:

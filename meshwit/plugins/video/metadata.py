@@ -14,11 +14,13 @@ _APPLE: Final = "com.apple.quicktime."
 _LASTING: Final = {
     "creation_time": (("creation_time",), ()),
     "date": ((f"{_APPLE}creationdate", "date"), ("DateTimeOriginal", "DateCreated")),
-    "location": ((f"{_APPLE}location.iso6709", "location"), ()),
+    "location": ((f"{_APPLE}location.iso6709", "location"), ("place",)),
     "title": (("title", f"{_APPLE}title"), ("title",)),
     "artist": (("artist", f"{_APPLE}artist", f"{_APPLE}author", "author"), ("creator",)),
     "copyright": (("copyright", f"{_APPLE}copyright"), ("rights",)),
     "comment": (("comment",), ()),
+    "description": (("description", f"{_APPLE}description"), ("description",)),
+    "keywords": (("keywords", f"{_APPLE}keywords"), ("subject",)),
 }
 """By its name in a new film, the names of a text in the old one, and then its fields in XMP; the first counts."""
 WITH_XMP: Final = {"export_xmp": "1"}
@@ -26,6 +28,8 @@ WITH_XMP: Final = {"export_xmp": "1"}
 _OWN_NAME: Final = "meshwit"
 _DEGREES: Final = re.compile(r"([+-]\d\d?(?:\.\d+)?)([+-]\d{1,3}(?:\.\d+)?)(?![\d.])")
 """A place by ISO 6709, as phones write it."""
+_COORDINATE: Final = re.compile(r"(\d{1,3}),(\d\d?(?:\.\d+)?)(?:,(\d\d?(?:\.\d+)?))?([NSEW])")
+"""Degrees, minutes and perhaps seconds, as XMP has them."""
 _AVCHD: Final = re.compile(rb"\x0c\x9a\x66MDPM.(?:[\0-\x17].{4})*\x18.(..)(.)\x19(.)(.)(.)(.)", re.DOTALL)
 """The end of the UUID, and fields of five bytes, of which two have the date in decimal digits."""
 _HEAD_BYTES: Final = 1 << 20
@@ -43,6 +47,8 @@ class FilmMetadata:
     def __init__(self, container: Any) -> None:
         told = {name.lower(): text for name, text in container.metadata.items()}
         fields = texts_in_xmp(told.get("xmp", "").encode())
+        fields |= {name: [", ".join(fields.get(name, ()))] for name in ("subject", "creator")}
+        fields["place"] = [_place_in(fields)]
         self._texts: dict[str, str] = {}
         for name, (keys, of_xmp) in _LASTING.items():
             texts = [*map(told.get, keys), *(text for each in of_xmp for text in fields.get(each, ()))]
@@ -65,6 +71,16 @@ class FilmMetadata:
         degrees = _DEGREES.match(self._texts.get("location", ""))
         place = (float(degrees[1]), float(degrees[2])) if degrees else None
         return new_exif(taken, self._texts.get("artist", ""), self._texts.get("copyright", ""), place)
+
+
+def _place_in(fields: dict[str, list[str]]) -> str:
+    """The position in fields of XMP by ISO 6709; empty without one."""
+    degrees = [
+        (int(found[1]) + float(found[2]) / 60 + float(found[3] or 0) / 3600) * (-1 if found[4] in "SW" else 1)
+        for name in ("GPSLatitude", "GPSLongitude")
+        if (found := _COORDINATE.fullmatch("".join(fields.get(name, ()))))
+    ]
+    return "{:+09.5f}{:+010.5f}/".format(*degrees) if len(degrees) == 2 else ""
 
 
 def _avchd_date(path: str) -> str:

@@ -8,9 +8,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from meshwit.cli.terminal import count_text, one_line
 from meshwit.incidents import SHOWN_MAX
 from meshwit.lazy import lazy_module, lazy_pattern
+from meshwit.shown_texts import count_text, one_line
 
 if TYPE_CHECKING:
     import glob
@@ -38,10 +38,10 @@ def _made_ns(file: Path) -> int:
     return file.lstat().st_mtime_ns if os.name == "nt" else file.lstat().st_ctime_ns
 
 
-def older_lines(paths: Sequence[str]) -> Iterator[str]:
+def older_lines(paths: Sequence[str], more: str = ": --json names them") -> Iterator[str]:
     """The same for people."""
     if paths:
         yield f"the results lie beside {count_text(len(paths), 'file')} that this run has not written:"
         yield from (f"  {one_line(path, 200)}" for path in paths[:SHOWN_MAX])
     if len(paths) > SHOWN_MAX:
-        yield f"  and {len(paths) - SHOWN_MAX:,} more: --json names them"
+        yield f"  and {len(paths) - SHOWN_MAX:,} more{more}"

@@ -1,0 +1,41 @@
+"""Changes of the pixels of one picture, after which it is still the same photo."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from meshwit.blob import Blob
+from meshwit.lazy import lazy_module
+from meshwit.plugins.image.coding import Picture, checked_size, load_deep_image, load_edited_image
+from meshwit.plugins.image.deep import DeepImage
+
+if TYPE_CHECKING:
+    from PIL import Image as Pillow
+else:
+    Pillow = lazy_module("PIL.Image")
+
+
+def fitted_image(image: Blob, width: int, height: int) -> Picture | DeepImage:
+    """The image scaled down to fit a box. Raises ValueError."""
+    checked_size(width, height, "a box")
+    pixels = load_deep_image(image, scale_to=2 * max(width, height))
+    pixels.thumbnail((width, height), Pillow.Resampling.LANCZOS)
+    return pixels
+
+
+def enhanced_image(image: Blob, change: Callable[[Picture], Picture], factor: float) -> Picture:
+    """As `changed_image`, for a change by a factor. Raises ValueError."""
+    if not (math.isfinite(factor) and 0 <= factor <= 1000):
+        raise ValueError(f"factor must be from 0 to 1000, got {factor}")
+    return changed_image(image, change)
+
+
+def changed_image(image: Blob, change: Callable[[Picture], Picture]) -> Picture:
+    """The image after a change that makes new pixels; it is still the same photo, with its metadata."""
+    pixels = load_edited_image(image)
+    metadata = pixels.info
+    changed = change(pixels)
+    changed.info = metadata
+    return changed

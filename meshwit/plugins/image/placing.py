@@ -1,0 +1,31 @@
+"""Places within a picture: at its corners and edges, and in its middle."""
+
+from __future__ import annotations
+
+from typing import Final, TypeAlias
+
+_Pair: TypeAlias = tuple[int, int]
+_CORNERS: Final = {
+    "TopLeft": (0, 0), "TopRight": (2, 0), "BottomLeft": (0, 2), "BottomRight": (2, 2),
+    "Top": (1, 0), "Bottom": (1, 2), "Left": (0, 1), "Right": (2, 1), "Center": (1, 1),
+}  # fmt: skip
+"""Across and down: at the beginning, in the middle, or at the end."""
+
+
+def place_at(corner: str, ground: _Pair, size: _Pair, distance: _Pair) -> _Pair:
+    """The upper left corner of a part at a distance from a corner of its ground. Raises ValueError."""
+    if corner not in _CORNERS:
+        raise ValueError(f'unknown corner "{corner}": there are {", ".join(_CORNERS)}')
+    left, top = (
+        (gap, (whole - part) // 2, whole - part - gap)[side]
+        for side, whole, part, gap in zip(_CORNERS[corner], ground, size, distance, strict=True)
+    )
+    return left, top
+
+
+def middle_part(ground: _Pair, shape: _Pair) -> tuple[int, int, int, int]:
+    """The largest box with the proportions of a shape, in the middle of a ground."""
+    scale = min(ground[0] / shape[0], ground[1] / shape[1])
+    width, height = (max(1, round(each * scale)) for each in shape)
+    left, top = place_at("Center", ground, (width, height), (0, 0))
+    return left, top, left + width, top + height
