@@ -6,11 +6,16 @@ it refers to is the same as before and cannot change: numbers, texts, modules, a
 
 from __future__ import annotations
 
+import weakref
 from collections import OrderedDict
 from collections.abc import Callable
-from types import FunctionType, ModuleType
+from contextlib import suppress
+from functools import partial
+from types import CodeType, FunctionType, MethodType, ModuleType
 from typing import Any, Final, Generic, TypeVar
 
+from meshwit.client.outer_variables import tell_of_lost_additions
+from meshwit.client.program_state import is_own_file
 from meshwit.client.shared_randomness import tell_of_randomness
 from meshwit.plugins.fresh_callables import FIXED
 from meshwit.plugins.used_names import names_in
@@ -20,6 +25,7 @@ REMEMBERED_MAX: Final = 64
 _CONSTANT: Final = FIXED | {ModuleType}
 _MAIN: Final = ("__main__", "__mp_main__")
 _ABSENT: Final = object()
+_seen: weakref.WeakSet[CodeType] = weakref.WeakSet()
 
 
 class PackedFunctions(Generic[P]):
@@ -31,7 +37,7 @@ class PackedFunctions(Generic[P]):
 
     def packed(self, function: Callable[..., Any]) -> P:
         """The packed function. Raises what `pack` raises."""
-        tell_of_randomness(function)
+        tell_of_shared_state(function)
         parts = parts_of(function)
         if parts is None:
             return self._pack(function)
@@ -43,6 +49,19 @@ class PackedFunctions(Generic[P]):
         while len(self._known) > REMEMBERED_MAX:
             self._known.popitem(last=False)
         return packed
+
+
+def tell_of_shared_state(function: object) -> None:
+    """Warn once for each function that counts on state which all its calls share."""
+    method = function.func if type(function) is partial else function
+    plain = method.__func__ if type(method) is MethodType else method
+    if type(plain) is FunctionType and plain.__code__ not in _seen:
+        _seen.add(plain.__code__)
+        bound = function if type(function) is partial else partial(plain)
+        with suppress(Exception):  # objects such as proxies raise all kinds when they are looked at
+            tell_of_randomness(plain, bound, getattr(method, "__self__", None))
+            if is_own_file(plain.__code__.co_filename):
+                tell_of_lost_additions(plain)
 
 
 def _same(one: object, other: object) -> bool:

@@ -7,14 +7,14 @@ import dis
 import logging
 import pickle
 import sys
-import weakref
 from collections import deque
 from collections.abc import Iterator
 from functools import partial
-from itertools import islice, pairwise
-from types import CodeType, FunctionType, MethodType, ModuleType
+from itertools import islice
+from types import CodeType, FunctionType, ModuleType
 from typing import Final
 
+from meshwit.client.outer_variables import outer_uses, reached_from
 from meshwit.plugins.process_generators import name_of_generator
 from meshwit.plugins.used_names import names_in, nested_code
 
@@ -29,7 +29,6 @@ _LOOKING: Final = contextlib.suppress(Exception)
 _EXAMINED_MAX: Final = 200
 _ADVICE: Final = "make a generator for each item, as `numpy.random.default_rng([seed, item])`"
 _log = logging.getLogger("meshwit")
-_seen: weakref.WeakSet[CodeType] = weakref.WeakSet()
 
 
 def holds_generator(data: bytes) -> bool:
@@ -37,22 +36,12 @@ def holds_generator(data: bytes) -> bool:
     return b"andom" in data and any(mark in data for mark in _IN_PICKLES)
 
 
-def tell_of_randomness(function: object) -> None:
-    """Warn once for each function that uses a generator of the program, or the one that the program seeds."""
-    method = function.func if type(function) is partial else function
-    plain = method.__func__ if type(method) is MethodType else method
-    if type(plain) is FunctionType and plain.__code__ not in _seen:
-        _seen.add(plain.__code__)
-        bound = function if type(function) is partial else partial(plain)
-        with _LOOKING:
-            _examine(plain, bound, getattr(method, "__self__", None))
-
-
-def _examine(function: FunctionType, bound: partial[object], own: object) -> None:
+def tell_of_randomness(function: FunctionType, bound: partial[object], own: object) -> None:
+    """Warn of a function that uses a generator of the program, or the one that the program seeds."""
     given = {f"args[{at}]": each for at, each in enumerate(bound.args)} | bound.keywords
-    reached = _reached(function)
+    reached = reached_from(function)
     names = {name for each in reached for name in (*names_in(each.__code__), *_keywords(each.__code__))}
-    uses = [use for each in reached for use in _outer_uses(each)]
+    uses = [use for each in reached for use in outer_uses(each)]
     given |= {f"self.{name}": value for name, value in getattr(own, "__dict__", {}).items() if name in names}
     given |= {name: value for name, value, _ in uses}
     if shared := next((name for name, value in given.items() if _generator_in(value) is not None), ""):
@@ -102,16 +91,6 @@ def _generator_in(whole: object) -> object:
     return None
 
 
-def _reached(function: FunctionType) -> list[FunctionType]:
-    """The function, and those of its module that it calls, also by way of others."""
-    found = [function]
-    for each in islice(found, _EXAMINED_MAX):
-        for _, value, _ in _outer_uses(each):
-            if type(value) is FunctionType and value.__globals__ is function.__globals__ and value not in found:
-                found.append(value)
-    return found
-
-
 def _calls_drawing(function: FunctionType) -> bool:
     steps = (step for code in nested_code(function.__code__) for step in dis.get_instructions(code))
     methods = (step for step in steps if step.opname == "LOAD_METHOD" or "NULL|self" in step.argrepr)
@@ -121,19 +100,6 @@ def _calls_drawing(function: FunctionType) -> bool:
 def _keywords(code: CodeType) -> Iterator[object]:
     """The names of arguments in its calls."""
     return (name for each in nested_code(code) for names in each.co_consts if type(names) is tuple for name in names)
-
-
-def _outer_uses(function: FunctionType) -> Iterator[tuple[str, object, object]]:
-    """Each reading of a global or enclosed variable: its name, its value, and the name that follows it."""
-    enclosed = {}
-    for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
-        with contextlib.suppress(ValueError):  # it has no value yet
-            enclosed[name] = cell.cell_contents
-    scopes = {"LOAD_GLOBAL": function.__globals__, "LOAD_DEREF": enclosed}
-    for code in nested_code(function.__code__):
-        for step, following in pairwise(dis.get_instructions(code)):
-            if step.opname in scopes:
-                yield step.argval, scopes[step.opname].get(step.argval), following.argval
 
 
 def _is_generator(value: object) -> bool:

@@ -19,9 +19,11 @@ from meshwit.lang.value_doubts import (
     OF_RESULTS,
     Doubt,
     EmptyKeys,
+    SameDraws,
     cut_by_a_trace,
     joined_amounts,
     joined_cells,
+    not_empty,
     past_midnight,
     shown,
     unlike,
@@ -29,6 +31,7 @@ from meshwit.lang.value_doubts import (
 
 Tell = Callable[[Diagnostic], object]
 _QUOTED_MAX: Final = 80
+_DRAWS: Final = ("Random.Number", "Random.Integer", "Random.Choice")
 _MOMENTS: Final = ("Object", "DateTime", "DateTimeOffset")
 _WHOLE: Final = frozenset(("Byte", "SByte", "Short", "UShort", "Int", "UInt", "Long", "ULong"))
 _NUMBERS: Final = _WHOLE | {"Float", "Double", "Decimal"}
@@ -45,6 +48,7 @@ class RunWarnings:
     def __init__(self, text: str, tell: Tell) -> None:
         """`text` is the script, for corrections; empty where it is unknown."""
         self._text = text
+        self._has_tables = "Table." in text
         self._tell = tell
         self._whole: set[int] = set()
         self._empty_keys: dict[int, EmptyKeys] = {}
@@ -82,6 +86,8 @@ class RunWarnings:
         sides = (node.left, node.right)
         if node.symbol in ("<", "<=", ">", ">=", "==") and any(map(_is_cell, sides)) and any(map(_is_date_text, sides)):
             function = self._watched(function, by_utc, "WIT906", node)
+        if self._asks_for_empty(node):
+            return self._watched(function, not_empty, "WIT906", node)
         moment, day = (node.right, node.left) if node.symbol == ">=" else (node.left, node.right)
         if moment is not None and day is not None and moment.type in _MOMENTS and _may_be_day(day, moment, node.symbol):
             order = -1 if node.symbol == ">=" else 1
@@ -97,6 +103,8 @@ class RunWarnings:
         name = node.activity.name
         if name == "Table.Join":
             return self._join(node, function)
+        if name in _DRAWS and not isinstance(node.arguments[-1], ir.CallSeed):
+            return self._watched(function, SameDraws(), "WIT906", node)
         remarks = _DOUBTS.get(name)
         is_open = _is_open_sum if name in _WHOLE else _ONLY_IF.get(name)
         if remarks is None or (is_open is not None and not is_open(node.arguments)):
@@ -159,6 +167,14 @@ class RunWarnings:
             return result
 
         return watched
+
+    def _asks_for_empty(self, node: ir.Operate) -> bool:
+        """True for `text != ""` in a script with tables, unless NULL follows. The checker warns of `row.Text != ""`."""
+        text = node.right.value if isinstance(node.right, ir.Constant) else None
+        if not (self._has_tables and node.symbol in ("==", "!=") and isinstance(text, str) and not text):
+            return False
+        behind = self._text[node.span[1] : node.span[1] + _QUOTED_MAX].partition("\n")[0]
+        return self._quoted(node).partition(node.symbol)[0].strip().isidentifier() and "NULL" not in behind
 
     def _is_split(self, node: ir.Operate) -> bool:
         """True for a quotient whose remainder counts too, or that is whole on purpose: `s / 60` beside `s % 60`."""

@@ -105,6 +105,28 @@ class EmptyKeys:
         return result
 
 
+class SameDraws:
+    """Sees the calls of one draw with a seed, and says why a sample has one value again and again."""
+
+    def __init__(self) -> None:
+        self._last: object = None
+        self._count = 0
+
+    def __call__(self, _: Any, *arguments: Any) -> Doubt:
+        """The doubt that this call raises. An item that is tried again draws the same twice."""
+        seed = arguments[-1]
+        self._count, self._last = self._count + 1 if seed == self._last else 1, seed
+        if self._count < 3:
+            return None
+        return "each call with the same `seed` draws the same", "leave it out: then calls differ, and runs are alike"
+
+
+def not_empty(_: Any, *values: Any) -> Doubt:
+    """Why `mail != ""` is true of a row without an address."""
+    is_missing = any(each is None for each in values)
+    return ("an empty cell is NULL, no empty text", "compare it with `NULL`") if is_missing else None
+
+
 def cut_by_a_trace(whole: Any, value: Any) -> Doubt:
     """Why `Int(70.57 * 100)` is 7056."""
     if type(value) is not float or round(value) == whole or abs(round(value) - value) > _TRACE * abs(value):

@@ -4,6 +4,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+from meshwit.client.packed_functions import tell_of_shared_state
+
 PROGRAM = """
 import functools, random, sys, numpy as np, meshwit
 rng = np.random.default_rng(5)
@@ -114,3 +116,11 @@ with meshwit.Executor() as executor:
 """)
     done = subprocess.run([sys.executable, "record.py"], cwd=tmp_path, capture_output=True, text=True, timeout=120)
     assert done.stdout == "(6, 1)\n", done.stderr
+
+
+def test_a_list_that_tasks_only_add_to_is_told(caplog):
+    refused, seen = [], set()
+    tell_of_shared_state(lambda item: item in seen or seen.add(item))
+    assert not caplog.text
+    tell_of_shared_state(lambda item: refused.append(item) if item < 0 else item)
+    assert "adds to a copy of `refused`" in caplog.text

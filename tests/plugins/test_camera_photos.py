@@ -361,3 +361,9 @@ def test_a_logo_at_a_corner_or_in_the_middle(desk, corner, gap, box):
 def test_a_size_is_filled_with_the_middle_of_a_picture(desk):
     filled = load_image(desk("Image.Fill", desk("Image.FromNumbers", [[0, 0, 1, 1, 0, 0]] * 2), 5, 5))
     assert filled.getcolors() == [(25, (255, 255, 255))]
+
+
+def test_an_author_is_kept_whom_photos_name_in_different_fields(desk, capsys):
+    photos = [photo(desk, tags={0x013B: "Studio"}), described(desk, "purl.org/dc/elements/1.1", 'a:creator="Studio"')]
+    assert desk("Image.Metadata", desk("Image.Join", photos, 2))["Author"] == "Studio"
+    assert not capsys.readouterr().out

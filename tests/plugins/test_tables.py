@@ -1013,3 +1013,8 @@ def test_dates_with_the_name_of_their_month(desk, text, hour):
 def test_words_for_nothing_are_empty_cells_in_a_workbook_too(desk, value):
     desk("Table.Write", "a.xlsx", [{"Order": at, "Refund": each} for at, each in enumerate([value, "n/a", "-"])])
     assert [row["Refund"] for row in desk("Table.Read", "a.xlsx")] == [value, None, None]
+
+
+def test_a_list_of_addresses_without_a_name_is_told(desk, capsys):
+    desk("Table.Parse", "a@example.org\nb@example.org")
+    assert "`header: false` keeps them" in capsys.readouterr().out

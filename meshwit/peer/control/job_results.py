@@ -99,7 +99,7 @@ def result_views(outcome: Outcome, *, only_files: bool = False) -> list[ResultVi
     """The values of a job that has ended."""
     given = outcome.returned
     returned = {RETURNED: given[0] if len(given) == 1 else given or None}
-    has_files = {next(places(value), None) is not None for value in given}
+    has_files = {next(places(value), None) is not None for value in given if len(given) > 1}
     if len(has_files) == 2:  # files stand for a whole value, and would hide the others
         returned = {f"{RETURNED} {place}": value for place, value in enumerate(given, 1)}
     unfinished = {f"{name} (unfinished)": items for name, items in outcome.partial.items()}

@@ -6,7 +6,14 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from meshwit.plugins.image.keywords import credits_in_xmp, terms_in_xmp
-from meshwit.plugins.image.metadata import common_info, credits_in_exif, has_only_dots, printed_dots, with_dots
+from meshwit.plugins.image.metadata import (
+    common_info,
+    credits_in_exif,
+    has_only_dots,
+    printed_dots,
+    with_credit,
+    with_dots,
+)
 
 if TYPE_CHECKING:
     from meshwit.plugins.image.coding import Picture
@@ -24,9 +31,13 @@ def credit_of(info: PictureInfo) -> str:
 
 
 def _credits(info: PictureInfo) -> list[str]:
-    """The copyright, then the authors; XMP counts before EXIF."""
-    pairs = zip(credits_in_xmp(info.get("xmp", b"")), credits_in_exif(info.get("exif", b"")), strict=True)
-    return [" ".join(text.split()) for of_xmp, of_exif in pairs for text in of_xmp or [of_exif] if text]
+    return [*filter(None, _credits_by_kind(info).values())]
+
+
+def _credits_by_kind(info: PictureInfo) -> dict[str, str]:
+    """`Copyright` and `Author`, which may be empty; XMP counts before EXIF."""
+    of_xmp, of_exif = credits_in_xmp(info.get("xmp", b"")), credits_in_exif(info.get("exif", b""))
+    return {kind: " ".join((of_xmp[kind] or text).split()) for kind, text in of_exif.items()}
 
 
 def has_credit(info: PictureInfo) -> bool:
@@ -46,7 +57,11 @@ def _is_photo(info: PictureInfo) -> bool:
 
 def joined_info(parts: Sequence[PictureInfo]) -> dict[Any, bytes]:
     """The metadata that all photos among these have alike. Prints a credit that is not among it."""
-    info = common_info([each for each in parts if _is_photo(each)] or [each for each in parts if each] or [{}])
+    photos = [each for each in parts if _is_photo(each)] or [each for each in parts if each] or [{}]
+    info, credits = common_info(photos), [*map(_credits_by_kind, photos)]
+    for kind, kept in _credits_by_kind(info).items():  # one photo has it in EXIF, another in XMP
+        if not kept and credits[0][kind] and all(each[kind] == credits[0][kind] for each in credits):
+            info["exif"] = with_credit(info.get("exif", b""), kind, credits[0][kind])
     tell_of_lost_credit(parts, info, "its pictures differ in that")
     if not _printed_dots(info) and any(map(_printed_dots, parts)):
         print("the result has no dpi, since its pictures differ in them: `Image.WithDpi` sets its size in print")

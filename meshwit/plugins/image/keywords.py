@@ -193,10 +193,10 @@ def texts_in_xmp(packet: bytes) -> dict[str, list[str]]:
     return found
 
 
-def credits_in_xmp(packet: bytes) -> tuple[list[str], list[str]]:
-    """The copyright and the authors in the result of `lasting_xmp`."""
+def credits_in_xmp(packet: bytes) -> dict[str, str]:
+    """`Copyright` and `Author` in the result of `lasting_xmp`; each may be empty."""
     texts = texts_in_xmp(packet)
-    return texts.get("rights", [])[:1], texts.get("creator", [])
+    return {"Copyright": "".join(texts.get("rights", [])[:1]), "Author": "; ".join(texts.get("creator", []))}
 
 
 def terms_in_xmp(packet: bytes) -> str:

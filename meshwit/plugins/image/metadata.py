@@ -94,11 +94,16 @@ def common_info(infos: Sequence[Mapping[Any, Any]]) -> dict[Any, bytes]:
     return {name: data for name, data in made.items() if data}
 
 
-def credits_in_exif(exif: bytes) -> list[str]:
-    """The copyright and the author in the result of `lasting_exif`; each may be empty."""
+def credits_in_exif(exif: bytes) -> dict[str, str]:
+    """`Copyright` and `Author` in the result of `lasting_exif`; each may be empty."""
     found = Image.Exif()
     found.load(exif)
-    return [text_of_tag(found.get(_PNG_TEXTS[name], "")) for name in ("Copyright", "Author")]
+    return {name: text_of_tag(found.get(_PNG_TEXTS[name], "")) for name in ("Copyright", "Author")}
+
+
+def with_credit(exif: bytes, kind: str, text: str) -> bytes:
+    """The result of `lasting_exif` with one of these."""
+    return _with_tags(exif, {_PNG_TEXTS[kind]: text.encode()}, parts=(_EXIF, _GPS))
 
 
 def text_of_tag(value: object) -> str:

@@ -24,7 +24,6 @@ from meshwit.plugins.tables.column_notes import (
     tell_of_late_years,
     tell_of_minutes,
     tell_of_numbers_among_dates,
-    tell_of_other_signs,
     tell_of_strays,
     tell_of_typed_texts,
 )
@@ -68,8 +67,7 @@ def _read(column: Column, given: Spelling, points: set[str], orders: set[str]) -
     if numbers and given.typed:
         tell_of_typed_texts(column, numbers)
     elif numbers:
-        tell_of_keys(column, numbers)
-        tell_of_other_signs(column, numbers, given, points)
+        tell_of_keys(column, numbers, given, points)
     read = numbers or dates_of(column, orders, is_told=bool(given.dates))
     if read and not numbers:
         tell_of_codes(column, read, given)

@@ -32,13 +32,13 @@ def _tell_as_read(column: Column, text: str, value: object, kind: str = "") -> N
     print(f'{column.place(text)}: {kind}"{text}" is read as {value}: `texts: ["{column.name}"]` keeps it')
 
 
-def tell_of_keys(column: Column, numbers: dict[str, Any]) -> None:
+def tell_of_keys(column: Column, numbers: dict[str, Any], given: Spelling, points: set[str]) -> None:
     """Prints that keys such as `1.10` beside `1.3`, or `12E3`, are read as numbers."""
     keys = [text for find in (_with_meant_zeros, _with_letters, _with_last_zeros, _addresses) for text in find(numbers)]
     if cut := min(filter(_SHORTENED.fullmatch, numbers), default=""):
         print(f'{column.place(cut)}: "{cut}" may be a long number whose last digits a spreadsheet has cut off')
-    if keys:
-        _tell_as_read(column, min(keys), numbers[min(keys)])
+    for text in dict.fromkeys(min(each) for each in (keys, _with_other_signs(column, numbers, given, points)) if each):
+        _tell_as_read(column, text, numbers[text])
 
 
 def _with_letters(numbers: dict[str, Any]) -> list[str]:
@@ -67,8 +67,8 @@ def _with_meant_zeros(numbers: dict[str, Any]) -> list[str]:
     return [text for text in filled if lengths.get(text, 0) > shortest]
 
 
-def tell_of_other_signs(column: Column, numbers: dict[str, Any], given: Spelling, points: set[str]) -> None:
-    """Prints that marks may mean something else: `(38)`, `"1,3"` among commas, a lone `£200`, `9.10` beside `4,50`."""
+def _with_other_signs(column: Column, numbers: dict[str, Any], given: Spelling, points: set[str]) -> list[str]:
+    """Texts whose marks may mean something else: `(38)`, `"1,3"` among commas, a lone `£200`, `9.10` beside `4,50`."""
     odd = [text for text, number in numbers.items() if number < 0 and text[-1] in ")-" and text[0] != "-"]
     if given.plain and not given.decimal and all(map(_CHOICES.fullmatch, numbers)):
         odd += [text for text in numbers if "," in text]
@@ -76,8 +76,7 @@ def tell_of_other_signs(column: Column, numbers: dict[str, Any], given: Spelling
         odd += [text for text in numbers if "." in text]
     if column.currencies and 2 * len(signed := [text for text in numbers if has_currency(text)]) < len(numbers):
         odd += signed
-    if odd:
-        _tell_as_read(column, min(odd), numbers[min(odd)])
+    return odd
 
 
 def tell_of_typed_texts(column: Column, numbers: dict[str, Any]) -> None:

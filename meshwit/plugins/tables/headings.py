@@ -20,6 +20,7 @@ _VALUE = re.compile(r"[-(]?[$€£¥]? ?\d")
 _YEAR = re.compile(r"(19|20)\d\d")
 _UNIT = re.compile(r"\[[^\]]*\]|\((?![\d.,]+\))[^)]*\)|-")
 """What stands below a name: `[s]`, `(m/s)`. A number in parentheses is negative."""
+_ADDRESS = re.compile(r"[^\s@]+@[\w-]+\.[\w.-]+|https?://\S+")
 _DIGITS = re.compile(r"\d+")
 _NUMBER = re.compile(r"-?\d+(?:[.,]\d{3}(?!\d))*(?:[.,]\d+)?")
 
@@ -114,6 +115,8 @@ def _look_like_values(names: Sequence[Any], body: Sequence[Row], *, has_title: b
 
 
 def _is_written_as(name: object, below: Sequence[Any]) -> bool:
+    if _ADDRESS.fullmatch(str(name)):
+        return not below or any(_ADDRESS.fullmatch(str(cell)) for cell in below)
     shape, count = _NUMBER.subn("0", str(name))
     if not count or _YEAR.fullmatch(str(name)):
         return False
