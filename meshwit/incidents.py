@@ -145,7 +145,8 @@ class JobIncidents:
         yield from map(earlier_run_text, self.earlier_runs)
         unwanted = {(name, reason): activity for (name, activity), reason in self.left_out.items() if _is_own(reason)}
         for (name, reason), activity in islice(unwanted.items(), LEFT_OUT_MAX):
-            yield f"{one_line(name, 60)} was left out of {one_line(activity, 60)}: it {one_line(reason, 300)}"
+            step = one_line(activity, 60) or "a step"
+            yield f"{one_line(name, 60)} was left out of {step}: it {one_line(reason, 300)}"
         if len(unwanted) > LEFT_OUT_MAX:
             yield f"and {len(unwanted) - LEFT_OUT_MAX:,} more: --json names them"
         if any(_OTHER_VERSION in reason for reason in self.left_out.values()):

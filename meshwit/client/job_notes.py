@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
@@ -19,11 +20,16 @@ _log = logging.getLogger("meshwit")
 
 
 def tell_of_warnings(program: Program) -> None:
-    """Log the warnings of the checker."""
+    """Log the warnings of the checker, once for a script that runs again and again."""
     lines = LineIndex(program.text if program.warnings else "")
     for each in program.warnings[:PRINTED_MAX]:
         text = harmless(": ".join(filter(None, (each.code, each.message, each.help))))
-        _log.warning("%s:%d: %s", program.filename, lines.locate(each.span[0])[0], text)
+        _tell_once(f"{program.filename}:{lines.locate(each.span[0])[0]}: {text}", hash(program.text))
+
+
+@lru_cache(10 * PRINTED_MAX)
+def _tell_once(warning: str, _script: int) -> None:
+    _log.warning("%s", warning)
 
 
 class JobNotes:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import dis
 import logging
+import sys
 from collections import deque
 from collections.abc import Iterator
 from itertools import islice, pairwise
@@ -21,7 +22,7 @@ _log = logging.getLogger("meshwit")
 def tell_of_lost_additions(function: FunctionType) -> None:
     """Warn of a collection that a function of the program fills and never reads: it is meant for the program."""
     uses = [use for each in reached_from(function) for use in outer_uses(each)]
-    read = {name for name, _, member in uses if member not in _ADDING}
+    read = {name for name, value, member in uses if member not in _ADDING or value is sys.path}
     filled = {name for name, value, _ in uses if isinstance(value, list | set | dict | deque)} - read
     if filled:
         _log.warning("%s adds to a copy of `%s` in each process: return the values", function.__name__, min(filled))

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import atexit
+import io
 import json
 import logging
 import os
@@ -330,7 +331,8 @@ def _compiled(script: str | Path, registry: Registry | None) -> Program:
     if isinstance(script, str) and ("{" in script or "\n" in script or not _is_path(script)):
         return compile(script, registry=registry)
     path = Path(script)
-    return compile(path.read_text(encoding=json.detect_encoding(path.read_bytes())), str(path), registry)
+    data = path.read_bytes()
+    return compile(io.TextIOWrapper(io.BytesIO(data), json.detect_encoding(data)).read(), str(path), registry)
 
 
 def _is_path(text: str) -> bool:

@@ -36,7 +36,7 @@ def compile_script(text: str, offer: Offer, filename: str = "script.wit") -> ir.
     if any(one.severity is Severity.ERROR for one in found):
         raise ScriptError(found, text, filename)
     for call, reason in led_calls(program):
-        message = f"`{call.job}` runs on one device alone, the one that leads the job: it has `{reason}`"
+        message = f"`{call.job}` runs on the device that leads, and only its single calls spread: it has `{reason}`"
         help = "leave that to the caller: give the job what it needs as parameters, and take what it returns"
         program.warnings.append(Diagnostic("WIT906", message, call.span, help=help, severity=Severity.WARNING))
     return program

@@ -50,7 +50,7 @@ class LostFractions:
                     continue  # `n / 100 * 100` rounds on purpose
                 left, right = self.findings.operand(quotient.left, "*"), self.findings.operand(quotient.right)
                 message = "`/` of whole numbers cuts the fraction before `*`: 2 / 3 * 100 is 0"
-                self._warn(quotient, message, f"multiply first: `{left} * 100 / {right}`")
+                self._warn(quotient, message, f"multiply first: `{left} * 100 / {right}`; `100.0` keeps the fraction")
 
     def _warn(self, quotient: tree.BinaryNode, message: str, help: str) -> None:
         found = self.findings.found

@@ -7,7 +7,7 @@ import re
 from collections.abc import Sequence
 from typing import Any, Final
 
-from meshwit.lang.time_texts import moment_of, reading_in, span_in
+from meshwit.lang.time_texts import MONTH_NAMES, moment_of, reading_in, span_in
 from meshwit.lang.value_doubts import PLACES_MAX, Doubt, shown
 from meshwit.lazy import lazy_pattern
 
@@ -15,12 +15,12 @@ ORDERING: Final = ("Transform.Sort", "Transform.Min", "Transform.Max")
 _WITH_UNIT: Final = lazy_pattern(r"(\d{1,15}(?:\.\d{1,15})?) ?([^\W\d]{1,12}|%|)")
 _HALF_DAY: Final = lazy_pattern(r"\d\d?(?::\d\d){0,2} ?[AP]M", re.IGNORECASE)
 _MONTH: Final = lazy_pattern(
-    r"(?:\w{2,10}, )?(?:\d\d?\.?[- ])?(Jan|Feb|M[aä]r|Apr|Ma[yi]|Jun|Jul|Aug|Sep|O[ck]t|Nov|De[cz])[a-z]{0,6}\.?"
+    rf"(?:\w{{2,10}}, )?(?:\d\d?\.?[- ])?({MONTH_NAMES})\.?"
     r"[- ](?:\d\d?,? )?(?:\d\d){1,2}(?:,? .{4,24})?",
     re.IGNORECASE,
 )
 """A month by its name, alone or in a date."""
-_PERIOD: Final = lazy_pattern(r"(?:\d\d?[./-]|(?:[QH]|[CK]?W|Week) ?\d\d?[ /-])((?:19|20)\d\d)")
+_PERIOD: Final = lazy_pattern(r"(?:\d\d?[/-]|[01]\d\.|(?:[QH]|[CK]?W|Week) ?\d\d?[ /-])((?:19|20)\d\d)")
 """A week, month or quarter before its year."""
 _DATE: Final = lazy_pattern(r"\d\d?([./-])\d\d?\1\d{4}(?: \d.{3,11})?")
 _DAY_OF_YEAR: Final = lazy_pattern(r"[0-3]\d\.[01]\d\.")
@@ -115,7 +115,7 @@ class TextOrder:
         before, self._before = self._before, value
         if before not in ("", value) and any(each.fullmatch(value) for each in (_DATE, _DAY_OF_YEAR, _HALF_DAY)):
             return f"the text {shown(value)} is put in order by its first number", "read it by `DateTime.Parse(…)`"
-        if _MONTH.fullmatch(value) and _MONTH.fullmatch(before) and before != value:
+        if _MONTH.fullmatch(value) and _MONTH.fullmatch(before) and before[:-2] != value[:-2]:
             return (
                 f"months such as {shown(value)} are put in order by their letters",
                 "read them by `DateTime.Parse(…)`",

@@ -173,7 +173,7 @@ class RunWarnings:
         text = node.right.value if isinstance(node.right, ir.Constant) else None
         if not (self._has_tables and node.symbol in ("==", "!=") and isinstance(text, str) and not text):
             return False
-        behind = self._text[node.span[1] : node.span[1] + _QUOTED_MAX].partition("\n")[0]
+        behind = self._text[node.span[1] : node.span[1] + _QUOTED_MAX].partition(";")[0]
         return self._quoted(node).partition(node.symbol)[0].strip().isidentifier() and "NULL" not in behind
 
     def _is_split(self, node: ir.Operate) -> bool:

@@ -6,6 +6,11 @@ import datetime
 import re
 from typing import Final, NamedTuple
 
+MONTH_NAMES: Final = (
+    "jan(?:uary?|vier)?|feb(?:ruary?)?|m[aä]r(?:ch|s|z)?|apr(?:il)?|ma[yi]|jun[ei]?|jul[yi]?|aug(?:ust)?"
+    "|sep(?:t|temb(?:er|re))?|o[ck]t(?:ob(?:er|re))?|nov(?:emb(?:er|re))?|de[cz](?:emb(?:er|re))?"
+)
+"""A pattern in small letters: English names, and those of other languages that begin about alike."""
 _SPAN: Final = re.compile(r"(-)?(?:(\d+)\.)?(\d+):(\d{1,2})(?::(\d{1,2})(?:\.(\d{1,7}))?)?")
 _READING: Final = re.compile(r"(\d{1,15}(?::\d\d){0,2})(?:[.,](\d{1,15}))?")
 

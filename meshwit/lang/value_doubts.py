@@ -112,10 +112,10 @@ class SameDraws:
         self._last: object = None
         self._count = 0
 
-    def __call__(self, _: Any, *arguments: Any) -> Doubt:
+    def __call__(self, drawn: Any, *arguments: Any) -> Doubt:
         """The doubt that this call raises. An item that is tried again draws the same twice."""
-        seed = arguments[-1]
-        self._count, self._last = self._count + 1 if seed == self._last else 1, seed
+        draw = arguments[-1], drawn
+        self._count, self._last = self._count + 1 if draw == self._last else 1, draw
         if self._count < 3:
             return None
         return "each call with the same `seed` draws the same", "leave it out: then calls differ, and runs are alike"
@@ -148,6 +148,8 @@ def joined_cells(result: Any, left: Any, right: Any) -> Doubt:
         return f"`+` joins the texts {shown(left)} and {shown(right)}", "add them as `TimeSpan(…)`"
     if first and first.is_time and isinstance(right, datetime.timedelta):
         return f"`+` joins the text {shown(left)} and a time span", "put `TimeSpan(…)` around the text"
+    if type(left) is str and isinstance(right, datetime.timedelta) and _DAY.match(left) and left[-1].isalnum():
+        return f"`+` joins the text {shown(left)} and a time span", "put `DateTime(…)` around the text"
     if type(result) is not str or (left is not None and right is not None):
         return None
     return "an empty cell is written as `NULL` into a text", "ask for it first: `If(… != NULL)`"

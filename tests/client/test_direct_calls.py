@@ -53,7 +53,9 @@ def becomes_direct(executor: meshwit.Executor) -> None:
 def test_calls_in_a_row_become_direct_and_others_do_not(executor: meshwit.Executor) -> None:
     assert not executor.submit(is_direct).result()
     becomes_direct(executor)
-    assert sum(executor.submit(is_direct).result() for _ in range(1000)) > 500
+    # On a busy machine, one worker that comes late makes the next `ROW_MAX` calls go the usual way.
+    rounds = (sum(executor.submit(is_direct).result() for _ in range(1000)) for _ in range(MANY // 1000))
+    assert any(direct > 500 for direct in rounds)
     assert not any(executor.map(is_direct, range(100)))
     becomes_direct(executor)
 

@@ -323,3 +323,11 @@ def test_frames_that_lose_their_times_are_told(desk, clip, capsys):
 def test_the_date_of_an_old_intro_is_told(desk, clip, capsys):
     desk("Video.Concatenate", [clip(taken="2020-01-02T10:00:00Z"), clip()])
     assert "the date of videos[0], 2020-01-02" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("color", [(192, 32, 48), (224, 172, 140), (90, 90, 90)])
+def test_a_film_keeps_its_colours_however_often_it_is_encoded(desk, color):
+    film = desk("Video.Compose", [desk("Image.Color", 64, 48, "#" + bytes(color).hex())])
+    for _ in range(5):
+        film = desk("Video.Convert", film)
+    assert load_image(desk("Video.ExtractFrame", film, 0)).getpixel((8, 8)) == pytest.approx(color, abs=2)

@@ -367,3 +367,10 @@ def test_an_author_is_kept_whom_photos_name_in_different_fields(desk, capsys):
     photos = [photo(desk, tags={0x013B: "Studio"}), described(desk, "purl.org/dc/elements/1.1", 'a:creator="Studio"')]
     assert desk("Image.Metadata", desk("Image.Join", photos, 2))["Author"] == "Studio"
     assert not capsys.readouterr().out
+
+
+@pytest.mark.parametrize(("one", "other"), [("Hn", "Hn     y"), ("a\nb", "a\r\nb"), ("a   b", "a\tb")])
+def test_texts_have_one_baseline_and_no_boxes_for_breaks(desk, one, other):
+    ground = desk("Image.Color", 200, 100, "#000000")
+    written = (load_image(desk("Image.Text", ground, text, corner="BottomLeft")) for text in (one, other))
+    assert len({each.crop((0, 0, 45, 100)).tobytes() for each in written}) == 1

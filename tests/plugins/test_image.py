@@ -715,7 +715,7 @@ def test_an_embargo_that_a_changed_photo_lacks_is_told(desk, capsys):
 
 
 def test_a_text_stands_in_any_corner(desk, capsys):
-    signed = desk("Image.Text", desk("Image.Color", 200, 100, "#000000"), "Ada", corner="BottomRight")
+    signed = desk("Image.Text", desk("Image.Color", 200, 100, "#000000"), "Age", corner="BottomRight")
     left, top, right, bottom = load_image(signed).getbbox()
     assert left > 100 and top > 50 and 188 <= right <= 192 and 88 <= bottom <= 92 and not capsys.readouterr().out
 

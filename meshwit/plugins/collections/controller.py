@@ -17,7 +17,7 @@ from meshwit.lang.control import Control
 from meshwit.lang.offer import Gives
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, describe
 from meshwit.lazy import lazy_module
-from meshwit.long_lists import emptied, one_by_one, sorted_in_parts
+from meshwit.long_lists import PART_ITEMS, emptied, one_by_one, sorted_in_parts
 from meshwit.plugins.annotations import Array, Arrow, Bool, Double, Each, Int, Object, Test
 from meshwit.plugins.collections.comparing import are_equal, extreme, has_nan, identity, in_order, two_kinds
 from meshwit.plugins.controller import Controller, activity, composite
@@ -258,6 +258,8 @@ def _median(values: Sequence[Any]) -> float:
     given = _plain_numbers(values, "Median")
     if has_nan(given):
         return math.nan
+    if len(given) <= PART_ITEMS:
+        return float(statistics.median(given))
     with emptied(given, ordered := sorted_in_parts(given, lambda each: each)):
         return float(statistics.median(ordered[(len(given) - 1) // 2 : len(given) // 2 + 1]))
 

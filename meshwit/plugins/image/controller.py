@@ -94,8 +94,9 @@ def _bytes_of_all(images: Any, *_: Any) -> float:
 class Images(Controller):
     """Images: reading, sizes, filters, formats, contact sheets. All results are PNG unless converted.
 
-    A changed photo keeps its date, place, camera, author, copyright, keywords and dots per inch, except as GIF or
-    BMP. Fields of IPTC become XMP, unless XMP has no such field, or the photo's XMP has it already.
+    A changed photo keeps its date, place, camera with serial number, author, copyright, keywords and dots per inch,
+    except as GIF or BMP.
+    Fields of IPTC become XMP, unless XMP has no such field, or the photo's XMP has it already.
     Sizes, parts and quarter turns of a photo of 16 bits per channel keep these and its colour profile, as PNG and TIFF.
     All other results have 8 bits in sRGB; a note tells of lost bits, and of CMYK, Adobe RGB, Display P3 and ProPhoto.
     Of a RAW file only the preview is read.

@@ -54,8 +54,8 @@ _SPHERE: Final = "http://ns.google.com/photos/1.0/panorama/"
 """Makes viewers show a panorama; it is true of the whole picture only."""
 PANORAMA: Final = "mark of a 360° panorama"
 _OF_CAMERA: Final = (f"{_AUX}Lens", f"{_AUX}LensInfo", f"{_AUX}LensSerialNumber", f"{_AUX}SerialNumber")
-_MEDIA, _HISTORY = "http://ns.adobe.com/xmp/1.0/DynamicMedia/", f"{_XMP}mm/"
-_OF_CHOICE: Final = (f"{{{_MEDIA}}}good", f"{{{_MEDIA}}}pick", f"{{{_HISTORY}}}PreservedFileName")
+_MEDIA: Final = "http://ns.adobe.com/xmp/1.0/DynamicMedia/"
+_OF_CHOICE: Final = (f"{{{_MEDIA}}}good", f"{{{_MEDIA}}}pick")
 _ALSO: Final = (f"{{{_XMP}}}Rating", f"{{{_XMP}}}Label", *_DATES, *_TAGS, *_OF_CAMERA, *_OF_CHOICE)
 _RAW: Final = "{http://ns.adobe.com/camera-raw-settings/1.0/}"
 _TECHNICAL: Final = re.compile(r"\{http://(?:ns\.(?:adobe|apple|google)\.com|www\.(?:w3|gimp)\.org|cipa\.jp)/")
@@ -68,7 +68,6 @@ _PREFIXES: Final = {
     "exif": _EXIF,
     "aux": _AUX[1:-1],
     "xmpDM": _MEDIA,
-    "xmpMM": _HISTORY,
     "GPano": _SPHERE,
     **_KEPT,
     **_OF_PROGRAMS,
@@ -212,10 +211,11 @@ def passing_fields(image: Any) -> list[str]:
     except Exception:
         given = {}  # the image is usable even with damaged metadata
     fields = {name for each in _descriptions(image) for name in (*each.attrib, *(part.tag for part in each))}
+    kept = {name.rpartition("}")[2] for name in fields if _lasts(name)}  # programs repeat a rating in their own field
     tags = {name.rpartition("}")[2] for name in fields if "}" in name and not (_lasts(name) or _TECHNICAL.match(name))}
     names = [name for number, name in _IPTC_ONLY.items() if given.get((2, number))]
     names += ["names of faces"] * bool(tags & _FACES)
-    names += [f"XMP such as {name[:40]}" for name in sorted(tags - _FACES)[:1]]
+    names += [f"XMP such as {name[:40]}" for name in sorted(tags - _FACES - kept)[:1]]
     names += [PANORAMA] * any(name.startswith(f"{{{_SPHERE}}}") for name in fields)
     names += ["clipping path"] * _has_clipping_path(image)
     comment = image.info.get("comment") or image.info.get("Comment") or ""

@@ -114,8 +114,10 @@ def write_text(
     """
     if not 4 <= size <= 2048:
         raise ValueError(f"size must be from 4 to 2048 pixels, got {size}")
+    text = "\n".join(f"{text}\n".splitlines()).expandtabs(4)  # fonts have no signs for other breaks, or for a tab
     letters = font_for(text, size, font)
-    *_, wide, high = ImageDraw.Draw(image).multiline_textbbox((0, 0), text, letters)
+    wide = ImageDraw.Draw(image).multiline_textbbox((0, 0), text, letters)[2]
+    high = ImageDraw.Draw(image).multiline_textbbox((0, 0), f"{text}gjpqy,", letters)[3]  # one baseline for all names
     x, y = place_at(corner, image.size, (math.ceil(wide), math.ceil(high)), (x, y))
     align = "left" if corner.endswith(("Left", "Right")) else "center"
     left, top, right, bottom = ImageDraw.Draw(image).multiline_textbbox((x, y), text, letters)

@@ -11,6 +11,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
+from meshwit.lang.time_texts import MONTH_NAMES
 from meshwit.plugins.tables.column import NOTHING, Column
 from meshwit.plugins.variables.times import parse_date
 
@@ -18,10 +19,10 @@ _TIME = r"(?:[ T]+(\d{1,2}:\d{2}(?::\d{2}(?:\.\d+)?)?)(?:\s?([APap])\.?[Mm]\.?)?
 _YEAR_FIRST = re.compile(r"\d{4}[-/.]\d{1,2}[-/.]\d{1,2}(?:[ T].*)?")
 _YEAR_LAST = re.compile(rf"(\d{{1,2}})([-/.])(\d{{1,2}})\2(\d{{4}}|\d{{2}}){_TIME}")
 _MONTHS: Final = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
-_MONTH: Final = f"({'|'.join(_MONTHS)})"
+_MONTH: Final = f"(?=({'|'.join(_MONTHS)}))(?:{MONTH_NAMES})"
 _MONTH_NAME = re.compile(
-    rf"(?:(?:mon|tue|wed|thu|fri|sat|sun)[a-z]{{0,6}},? )?(?:(\d\d?)(?:st|nd|rd|th)?[ -]{_MONTH}[a-z]*\.?[ -]"
-    rf"|{_MONTH}(?:r?uary|ch|il|e|y|ust|t|t?ember|ober)?\.? (\d\d?)(?:st|nd|rd|th)?,? (?=\d{{4}}))"
+    rf"(?:(?:mon|tue|wed|thu|fri|sat|sun)[a-z]{{0,6}},? )?(?:(\d\d?)(?:st|nd|rd|th)?[ -]{_MONTH}\.?[ -]"
+    rf"|{_MONTH}\.? (\d\d?)(?:st|nd|rd|th)?,? (?=\d{{4}}))"
     rf"(\d{{4}}|\d\d)(?:(?:,| at)(?= ))?{_TIME}",
     re.IGNORECASE,
 )

@@ -207,8 +207,15 @@ class Variables(Controller):
         return formatted(moment, pattern)
 
     @activity(inline=True, name="DateTime.Parse")
-    def parsed_date(self, text: String, pattern: String) -> DateTime:
-        """The date that a text in this form stands for; without a year in the form it is of 2000."""
+    def parsed_date(self, text: Object, pattern: String) -> DateTime:
+        """The date that a text in this form stands for; without a year in the form it is of 2000.
+
+        A date with the name of its month, which `Table.Read` has read already, stays as it is.
+        """
+        if isinstance(text, datetime.datetime) and text.tzinfo is None and "MMM" in pattern:
+            return text
+        if not isinstance(text, str):
+            raise ValueError(f"{describe(text)} is not a String: `texts` of `Table.Read` keeps a column as written")
         return parsed(text, pattern)
 
     @activity(inline=True, name="DateTime.AddMonths")

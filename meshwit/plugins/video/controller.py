@@ -155,7 +155,10 @@ class Videos(Controller):
 
     @activity(work=_bytes_of)
     def WithoutGps(self, context: Context, video: Video, crf: Int = 18) -> Video:
-        """The video without the position at which it was taken; with its sound, encoded again."""
+        """The video without the position at which it was taken; with its sound, encoded again.
+
+        Names of places in its title, description and keywords stay.
+        """
         with composing.new_film(context) as path:
             transcoding.encode_again([video], path, crf, has_place=False)
             return context.blobs.put_file(path, "video/mp4")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import Picture, checked_size
@@ -16,9 +16,6 @@ if TYPE_CHECKING:
 else:
     Image = lazy_module("PIL.Image")
     av = lazy_module("av")
-
-_QUICK: Final = ("yuv420p", "yuvj420p")
-"""FFmpeg converts these rightly in a third of the time, if they are not scaled and have an even height."""
 
 
 class Display:
@@ -46,9 +43,7 @@ class Display:
             print("a film loses its mark of a 360° panorama: players show the result flat")
         self._is_first = False
         kind = av.video.reformatter.Interpolation
-        how = kind.BICUBIC
-        if frame.format.name not in _QUICK or width != frame.width or height % 2:  # white would be 253
-            how |= kind.ACCURATE_RND | kind.FULL_CHR_H_INT
+        how = kind.BICUBIC | kind.ACCURATE_RND | kind.FULL_CHR_H_INT  # the quicker way darkens by up to 2 of 255
         picture: Picture = frame.reformat(width, height, "rgb24", interpolation=how, threads=1).to_image()
         if any(part.is_alpha for part in frame.format.components):
             alpha = frame.reformat(width, height, "rgba", interpolation="BICUBIC", threads=1).to_ndarray()[..., 3]

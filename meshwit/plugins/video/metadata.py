@@ -1,4 +1,4 @@
-"""The metadata of a film that stays true when it is written anew: date, place, title, author and copyright."""
+"""The metadata of a film that stays true when it is written anew: date, place, title, keywords and credits."""
 
 from __future__ import annotations
 
