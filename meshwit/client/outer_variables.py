@@ -8,13 +8,15 @@ import logging
 import sys
 from collections import deque
 from collections.abc import Iterator
+from functools import cache
 from itertools import islice, pairwise
-from types import FunctionType
+from types import FunctionType, ModuleType
 from typing import Final
 
 from meshwit.plugins.used_names import nested_code
 
 _EXAMINED_MAX: Final = 200
+_CACHED: Final = type(cache(int))
 _ADDING: Final = ("append", "extend", "add", "update")
 _log = logging.getLogger("meshwit")
 
@@ -26,6 +28,16 @@ def tell_of_lost_additions(function: FunctionType) -> None:
     filled = {name for name, value, _ in uses if isinstance(value, list | set | dict | deque)} - read
     if filled:
         _log.warning("%s adds to a copy of `%s` in each process: return the values", function.__name__, min(filled))
+
+
+def tell_of_kept_caches(function: FunctionType) -> None:
+    """Warn of a function with a cache in a program that clears one: the caches of worker processes stay."""
+    for each in reached_from(function) if is_named_by_program("cache_clear") else ():
+        for _, value, member in outer_uses(each):
+            used = vars(value).get(str(member)) if type(value) is ModuleType else value
+            if type(used) is _CACHED:
+                _log.warning("`cache_clear()` does not reach the tasks of %s: use a new Executor", function.__name__)
+                return
 
 
 def reached_from(function: FunctionType) -> list[FunctionType]:
@@ -49,3 +61,13 @@ def outer_uses(function: FunctionType) -> Iterator[tuple[str, object, object]]:
         for step, following in pairwise(dis.get_instructions(code)):
             if step.opname in scopes:
                 yield step.argval, scopes[step.opname].get(step.argval), following.argval
+
+
+def is_named_by_program(name: str) -> bool:
+    """True if the code of the program that has led here has this name."""
+    frame = sys._getframe()
+    while frame.f_back is not None:
+        frame = frame.f_back
+        if frame.f_globals.get("__name__") == "__main__" and name in frame.f_code.co_names:
+            return True
+    return False

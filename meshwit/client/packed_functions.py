@@ -14,7 +14,7 @@ from functools import partial
 from types import CodeType, FunctionType, MethodType, ModuleType
 from typing import Any, Final, Generic, TypeVar
 
-from meshwit.client.outer_variables import tell_of_lost_additions
+from meshwit.client.outer_variables import tell_of_kept_caches, tell_of_lost_additions
 from meshwit.client.program_state import is_own_file
 from meshwit.client.shared_randomness import tell_of_randomness
 from meshwit.plugins.fresh_callables import FIXED
@@ -62,6 +62,7 @@ def tell_of_shared_state(function: object) -> None:
             tell_of_randomness(plain, bound, getattr(method, "__self__", None))
             if is_own_file(plain.__code__.co_filename):
                 tell_of_lost_additions(plain)
+                tell_of_kept_caches(plain)
 
 
 def _same(one: object, other: object) -> bool:

@@ -6,7 +6,6 @@ import contextlib
 import dis
 import logging
 import pickle
-import sys
 from collections import deque
 from collections.abc import Iterator
 from functools import partial
@@ -14,7 +13,7 @@ from itertools import islice
 from types import CodeType, FunctionType, ModuleType
 from typing import Final
 
-from meshwit.client.outer_variables import outer_uses, reached_from
+from meshwit.client.outer_variables import is_named_by_program, outer_uses, reached_from
 from meshwit.plugins.process_generators import name_of_generator
 from meshwit.plugins.used_names import names_in, nested_code
 
@@ -50,7 +49,7 @@ def tell_of_randomness(function: FunctionType, bound: partial[object], own: obje
     paths = (f"{value.__name__}.{member}." for _, value, member in uses if type(value) is ModuleType)
     draws = any(path.startswith(("random.", "numpy.random.")) for path in paths) or any(map(_calls_drawing, reached))
     draws = draws or any(name_of_generator(getattr(value, "__self__", None)) for _, value, _ in uses if callable(value))
-    if draws and _OWN_SEEDS.isdisjoint(names) and _is_seeded():
+    if draws and _OWN_SEEDS.isdisjoint(names) and is_named_by_program("seed"):
         _log.warning("a seed of the program does not reach %s: %s", function.__name__, _ADVICE)
 
 
@@ -106,13 +105,3 @@ def _is_generator(value: object) -> bool:
     kind = type(value)
     is_one = kind.__name__ in _GENERATORS and kind.__module__.startswith(("random", "numpy.random"))
     return is_one and not name_of_generator(value)
-
-
-def _is_seeded() -> bool:
-    """True if the code of the program that has led here names a `seed`."""
-    frame = sys._getframe()
-    while frame.f_back is not None:
-        frame = frame.f_back
-        if frame.f_globals.get("__name__") == "__main__" and "seed" in frame.f_code.co_names:
-            return True
-    return False

@@ -102,7 +102,7 @@ class ExpressionCompiler:
                     both = self._with_written_date(both, node.symbol, node.left, node.right)
                 both = self.warnings.any_operation(node, both)
                 if changes_by_name(node):
-                    both = changing(both)
+                    both = self.warnings.changed_map(node, changing(both))
                 if self.may_be_large(node.left.type) or self.may_be_large(node.right.type):
                     both = self._weighed(both, node.span)
                 return self.combine([node.left, node.right], both, node.span)

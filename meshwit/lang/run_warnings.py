@@ -24,6 +24,7 @@ from meshwit.lang.value_doubts import (
     joined_amounts,
     joined_cells,
     not_empty,
+    other_letter,
     past_midnight,
     shown,
     unlike,
@@ -97,6 +98,10 @@ class RunWarnings:
             return function
         adds = cells == 2 or any(each is not None and each.type in _NUMBERS for each in (node.left, node.right))
         return self._watched(function, joined_amounts if adds else joined_cells, "WIT906", node)
+
+    def changed_map(self, node: ir.Operate, function: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+        """The function of `map + Map(Name: value)`."""
+        return self._watched(function, other_letter, "WIT906", node)
 
     def call(self, node: ir.Invoke, function: Callable[..., Any]) -> Callable[..., Any]:
         """The function of an activity that compares values."""

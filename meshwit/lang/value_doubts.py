@@ -121,6 +121,14 @@ class SameDraws:
         return "each call with the same `seed` draws the same", "leave it out: then calls differ, and runs are alike"
 
 
+def other_letter(result: Any, _: Any, added: Any) -> Doubt:
+    """Why `d` is gone after `+ Map(D: 8)`: in formulas, these are two things."""
+    for name in added if type(result) is dict else ():
+        if len(name) == 1 and name not in result:
+            return f"`{name}` replaces the value of `{name.swapcase()}`", f'to have both write `Map(["{name}", …])`'
+    return None
+
+
 def not_empty(_: Any, *values: Any) -> Doubt:
     """Why `mail != ""` is true of a row without an address."""
     is_missing = any(each is None for each in values)

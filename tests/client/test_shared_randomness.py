@@ -124,3 +124,11 @@ def test_a_list_that_tasks_only_add_to_is_told(caplog):
     assert not caplog.text
     tell_of_shared_state(lambda item: refused.append(item) if item < 0 else item)
     assert "adds to a copy of `refused`" in caplog.text
+
+
+def test_a_cache_that_the_program_clears_is_told(caplog):
+    program = "import functools\nrate = functools.cache(float)\ntell(lambda {0}: rate({0}))\n"
+    exec(program.format("one"), {"__name__": "__main__", "tell": tell_of_shared_state})
+    assert not caplog.text
+    exec(program.format("other") + "rate.cache_clear()", {"__name__": "__main__", "tell": tell_of_shared_state})
+    assert "`cache_clear()` does not reach" in caplog.text

@@ -331,3 +331,15 @@ def test_a_film_keeps_its_colours_however_often_it_is_encoded(desk, color):
     for _ in range(5):
         film = desk("Video.Convert", film)
     assert load_image(desk("Video.ExtractFrame", film, 0)).getpixel((8, 8)) == pytest.approx(color, abs=2)
+
+
+@pytest.mark.parametrize("start", [0.2, 0.4])
+def test_the_sound_of_a_part_begins_with_its_very_sample(desk, clip, start):
+    def heard(film, second):
+        with film.open() as file, av.open(file) as container:
+            samples = np.concatenate([frame.to_ndarray()[0] for frame in container.decode(audio=0)])
+        return samples[round(second * 48000) :][:4800]
+
+    film = clip(sounds=[0.5])
+    part = desk("Video.Trim", film, start, 0.8)
+    assert np.corrcoef(heard(film, start + 0.1), heard(part, 0.1))[0, 1] > 0.995

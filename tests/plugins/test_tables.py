@@ -1019,3 +1019,24 @@ def test_words_for_nothing_are_empty_cells_in_a_workbook_too(desk, value):
 def test_a_list_of_addresses_without_a_name_is_told(desk, capsys):
     desk("Table.Parse", "a@example.org\nb@example.org")
     assert "`header: false` keeps them" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("text", "point", "is_told"),
+    [
+        ("No,Size\n1,25.012\n2,24.998", ",", True),
+        ("No;Size\n1;25,012\n2;24,998", ".", True),
+        ("No;Size\n1;25,01\n2;24.998", "", True),
+        ("No;Size\n1;950,50\n2;24.998", "", False),
+        ("No;Size\n1;25.012\n2;24.998", ",", False),
+    ],
+)
+def test_a_measure_that_becomes_thousands_is_told(desk, capsys, text, point, is_told):
+    assert desk("Table.Parse", text, decimal=point)[1]["Size"] == 24998
+    assert ("is read as 24998" in capsys.readouterr().out) is is_told
+
+
+@pytest.mark.parametrize("first", ["+0.01", "open"])
+def test_a_rule_below_the_names_does_not_make_them_a_title(desk, first):
+    rows = desk("Table.Parse", f"Name   Dev\n----   -----\nA      {first}\nB      -0.05\n")
+    assert [row["Name"] for row in rows] == ["A", "B"]

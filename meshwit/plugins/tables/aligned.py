@@ -17,6 +17,8 @@ _BETWEEN_WORDS = re.compile(r"(?<=\S) +(?=\S)")
 def with_tabs(text: str, what: str) -> str:
     """A text whose columns are aligned with blanks, with tabs between them; any other one unchanged."""
     placed = _RULE.sub("", text).split("\n")
+    if (rule := _RULE.search(text)) and (at := text.count("\n", 0, rule.start())) and _GAP.search(placed[at - 1]):
+        placed[at - 1 : at + 1] = "", placed[at - 1]  # a gap below the names would make them a title
     lines = [line.strip() for line in placed]
     for gap in (_GAP, _BLANKS):
         rows = [gap.split(line) for line in lines if line]

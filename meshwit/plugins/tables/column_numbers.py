@@ -41,11 +41,25 @@ def numbers_of(column: Column, given: Spelling, points: set[str]) -> dict[str, A
     found = {text: _number(written, point) for text, written in column.written.items()}
     if None in found.values():
         return None
+    if len(fitting) == 1 and unclear is not None:
+        _tell_of_thousands(column, found, given, point)
     if column.is_percent:
         return {text: float(decimal.Decimal(str(value)) / 100) for text, value in found.items()}
     # A column has one type: otherwise `row.Price / 4` would cut the fraction in some rows only.
     with_fractions = any(isinstance(value, float) for value in found.values())
     return {text: _as_double(value) for text, value in found.items() if value is not None} if with_fractions else found
+
+
+def _tell_of_thousands(column: Column, numbers: dict[str, Any], given: Spelling, point: str) -> None:
+    """Prints that `24.998` is read as thousands: beside `25,01`, or by a `decimal` that is unusual for its file."""
+    grouped = {text for text, each in column.written.items() if point not in each and _OPEN.fullmatch(each)}
+    fractions = [abs(numbers[text]) for text, each in column.written.items() if point in each]
+    if not grouped:
+        return
+    text = min(grouped)
+    is_unusual = len(column.points) > 1 and not given.typed and given.plain == (point == ",")
+    if abs(numbers[text]) > 100 * max(fractions) if fractions else is_unusual:
+        print(f'{column.place(text)}: "{text}" is read as {numbers[text]}, since "{point}" is the decimal point')
 
 
 def _as_double(number: int | float) -> int | float:

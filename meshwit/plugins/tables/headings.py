@@ -16,7 +16,7 @@ from meshwit.plugins.tables.total_rows import tell_of_totals
 
 EXAMINED_ROWS: Final = 200
 TITLE_ROWS_MAX: Final = 12
-_VALUE = re.compile(r"[-(]?[$€£¥]? ?\d")
+_VALUE = re.compile(r"[-+(]?[$€£¥]? ?\d")
 _YEAR = re.compile(r"(19|20)\d\d")
 _UNIT = re.compile(r"\[[^\]]*\]|\((?![\d.,]+\))[^)]*\)|-")
 """What stands below a name: `[s]`, `(m/s)`. A number in parentheses is negative."""

@@ -392,6 +392,9 @@ def range_parts(kind: ScriptType, start: Any, stop: Any, step: Any, items_max: i
         if isinstance(exact, float) and not math.isfinite(exact):
             raise ValueError(f"a range from {start} to {stop} by {step} is too large: at most {items_max:,} items")
         count = max(0, math.ceil(exact))
+        if isinstance(exact, float) and count > 1:  # (1.3 - 1) / 0.1 is a trace above 3
+            trace = max(abs(start), abs(stop)) * 2.0 ** (-22 if kind.name == "Float" else -51)
+            count -= abs(start + step * (count - 1) - stop) <= min(trace, abs(step) / 100)
     if count > items_max:
         raise ValueError(f"a range of {count:,} items is too large: at most {items_max:,} are allowed")
     places = (range(at, min(at + RANGE_PART, count)) for at in range(0, count, RANGE_PART))

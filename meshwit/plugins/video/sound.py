@@ -52,16 +52,20 @@ class SoundTrack:
         self._stream.codec_context.flags |= codec_context.Flags.bitexact
         self._waiting: list[Samples] = []
         self._coded = 0
+        self._has_begun = False
+        """The first samples of a part take their exact place; further ones follow them unless they are far off."""
         self.end = 0
         """Number of samples so far."""
 
     def add(self, samples: Samples, time: Fraction) -> None:
         """Add samples, of shape (2, n), that begin `time` seconds after the film. Earlier ones keep their place."""
         gap = round(time * RATE) - self.end
-        if gap > _TOLERANCE:
+        tolerance = _TOLERANCE if self._has_begun else 0
+        if gap > tolerance:
             self._append(np.zeros((2, gap), np.float32))
-        elif gap < -_TOLERANCE:
+        elif gap < -tolerance:
             samples = samples[:, -gap:]
+        self._has_begun |= samples.size > 0
         self._append(samples)
 
     def encode(self, time: Fraction) -> None:
@@ -74,7 +78,7 @@ class SoundTrack:
 
     def finish_part(self, time: Fraction) -> None:
         """Let the sound end at that time: cut off what is later, fill what is missing with silence."""
-        end = round(time * RATE)
+        end, self._has_begun = round(time * RATE), False
         self._append(np.zeros((2, max(0, end - self.end)), np.float32))
         samples = np.concatenate(self._waiting, axis=1)
         self._waiting = [samples[:, : max(0, end - self._coded)]]
