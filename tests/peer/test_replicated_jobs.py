@@ -46,7 +46,7 @@ def test_what_a_job_came_to_is_read_from_disk_once_its_values_are_forgotten(tmp_
             await until(lambda: job.job.released, "all of it lies on disk")
             assert engine.replicated is not None
             assert engine.replicated.replication._recorder.logs == {}
-            assert job.job.leader.variables()["texts"] is None
+            await until(lambda: job.job.leader.variables()["texts"] is None, "its values are dropped, a turn later")
             script, again = await engine.replicated.outcome(job.job.id)
             assert (script.text, again) == (SCRIPT, outcome)
             assert engine.leader_service.explain(job.job, 3)
