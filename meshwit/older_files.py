@@ -27,8 +27,9 @@ def older_files(root: Path, filled: Mapping[str, int]) -> list[str]:
     for pattern, written in filled.items():
         with suppress(OSError, ValueError):
             matches = glob.glob("*".join(map(glob.escape, pattern.split("*"))), root_dir=root)
-            there = [path for path in matches if not _SET_ASIDE.search(path) and not (root / path).is_dir()]
+            there = [path for path in matches if not _SET_ASIDE.search(path)]
             if len(there) > written:
+                there = [path for path in there if not (root / path).is_dir()]
                 found.update(sorted(there, key=lambda path: -_made_ns(root / path))[written:])
     return sorted(Path(path).as_posix() for path in found)
 

@@ -51,8 +51,10 @@ def append_messages(
 
 
 def _header(bodies: list[bytes]) -> bytes:
-    """A very long body is alone in its message, and so the first."""
-    return encoded_around(bodies[0], lambda first: _encoder.encode([first, *bodies[1:]]))
+    """A very long body is alone in its message."""
+    if len(bodies) > 1:
+        return _encoder.encode(bodies)
+    return encoded_around(bodies[0], lambda body: _encoder.encode([body]))
 
 
 def records_of(message: AppendRecords, buffers: Sequence[Buffer]) -> list[LogRecord]:

@@ -53,9 +53,9 @@ def numbers_of(column: Column, given: Spelling, points: set[str]) -> dict[str, A
 def _tell_of_thousands(column: Column, numbers: dict[str, Any], given: Spelling, point: str) -> None:
     """Prints that `24.998` is read as thousands: beside `25,01`, or by a `decimal` that is unusual for its file."""
     grouped = {text for text, each in column.written.items() if point not in each and _OPEN.fullmatch(each)}
-    fractions = [abs(numbers[text]) for text, each in column.written.items() if point in each]
     if not grouped:
         return
+    fractions = [abs(numbers[text]) for text, each in column.written.items() if point in each]
     text = min(grouped)
     is_unusual = len(column.points) > 1 and not given.typed and given.plain == (point == ",")
     if abs(numbers[text]) > 100 * max(fractions) if fractions else is_unusual:
