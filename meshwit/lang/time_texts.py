@@ -9,6 +9,8 @@ from typing import Final, NamedTuple
 MONTH_NAMES: Final = (
     "jan(?:uary?|vier)?|feb(?:ruary?)?|m[aä]r(?:ch|s|z)?|apr(?:il)?|ma[yi]|jun[ei]?|jul[yi]?|aug(?:ust)?"
     "|sep(?:t|temb(?:er|re))?|o[ck]t(?:ob(?:er|re))?|nov(?:emb(?:er|re))?|de[cz](?:emb(?:er|re))?"
+    "|jan(?:v|eiro|uari)|febr(?:er|ero|uari)?|febbraio|mar(?:zo|ts)|aprile|mayo|ju[nl][ih]o|august(?:i|us)"
+    "|(?:sept|nov)iembre|novembro|octubre"
 )
 """A pattern in small letters: English names, and those of other languages that begin about alike."""
 _SPAN: Final = re.compile(r"(-)?(?:(\d+)\.)?(\d+):(\d{1,2})(?::(\d{1,2})(?:\.(\d{1,7}))?)?")

@@ -1040,3 +1040,8 @@ def test_a_measure_that_becomes_thousands_is_told(desk, capsys, text, point, is_
 def test_a_rule_below_the_names_does_not_make_them_a_title(desk, first):
     rows = desk("Table.Parse", f"Name   Dev\n----   -----\nA      {first}\nB      -0.05\n")
     assert [row["Name"] for row in rows] == ["A", "B"]
+
+
+@pytest.mark.parametrize(("name", "month"), [("janv.", 1), ("februari", 2), ("marzo", 3), ("noviembre", 11)])
+def test_months_of_other_languages_that_begin_as_in_english(desk, name, month):
+    assert desk("Table.Parse", f"Day;Sum\n1 {name} 2025;1")[0]["Day"] == datetime.datetime(2025, month, 1)
