@@ -18,7 +18,8 @@ from meshwit.cli.up_screens import Screen
 from meshwit.peer.control.api import MeshEvent, PeerError
 from meshwit.peer.control.options import JoinPrompt, MakePeer, RunnablePeer, UpError, UpOptions
 from meshwit.peer.control.runtime_file import home_folder, own_folder
-from meshwit.peer.system.memory_release import keep_what_is_loaded, use_one_arena
+from meshwit.peer.system.cycle_search import CYCLES
+from meshwit.peer.system.memory_release import use_one_arena
 
 REDRAW_AFTER_S: Final = 2.0
 """Seconds between redraws for loads alone. They change all the time, and an idle peer must not be busy drawing them."""
@@ -74,7 +75,7 @@ async def _run(
             logs[0].begin()
             showing.append(asyncio.create_task(_follow(running, logs[0].event)))
         go_on_in_background(home_folder(options.home))
-        keep_what_is_loaded()
+        CYCLES.take_over()
         screen.begin(running.mesh(), running.peers())
         showing.append(asyncio.create_task(_show(running, screen)))
 

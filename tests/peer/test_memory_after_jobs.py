@@ -199,11 +199,11 @@ def test_python_searches_large_collections_seldom_while_jobs_run(monkeypatch):
     async def main() -> None:
         trimmer = memory_release.MemoryTrimmer(lambda: busy[0])
         trimmer.job_began()
-        assert gc.get_threshold()[0] == memory_release.OBJECTS_WHILE_BUSY
+        assert gc.get_threshold() == usual  # this process is more than a peer
         await asyncio.sleep(0.1)
         assert searches == []  # the one job still runs
         busy[0] = False
-        while gc.get_threshold() != usual:
+        while not searches:
             await asyncio.sleep(0.001)
         assert searches and not any(searches)
         trimmer.close()

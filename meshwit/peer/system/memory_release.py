@@ -18,7 +18,7 @@ from typing import Final
 
 import psutil
 
-from meshwit.lang.gc_pause import after_many
+from meshwit.peer.system.cycle_search import CYCLES
 
 TRIM_S: Final = 5.0
 TRIMS: Final = 6
@@ -27,9 +27,6 @@ while after their ends, on a busy device a long while. Each time takes some mill
 GROWN_BYTES: Final = 32 * 1024 * 1024
 _M_ARENA_MAX: Final = -8
 """Parameter of glibc's `mallopt`."""
-OBJECTS_WHILE_BUSY: Final = 1_000_000
-"""New objects between two of Python's own searches for cycles while jobs run: each goes through all items of the new
-collections, which takes a fifth of a second for 10,000,000. Higher, and garbage may take more than 100 MB."""
 JOBS_WHILE_BUSY: Final = 16
 """Jobs between two searches of a peer that is never idle. Lower: a search goes through the values of large jobs."""
 PAUSE_S: Final = 0.02
@@ -41,36 +38,6 @@ def use_one_arena() -> None:
     if sys.platform == "linux":
         with contextlib.suppress(OSError, AttributeError):
             ctypes.CDLL(None).mallopt(_M_ARENA_MAX, 1)
-
-
-def keep_what_is_loaded() -> None:
-    """Excludes all present objects from searches for cycles: a full search takes a tenth of a second. So it does with
-    those of long scripts, until the peer has been idle for a while."""
-    gc.freeze()
-    after_many[:] = [_EXCLUDED.add]
-
-
-class _ExcludedObjects:
-    """Objects of jobs that searches for cycles pass over: one search through a script of 4 MB takes 0.3 s."""
-
-    def __init__(self) -> None:
-        self._are_there = False
-
-    def add(self) -> None:
-        """Exclude all present objects."""
-        self._are_there = True
-        gc.freeze()
-
-    def search(self) -> None:
-        """Search them once; those that are still in use stay excluded."""
-        if self._are_there:
-            self._are_there = False
-            gc.unfreeze()
-            gc.collect()
-            gc.freeze()
-
-
-_EXCLUDED: Final = _ExcludedObjects()
 
 
 def collect() -> float:
@@ -110,7 +77,6 @@ class MemoryTrimmer:
         self._left = 0
         self._begun: set[str] = set()
         self._was_busy = False
-        self._usual = gc.get_threshold()
 
     def job_began(self, job: str = "") -> None:
         """Begin, or go on for longer."""
@@ -119,12 +85,12 @@ class MemoryTrimmer:
             self._begun.add(job)
         self._was_busy = True  # also if it ends before the next look
         if self._timer is None:
-            gc.set_threshold(OBJECTS_WHILE_BUSY)
+            CYCLES.shorten()
             self._soon()
 
     def close(self) -> None:
         """Stop."""
-        gc.set_threshold(*self._usual)
+        CYCLES.restore()
         if self._timer is not None:
             self._timer.cancel()
 
@@ -148,7 +114,9 @@ class MemoryTrimmer:
         self._timer = None
         was_busy, self._was_busy = self._was_busy, self._is_busy()
         is_busy = was_busy or self._was_busy  # values of a job are held for some seconds after its end
-        if not is_busy or (len(self._begun) >= JOBS_WHILE_BUSY and self._collecting_s < PAUSE_S):
+        if CYCLES.is_overdue():
+            CYCLES.search_all()
+        elif not is_busy or (len(self._begun) >= JOBS_WHILE_BUSY and self._collecting_s < PAUSE_S):
             self._collecting_s = collect()
             self._begun.clear()
         if self._left > 0:
@@ -157,5 +125,5 @@ class MemoryTrimmer:
         if self._left > 0 or is_busy:
             self._soon()
         else:
-            _EXCLUDED.search()
-            gc.set_threshold(*self._usual)
+            CYCLES.search_all()
+            CYCLES.restore()
