@@ -34,11 +34,13 @@ def clip(desk, tmp_path):
         path = tmp_path / name
         with av.open(str(path), "w", options={"movflags": "+faststart"}) as container:
             container.metadata["creation_time"] = settings.pop("taken", "2025-06-14T10:00:00Z")
+            container.metadata.update(settings.pop("texts", {}))
             stream = container.add_stream(codec, rate=fps, width=64, height=48)
             stream.set_display_rotation(turn)
             for setting, value in settings.items():
                 setattr(stream.codec_context, setting, value)
-            tracks = [container.add_stream("aac", rate=48000, layout="mono") for _ in sounds]
+            coding = "pcm_f32le" if max(sounds, default=0) > 1 else "aac"
+            tracks = [container.add_stream(coding, rate=48000, layout="mono") for _ in sounds]
             for number, image in enumerate(images, first):
                 frame = av.VideoFrame.from_ndarray(image, "rgb24")
                 frame.pts, frame.time_base = number, 1 / Fraction(fps)
@@ -343,3 +345,27 @@ def test_the_sound_of_a_part_begins_with_its_very_sample(desk, clip, start):
     film = clip(sounds=[0.5])
     part = desk("Video.Trim", film, start, 0.8)
     assert np.corrcoef(heard(film, start + 0.1), heard(part, 0.1))[0, 1] > 0.995
+
+
+def test_sound_beyond_full_scale_is_made_quieter(desk, clip, capsys):
+    loud = clip(name="loud.mov", sounds=[4])
+    for film in (desk("Video.Convert", loud), desk("Video.AddSound", clip(), loud)):
+        with film.open() as file, av.open(file) as container:
+            samples = np.concatenate([frame.to_ndarray()[0] for frame in container.decode(audio=0)])
+        assert samples[4800:9600] == pytest.approx(np.sin(np.arange(4800, 9600) / 20), abs=0.1)
+    assert capsys.readouterr().err.count("dB quieter") == 2
+
+
+def test_texts_of_a_film_are_kept_or_told(desk, clip, capsys):
+    film = clip(name="a.mov", sounds=[0.5], texts={"timecode": "20:30:00:00", "model": "M 5", "title": "stage"})
+    for made in (desk("Video.Convert", film), desk("Video.AddSound", film, film)):
+        with made.open() as file, av.open(file) as container:
+            assert container.metadata["title"] == "stage"
+    assert capsys.readouterr().out.count("lacks this of its original: timecode, camera") == 2
+
+
+def test_a_still_has_the_time_zone_of_its_film_or_a_note(desk, clip, capsys):
+    still = desk("Video.ExtractFrame", clip(texts={"date": "2025-06-14T12:00:00+0200"}), 0)
+    assert desk("Image.Metadata", still)["Offset"] == "+02:00"
+    desk("Video.ExtractFrames", clip())
+    assert capsys.readouterr().out.count("in UTC") == 1

@@ -93,3 +93,38 @@ def test_keywords_of_other_programs_count_where_there_are_no_plain_ones(facts, n
     xmp = XMP.replace("dc:subject", f"own:{name}").replace("second act", "Dogs/Terrier")
     xmp = xmp.replace("xmlns:dc", f'xmlns:own="{space}" xmlns:dc')
     assert facts(xmp=xmp.format(1).encode())["Keywords"] == ["Dogs", "Terrier", "Bühne"]
+
+
+def test_a_sensitivity_beyond_16_bits(facts):
+    exif = Pillow.Exif()
+    exif[0x8769] = {0x8827: 65535, 0x8830: 2, 0x8832: 102400}
+    assert facts(exif=exif.tobytes())["Iso"] == 102400
+
+
+@pytest.mark.parametrize("name", ["a.jpg", "a.webp"])
+def test_facts_are_replaced_and_removed_in_all_their_fields(tmp_path, name):
+    desk = Desk(tmp_path, Images())
+    Pillow.effect_noise((32, 32), 40).save(desk.root / name, exif=camera(), xmp=XMP.format(4).encode())
+    photo = desk("Image.Open", name)
+    given = {"Caption": "", "Author": "Atelier Łódź", "Title": "<a> & b", "Keywords": ["x, y", "é"], "Rating": None}
+    made = desk("Image.WithMetadata", photo, given)
+    assert desk("Image.Metadata", made) == desk("Image.Metadata", photo) | given | {"Rating": 0}
+    assert desk("Image.Difference", photo, made) == 0
+    assert b"Voil" not in made.read()
+
+
+@pytest.mark.parametrize(
+    ("given", "reason"),
+    [
+        ({"Iso": 100}, "only Title"),
+        ({"Rating": 4.5}, "from -1 to 5"),
+        ({"Keywords": "a, b"}, "a collection"),
+        ({"Title": "a\0"}, "control characters"),
+        ({"Title": "a" * 70_000}, "too long"),
+        ({"Caption": "a" * 70_000}, "too long"),
+    ],
+)
+def test_facts_that_a_photo_cannot_hold_are_refused(tmp_path, given, reason):
+    desk = Desk(tmp_path, Images())
+    with pytest.raises(ValueError, match=reason):
+        desk("Image.WithMetadata", desk("Image.Color", 8, 8, "#000000"), given)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Sequence
 from pathlib import PurePath
 from typing import TYPE_CHECKING, Annotated, Any
@@ -24,7 +23,7 @@ from meshwit.plugins.annotations import (
 )
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
-from meshwit.plugins.image.changes import changed_image, enhanced_image, fitted_image
+from meshwit.plugins.image.changes import changed_image, enhanced_image, fitted_image, rotated_image
 from meshwit.plugins.image.coding import (
     MEDIA_TYPES,
     Picture,
@@ -58,7 +57,7 @@ if TYPE_CHECKING:
     from PIL import Image as Pillow
     from PIL import ImageEnhance
 
-    from meshwit.plugins.image import dates, originals, relabelling
+    from meshwit.plugins.image import dates, originals, relabelling, written_facts
 else:
     np = lazy_module("numpy")
     Pillow = lazy_module("PIL.Image")
@@ -66,6 +65,7 @@ else:
     dates = lazy_module("meshwit.plugins.image.dates")
     originals = lazy_module("meshwit.plugins.image.originals")
     relabelling = lazy_module("meshwit.plugins.image.relabelling")
+    written_facts = lazy_module("meshwit.plugins.image.written_facts")
 
 _FORMATS = {
     ".png": "PNG",
@@ -212,21 +212,7 @@ class Images(Controller):
         With `expand` it grows to hold its corners, otherwise it keeps its size. Without a `background` the new corners
         are black, or transparent in an image that has transparent pixels.
         """
-        if not math.isfinite(degrees):
-            raise ValueError(f"degrees must be a finite number, got {degrees}")
-        pixels = load_deep_image(image) if expand and degrees % 90 == 0 else load_edited_image(image)
-        if isinstance(pixels, DeepImage):
-            return pixels.turned(int(degrees // 90))
-        if background is None:
-            is_cut_out = pixels.mode == "RGBA" and pixels.getchannel("A").getextrema() != (255, 255)
-            background = Color(0, 0, 0, 0) if is_cut_out else _BLACK
-        parts = (background.r, background.g, background.b, background.a)
-        if background.a < 255:
-            pixels = pixels.convert("RGBA")
-        elif pixels.mode == "L":
-            pixels = pixels.convert("RGB")
-        ground = parts[: len(pixels.getbands())]
-        return pixels.rotate(degrees, Pillow.Resampling.BICUBIC, expand=expand, fillcolor=ground)
+        return rotated_image(image, degrees, background, expand=expand)
 
     @activity(work=_bytes_of)
     def Filter(self, image: Image, name: String) -> Image:
@@ -255,11 +241,21 @@ class Images(Controller):
     def WithDpi(self, context: Context, image: Image, dots: Double) -> Image:
         """The image with so many dots per inch, which give the size of a print.
 
-        A JPEG stays one, with its very pixels, here and in the next two; a clip or preview in its file is left out.
+        A JPEG stays one, with its very pixels, here and in the next three; a clip or preview in its file is left out.
         """
         if not 1 <= dots <= _DOTS_MAX:
             raise ValueError(f"dots per inch must be from 1 to {_DOTS_MAX:,}, got {dots:g}")
         return relabelling.relabelled(context, image, dots)
+
+    @activity(work=_bytes_of)
+    def WithMetadata(self, context: Context, image: Image, facts: Map) -> Image:
+        """The image with other facts: `Image.WithMetadata(photo, Map(Caption: "Finale", Keywords: ["stage"]))`.
+
+        `Title`, `Caption`, `Author`, `Copyright`, `Keywords`, `Rating` and `Label` are written as XMP, and three of
+        them as EXIF too. Each replaces the one that was there; an empty one or NULL removes it.
+        """
+        written = written_facts.WrittenFacts(facts)
+        return relabelling.relabelled(context, image, exif=written.in_exif, xmp=written.in_xmp)
 
     @activity(work=_bytes_of)
     def WithoutGps(self, context: Context, image: Image) -> Image:

@@ -6,7 +6,7 @@ Only parts that stay true when the pixels change are kept: others tell how a pro
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import accumulate
 from typing import TYPE_CHECKING, Any, Final
 from xml.etree import ElementTree
@@ -95,6 +95,13 @@ _IPTC: Final = {
     122: ("photoshop", "CaptionWriter", ""),
 }
 """Namespace, name and kind of list in XMP, by the number of a field."""
+_WRITTEN: Final = {name: (prefix, form) for prefix, name, form in _IPTC.values()} | {
+    "Rating": ("xmp", ""),
+    "Label": ("xmp", ""),
+    "hierarchicalSubject": ("lr", "Bag"),
+    "TagsList": ("digiKam", "Seq"),
+    "LastKeywordXMP": ("MicrosoftPhoto", "Bag"),
+}
 _IPTC_ONLY: Final = {
     7: "edit status", 22: "fixture", 30: "release date", 37: "expiration date", 118: "contact", 121: "local caption",
     221: "tag and colour class",
@@ -168,6 +175,20 @@ def without_position(packet: bytes) -> bytes:
         each.attrib = {name: text for name, text in each.attrib.items() if not name.startswith(_POSITION)}
         each[:] = [part for part in each if not part.tag.startswith(_POSITION)]
     return _packet(descriptions[0]) if descriptions else b""
+
+
+def with_fields(packet: bytes, texts: Mapping[str, Sequence[str]]) -> bytes:
+    """The result of `lasting_xmp` with these fields; one without texts is removed. Raises ValueError."""
+    made, kept = _empty_description(), dict(_fields(_parsed(packet)))
+    for short, given in texts.items():
+        prefix, form = _WRITTEN[short]
+        kept.pop(name := f"{{{_PREFIXES[prefix]}}}{short}", None)
+        if given:
+            made.append(_new_field(name, form, given))
+    made.extend(kept.values())
+    if not (packet := _packet(made)) and len(made):
+        raise ValueError(f"the texts are too long: a photo holds {XMP_BYTES_MAX:,} bytes of XMP")
+    return packet
 
 
 def common_xmp(packets: Sequence[bytes]) -> bytes:
@@ -313,16 +334,19 @@ def _from_iptc(image: Any) -> Iterator[ElementTree.Element]:
     for number, (prefix, name, form) in _IPTC.items():
         given = fields.get((2, number))
         texts = [_text(each) for each in (given if isinstance(given, list) else [given]) if each]
-        if not texts:
-            continue
-        part = ElementTree.Element(f"{{{_KEPT[prefix]}}}{name}")
-        if form:
-            items = ElementTree.SubElement(part, f"{{{_RDF}}}{form}")
-            for text in texts:
-                ElementTree.SubElement(items, f"{{{_RDF}}}li", _ANY_LANGUAGE if form == "Alt" else {}).text = text
-        else:
-            part.text = texts[0]
-        yield part
+        if texts:
+            yield _new_field(f"{{{_KEPT[prefix]}}}{name}", form, texts)
+
+
+def _new_field(name: str, form: str, texts: Sequence[str]) -> ElementTree.Element:
+    part = ElementTree.Element(name)
+    if form:
+        items = ElementTree.SubElement(part, f"{{{_RDF}}}{form}")
+        for text in texts:
+            ElementTree.SubElement(items, f"{{{_RDF}}}li", _ANY_LANGUAGE if form == "Alt" else {}).text = text
+    else:
+        part.text = texts[0]
+    return part
 
 
 def _created(day: object, time: object) -> str:

@@ -38,7 +38,7 @@ _ACROSS, _DOWN, _UNIT, _INCH = 0x011A, 0x011B, 0x0128, 2
 _UNITS_PER_INCH = {_INCH: 1.0, 3: 2.54}
 _USUAL_DOTS = (0, 1, 72, 96)
 """What programs write that know no resolution."""
-_TAKEN, _DIGITIZED, _CHANGED = 0x9003, 0x9004, 0x0132
+_TAKEN, _DIGITIZED, _CHANGED, _OFFSET = 0x9003, 0x9004, 0x0132, 0x9011
 _FRACTIONS = {_TAKEN: 0x9291, _DIGITIZED: 0x9292}
 """Tags with the fractions of a second, by which the photos of a burst differ."""
 _DATE = re.compile(r"(\d{4})[-:](\d\d?)[-:](\d\d?)(?:[ T]+(\d\d?)[-:](\d\d?)(?:[-:](\d\d?)(\.\d+)?)?)?")
@@ -106,6 +106,14 @@ def with_credit(exif: bytes, kind: str, text: str) -> bytes:
     return _with_tags(exif, {_PNG_TEXTS[kind]: text.encode()}, parts=(_EXIF, _GPS))
 
 
+def with_texts(exif: bytes, texts: Mapping[int, str]) -> bytes:
+    """The result of `lasting_exif` with these tags; an empty text removes one. Raises ValueError."""
+    made = _with_tags(exif, {tag: text.encode() or None for tag, text in texts.items()}, parts=(_EXIF, _GPS))
+    if not made and any(texts.values()):
+        raise ValueError(f"the texts are too long: a photo holds {EXIF_BYTES_MAX:,} bytes of EXIF")
+    return made
+
+
 def text_of_tag(value: object) -> str:
     """The value of a tag that holds a text."""
     text = _text(value)
@@ -124,7 +132,8 @@ def new_exif(taken: datetime | None, artist: str, copyright: str, place: tuple[f
     texts = {_PNG_TEXTS["Author"]: artist, _PNG_TEXTS["Copyright"]: copyright}
     made.update({tag: text.encode() for tag, text in texts.items() if text})
     if taken is not None:
-        made[_EXIF] = {_TAKEN: f"{taken:%Y:%m:%d %H:%M:%S}", _FRACTIONS[_TAKEN]: f"{taken:%f}"[:3]}
+        offset = {_OFFSET: f"{zone[:3]}:{zone[3:5]}"} if (zone := f"{taken:%z}") else {}
+        made[_EXIF] = {_TAKEN: f"{taken:%Y:%m:%d %H:%M:%S}", _FRACTIONS[_TAKEN]: f"{taken:%f}"[:3], **offset}
     if place is not None:
         north, east = place
         made[_GPS] = {1: "NS"[north < 0], 2: _sexagesimal(north), 3: "EW"[east < 0], 4: _sexagesimal(east)}
@@ -175,7 +184,8 @@ def for_same_pixels(exif: bytes, image: Image.Image, *, are_upright: bool = Fals
 def _with_tags(exif: bytes, tags: dict[int, Any], parts: Sequence[int], details: dict[int, Any] | None = None) -> bytes:
     found, made = Image.Exif(), Image.Exif()
     found.load(exif)
-    made.update(_writable({tag: found[tag] for tag in _DESCRIBING & set(found)}) | tags)
+    tags = _writable({tag: found[tag] for tag in _DESCRIBING & set(found)}) | tags
+    made.update({tag: value for tag, value in tags.items() if value is not None})
     made.update({tag: _writable(part) for tag in parts if (part := found.get_ifd(tag))})
     if details:
         made[_EXIF] = _writable(found.get_ifd(_EXIF)) | details

@@ -17,6 +17,9 @@ else:
     Image = lazy_module("PIL.Image")
 
 _EXIF, _RATING, _ISO = 0x8769, 0x4746, 0x8827
+_ISO_MAX: Final = 65_535
+_LONG_ISO: Final = (0x8832, 0x8831, 0x8833)
+"""Tags with room for a higher sensitivity."""
 _WINDOWS_TITLE, _WINDOWS_KEYWORDS = 0x9C9B, 0x9C9E
 _OF_CAMERA: Final = {"Make": 0x010F, "Model": 0x0110, "Serial": 0xA431, "Lens": 0xA434, "Offset": 0x9011}
 _OF_MAKER: Final = {"Serial": "SerialNumber", "Lens": "Lens"}
@@ -29,7 +32,7 @@ _OF_PEOPLE: Final = {
     "Copyright": ("rights", 0x8298),
 }
 """The field of XMP, and the tag of EXIF that counts without it."""
-_LEVELS: Final = {"hierarchicalSubject": "|", "TagsList": "/", "LastKeywordXMP": "/"}
+LEVELS: Final = {"hierarchicalSubject": "|", "TagsList": "/", "LastKeywordXMP": "/"}
 """Keywords of Lightroom, digiKam and Windows, with the mark between their levels."""
 
 
@@ -43,6 +46,8 @@ def photo_facts(image: Image.Image) -> dict[str, Any]:
     facts |= {name: facts[name] or "".join(fields.get(field, ())) for name, field in _OF_MAKER.items()}
     facts |= {name: _number(tags.get(tag)) for name, tag in _MEASURES.items()}
     iso = _number(tags.get(_ISO))
+    if iso in (None, _ISO_MAX):
+        iso = next(filter(None, (_number(tags.get(tag)) for tag in _LONG_ISO)), iso)
     facts["Iso"] = None if iso is None else round(iso)
     facts["Rating"] = round(_number(tuple(fields.get("Rating", ())) or tags.get(_RATING)) or 0)
     facts["Keywords"] = _keywords(fields, _wide_text(tags.get(_WINDOWS_KEYWORDS)))
@@ -55,7 +60,7 @@ def photo_facts(image: Image.Image) -> dict[str, Any]:
 
 def _keywords(fields: dict[str, list[str]], of_windows: str) -> list[str]:
     """The plain keywords; without them, the parts of those with levels, as `Dogs|Terrier`, and those of Windows."""
-    levels = [part for name, mark in _LEVELS.items() for each in fields.get(name, ()) for part in each.split(mark)]
+    levels = [part for name, mark in LEVELS.items() for each in fields.get(name, ()) for part in each.split(mark)]
     words = fields.get("subject") or [*levels, *of_windows.split(";")]
     return [*dict.fromkeys(composed(each.strip()) for each in words if each.strip())]
 

@@ -215,6 +215,7 @@ def frames(source: Blob, wanted: range, times: FrameTimes | None = None) -> Iter
         print(f"{label_of(source)} shows some frames longer than others: a film made of them has other times")
     with opened_film(source) as (container, stream):
         left, display, metadata = iter(wanted), Display(stream), FilmMetadata(container)
+        metadata.tell_of_utc()
         number = next(left)
         start = times.start_before(times.shown[number][0]) if times.exact else None
         if start is not None:
@@ -245,8 +246,7 @@ def filmed_at(file: Path) -> datetime | None:
     """When a film was taken, as its camera wrote it; None if it does not tell. Raises ValueError for other files."""
     with opened_film(file) as (container, _):
         metadata = FilmMetadata(container)
-    if metadata.is_in_utc:
-        print("a film tells its time in UTC, or by a camera without time zones: photos may differ by hours")
+    metadata.tell_of_utc()
     return metadata.started_at
 
 

@@ -23,6 +23,13 @@ _LASTING: Final = {
     "keywords": (("keywords", f"{_APPLE}keywords"), ("subject",)),
 }
 """By its name in a new film, the names of a text in the old one, and then its fields in XMP; the first counts."""
+_PASSING: Final = {
+    "timecode": ("timecode",),
+    "camera": ("make", "model", f"{_APPLE}make", f"{_APPLE}model", "com.android.model"),
+    "rating": ("Rating", f"{_APPLE}rating.user"),
+    "label": ("Label",),
+    "terms of use": ("UsageTerms", "Instructions"),
+}
 WITH_XMP: Final = {"export_xmp": "1"}
 """The option by which FFmpeg gives the XMP of an MP4 or QuickTime file."""
 _OWN_NAME: Final = "meshwit"
@@ -60,6 +67,18 @@ class FilmMetadata:
         self.is_made_here = told.get("encoder") == _OWN_NAME
         self.started_at = local or _moment(self._texts.get("creation_time", ""))
         self.is_in_utc = self.started_at is not None and local is None
+        self._zone = None if local is None else datetime.fromisoformat(self._texts["date"]).tzinfo
+        self._passing = _passing_parts(container, {*told, *fields})
+
+    def tell_of_losses(self) -> None:
+        """Print the parts that a new film lacks. It names no file: a whole folder gets one note."""
+        if self._passing:
+            print(f"a changed video lacks this of its original: {', '.join(self._passing)}")
+
+    def tell_of_utc(self) -> None:
+        """Print that `started_at` may not be the time of the place."""
+        if self.is_in_utc:
+            print("a film tells its time in UTC, or by a camera without time zones: photos may differ by hours")
 
     def lasting(self) -> dict[str, str]:
         """The metadata for a new film; if there is any, with the mark of a film that was made here."""
@@ -67,10 +86,17 @@ class FilmMetadata:
 
     def of_still(self, seconds: float) -> bytes:
         """The EXIF of the frame that is shown after `seconds`: date, place and author; may be empty."""
-        taken = None if self.started_at is None else self.started_at + timedelta(seconds=seconds)
+        taken = self.started_at and self.started_at.replace(tzinfo=self._zone) + timedelta(seconds=seconds)
         degrees = _DEGREES.match(self._texts.get("location", ""))
         place = (float(degrees[1]), float(degrees[2])) if degrees else None
         return new_exif(taken, self._texts.get("artist", ""), self._texts.get("copyright", ""), place)
+
+
+def _passing_parts(container: Any, names: set[str]) -> list[str]:
+    """The parts of a film that a new one has no place for; `names` are those of its texts and its fields of XMP."""
+    names = names | {name for stream in container.streams for name in stream.metadata}
+    parts = [part for part, keys in _PASSING.items() if not names.isdisjoint(keys)]
+    return parts + ["subtitles"] * bool(container.streams.subtitles) + ["chapters"] * bool(container.chapters())
 
 
 def _place_in(fields: dict[str, list[str]]) -> str:

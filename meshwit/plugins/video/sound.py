@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+import math
 import sys
 from collections.abc import Generator, Iterator
 from fractions import Fraction
@@ -37,6 +38,7 @@ _TOLERANCE = RATE // 20
 """Smaller differences between the times of neighbouring parts are roundings, and closing them would click."""
 _SILENT = 0.001
 """60 dB below the loudest."""
+_PEAK_MAX = 1.01
 _CUT_S_MIN = 0.15
 """The tracks of most films differ by less."""
 _SHORT_S_MIN = 1.0
@@ -147,7 +149,9 @@ def add_sound(film: Path, sound: Blob, path: Path) -> None:
             av.open(str(path), "w", format="mp4", container_options=MUXING) as target,
             contextlib.closing(_sound_of(sound)) as parts,
         ):
-            target.metadata.update(FilmMetadata(images).lasting())
+            metadata = FilmMetadata(images)
+            metadata.tell_of_losses()
+            target.metadata.update(metadata.lasting())
             stream: Any = images.streams.video[0]
             out, track = target.add_stream_from_template(stream), SoundTrack(target)
             begin = stream.start_time or 0
@@ -187,6 +191,22 @@ def heard_track(source: Blob) -> int | None:
     return heard[0]
 
 
+def gain_for(source: Blob, track: int | None) -> float:
+    """The factor that brings a track within full scale, beyond which AAC distorts; prints it. Only recordings in
+    floating point and mixes of many channels go far beyond. Raises ValueError."""
+    if track is None:
+        return 1.0
+    with _opened(source) as container:
+        codec = container.streams[track].codec_context
+        if codec is None or not (codec.name.startswith("pcm_f") or codec.channels > 2):
+            return 1.0
+        peak = max((float(np.abs(samples).max(initial=0)) for _, samples in _samples(container, track)), default=0.0)
+    if not _PEAK_MAX < peak < math.inf:
+        return 1.0
+    print(f"{label_of(source)} goes beyond full scale: it is {20 * math.log10(peak):.1f} dB quieter", file=sys.stderr)
+    return 1 / peak
+
+
 def _is_heard(source: Blob, track: int) -> bool:
     """False for the track of an input without a microphone, and for one without a decoder."""
     with _opened(source) as container:
@@ -204,8 +224,9 @@ def _sound_of(source: Blob) -> Generator[tuple[Fraction, Samples]]:
     track = heard_track(source)
     if track is None:
         raise ValueError(f"{label_of(source)} has no sound")
+    gain = gain_for(source, track)
     with _opened(source) as container:
-        yield from _samples(container, track)
+        yield from ((time, samples * gain) for time, samples in _samples(container, track))
 
 
 def _samples(container: Any, track: int) -> Iterator[tuple[Fraction, Samples]]:

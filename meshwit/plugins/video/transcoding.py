@@ -16,7 +16,7 @@ from meshwit.plugins.video.decoding import FrameTimes, first_frame, frame_rate, 
 from meshwit.plugins.video.display import Display
 from meshwit.plugins.video.encoding import MUXING, film_frame, film_size, film_stream
 from meshwit.plugins.video.metadata import FilmMetadata
-from meshwit.plugins.video.sound import RATE, HeardTime, Resampler, SoundTrack, heard_track
+from meshwit.plugins.video.sound import RATE, HeardTime, Resampler, SoundTrack, gain_for, heard_track
 from meshwit.plugins.video.splices import packets
 
 if TYPE_CHECKING:
@@ -87,10 +87,11 @@ def encode_again(
 
         for position, source in enumerate(sources):
             end, heard, own = begin, HeardTime(), None
+            gain = gain_for(source, tracks[position])
             for time, lasts, piece in _pieces(source, tracks[position], part):
                 if lasts is None:
                     if sound is not None:
-                        sound.add(piece, begin + time)
+                        sound.add(piece * gain, begin + time)
                         heard.add(piece, time)
                     continue
                 if own is not None and abs(piece.width / piece.height - own) > _SHAPE_OFF:
@@ -126,11 +127,12 @@ def encode_again(
 
 
 def joined_metadata(sources: Sequence[Blob]) -> dict[str, str]:
-    """The metadata of the first film that has any: a title card has none. Prints a doubtful position or day."""
+    """The metadata of the first film that has any: a title card has none. Prints losses and doubts."""
     found = []
     for source in sources:
         with opened_film(source) as (container, _):
             found.append(FilmMetadata(container))
+        found[-1].tell_of_losses()
     position = next((at for at, each in enumerate(found) if each.lasting()), 0)
     metadata, start = found[position].lasting(), found[position].started_at
     if position and "location" in metadata:
