@@ -14,6 +14,7 @@ import msgspec
 
 from meshwit import events
 from meshwit.lang.control import Failure
+from meshwit.lazy import lazy_pattern
 from meshwit.shown_texts import count_text, one_line
 
 SHOWN_MAX: Final = 5
@@ -25,11 +26,15 @@ LEFT_OUT_MAX: Final = 10
 NOTE_CHARS_MAX: Final = 4000
 _OTHER_VERSION: Final = ", the job wants "
 """In the reasons of `peer.protocol.software`."""
+_OF_TEXT_COLUMN: Final = lazy_pattern(r'\d+, (column "[^"]*"): "[^"]*"([^"]* counts as text)')
 
 
 def gist_of(activity: str, line: str) -> str:
-    """A line that an activity printed, without the name of a table: many files may give the same note."""
-    return line.partition(", line ")[2] or line if activity == "Table.Read" else line
+    """A line that an activity printed, without its file, line and cell: many files may give the same note."""
+    if activity == "Table.Read":
+        rest = line.partition(", line ")[2] or line
+        return found[1] + found[2] if (found := _OF_TEXT_COLUMN.fullmatch(rest)) else rest
+    return line
 
 
 class JobIncidents:

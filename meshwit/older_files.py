@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import math
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from meshwit.incidents import SHOWN_MAX
 from meshwit.lazy import lazy_module, lazy_pattern
@@ -21,8 +22,17 @@ _SET_ASIDE = lazy_pattern(r"\.own\d+\.\w+$")
 """Such a file had a note of its own."""
 
 
-def older_files(root: Path, filled: Mapping[str, int]) -> list[str]:
+class JobFolder(NamedTuple):
+    """The folder of a job on this device. `began` is given for a job that is read later: runs since may have added
+    files."""
+
+    root: Path
+    began: float = math.inf
+
+
+def older_files(folder: JobFolder, filled: Mapping[str, int]) -> list[str]:
     """The files that match a pattern, but for the newest, which were written. A drive may have another clock."""
+    root, began = folder
     found: set[str] = set()
     for pattern, written in filled.items():
         with suppress(OSError, ValueError):
@@ -30,7 +40,8 @@ def older_files(root: Path, filled: Mapping[str, int]) -> list[str]:
             there = [path for path in matches if not _SET_ASIDE.search(path)]
             if len(there) > written:
                 there = [path for path in there if not (root / path).is_dir()]
-                found.update(sorted(there, key=lambda path: -_made_ns(root / path))[written:])
+                surplus = sorted(there, key=lambda path: -_made_ns(root / path))[written:]
+                found.update(path for path in surplus if _made_ns(root / path) < began * 1e9)
     return sorted(Path(path).as_posix() for path in found)
 
 

@@ -32,6 +32,7 @@ from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.gc_pause import lasting
 from meshwit.lang.program import CheckedJob
 from meshwit.lazy import lazy_module
+from meshwit.older_files import JobFolder
 from meshwit.peer.control.activity_notice import first_running
 from meshwit.peer.control.waiting_peers import tell_of_waiting
 
@@ -191,7 +192,7 @@ def run_script(options: RunOptions) -> ExitCode:
     try:
         if not (options.plan or options.detach) and (finished := run_unchecked(source, options)) is not None:
             _tell_of_namesakes(finished[2], options)
-            return print_report(*finished, options, options.roots[0])
+            return print_report(*finished, options, JobFolder(options.roots[0]))
         program = compiling.compiled(source)
         if not (options.as_json or options.quiet):
             show(program.warnings, source)
@@ -203,7 +204,7 @@ def run_script(options: RunOptions) -> ExitCode:
         if options.detach:
             _print_left(leave_job(program, job, options), options)
             return ExitCode.COMPLETED
-        return print_report(run_job(program, job, options), program, job, options, options.roots[0])
+        return print_report(run_job(program, job, options), program, job, options, JobFolder(options.roots[0]))
     except ScriptError as error:
         _refuse(error, source, options)
         return ExitCode.SCRIPT_ERRORS

@@ -18,7 +18,7 @@ from meshwit.cli.terminal import duration_text, harmless, painted, wants_color
 from meshwit.lang.diagnostic_output import render, to_json
 from meshwit.lang.diagnostics import Diagnostic, Severity
 from meshwit.lang.program import CheckedJob, Program
-from meshwit.older_files import older_files, older_lines
+from meshwit.older_files import JobFolder, older_files, older_lines
 from meshwit.outcome import JobError, JobState, Outcome
 
 RUN_TIME_CODE = "WIT500"
@@ -39,11 +39,12 @@ _COLORS = {
 
 
 def print_report(
-    finished: FinishedJob, program: Program, job: CheckedJob, options: ShownOptions, root: Path | None = None
+    finished: FinishedJob, program: Program, job: CheckedJob, options: ShownOptions, folder: JobFolder | None = None
 ) -> ExitCode:
-    """Print the results and the state of the job; returns the exit code. `root` is its folder, if that is here."""
+    """Print the results and the state of the job; returns the exit code. `folder` is None on other devices."""
     outcome, incidents = finished.outcome, finished.incidents
-    older = older_files(root, incidents.filled) if root and incidents and outcome.state is JobState.COMPLETED else []
+    is_whole = outcome.state is JobState.COMPLETED
+    older = older_files(folder, incidents.filled) if folder and incidents and is_whole else []
     is_cut = False
     if options.as_json:
         record = outcome_json(finished, program, job) | {"older_files": older}

@@ -11,7 +11,7 @@ from meshwit import events
 from meshwit.incidents import JobIncidents
 from meshwit.lang.lines import LineIndex
 from meshwit.lang.program import Program
-from meshwit.older_files import older_files, older_lines
+from meshwit.older_files import JobFolder, older_files, older_lines
 from meshwit.shown_texts import harmless
 
 PRINTED_MAX: Final = 100
@@ -36,7 +36,7 @@ class JobNotes:
     """To be called with the events of one job; `root` is its folder, if that is known."""
 
     def __init__(self, root: Path | None = None) -> None:
-        self._root = root
+        self._folder = None if root is None else JobFolder(root)
         self._incidents = JobIncidents()
         self._printed = 0
 
@@ -52,7 +52,7 @@ class JobNotes:
         elif isinstance(event, events.Completed | events.JobFailed | events.Cancelled):
             error = event.failure if isinstance(event, events.JobFailed) else None
             is_whole = isinstance(event, events.Completed)
-            older = older_files(self._root, self._incidents.filled) if self._root and is_whole else []
+            older = older_files(self._folder, self._incidents.filled) if self._folder and is_whole else []
             for line in (
                 *self._incidents.lines(),
                 *older_lines(older, more=""),

@@ -48,17 +48,24 @@ class MeshJob:
     Args:
         follow: begins to follow it, with a function for its events.
         is_told: its notes and incidents are logged.
+        root: its folder, in which files of earlier runs are looked for.
 
     Attributes:
         id: unique in the mesh; `meshwit attach` and `meshwit.attach` find the job by it.
     """
 
-    def __init__(self, follow: Callable[[Callable[[JobEvent], None]], WatchedJob], *, is_told: bool = True) -> None:
+    def __init__(
+        self,
+        follow: Callable[[Callable[[JobEvent], None]], WatchedJob],
+        *,
+        is_told: bool = True,
+        root: Path | None = None,
+    ) -> None:
         self._changed = threading.Condition()
         self._events: deque[JobEvent] = deque(maxlen=EVENTS_MAX)
         self._count = 0
         self._outcome: Outcome | PeerError | None = None
-        self._notes = JobNotes() if is_told else lambda _: None
+        self._notes = JobNotes(root) if is_told else lambda _: None
         self._job = follow(self._tell)
         self.id: str = self._job.id
         threading.Thread(target=self._follow, name="meshwit job", daemon=True).start()
@@ -199,7 +206,7 @@ def submit(script: str | Path | Program, *args: object, job: str | None = None, 
             raise _no_peer()
         return started
 
-    return MeshJob(follow)
+    return MeshJob(follow, root=Path.cwd())
 
 
 def attach(job: str) -> MeshJob:

@@ -17,7 +17,9 @@ from meshwit.plugins.used_names import nested_code
 
 _EXAMINED_MAX: Final = 200
 _CACHED: Final = type(cache(int))
-_ADDING: Final = ("append", "extend", "add", "update")
+_ASSIGNING: Final = "__setitem__"
+_ARRAYS: Final = ("ndarray", "DataFrame", "Series")
+_ADDING: Final = ("append", "extend", "add", "update", _ASSIGNING)
 _log = logging.getLogger("meshwit")
 
 
@@ -25,9 +27,13 @@ def tell_of_lost_additions(function: FunctionType) -> None:
     """Warn of a collection that a function of the program fills and never reads: it is meant for the program."""
     uses = [use for each in reached_from(function) for use in outer_uses(each)]
     read = {name for name, value, member in uses if member not in _ADDING or value is sys.path}
-    filled = {name for name, value, _ in uses if isinstance(value, list | set | dict | deque)} - read
+    filled = {name for name, value, _ in uses if _is_collection(value)} - read
     if filled:
         _log.warning("%s adds to a copy of `%s` in each process: return the values", function.__name__, min(filled))
+
+
+def _is_collection(value: object) -> bool:
+    return isinstance(value, list | set | dict | deque) or type(value).__name__ in _ARRAYS
 
 
 def tell_of_kept_caches(function: FunctionType) -> None:
@@ -51,16 +57,27 @@ def reached_from(function: FunctionType) -> list[FunctionType]:
 
 
 def outer_uses(function: FunctionType) -> Iterator[tuple[str, object, object]]:
-    """Each reading of a global or enclosed variable: its name, its value, and the name that follows it."""
+    """Each reading of a global or enclosed variable: its name, its value, and the name that follows it, or
+    `__setitem__` for a collection that is assigned into."""
     enclosed = {}
     for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
         with contextlib.suppress(ValueError):  # it has no value yet
             enclosed[name] = cell.cell_contents
     scopes = {"LOAD_GLOBAL": function.__globals__, "LOAD_DEREF": enclosed}
     for code in nested_code(function.__code__):
-        for step, following in pairwise(dis.get_instructions(code)):
+        steps = list(dis.get_instructions(code))
+        targets = {_start_of(step) for step in steps if step.opname in ("STORE_SUBSCR", "STORE_SLICE")} - {None}
+        for step, following in pairwise(steps):
             if step.opname in scopes:
-                yield step.argval, scopes[step.opname].get(step.argval), following.argval
+                value = scopes[step.opname].get(step.argval)
+                is_target = _start_of(step) in targets and _is_collection(value)
+                yield step.argval, value, _ASSIGNING if is_target else following.argval
+
+
+def _start_of(step: dis.Instruction) -> tuple[int | None, int] | None:
+    """Line and column at which its expression begins; None if Python keeps no columns."""
+    place = step.positions
+    return None if place is None or place.col_offset is None else (place.lineno, place.col_offset)
 
 
 def is_named_by_program(name: str) -> bool:

@@ -233,7 +233,8 @@ class Session:
 
     def run(self, script: str | Path | Program, *args: object, job: str | None = None, **params: object) -> Outcome:
         """Run a script to its end. Raises ScriptError and ParameterError."""
-        return self.start(load_program(script, self._registry), job, args, params, JobNotes()).result()
+        notes = JobNotes(*self._settings.roots[:1])
+        return self.start(load_program(script, self._registry), job, args, params, notes).result()
 
     def stream(
         self,

@@ -87,6 +87,9 @@ class RunWarnings:
         sides = (node.left, node.right)
         if node.symbol in ("<", "<=", ">", ">=", "==") and any(map(_is_cell, sides)) and any(map(_is_date_text, sides)):
             function = self._watched(function, by_utc, "WIT906", node)
+        are_texts = all(each is not None and each.type == "String" for each in sides)
+        if self._has_tables and are_texts and node.apply is not None and node.symbol in ("<", "<=", ">", ">="):
+            return self._watched(function, by_letters, "WIT906", node)
         if self._asks_for_empty(node):
             return self._watched(function, not_empty, "WIT906", node)
         moment, day = (node.right, node.left) if node.symbol == ">=" else (node.left, node.right)

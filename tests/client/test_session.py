@@ -487,3 +487,8 @@ def test_older_files_are_logged_with_any_ending_that_came_with_their_names(tmp_p
     assert "has not written" not in caplog.text
     meshwit.run(script, left, here=True)
     assert "out/b.heic" in caplog.text
+
+
+def test_cleaned_cells_that_are_compared_as_texts_are_told(session, caplog):
+    session.run('Job:Main(String:t) { Return(Text.Replace(Table.Parse(t)[0].b, "<", "") > "1000"); }', "a,b\n1,<50\n")
+    assert "letter by letter" in caplog.text

@@ -132,3 +132,18 @@ def test_a_cache_that_the_program_clears_is_told(caplog):
     assert not caplog.text
     exec(program.format("other") + "rate.cache_clear()", {"__name__": "__main__", "tell": tell_of_shared_state})
     assert "`cache_clear()` does not reach" in caplog.text
+
+
+def test_a_dict_that_tasks_only_assign_into_is_told(caplog):
+    known, totals = {}, {}
+
+    def cached(item):
+        known[item] = known.get(item) or item * 2
+
+    def counted(item):
+        totals[known[item]] += 1
+
+    tell_of_shared_state(cached)
+    assert not caplog.text
+    tell_of_shared_state(counted)
+    assert "adds to a copy of `totals`" in caplog.text

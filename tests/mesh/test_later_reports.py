@@ -287,3 +287,14 @@ def test_the_log_of_a_resumed_job_has_the_time_of_day(device, tmp_path):
     times = [time.strftime("%H:%M:%S", time.localtime(each)) for each in range(before, int(time.time()) + 2)]
     last = device.tell("logs", "Main").splitlines()[-1]
     assert last in [f"{each} the job is completed" for each in times]
+
+
+def test_later_reports_name_files_of_earlier_runs_but_not_of_later_ones(device, tmp_path):
+    script = 'Job:Main(Int:n) { ForEach(i in Int.Range(0, n)) { Files.WriteText("out/" + i + ".txt", ""); } }'
+    (tmp_path / "work" / "series.wit").write_text(script)
+    device.tell("run", "series.wit", "--n", "3")
+    id = device.tell("run", "series.wit", "--n", "2", "--detach").strip()
+    assert json.loads(device.tell("result", id, "--wait", "--json"))["older_files"] == ["out/2.txt"]
+    assert "out/2.txt" in device.run("attach", id).stderr
+    device.tell("run", "series.wit", "--n", "4")
+    assert json.loads(device.tell("result", id, "--json"))["older_files"] == []

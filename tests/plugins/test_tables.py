@@ -507,7 +507,7 @@ def test_texts_among_the_dates_and_numbers_of_a_spreadsheet_are_read_and_told(de
         ("a;b\n12,13;x\n7;y\n101,110;z\n", "", [12.13, 7, 101.11], '"101,110" is read as 101.11'),
         ("a\n1.3\n1.10\n1.2\n", "", [1.3, 1.1, 1.2], '"1.10" is read as 1.1'),
         ("a\n1.30\n1.10\n0.125\n7\n", "", [1.3, 1.1, 0.125, 7], ""),
-        ("a;b\n2,-;x\n13,50;y\n1.200,\u2013 €;z\n-4,-- €;z\n", "", [2, 13.5, 1200, -4], ""),
+        ("a;b\n2,-;x\n13,50;y\n1.200,\u2013 €;z\n-4,-- €;z\n", "", [2, 13.5, 1200, -4], "amounts in €"),
         ("a\n26.12.21\n26.12.22\n26.12.23\n", "", None, '`dates: "y/m/d"` has it first'),
         ("a,b\nx,1\ny,2\nTotal Nord,3\nz,5\n", "", None, 'line 4: the row "Total Nord" counts as any other'),
         ("a,b\nx,0.1\ny,0.2\n,0.3\n", "", None, "line 4 has the sum of the rows above"),
@@ -894,7 +894,7 @@ def test_a_limit_of_detection_is_not_taken_for_names_of_columns(desk, capsys):
         (['#,##0.00 "€"', "[$£-809]#,##0.00"], "A2 shows € and A3 shows £"),
         (['0.00 "CHF"', "$0.00"], "A2 shows CHF and A3 shows $"),
         (["00000", "00000"], 'A2 shows 01067, and is the number 1067: `Text.Format("{0:05}", …)`'),
-        (['#,##0.00 "€"', "0.00 [$€-407]"], ""),
+        (['#,##0.00 "€"', "0.00 [$€-407]"], "amounts in €"),
         (["0000", "[$-409]0.0"], ""),
     ],
 )
@@ -978,7 +978,12 @@ def test_tables_as_databases_draw_them(desk, text):
         ("n,p,w\nb,2.25,2\na,1.5,1.125\n", ["a", 1.5, 1.125], ""),
         ("n,v\na,5\nb,7\nc,\u2212\n", ["c", "\u2212"], "line 4"),
         ("n,v\na,<0.5\nb,12.5\nc,>1000\n", ["c", ">1000"], "counts as text"),
-        ("Name,Balance\nA,$4.50\nB, $-   \n", ["B", 0], ""),
+        ("Name,Balance\nA,$4.50\nB, $-   \n", ["B", 0], "amounts in $"),
+        ('Price,Lines\n1.5,14\n2.5,"14,27"\n', [2.5, 14.27], '"14,27" is read as 14.27'),
+        ('Guest,Rooms\nA,101\nB,"101,102,105"\n', ["B", 101102105], '`texts: ["Rooms"]`'),
+        ('Town,People\nA,101\nB,"1,102,105"\n', ["B", 1102105], ""),
+        ("Lot,Kg\r\n1,20\r\n2,30\r\n\x1a", [2, 30], ""),
+        ("Member,Kg\n1001,2\n1002,3\n0981,4\n", ["0981", 4], "has a leading zero"),
         ("Name,From,To\nA,2024,2025\nB,2021,2022\n", ["B", 2021, 2022], ""),
     ],
 )
@@ -1045,3 +1050,8 @@ def test_a_rule_below_the_names_does_not_make_them_a_title(desk, first):
 @pytest.mark.parametrize(("name", "month"), [("janv.", 1), ("februari", 2), ("marzo", 3), ("noviembre", 11)])
 def test_months_of_other_languages_that_begin_as_in_english(desk, name, month):
     assert desk("Table.Parse", f"Day;Sum\n1 {name} 2025;1")[0]["Day"] == datetime.datetime(2025, month, 1)
+
+
+def test_a_first_value_below_a_limit_is_no_name_of_a_column(desk, capsys):
+    assert len(desk("Table.Parse", "Sample,Toxin\na,<50\nb,300\nc,1250\n")) == 3
+    assert "skip" not in capsys.readouterr().out

@@ -18,6 +18,7 @@ from meshwit.plugins.tables.column import Column, Spelling
 from meshwit.plugins.tables.column_dates import ORDERS, YEAR_FIRST, dates_of, orders_of, tell_of_borrowed_orders
 from meshwit.plugins.tables.column_notes import (
     tell_of_codes,
+    tell_of_currency,
     tell_of_early_dates,
     tell_of_errors,
     tell_of_keys,
@@ -49,6 +50,9 @@ def read_columns(columns: Sequence[Column], given: Spelling) -> list[Sequence[ob
     shown = {} if given.dates else {order: text for each in columns for order, text in orders_of(each).items()}
     read = [_read(column, given, points, set(shown) or {given.dates} - {""}) for column in columns]
     tell_of_borrowed_orders(columns, read, shown.values())
+    converted = (column for column, cells in zip(columns, read, strict=True) if cells is not column.cells)
+    for sign in sorted({sign for column in converted for sign in column.currencies}):
+        tell_of_currency(sign)
     return read
 
 

@@ -20,6 +20,7 @@ _ADDRESS = re.compile(r"[12]?\d\d(?:\.(?:1\d\d|2[0-5]\d)){3}")
 _LIMIT = re.compile(r"[<>]=? ?\d")
 _SHORTENED = re.compile(r"\d[.,]\d{4,5}E\+1[1-9]")
 _CHOICES = re.compile(r"1?\d(?:,(?:[1-9]|1[0-2]))?")
+_TRIPLES = re.compile(r"\d{3}(?:,\d{3})*")
 _FRACTION = re.compile(r"[.,](\d+)$")
 _CLOCK = re.compile(r"\d+(?::[0-5]\d){1,2}(?:\.\d+)?")
 _YEARS_AHEAD = 10
@@ -70,13 +71,26 @@ def _with_meant_zeros(numbers: dict[str, Any]) -> list[str]:
 def _with_other_signs(column: Column, numbers: dict[str, Any], given: Spelling, points: set[str]) -> list[str]:
     """Texts whose marks may mean something else: `(38)`, `"1,3"` among commas, a lone `£200`, `9.10` beside `4,50`."""
     odd = [text for text, number in numbers.items() if number < 0 and text[-1] in ")-" and text[0] != "-"]
-    if given.plain and not given.decimal and all(map(_CHOICES.fullmatch, numbers)):
+    if not given.decimal and _may_be_lists(column, given, points):
         odd += [text for text in numbers if "," in text]
     if len(points) > 1 and column.points == ["."] and not given.plain:
         odd += [text for text in numbers if "." in text]
     if column.currencies and 2 * len(signed := [text for text in numbers if has_currency(text)]) < len(numbers):
         odd += signed
     return odd
+
+
+def _may_be_lists(column: Column, given: Spelling, points: set[str]) -> bool:
+    """True for commas that may stand between numbers: `1,3`, `101,102,105`, or `14,27` beside a column with `1.5`."""
+    if column.points == ["."]:
+        return all(map(_TRIPLES.fullmatch, column.written))
+    is_unlike_others = column.points == [","] and "." in points
+    return given.plain and (is_unlike_others or all(map(_CHOICES.fullmatch, column.written)))
+
+
+def tell_of_currency(sign: str) -> None:
+    """Prints that amounts lose their currency. It names no file: those of one currency get one note together."""
+    print(f"amounts in {sign} are read as numbers without a currency")
 
 
 def tell_of_typed_texts(column: Column, numbers: dict[str, Any]) -> None:
@@ -147,8 +161,9 @@ def tell_of_strays(column: Column, given: Spelling) -> None:
     elif plain := _among_percentages(column):
         print(f'{column.place(plain)}: "{plain}" has no percent sign, so the whole column counts as text')
     elif strays and (are_numbers or len(strays) <= few or all(map(_LIMIT.match, strays))):
-        why = "has another decimal point" if are_numbers else "is no number"
         first = next(filter({*strays}.__contains__, column.cells))
+        why = "has another decimal point" if are_numbers else "is no number"
+        why = "has a leading zero" if first.isdecimal() and first[0] == "0" else why
         print(f'{column.place(first)}: "{first}" {why}, so the whole column counts as text')
     elif stray := stray_date(column):
         print(f"{column.place(stray[0])}: {stray[1]}, so the whole column counts as text")

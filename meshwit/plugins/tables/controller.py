@@ -162,7 +162,8 @@ class Tables(Controller):
 
         Keys stay as the left table has them. Where both have another column of one name, the value of the right one
         counts. A row with several partners comes once for each. With `all: true`, rows of the left table stay without a
-        partner too; `all: false` leaves them out without a warning. An empty cell has no partner.
+        partner too; a warning tells of their loss, unless `all: false` is written out.
+        An empty cell has no partner.
         """
         return joined_rows(left, right, [column], keeps_all=all)
 

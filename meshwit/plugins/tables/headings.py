@@ -16,6 +16,7 @@ from meshwit.plugins.tables.total_rows import tell_of_totals
 
 EXAMINED_ROWS: Final = 200
 TITLE_ROWS_MAX: Final = 12
+_LIMIT = re.compile(r"[<>]=? ?\d[\d.,]*")
 _VALUE = re.compile(r"[-+(]?[$€£¥]? ?\d")
 _YEAR = re.compile(r"(19|20)\d\d")
 _UNIT = re.compile(r"\[[^\]]*\]|\((?![\d.,]+\))[^)]*\)|-")
@@ -145,7 +146,9 @@ def _row_of_names(rows: Sequence[Row], first: int, what: str) -> int:
         loss += ": delete empty lines if these belong to the table" if valued or not is_wider else ""
         print(f"{what}: the lines above line {rows[later].line} are taken for a title, and left out{loss}")
         return later
-    if later > first + 1 and (len(rows) - later < 3 or _DIGITS.search(str(rows[later].cells))):  # as `<0.5`
+    if any(_LIMIT.fullmatch(str(cell)) for cell in rows[later].cells):
+        return first
+    if later > first + 1 and (len(rows) - later < 3 or _DIGITS.search(str(rows[later].cells))):
         return first
     print(
         f"{what}, line {rows[later].line} has only texts above numbers, and counts as values: "

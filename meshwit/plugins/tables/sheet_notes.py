@@ -11,6 +11,8 @@ from itertools import islice
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from meshwit.plugins.tables.column_notes import tell_of_currency
+
 _FORMATS_MAX: Final = 5
 _STYLES: Final = "xl/styles.xml"
 _SHEET: Final = re.compile(rb'<(?:\w+:)?sheet [^>]*\bid="([^"]*)"')
@@ -60,8 +62,7 @@ def tell_of_sheet(file: Path, sheet: int, what: str, merged: Sequence[tuple[int,
         print(f"{what}, line {line}, column {column}: a merged cell counts for its first row only{_more(merged)}")
     if hidden := _HIDDEN_ROW.findall(cells):
         print(f"{what}: line {hidden[0].decode()} is hidden or filtered out, and counts as any other{_more(hidden)}")
-    for note in islice(_of_formats(cells, _marks(styles)), _FORMATS_MAX):
-        print(f"{what}: {note}")
+    _tell_of_formats(what, cells, _marks(styles))
 
 
 def _tell_of_formulas(what: str, places: Sequence[bytes], state: str) -> None:
@@ -84,8 +85,8 @@ def _more(cells: Sequence[object]) -> str:
     return f", as do {len(cells) - 1:,} more" if len(cells) > 1 else ""
 
 
-def _of_formats(cells: bytes, marks: dict[bytes, str]) -> Iterator[str]:
-    """Notes on `4.1%` among 4.0, `£10` among `€10`, and `01067`."""
+def _tell_of_formats(what: str, cells: bytes, marks: dict[bytes, str]) -> None:
+    """Prints notes on `4.1%` among 4.0, `£10` among `€10`, and `01067`."""
     counts: defaultdict[bytes, Counter[str]] = defaultdict(Counter)
     firsts: defaultdict[bytes, dict[str, _Cell]] = defaultdict(dict)
     for column, line, style, number in (found.groups() for found in _NUMBER.finditer(cells if marks else b"")):
@@ -93,8 +94,11 @@ def _of_formats(cells: bytes, marks: dict[bytes, str]) -> Iterator[str]:
         counts[column][mark] += 1
         if mark and mark not in firsts[column] and (mark[0] != "0" or len(number) < len(mark)):
             firsts[column][mark] = _Cell((column + line).decode(), number.decode(errors="replace"))
-    for column, first in firsts.items():
-        yield from _of_column(first, counts[column])
+    notes = (note for column, first in firsts.items() for note in _of_column(first, counts[column]))
+    for note in islice(notes, _FORMATS_MAX):
+        print(f"{what}: {note}")
+    for sign in sorted({mark for first in firsts.values() for mark in first if mark[0] not in "%0"})[:_FORMATS_MAX]:
+        tell_of_currency(sign)
 
 
 def _of_column(first: dict[str, _Cell], counts: Counter[str]) -> Iterator[str]:

@@ -41,7 +41,7 @@ def read_text(text: str, what: str, spelling: Spelling, *, header: bool = True, 
     Raises:
         ValueError: names the line and the cause.
     """
-    text = text.removeprefix("\ufeff")
+    text = text.removeprefix("\ufeff").removesuffix("\x1a")  # programs of DOS mark the end
     if skip:
         below = io.StringIO(text, newline="")
         text = "".join("\n" for _ in islice(below, skip)) + below.read()
