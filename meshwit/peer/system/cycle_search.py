@@ -58,7 +58,7 @@ class CycleSearch:
     def is_overdue(self) -> bool:
         """True if the process has doubled in a long time of short searches: they may have left much garbage."""
         is_long = self._usual is not None and time.monotonic() > self._clean_at + OVERDUE_S
-        return is_long and self._size() > 2 * self._clean_bytes
+        return is_long and self.size() > 2 * self._clean_bytes
 
     def search_all(self) -> None:
         """Search the excluded objects too; those that are still in use stay excluded."""
@@ -73,11 +73,11 @@ class CycleSearch:
 
     def _note_clean(self) -> None:
         self._clean_at = time.monotonic()
-        self._bytes = self._clean_bytes = self._size()
+        self._bytes = self._clean_bytes = self.size()
 
     def _exclude_bulk(self, phase: str, search: dict[str, int]) -> None:
         if phase == "start" and search["generation"] != _OLDEST:
-            before, self._bytes = self._bytes, self._size()
+            before, self._bytes = self._bytes, self.size()
             if abs(self._bytes - before) > BULK_BYTES or gc.get_count()[0] > 2 * MANY_OBJECTS:
                 self._exclude()
 
@@ -85,7 +85,8 @@ class CycleSearch:
         self._has_excluded = True
         gc.freeze()
 
-    def _size(self) -> int:
+    def size(self) -> int:
+        """Bytes of this process in memory; 0 before `take_over`."""
         if self._process is not None:
             with contextlib.suppress(OSError, psutil.Error):  # such as no descriptor left
                 return int(self._process.memory_info().rss)

@@ -25,6 +25,8 @@ TRIMS: Final = 6
 """Free memory is given back every `TRIM_S` while jobs begin, and so often after the last one: what jobs took is freed a
 while after their ends, on a busy device a long while. Each time takes some milliseconds."""
 GROWN_BYTES: Final = 32 * 1024 * 1024
+TRIMMED_WHILE_BUSY_BYTES: Final = 256 * 1024 * 1024
+"""A larger process waits until it is idle: all its threads would stand still for up to 60 ms."""
 _M_ARENA_MAX: Final = -8
 """Parameter of glibc's `mallopt`."""
 JOBS_WHILE_BUSY: Final = 16
@@ -116,10 +118,11 @@ class MemoryTrimmer:
         is_busy = was_busy or self._was_busy  # values of a job are held for some seconds after its end
         if CYCLES.is_overdue():
             CYCLES.search_all()
+            trim()
         elif not is_busy or (len(self._begun) >= JOBS_WHILE_BUSY and self._collecting_s < PAUSE_S):
             self._collecting_s = collect()
             self._begun.clear()
-        if self._left > 0:
+        if self._left > 0 and not (is_busy and CYCLES.size() > TRIMMED_WHILE_BUSY_BYTES):
             asyncio.get_running_loop().run_in_executor(None, trim)
             self._left -= 1
         if self._left > 0 or is_busy:
