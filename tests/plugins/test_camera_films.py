@@ -369,3 +369,9 @@ def test_a_still_has_the_time_zone_of_its_film_or_a_note(desk, clip, capsys):
     assert desk("Image.Metadata", still)["Offset"] == "+02:00"
     desk("Video.ExtractFrames", clip())
     assert capsys.readouterr().out.count("in UTC") == 1
+
+
+@pytest.mark.parametrize("turn", [0, 180])
+def test_frames_in_the_colours_of_the_result_are_still_turned(desk, clip, turn):
+    film = clip(turn=turn, colorspace=1, color_primaries=1, color_trc=1, color_range=1)
+    assert np.abs(pixels(desk, desk("Video.Trim", film, 0.2)) - pixels(desk, film)).max() < 6

@@ -320,7 +320,7 @@ def test_save_writes_whole_files_inside_the_allowed_folder(desk, photo):
     with Pillow.open(desk.root / "copy.webp") as saved:
         assert (saved.format, saved.size) == ("WEBP", (640, 427))
     assert [one.name for one in desk.root.iterdir() if one.name.endswith(".part")] == []
-    with pytest.raises(ValueError, match=r'"copy\.doc" does not end like an image file: \.png'):
+    with pytest.raises(ValueError, match=r'"copy\.doc" does not end like an image file that can be written: \.png'):
         desk("Image.Save", photo, "copy.doc")
     with pytest.raises(PermissionError, match="outside the folders"):
         desk("Image.Save", photo, "../copy.png")

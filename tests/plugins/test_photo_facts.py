@@ -45,6 +45,7 @@ def test_a_photo_tells_its_camera_and_what_people_have_added(facts, name):
         "Serial": "0042",
         "Lens": "50 mm",
         "Offset": "+02:00",
+        "People": [],
         "Exposure": 0.004,
         "Aperture": 2.8,
         "FocalLength": None,
@@ -107,6 +108,7 @@ def test_facts_are_replaced_and_removed_in_all_their_fields(tmp_path, name):
     Pillow.effect_noise((32, 32), 40).save(desk.root / name, exif=camera(), xmp=XMP.format(4).encode())
     photo = desk("Image.Open", name)
     given = {"Caption": "", "Author": "Atelier Łódź", "Title": "<a> & b", "Keywords": ["x, y", "é"], "Rating": None}
+    given["People"] = ["the bride"]
     made = desk("Image.WithMetadata", photo, given)
     assert desk("Image.Metadata", made) == desk("Image.Metadata", photo) | given | {"Rating": 0}
     assert desk("Image.Difference", photo, made) == 0

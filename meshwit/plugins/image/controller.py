@@ -95,7 +95,8 @@ class Images(Controller):
     """Images: reading, sizes, filters, formats, contact sheets. All results are PNG unless converted.
 
     A changed photo keeps its date, place, camera with serial number, author, copyright, keywords and dots per inch,
-    except as GIF or BMP.
+    and the names of people and of its original file, except as GIF or BMP. It loses its preview, the notes of the
+    camera's maker, and the history, ids and settings of editing programs.
     Fields of IPTC become XMP, unless XMP has no such field, or the photo's XMP has it already.
     Sizes, parts and quarter turns of a photo of 16 bits per channel keep these and its colour profile, as PNG and TIFF.
     All other results have 8 bits in sRGB; a note tells of lost bits, and of CMYK, Adobe RGB, Display P3 and ProPhoto.
@@ -143,8 +144,9 @@ class Images(Controller):
         The texts `Make`, `Model`, `Serial`, `Lens`, `Offset` (of the camera's clock, as `+02:00`), `Label`, `Title`,
         `Caption`, `Author` and `Copyright` are empty if it does not tell. The numbers `Exposure` (seconds), `Aperture`,
         `FocalLength` (mm) and `Iso` are NULL then. `Rating` is 0 without stars, and -1 for a rejected photo. `Keywords`
-        is a collection. Accents are joined with their letters, as keyboards write them. Notes of the camera's maker are
-        not read: older cameras have lens and serial number only there. Nor are the own fields of digiKam and Microsoft.
+        and `People` (IPTC's persons shown) are collections. Accents are joined with their letters, as keyboards write
+        them. Notes of the camera's maker are not read: older cameras have lens and serial number only there. Nor are
+        the own fields of digiKam and Microsoft.
         """
         with opened_image(image) as opened:
             return photo_facts(opened)
@@ -251,8 +253,9 @@ class Images(Controller):
     def WithMetadata(self, context: Context, image: Image, facts: Map) -> Image:
         """The image with other facts: `Image.WithMetadata(photo, Map(Caption: "Finale", Keywords: ["stage"]))`.
 
-        `Title`, `Caption`, `Author`, `Copyright`, `Keywords`, `Rating` and `Label` are written as XMP, and three of
-        them as EXIF too. Each replaces the one that was there; an empty one or NULL removes it.
+        `Title`, `Caption`, `Author`, `Copyright`, `Keywords`, `People`, `Rating` and `Label` are written as XMP, and
+        three of them as EXIF too. Each replaces the one that was there; an empty one or NULL removes it. Other metadata
+        is kept as in any changed photo, so use it for copies, not for an archive.
         """
         written = written_facts.WrittenFacts(facts)
         return relabelling.relabelled(context, image, exif=written.in_exif, xmp=written.in_xmp)
@@ -418,7 +421,7 @@ class Images(Controller):
         """
         kind = _FORMATS.get(PurePath(path).suffix.lower())
         if kind is None:
-            raise ValueError(f'"{path}" does not end like an image file: {", ".join(_FORMATS)}')
+            raise ValueError(f'"{path}" does not end like an image file that can be written: {", ".join(_FORMATS)}')
         is_ready = image.media_type == MEDIA_TYPES[kind] and quality is None
         content = image if is_ready else encode_image(_loaded_for(kind, image), kind, quality)
         save(context, path, content, lambda file, was: originals.spare_photo(file, path, image, was))

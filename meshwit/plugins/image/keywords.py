@@ -56,7 +56,8 @@ PANORAMA: Final = "mark of a 360° panorama"
 _OF_CAMERA: Final = (f"{_AUX}Lens", f"{_AUX}LensInfo", f"{_AUX}LensSerialNumber", f"{_AUX}SerialNumber")
 _MEDIA: Final = "http://ns.adobe.com/xmp/1.0/DynamicMedia/"
 _OF_CHOICE: Final = (f"{{{_MEDIA}}}good", f"{{{_MEDIA}}}pick")
-_ALSO: Final = (f"{{{_XMP}}}Rating", f"{{{_XMP}}}Label", *_DATES, *_TAGS, *_OF_CAMERA, *_OF_CHOICE)
+_OF_ORIGINAL: Final = (f"{{{_XMP}mm/}}PreservedFileName", f"{{{_XMP}mm/}}OriginalDocumentID")
+_ALSO: Final = (f"{{{_XMP}}}Rating", f"{{{_XMP}}}Label", *_DATES, *_TAGS, *_OF_CAMERA, *_OF_CHOICE, *_OF_ORIGINAL)
 _RAW: Final = "{http://ns.adobe.com/camera-raw-settings/1.0/}"
 _TECHNICAL: Final = re.compile(r"\{http://(?:ns\.(?:adobe|apple|google)\.com|www\.(?:w3|gimp)\.org|cipa\.jp)/")
 """The other fields of these makers describe a file; those of further namespaces may be the work of people."""
@@ -68,6 +69,7 @@ _PREFIXES: Final = {
     "exif": _EXIF,
     "aux": _AUX[1:-1],
     "xmpDM": _MEDIA,
+    "xmpMM": f"{_XMP}mm/",
     "GPano": _SPHERE,
     **_KEPT,
     **_OF_PROGRAMS,
@@ -98,6 +100,7 @@ _IPTC: Final = {
 _WRITTEN: Final = {name: (prefix, form) for prefix, name, form in _IPTC.values()} | {
     "Rating": ("xmp", ""),
     "Label": ("xmp", ""),
+    "PersonInImage": ("Iptc4xmpExt", "Bag"),
     "hierarchicalSubject": ("lr", "Bag"),
     "TagsList": ("digiKam", "Seq"),
     "LastKeywordXMP": ("MicrosoftPhoto", "Bag"),
@@ -235,7 +238,7 @@ def passing_fields(image: Any) -> list[str]:
     kept = {name.rpartition("}")[2] for name in fields if _lasts(name)}  # programs repeat a rating in their own field
     tags = {name.rpartition("}")[2] for name in fields if "}" in name and not (_lasts(name) or _TECHNICAL.match(name))}
     names = [name for number, name in _IPTC_ONLY.items() if given.get((2, number))]
-    names += ["names of faces"] * bool(tags & _FACES)
+    names += ["frames around faces"] * bool(tags & _FACES)
     names += [f"XMP such as {name[:40]}" for name in sorted(tags - _FACES - kept)[:1]]
     names += [PANORAMA] * any(name.startswith(f"{{{_SPHERE}}}") for name in fields)
     names += ["clipping path"] * _has_clipping_path(image)

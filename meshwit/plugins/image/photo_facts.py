@@ -51,6 +51,7 @@ def photo_facts(image: Image.Image) -> dict[str, Any]:
     facts["Iso"] = None if iso is None else round(iso)
     facts["Rating"] = round(_number(tuple(fields.get("Rating", ())) or tags.get(_RATING)) or 0)
     facts["Keywords"] = _keywords(fields, _wide_text(tags.get(_WINDOWS_KEYWORDS)))
+    facts["People"] = [*map(composed, fields.get("PersonInImage", ()))]
     for name, (field, tag) in _OF_PEOPLE.items():
         texts = fields.get(field) or [text_of_tag(tags.get(tag, ""))]
         facts[name] = "; ".join(texts) if name == "Author" else texts[0]  # others have a text for each language

@@ -27,9 +27,11 @@ _PLACES: Final = {
     "Author": _FactPlaces("creator", 0x013B, (0x9C9D,)),
     "Copyright": _FactPlaces("rights", 0x8298),
     "Keywords": _FactPlaces("subject", others=(0x9C9E,)),
+    "People": _FactPlaces("PersonInImage"),
     "Rating": _FactPlaces("Rating", others=(0x4746, 0x4749)),
     "Label": _FactPlaces("Label"),
 }
+_LISTS: Final = ("Keywords", "People")
 _NOT_IN_XML: Final = re.compile(r"[\0-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uffff]")
 
 
@@ -63,9 +65,9 @@ def _texts_of(name: str, fact: Any) -> list[str]:
         if isinstance(fact, bool) or fact not in range(-1, 6):
             raise ValueError(f"a Rating is a whole number from -1 to 5, not {describe(fact)}")
         return [str(int(fact))]
-    if name == "Keywords" and not isinstance(fact, list | tuple):
-        raise ValueError(f'Keywords are a collection, as `Text.Split(text, ",")` makes it, not {describe(fact)}')
-    texts = [each for each in fact if each is not None] if name == "Keywords" else [fact]
+    if name in _LISTS and not isinstance(fact, list | tuple):
+        raise ValueError(f'{name} are a collection, as `Text.Split(text, ",")` makes it, not {describe(fact)}')
+    texts = [each for each in fact if each is not None] if name in _LISTS else [fact]
     for each in texts:
         if not isinstance(each, str) or _NOT_IN_XML.search(each):
             raise ValueError(f"{name} needs text without control characters, not {describe(each)}")

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import Picture, checked_size
 from meshwit.plugins.image.tone_mapping import color_table
+from meshwit.plugins.video.encoding import film_frame, is_film_frame
 
 if TYPE_CHECKING:
     import av
@@ -36,12 +37,7 @@ class Display:
     def picture(self, frame: Any) -> Picture:
         """The image of a frame. Raises ValueError."""
         (width, height), rotation = self._unturned_size(frame), frame.rotation
-        if self._first_aspect and self._decoder.sample_aspect_ratio not in (None, 0, self._first_aspect):
-            self._first_aspect = None
-            print("a film changes the shape of its pixels, as from 4:3 to 16:9: all images get the shape of its first")
-        if self._is_first and frame.side_data.get("SPHERICAL") is not None:
-            print("a film loses its mark of a 360° panorama: players show the result flat")
-        self._is_first = False
+        self._tell_of_losses(frame)
         kind = av.video.reformatter.Interpolation
         how = kind.BICUBIC | kind.ACCURATE_RND | kind.FULL_CHR_H_INT  # the quicker way darkens by up to 2 of 255
         picture: Picture = frame.reformat(width, height, "rgb24", interpolation=how, threads=1).to_image()
@@ -54,6 +50,25 @@ class Display:
         if is_mirrored(frame):
             picture = picture.transpose(Image.Transpose.FLIP_TOP_BOTTOM)
         return picture.rotate(rotation, expand=True) if rotation % 360 else picture
+
+    def for_film(self, frame: Any, size: tuple[int, int], *, bars: bool) -> Any:
+        """As `film_frame` of its image. A frame that needs no change is copied: the way through RGB takes longer than
+        the encoder, and blurs the edges of colours. Raises ValueError."""
+        is_upright = not (frame.rotation % 360 or is_mirrored(frame))
+        if not (is_upright and self._pixel_aspect == 1 and is_film_frame(frame, size)):
+            return film_frame(self.picture(frame), size, bars=bars)
+        self._tell_of_losses(frame)
+        copy = av.VideoFrame.from_ndarray(frame.to_ndarray(), "yuv420p")  # without its kind and side data
+        copy.colorspace, copy.color_range = frame.colorspace, frame.color_range
+        return copy
+
+    def _tell_of_losses(self, frame: Any) -> None:
+        if self._first_aspect and self._decoder.sample_aspect_ratio not in (None, 0, self._first_aspect):
+            self._first_aspect = None
+            print("a film changes the shape of its pixels, as from 4:3 to 16:9: all images get the shape of its first")
+        if self._is_first and frame.side_data.get("SPHERICAL") is not None:
+            print("a film loses its mark of a 360° panorama: players show the result flat")
+        self._is_first = False
 
     def deinterlaced(self, frame: Any) -> Iterator[Any]:
         """Take the next frame, or None after the last. An interlaced one comes back when the next is known."""

@@ -191,6 +191,13 @@ def film_frame(picture: Picture, size: tuple[int, int], *, bars: bool = False) -
     )
 
 
+def is_film_frame(frame: Any, size: tuple[int, int]) -> bool:
+    """True for a decoded frame that is coded as the results of `film_frame` are."""
+    colors = {int(frame.colorspace), int(frame.color_primaries), int(frame.color_trc)}
+    has_size = (frame.width, frame.height) == size and not (size[0] % 2 or size[1] % 2)
+    return has_size and frame.format.name == "yuv420p" and colors == {_BT709} and int(frame.color_range) == _LIMITED
+
+
 def join_films(sources: list[Path], path: Path, metadata: dict[str, str]) -> None:
     """Writes videos one after the other without encoding them again; they must be alike (`decoding.alike`)."""
     with av.open(str(path), "w", format="mp4", container_options=MUXING) as target:

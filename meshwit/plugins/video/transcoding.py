@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
-from meshwit.plugins.image.coding import Picture, label_of, stretch_note
+from meshwit.plugins.image.coding import label_of, stretch_note
 from meshwit.plugins.video.decoding import FrameTimes, first_frame, frame_rate, frame_times, opened_film
 from meshwit.plugins.video.display import Display
-from meshwit.plugins.video.encoding import MUXING, film_frame, film_size, film_stream
+from meshwit.plugins.video.encoding import MUXING, film_size, film_stream
 from meshwit.plugins.video.metadata import FilmMetadata
 from meshwit.plugins.video.sound import RATE, HeardTime, Resampler, SoundTrack, gain_for, heard_track
 from meshwit.plugins.video.splices import packets
@@ -94,20 +94,22 @@ def encode_again(
                         sound.add(piece * gain, begin + time)
                         heard.add(piece, time)
                     continue
-                if own is not None and abs(piece.width / piece.height - own) > _SHAPE_OFF:
+                display, decoded = piece
+                across, down = display.size(decoded)
+                if own is not None and abs(across / down - own) > _SHAPE_OFF:
                     raise ValueError(
                         f"{label_of(source)} changes its shape after {float(time):.1f} s: from {first[0]} x {first[1]} "
-                        f"to {piece.width} x {piece.height} pixels"
+                        f"to {across} x {down} pixels"
                     )
-                if own is None and piece.size != first:
+                if own is None and (across, down) != first:
                     raise ValueError(
-                        f"videos[{position}] has {piece.width} x {piece.height} pixels, the first has "
+                        f"videos[{position}] has {across} x {down} pixels, the first has "
                         f"{first[0]} x {first[1]}: all images of a video must have the same size, as "
                         f"`Video.Convert(…, width: {first[0]}, height: {first[1]}, bars: true)` gives it"
                     )
-                own = own or piece.width / piece.height
+                own = own or across / down
                 ticks = max(ticks + 1, round((begin + time) * TICKS))
-                frame = film_frame(piece, size, bars=bars)
+                frame = display.for_film(decoded, size, bars=bars)
                 frame.pts, frame.time_base, durations[ticks] = ticks, Fraction(1, TICKS), round(lasts * TICKS)
                 write(stream.encode(frame))
                 end = max(end, begin + time + lasts)
@@ -198,7 +200,8 @@ def _parts(
 ) -> Iterator[tuple[Fraction, Fraction | None, Any]]:
     """Images and the sound of a track in the order of the file, by time in seconds since the first image.
 
-    An image comes with the seconds that it lasts, sound with None. Much of what precedes `since` is skipped.
+    A frame comes with the seconds that it lasts and its `Display`, sound with None.
+    Much of what precedes `since` is skipped.
     """
     with opened_film(source) as (container, stream):
         rate = Fraction(frame_rate(container, stream) or 25)
@@ -213,8 +216,8 @@ def _parts(
             if (start := since[1].start_before(wanted)) is not None:
                 container.seek(start, stream=stream)
 
-        def images(frame: Any) -> Iterator[tuple[Fraction, Fraction, Picture]]:
-            return ((*times.popleft(), display.picture(whole)) for whole in display.deinterlaced(frame))
+        def images(frame: Any) -> Iterator[tuple[Fraction, Fraction, tuple[Display, Any]]]:
+            return ((*times.popleft(), (display, whole)) for whole in display.deinterlaced(frame))
 
         for packet in packets(container, stream, *([] if track is None else [container.streams[track]])):
             if not stamped and packet.size and packet.stream is stream and packet.dts is not None:
