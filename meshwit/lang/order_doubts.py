@@ -28,6 +28,7 @@ _GROUPED: Final = lazy_pattern(r"\D{0,4}\d{1,3}(?:(?:[,' ]\d{3})+\.|(?:[. ]\d{3}
 _GROUPED_MEASURE: Final = lazy_pattern(r"[1-9]\d{0,2}(?:[.,' ]\d{3})+(?:[.,]\d+)? ?[^\W\d]{1,6}")
 _MOMENT: Final = lazy_pattern(r"\d{4}[-/]\d\d[-/]\d\d(?:[ T]\d\d:\d\d(?::\d\d)?(\.\d+)?(Z|[+-][\d:]{2,5})?)?")
 _FRACTION: Final = lazy_pattern(r"-?\d{1,15}\.(\d{1,15})")
+_BEHIND_WORD: Final = lazy_pattern(r"([^\W\d]\D{0,40} \d{1,15}[.,])(\d{1,15})(?![.,]?\d)")
 _WORD: Final = lazy_pattern(r"(?!(?:n/?a|n\.[ad]\.|nan|null|none)$)[^\W\d]\D{0,40}", re.IGNORECASE)
 _ORDERED_MAX: Final = 1000
 """Texts of one place in a script that are examined for their order."""
@@ -99,6 +100,7 @@ class TextOrder:
         self._left = _ORDERED_MAX
         self._places: dict[int, TextOrder] = {}
         self._by_digits: dict[int, str] = {}
+        self._by_start: dict[str, tuple[str, str]] = {}
         self._are_versions = False
         self._before = ""
 
@@ -123,10 +125,21 @@ class TextOrder:
         if _are_of_two_years(before, value):
             return f"the text {shown(value)} is put in order by its first number", "put the year first"
         if _GROUPED.fullmatch(value) or _GROUPED_MEASURE.fullmatch(value):
-            return f"the text {shown(value)} is put in order by its first number", "make a number of it first"
+            return f"the text {shown(value)} is put in order by its groups of digits", "make a number of it first"
         if (value[:1] == "-" or "." in value.partition(":")[0]) and span_in(value) is not None:  # a sign, or days
             return f"the text {shown(value)} is put in order by its first number", "put `TimeSpan(…)` around it"
-        return _unlike_times(before, value) or _out_of_time(before, value) or self._as_versions(value)
+        of_times = _unlike_times(before, value) or _out_of_time(before, value)
+        return of_times or self._as_versions(value) or self._within_words(value)
+
+    def _within_words(self, text: str) -> Doubt:
+        """Behind a word, `2.5` comes before `2.25`."""
+        if not (found := _BEHIND_WORD.match(text)):
+            return None
+        digits, other = self._by_start.setdefault(found[1], (found[2], text))
+        if (digits < found[2]) == (int(digits) < int(found[2])):
+            return None
+        message = f"in the texts {shown(other)} and {shown(text)}, the fractions are put in order as whole numbers"
+        return message, "sort by the number in them, or write `=> String(…)` if that is meant"
 
     def _as_versions(self, text: str) -> Doubt:
         """Fractions of several lengths count as versions if one ends with a zero, or if a word is among them."""

@@ -245,6 +245,12 @@ def _empty_cell(result: Any, *values: Any) -> Doubt:
     return joined_cells(result, "", None) if any(each is None for each in values) else None
 
 
+def _empty_item(result: str, _: str, items: Sequence[Any]) -> Doubt:
+    if "NULL" in result and any(each is None for each in items):
+        return "an empty item is written as `NULL` into a text", "leave it out: `Transform.Filter(x in …) => x != NULL`"
+    return None
+
+
 def _lacking(_: Any, rows: Any, columns: Sequence[str]) -> Doubt:
     """What `Table.Select` filled with NULL: one of the tables that were put together names a column otherwise."""
     headers = Counter(tuple(row) for row in rows)
@@ -293,6 +299,7 @@ OF_CALLS: Final[dict[str, tuple[Callable[..., Doubt], ...]]] = {
     "DateTime.Parse": (_late_year,),
     "Map": (_named_twice,),
     "Text.Format": (_empty_cell,),
+    "Text.Join": (_empty_item,),
     "Transform.Sum": (_rest_of_rounding,),
     "Zip": (_unpaired,),
     "Table.Select": (_lacking,),

@@ -492,3 +492,17 @@ def test_older_files_are_logged_with_any_ending_that_came_with_their_names(tmp_p
 def test_cleaned_cells_that_are_compared_as_texts_are_told(session, caplog):
     session.run('Job:Main(String:t) { Return(Text.Replace(Table.Parse(t)[0].b, "<", "") > "1000"); }', "a,b\n1,<50\n")
     assert "letter by letter" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("value", "note"),
+    [
+        ('Text.Join(" ", ["good", NULL])', "written as `NULL`"),
+        ('Text.Join(" ", ["good", "NULL"])', ""),
+        ('Transform.Sort(["Pipe 2.25 m", "Bend", "Pipe 2.5 m"])', "as whole numbers"),
+        ('Transform.Sort(["Pipe 2.75 m", "Bend", "Pipe 2.5 m"])', ""),
+    ],
+)
+def test_texts_that_are_joined_or_sorted_against_their_meaning_are_told(session, caplog, value, note):
+    assert session.run(f"Job:Main() {{ Return({value}); }}").returned
+    assert note in caplog.text if note else not caplog.text

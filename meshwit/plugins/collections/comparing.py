@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections import defaultdict
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
@@ -11,16 +12,31 @@ from meshwit.lang.equality import same
 from meshwit.lang.types import describe
 from meshwit.lang.value_text import NESTING_MAX
 from meshwit.long_lists import emptied, sorted_in_parts
-from meshwit.plugins.natural_order import key_for
+from meshwit.plugins.natural_order import Key, key_for
 
 _PARTS_MAX: Final = 1_000_000
 """Parts of one value that are compared. An array can effectively contain itself, and so be endless."""
 
 
 def sort_keys(values: Sequence[Any]) -> list[Any]:
-    """The keys to sort by: numbers in texts count by their value."""
+    """The keys to sort by: numbers in texts count by their value, also in each place of tuples."""
     key = key_for(value for value in values if isinstance(value, str))
-    return [key(value) if isinstance(value, str) else value for value in values]
+    keys = [key(value) if isinstance(value, str) else value for value in values]
+    if places := _keys_by_place(values):
+        for row, value in enumerate(values):
+            if type(value) is tuple:
+                keys[row] = tuple(places[at][part] if type(part) is str else part for at, part in enumerate(value))
+    return keys
+
+
+def _keys_by_place(values: Sequence[Any]) -> dict[int, dict[str, Key]]:
+    """The key of each text in tuples."""
+    texts: defaultdict[int, set[str]] = defaultdict(set)
+    for value in (each for each in values if type(each) is tuple):
+        for at, part in enumerate(value):
+            if type(part) is str:
+                texts[at].add(part)
+    return {at: dict(zip(each, map(key_for(each), each), strict=True)) for at, each in texts.items()}
 
 
 def in_order(items: Sequence[Any], keys: Sequence[Any], *, descending: bool = False) -> list[Any]:

@@ -74,6 +74,7 @@ class Collections(Controller):
         """The items in order: numbers, dates or texts.
 
         Numbers in texts count by their value: `s2` comes before `s10`, `<0.5` before `0.5`. NULL comes last.
+        Beside words each group of digits counts alone, as in versions: `J 8.92` comes before `J 8.912`.
         """
         return in_order(items, items, descending=descending)
 

@@ -21,6 +21,8 @@ _LIMIT = re.compile(r"[<>]=? ?\d")
 _SHORTENED = re.compile(r"\d[.,]\d{4,5}E\+1[1-9]")
 _CHOICES = re.compile(r"1?\d(?:,(?:[1-9]|1[0-2]))?")
 _TRIPLES = re.compile(r"\d{3}(?:,\d{3})*")
+_LEADING_ZERO = re.compile(r"0\d+(?:[.,]\d+)?")
+_NAME_OF_KEYS = re.compile(r"(?:.*[ _-])?(?:account|acct|code|id|key|no|nr|version|sku|konto)\.?", re.IGNORECASE)
 _FRACTION = re.compile(r"[.,](\d+)$")
 _CLOCK = re.compile(r"\d+(?::[0-5]\d){1,2}(?:\.\d+)?")
 _YEARS_AHEAD = 10
@@ -36,6 +38,8 @@ def _tell_as_read(column: Column, text: str, value: object, kind: str = "") -> N
 def tell_of_keys(column: Column, numbers: dict[str, Any], given: Spelling, points: set[str]) -> None:
     """Prints that keys such as `1.10` beside `1.3`, or `12E3`, are read as numbers."""
     keys = [text for find in (_with_meant_zeros, _with_letters, _with_last_zeros, _addresses) for text in find(numbers)]
+    if _NAME_OF_KEYS.fullmatch(column.name):
+        keys += [text for text, number in numbers.items() if text != str(number)]
     if cut := min(filter(_SHORTENED.fullmatch, numbers), default=""):
         print(f'{column.place(cut)}: "{cut}" may be a long number whose last digits a spreadsheet has cut off')
     for text in dict.fromkeys(min(each) for each in (keys, _with_other_signs(column, numbers, given, points)) if each):
@@ -101,8 +105,9 @@ def tell_of_typed_texts(column: Column, numbers: dict[str, Any]) -> None:
 
 
 def tell_of_errors(column: Column) -> None:
-    """Prints that a formula's error, such as `#DIV/0!`, is read as an empty cell."""
-    if text := min((text for text in column.texts if text[:1] == "#" and text not in column.written), default=""):
+    """Prints that a formula's error, such as `#DIV/0!`, is read as an empty cell; also `none`, which may mean 0."""
+    doubtful = (text for text in column.texts if text not in column.written)
+    if text := min((text for text in doubtful if text[:1] == "#" or text.casefold() == "none"), default=""):
         print(f'{column.place(text)}: "{text}" is read as an empty cell')
 
 
@@ -163,7 +168,7 @@ def tell_of_strays(column: Column, given: Spelling) -> None:
     elif strays and (are_numbers or len(strays) <= few or all(map(_LIMIT.match, strays))):
         first = next(filter({*strays}.__contains__, column.cells))
         why = "has another decimal point" if are_numbers else "is no number"
-        why = "has a leading zero" if first.isdecimal() and first[0] == "0" else why
+        why = "has a leading zero" if _LEADING_ZERO.fullmatch(first) else why
         print(f'{column.place(first)}: "{first}" {why}, so the whole column counts as text')
     elif stray := stray_date(column):
         print(f"{column.place(stray[0])}: {stray[1]}, so the whole column counts as text")

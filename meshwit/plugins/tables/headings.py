@@ -72,7 +72,8 @@ def named_rows(rows: Sequence[Row], what: str, spelling: Spelling, *, header: bo
     if wide is not None:
         raise ValueError(
             f"{what}, line {wide.line}: {len(wide.cells)} values for {len(names)} columns: "
-            "is a quotation mark missing, as around a text or number with a comma?"
+            "is a quotation mark missing, as around a text or number with a comma? "
+            f"If the table begins in this line, add `skip: {wide.line - 1}`"
         )
     lines = [line for line, _ in body]
     padded = [cells + [None] * (len(names) - len(cells)) for _, cells in body]
