@@ -19,7 +19,7 @@ from meshwit.lang.gc_pause import MANY_OBJECTS, after_many
 BULK_BYTES: Final = 4 * 1024 * 1024
 """A process whose size has changed by more since the last search may have a new list of 500,000 items."""
 OVERDUE_S: Final = 600.0
-"""Least time between two searches of all objects in a peer that is never idle."""
+"""Least time between two searches of all objects in a peer that is busy with few jobs."""
 _NEVER: Final = 2**31 - 1
 _OLDEST: Final = 2
 
@@ -55,15 +55,15 @@ class CycleSearch:
             gc.set_threshold(*self._usual)
             self._usual = None
 
-    def is_overdue(self) -> bool:
-        """True if the process has doubled in a long time of short searches: they may have left much garbage."""
-        is_long = self._usual is not None and time.monotonic() > self._clean_at + OVERDUE_S
+    def is_overdue(self, *, after_many_jobs: bool) -> bool:
+        """True if the process has doubled in many jobs or a long time: short searches may have left much garbage."""
+        is_long = after_many_jobs or time.monotonic() > self._clean_at + OVERDUE_S
         return is_long and self.size() > 2 * self._clean_bytes
 
     def search_all(self) -> None:
         """Search the excluded objects too; those that are still in use stay excluded."""
         if self._has_excluded:
-            self._has_excluded = False
+            self._has_excluded = self._usual is not None  # those of running jobs are excluded again
             gc.unfreeze()
             gc.collect()
             gc.freeze()

@@ -116,10 +116,12 @@ class MemoryTrimmer:
         self._timer = None
         was_busy, self._was_busy = self._was_busy, self._is_busy()
         is_busy = was_busy or self._was_busy  # values of a job are held for some seconds after its end
-        if CYCLES.is_overdue():
+        are_many = len(self._begun) >= JOBS_WHILE_BUSY
+        if is_busy and CYCLES.is_overdue(after_many_jobs=are_many):
+            self._begun.clear()
             CYCLES.search_all()
             trim()
-        elif not is_busy or (len(self._begun) >= JOBS_WHILE_BUSY and self._collecting_s < PAUSE_S):
+        elif not is_busy or (are_many and self._collecting_s < PAUSE_S):
             self._collecting_s = collect()
             self._begun.clear()
         if self._left > 0 and not (is_busy and CYCLES.size() > TRIMMED_WHILE_BUSY_BYTES):
@@ -128,5 +130,5 @@ class MemoryTrimmer:
         if self._left > 0 or is_busy:
             self._soon()
         else:
-            CYCLES.search_all()
             CYCLES.restore()
+            CYCLES.search_all()

@@ -25,7 +25,8 @@ async def until(condition):
 async def main():
     memory_release.TRIM_S, busy, usual = 0.01, True, gc.get_threshold()
     cycle_search.CYCLES.take_over()
-    memory_release.MemoryTrimmer(lambda: busy).job_began()
+    trimmer = memory_release.MemoryTrimmer(lambda: busy)
+    trimmer.job_began()
 {}
 asyncio.run(main())
 """
@@ -61,6 +62,15 @@ rows = [[] for _ in range(2 * MANY_OBJECTS)]
 await asyncio.sleep(0.1)
 assert ring() is not None
 cycle_search.OVERDUE_S = 0
+await until(lambda: ring() is None)
+""",
+    "large cycles go after many jobs, and those in use then go later": """
+ring, used = weakref.ref(Ring([b"x" * 200_000_000])), Ring()
+rows = [[] for _ in range(2 * MANY_OBJECTS)]
+for job in range(memory_release.JOBS_WHILE_BUSY):
+    trimmer.job_began(str(job))
+await until(lambda: ring() is None)
+ring, used, busy = weakref.ref(used), None, False
 await until(lambda: ring() is None)
 """,
 }
