@@ -26,14 +26,18 @@ _log = logging.getLogger("meshwit")
 def tell_of_lost_additions(function: FunctionType) -> None:
     """Warn of a collection that a function of the program fills and never reads: it is meant for the program."""
     uses = [use for each in reached_from(function) for use in outer_uses(each)]
-    read = {name for name, value, member in uses if member not in _ADDING or value is sys.path}
+    read = {name for name, value, member in uses if member not in _ADDING}
     filled = {name for name, value, _ in uses if _is_collection(value)} - read
     if filled:
         _log.warning("%s adds to a copy of `%s` in each process: return the values", function.__name__, min(filled))
 
 
 def _is_collection(value: object) -> bool:
-    return isinstance(value, list | set | dict | deque) or type(value).__name__ in _ARRAYS
+    """False for the settings of Python and of libraries, which are meant for the process."""
+    if value is sys.path or value is sys.modules:
+        return False
+    is_plain = type(value).__module__ in ("builtins", "collections", "__main__")
+    return isinstance(value, list | set | dict | deque) if is_plain else type(value).__name__ in _ARRAYS
 
 
 def tell_of_kept_caches(function: FunctionType) -> None:

@@ -28,7 +28,8 @@ _GROUPED: Final = lazy_pattern(r"\D{0,4}\d{1,3}(?:(?:[,' ]\d{3})+\.|(?:[. ]\d{3}
 _GROUPED_MEASURE: Final = lazy_pattern(r"[1-9]\d{0,2}(?:[.,' ]\d{3})+(?:[.,]\d+)? ?[^\W\d]{1,6}")
 _MOMENT: Final = lazy_pattern(r"\d{4}[-/]\d\d[-/]\d\d(?:[ T]\d\d:\d\d(?::\d\d)?(\.\d+)?(Z|[+-][\d:]{2,5})?)?")
 _FRACTION: Final = lazy_pattern(r"-?\d{1,15}\.(\d{1,15})")
-_BEHIND_WORD: Final = lazy_pattern(r"([^\W\d]\D{0,40} \d{1,15}[.,])(\d{1,15})(?![.,]?\d)")
+_AMONG_WORDS: Final = lazy_pattern(r"([^\W\d]\D{0,40} )?(\d{1,15})(?:[.,](\d{1,15}))?([^\d.,].{0,80})?")
+_FRACTIONS_MAX: Final = 20
 _WORD: Final = lazy_pattern(r"(?!(?:n/?a|n\.[ad]\.|nan|null|none)$)[^\W\d]\D{0,40}", re.IGNORECASE)
 _ORDERED_MAX: Final = 1000
 """Texts of one place in a script that are examined for their order."""
@@ -100,7 +101,9 @@ class TextOrder:
         self._left = _ORDERED_MAX
         self._places: dict[int, TextOrder] = {}
         self._by_digits: dict[int, str] = {}
-        self._by_start: dict[str, tuple[str, str]] = {}
+        self._by_start: dict[str, dict[str, str]] = {}
+        self._units: set[str] = set()
+        self._swapped: tuple[str, str] | None = None
         self._are_versions = False
         self._before = ""
 
@@ -132,12 +135,21 @@ class TextOrder:
         return of_times or self._as_versions(value) or self._within_words(value)
 
     def _within_words(self, text: str) -> Doubt:
-        """Behind a word, `2.5` comes before `2.25`."""
-        if not (found := _BEHIND_WORD.match(text)):
+        """Behind a word, or among amounts of several units, `2.5` comes before `2.25`. `3.10` is a version."""
+        if not (found := _AMONG_WORDS.fullmatch(text)):
             return None
-        digits, other = self._by_start.setdefault(found[1], (found[2], text))
-        if (digits < found[2]) == (int(digits) < int(found[2])):
+        word, whole, digits, unit = found.groups("")
+        self._units.add(unit.strip())
+        if digits and not digits.endswith("0"):
+            seen = self._by_start.setdefault(word + whole, {})
+            swapped = (each for old, each in seen.items() if (old < digits) != (int(old) < int(digits)))
+            if other := next(swapped, ""):
+                self._swapped = other, text
+            if len(seen) < _FRACTIONS_MAX:
+                seen[digits] = text
+        if self._swapped is None or not (word or len(self._units) > 1):
             return None
+        other, text = self._swapped
         message = f"in the texts {shown(other)} and {shown(text)}, the fractions are put in order as whole numbers"
         return message, "sort by the number in them, or write `=> String(…)` if that is meant"
 

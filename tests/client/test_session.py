@@ -501,6 +501,10 @@ def test_cleaned_cells_that_are_compared_as_texts_are_told(session, caplog):
         ('Text.Join(" ", ["good", "NULL"])', ""),
         ('Transform.Sort(["Pipe 2.25 m", "Bend", "Pipe 2.5 m"])', "as whole numbers"),
         ('Transform.Sort(["Pipe 2.75 m", "Bend", "Pipe 2.5 m"])', ""),
+        ('Transform.Sort(["Dose 2.1", "Dose 2.5", "Dose 2.25"])', "as whole numbers"),
+        ('Transform.Sort(x in ["0.5 mg", "0.25 mg", "2 ml"]) => Tuple(1, x)', "as whole numbers"),
+        ('Transform.Sort(["0.5 mg", "0.25 mg", "2 mg"])', ""),
+        ('Transform.Sort(["Python 3.9", "Python 3.10"])', ""),
     ],
 )
 def test_texts_that_are_joined_or_sorted_against_their_meaning_are_told(session, caplog, value, note):

@@ -375,3 +375,20 @@ def test_a_still_has_the_time_zone_of_its_film_or_a_note(desk, clip, capsys):
 def test_frames_in_the_colours_of_the_result_are_still_turned(desk, clip, turn):
     film = clip(turn=turn, colorspace=1, color_primaries=1, color_trc=1, color_range=1)
     assert np.abs(pixels(desk, desk("Video.Trim", film, 0.2)) - pixels(desk, film)).max() < 6
+
+
+def test_mono_sound_keeps_its_level_also_beside_a_peak_that_is_cut_off(desk, clip, tmp_path):
+    samples = np.sin(np.arange(144000, dtype=np.float32) / 20) * np.repeat(np.float32([0.5, 0.5, 4]), 48000)
+    with av.open(str(tmp_path / "a.wav"), "w") as container:
+        track = container.add_stream("pcm_f32le", rate=48000, layout="mono")
+        part = av.AudioFrame.from_ndarray(samples[None], "fltp", "mono")
+        part.sample_rate = 48000
+        container.mux(track.encode(part))
+    with waves.open(str(tmp_path / "b.wav"), "w") as file:  # it names no layout
+        file.setparams((1, 2, 48000, 0, "NONE", ""))
+        file.writeframes((samples[:48000] * 32767).astype("<i2").tobytes())
+    for name in ("a.wav", "b.wav"):
+        film = desk("Video.AddSound", clip(), desk.blobs.put((tmp_path / name).read_bytes()))
+        with film.open() as file, av.open(file) as container:
+            heard = np.concatenate([frame.to_ndarray() for frame in container.decode(audio=0)], axis=1)
+        assert heard[:, 4800:9600].max(axis=1) == pytest.approx([0.5, 0.5], abs=0.03)

@@ -351,7 +351,7 @@ def test_a_sidecar_has_the_date_of_its_photo(desk, name):
 
 @pytest.mark.parametrize(
     ("corner", "gap", "box"),
-    [("BottomRight", 0, (24, 12, 40, 20)), ("Center", 3, (12, 6, 28, 14)), ("Top", 3, (12, 3, 28, 11))],
+    [("BottomRight", 0, (24, 12, 40, 20)), ("Center", 3, (15, 9, 31, 17)), ("Top", 3, (12, 3, 28, 11))],
 )
 def test_a_logo_at_a_corner_or_in_the_middle(desk, corner, gap, box):
     ground = desk("Image.FromNumbers", [[0] * 40] * 20)

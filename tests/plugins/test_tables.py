@@ -985,6 +985,8 @@ def test_tables_as_databases_draw_them(desk, text):
         ("Id,Books\n1,2\n2,None\n", [2, None], '"None" is read as an empty cell'),
         ("Account,N\n5300.15,2\n5200.10,1\n", [5200.1, 1], '`texts: ["Account"]`'),
         ("Amount,N\n5300.15,2\n5200.10,1\n", [5200.1, 1], ""),
+        ("Id,Cancelled\n1,-\n2,-\n", [2, "-"], '"-" is no empty cell'),
+        ("Id,Reason\n1,moved\n2,NULL\n", [2, "NULL"], '"NULL" is no empty cell'),
         ("Lot,Kg\r\n1,20\r\n2,30\r\n\x1a", [2, 30], ""),
         ("Member,Kg\n1001,2\n1002,3\n0981,4\n", ["0981", 4], "has a leading zero"),
         ("Name,From,To\nA,2024,2025\nB,2021,2022\n", ["B", 2021, 2022], ""),

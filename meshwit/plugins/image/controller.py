@@ -95,8 +95,8 @@ class Images(Controller):
     """Images: reading, sizes, filters, formats, contact sheets. All results are PNG unless converted.
 
     A changed photo keeps its date, place, camera with serial number, author, copyright, keywords and dots per inch,
-    and the names of people and of its original file, except as GIF or BMP. It loses its preview, the notes of the
-    camera's maker, and the history, ids and settings of editing programs.
+    IPTC's persons shown and its original file name, except as GIF or BMP. It loses its preview, the notes of the
+    camera's maker, and the history and settings of editing programs.
     Fields of IPTC become XMP, unless XMP has no such field, or the photo's XMP has it already.
     Sizes, parts and quarter turns of a photo of 16 bits per channel keep these and its colour profile, as PNG and TIFF.
     All other results have 8 bits in sRGB; a note tells of lost bits, and of CMYK, Adobe RGB, Display P3 and ProPhoto.
@@ -322,7 +322,7 @@ class Images(Controller):
     ) -> Image:
         """The image with a text on it, `size` pixels high; x and y are its distance from a `corner` of the image:
         TopLeft, TopRight, BottomLeft or BottomRight. Top, Bottom, Left, Right and Center put it in the middle of that
-        edge, or of the image; a distance along the edge does not count.
+        edge, or of the image; a distance along the edge, or from the Center, does not count.
 
         `font` is a TrueType or OpenType file; without one, a text with letters beyond ASCII is written in a font of the
         device, and so looks unlike others.
@@ -346,7 +346,8 @@ class Images(Controller):
         x and y are the distance from the left and upper edge; negative ones, as in `x: -20, y: -20`, from the right and
         lower one. `opacity` goes from 0, not to be seen, to 1. A picture that fills a tenth or more of a ground
         that is no photo, and mostly of one colour, keeps its own metadata, but for the dpi of a ground that has
-        them. A note names a credit that is lost. With a `corner`, as of `Image.Text`, x and y count from there.
+        them. A note names a credit that is lost. With a `corner`, as of `Image.Text`, x and y count from there, but
+        not along an edge; from the Center they go right and down.
         """
         ground, front = load_edited_image(image), load_placed_image(picture)
         whole = overlaid(ground, front, x, y, width, opacity, corner)

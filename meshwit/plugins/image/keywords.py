@@ -238,7 +238,7 @@ def passing_fields(image: Any) -> list[str]:
     kept = {name.rpartition("}")[2] for name in fields if _lasts(name)}  # programs repeat a rating in their own field
     tags = {name.rpartition("}")[2] for name in fields if "}" in name and not (_lasts(name) or _TECHNICAL.match(name))}
     names = [name for number, name in _IPTC_ONLY.items() if given.get((2, number))]
-    names += ["frames around faces"] * bool(tags & _FACES)
+    names += ["named frames around faces"] * bool(tags & _FACES)
     names += [f"XMP such as {name[:40]}" for name in sorted(tags - _FACES - kept)[:1]]
     names += [PANORAMA] * any(name.startswith(f"{{{_SPHERE}}}") for name in fields)
     names += ["clipping path"] * _has_clipping_path(image)

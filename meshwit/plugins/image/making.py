@@ -96,11 +96,13 @@ def overlaid(
     if width is not None:
         height = max(1, round(picture.height * width / max(1, picture.width)))
         picture = picture.resize(checked_size(width, height, "a picture"), Image.Resampling.LANCZOS)
-    if corner != "TopLeft" and min(x, y) < 0:
+    if corner not in ("TopLeft", "Center") and min(x, y) < 0:
         raise ValueError(f'distances from the corner "{corner}" must not be negative, got ({x}, {y})')
     if corner == "TopLeft":
         corner = ("Bottom" if y < 0 else "Top") + ("Right" if x < 0 else "Left")
     left, top = place_at(corner, image.size, picture.size, (abs(x), abs(y)))
+    if corner == "Center":
+        left, top = left + x, top + y
     if left + picture.width <= 0 or top + picture.height <= 0 or left >= image.width or top >= image.height:
         raise ValueError(
             f"a picture of {picture.width} x {picture.height} pixels at ({x}, {y}) lies beside the image of "

@@ -23,7 +23,7 @@ class _FactPlaces(NamedTuple):
 
 _PLACES: Final = {
     "Title": _FactPlaces("title", others=(0x9C9B,)),
-    "Caption": _FactPlaces("description", 0x010E),
+    "Caption": _FactPlaces("description", 0x010E, (0x9C9F,)),
     "Author": _FactPlaces("creator", 0x013B, (0x9C9D,)),
     "Copyright": _FactPlaces("rights", 0x8298),
     "Keywords": _FactPlaces("subject", others=(0x9C9E,)),

@@ -24,6 +24,7 @@ from meshwit.plugins.tables.column_notes import (
     tell_of_keys,
     tell_of_late_years,
     tell_of_minutes,
+    tell_of_nulls,
     tell_of_numbers_among_dates,
     tell_of_strays,
     tell_of_typed_texts,
@@ -81,6 +82,7 @@ def _read(column: Column, given: Spelling, points: set[str], orders: set[str]) -
         return [read.get(text) for text in column.cells]
     tell_of_strays(column, given)
     tell_of_minutes(column)
+    tell_of_nulls(column)
     return column.cells
 
 

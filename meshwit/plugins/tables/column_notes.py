@@ -22,7 +22,7 @@ _SHORTENED = re.compile(r"\d[.,]\d{4,5}E\+1[1-9]")
 _CHOICES = re.compile(r"1?\d(?:,(?:[1-9]|1[0-2]))?")
 _TRIPLES = re.compile(r"\d{3}(?:,\d{3})*")
 _LEADING_ZERO = re.compile(r"0\d+(?:[.,]\d+)?")
-_NAME_OF_KEYS = re.compile(r"(?:.*[ _-])?(?:account|acct|code|id|key|no|nr|version|sku|konto)\.?", re.IGNORECASE)
+_NAME_OF_KEYS = re.compile(r"account|konto|.+[ _-]no\.?|(?:.*[ _-])?(?:code|id|key|nr\.?|version|sku)", re.IGNORECASE)
 _FRACTION = re.compile(r"[.,](\d+)$")
 _CLOCK = re.compile(r"\d+(?::[0-5]\d){1,2}(?:\.\d+)?")
 _YEARS_AHEAD = 10
@@ -109,6 +109,13 @@ def tell_of_errors(column: Column) -> None:
     doubtful = (text for text in column.texts if text not in column.written)
     if text := min((text for text in doubtful if text[:1] == "#" or text.casefold() == "none"), default=""):
         print(f'{column.place(text)}: "{text}" is read as an empty cell')
+
+
+def tell_of_nulls(column: Column) -> None:
+    """Prints that `NULL`, as databases write an empty cell, stays a text; so does `-` in a column without values."""
+    marks = column.texts & {"NULL", "null", "\\N", "NaN", "#N/A"} if column.written else column.texts
+    if text := min(marks, default=""):
+        print(f'{column.place(text)}: "{text}" is no empty cell, since its column counts as text')
 
 
 def tell_of_codes(column: Column, dates: dict[str, Any], given: Spelling) -> None:

@@ -70,10 +70,11 @@ def named_rows(rows: Sequence[Row], what: str, spelling: Spelling, *, header: bo
         _tell_of_odd_rows(filled[first], body, what, has_title=first > 0)
     wide = next((row for row in body if len(row.cells) > len(names)), None)
     if wide is not None:
+        is_next_table = all(len(row.cells) > len(names) for row in body[body.index(wide) :][:3]) and wide != body[-1]
+        skip = f" If the table begins in this line, add `skip: {wide.line - 1}`" * is_next_table
         raise ValueError(
             f"{what}, line {wide.line}: {len(wide.cells)} values for {len(names)} columns: "
-            "is a quotation mark missing, as around a text or number with a comma? "
-            f"If the table begins in this line, add `skip: {wide.line - 1}`"
+            f"is a quotation mark missing, as around a text or number with a comma?{skip}"
         )
     lines = [line for line, _ in body]
     padded = [cells + [None] * (len(names) - len(cells)) for _, cells in body]
@@ -147,7 +148,8 @@ def _row_of_names(rows: Sequence[Row], first: int, what: str) -> int:
         loss += ": delete empty lines if these belong to the table" if valued or not is_wider else ""
         print(f"{what}: the lines above line {rows[later].line} are taken for a title, and left out{loss}")
         return later
-    if any(_LIMIT.fullmatch(str(cell)) for cell in rows[later].cells):
+    words = Row(0, [None if _LIMIT.fullmatch(str(cell)) else cell for cell in rows[later].cells])
+    if words.cells != rows[later].cells and not heads_values([words, *rows[later + 1 : EXAMINED_ROWS]]):  # as `<50`
         return first
     if later > first + 1 and (len(rows) - later < 3 or _DIGITS.search(str(rows[later].cells))):
         return first

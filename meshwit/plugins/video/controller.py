@@ -58,8 +58,9 @@ class Videos(Controller):
     several sound tracks the first is used that is not silent. Images are read as an ordinary screen shows them: HDR is
     tone-mapped, and pixels are square. Videos that are encoded again keep their date and place, and are deinterlaced
     if they say that they need it; transparent parts become black. Images of a film that names no colour space are read
-    as BT.601. New videos have 8 bits and stereo AAC of 48 kHz. They keep title, description, keywords, author and
-    copyright, and no other metadata or tracks; a note tells of a lost timecode, camera, rating, subtitles or chapters.
+    as BT.601. Images are encoded with 8 bits, sound as stereo AAC of 48 kHz. New videos also keep title, description,
+    keywords, author and copyright, and no other metadata or tracks; a note tells of a lost timecode,
+    camera, rating, subtitles or chapters.
     """
 
     prefix = "Video"

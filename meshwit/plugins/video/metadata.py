@@ -94,7 +94,7 @@ class FilmMetadata:
 
 def _passing_parts(container: Any, names: set[str]) -> list[str]:
     """The parts of a film that a new one has no place for; `names` are those of its texts and its fields of XMP."""
-    names = names | {name for stream in container.streams for name in stream.metadata}
+    names = names | {name.lower() for stream in container.streams for name in stream.metadata}
     parts = [part for part, keys in _PASSING.items() if not names.isdisjoint(keys)]
     return parts + ["subtitles"] * bool(container.streams.subtitles) + ["chapters"] * bool(container.chapters())
 

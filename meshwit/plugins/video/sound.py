@@ -129,12 +129,15 @@ class Resampler:
     def __init__(self) -> None:
         self._resampler = av.AudioResampler("fltp", "stereo", RATE)
         self._end = Fraction(0)
+        self._gain = 1.0
 
     def samples(self, frame: Any) -> Iterator[tuple[Fraction, Samples]]:
         """The samples of a frame; those that are left for None."""
         time = self._end if frame is None or frame.pts is None else frame.pts * frame.time_base
+        if frame is not None:  # players give one channel to both sides as it is; FFmpeg lowers it by 3 dB
+            self._gain = math.sqrt(2) if frame.layout.name in ("mono", "1 channels") else 1.0
         for part in self._resampler.resample(frame):
-            samples: Any = part.to_ndarray()
+            samples: Any = part.to_ndarray() * self._gain
             yield time, samples
             time += Fraction(part.samples, RATE)
         self._end = time
@@ -147,7 +150,7 @@ def add_sound(film: Path, sound: Blob, path: Path) -> None:
         with (
             av.open(str(film), "r", container_options=options, metadata_errors="ignore") as images,
             av.open(str(path), "w", format="mp4", container_options=MUXING) as target,
-            contextlib.closing(_sound_of(sound)) as parts,
+            contextlib.closing(_sound_of(sound, Fraction(images.duration or 0, av.time_base) or None)) as parts,
         ):
             metadata = FilmMetadata(images)
             metadata.tell_of_losses()
@@ -191,16 +194,20 @@ def heard_track(source: Blob) -> int | None:
     return heard[0]
 
 
-def gain_for(source: Blob, track: int | None) -> float:
-    """The factor that brings a track within full scale, beyond which AAC distorts; prints it. Only recordings in
-    floating point and mixes of many channels go far beyond. Raises ValueError."""
+def gain_for(source: Blob, track: int | None, start: Fraction = Fraction(0), stop: Fraction | None = None) -> float:
+    """The factor that brings a part of a track within full scale, beyond which AAC distorts; prints it. Only
+    recordings in floating point and mixes of many channels go far beyond. Raises ValueError."""
     if track is None:
         return 1.0
     with _opened(source) as container:
         codec = container.streams[track].codec_context
         if codec is None or not (codec.name.startswith("pcm_f") or codec.channels > 2):
             return 1.0
-        peak = max((float(np.abs(samples).max(initial=0)) for _, samples in _samples(container, track)), default=0.0)
+        peak = 0.0
+        for time, samples in _samples(container, track):
+            if stop is not None and time >= stop:
+                break
+            peak = max(peak, float(np.abs(samples[:, max(0, round((start - time) * RATE)) :]).max(initial=0)))
     if not _PEAK_MAX < peak < math.inf:
         return 1.0
     print(f"{label_of(source)} goes beyond full scale: it is {20 * math.log10(peak):.1f} dB quieter", file=sys.stderr)
@@ -219,12 +226,13 @@ def _is_audible(samples: Samples) -> bool:
     return bool(np.abs(samples).max(initial=0) > _SILENT)
 
 
-def _sound_of(source: Blob) -> Generator[tuple[Fraction, Samples]]:
-    """The sound of a film from its first image on, or of a sound file, by time. Raises ValueError."""
+def _sound_of(source: Blob, used: Fraction | None) -> Generator[tuple[Fraction, Samples]]:
+    """The sound of a film from its first image on, or of a sound file, by time; so many seconds are `used`.
+    Raises ValueError."""
     track = heard_track(source)
     if track is None:
         raise ValueError(f"{label_of(source)} has no sound")
-    gain = gain_for(source, track)
+    gain = gain_for(source, track, stop=used)
     with _opened(source) as container:
         yield from ((time, samples * gain) for time, samples in _samples(container, track))
 

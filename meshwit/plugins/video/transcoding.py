@@ -87,7 +87,7 @@ def encode_again(
 
         for position, source in enumerate(sources):
             end, heard, own = begin, HeardTime(), None
-            gain = gain_for(source, tracks[position])
+            gain = gain_for(source, tracks[position], *part or ())
             for time, lasts, piece in _pieces(source, tracks[position], part):
                 if lasts is None:
                     if sound is not None:
