@@ -392,3 +392,10 @@ def test_mono_sound_keeps_its_level_also_beside_a_peak_that_is_cut_off(desk, cli
         with film.open() as file, av.open(file) as container:
             heard = np.concatenate([frame.to_ndarray() for frame in container.decode(audio=0)], axis=1)
         assert heard[:, 4800:9600].max(axis=1) == pytest.approx([0.5, 0.5], abs=0.03)
+
+
+def test_a_slide_show_tells_the_credits_and_terms_of_all_its_photos(desk, capsys):
+    facts = {"Author": "Studio A"}, {"Credit": "Archive B", "Instructions": "not before noon"}
+    desk("Video.Compose", [desk("Image.WithMetadata", desk("Image.Color", 8, 8, "#000000"), each) for each in facts])
+    told = capsys.readouterr().out
+    assert '"Studio A", "Archive B"' in told and "not before noon" in told

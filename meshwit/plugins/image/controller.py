@@ -142,7 +142,8 @@ class Images(Controller):
         """The facts that a photo tells in EXIF, XMP and IPTC: `Image.Metadata(photo).Rating >= 4`.
 
         The texts `Make`, `Model`, `Serial`, `Lens`, `Offset` (of the camera's clock, as `+02:00`), `Label`, `Title`,
-        `Caption`, `Author` and `Copyright` are empty if it does not tell. The numbers `Exposure` (seconds), `Aperture`,
+        `Caption`, `Author`, `Copyright`, `Headline`, `Credit`, `Instructions` and `City` are empty if it does not tell.
+        The numbers `Exposure` (seconds), `Aperture`,
         `FocalLength` (mm) and `Iso` are NULL then. `Rating` is 0 without stars, and -1 for a rejected photo. `Keywords`
         and `People` (IPTC's persons shown) are collections. Accents are joined with their letters, as keyboards write
         them. Notes of the camera's maker are not read: older cameras have lens and serial number only there. Nor are
@@ -253,8 +254,8 @@ class Images(Controller):
     def WithMetadata(self, context: Context, image: Image, facts: Map) -> Image:
         """The image with other facts: `Image.WithMetadata(photo, Map(Caption: "Finale", Keywords: ["stage"]))`.
 
-        `Title`, `Caption`, `Author`, `Copyright`, `Keywords`, `People`, `Rating` and `Label` are written as XMP, and
-        three of them as EXIF too. Each replaces the one that was there; an empty one or NULL removes it. Other metadata
+        The facts of `Image.Metadata` that do not come from the camera are written as XMP; caption, author and
+        copyright as EXIF too. Each replaces the one that was there; an empty one or NULL removes it. Other metadata
         is kept as in any changed photo, so use it for copies, not for an archive.
         """
         written = written_facts.WrittenFacts(facts)

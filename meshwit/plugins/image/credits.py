@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from meshwit.plugins.image.keywords import credits_in_xmp, terms_in_xmp
+from meshwit.plugins.image.keywords import credits_in_xmp, terms_in_xmp, texts_in_xmp
 from meshwit.plugins.image.metadata import (
     common_info,
     credits_in_exif,
@@ -26,12 +26,13 @@ _FRAMED_PART: Final = 0.1
 
 
 def credit_of(info: PictureInfo) -> str:
-    """The copyright of a picture, else its author; empty if it names none."""
+    """The copyright of a picture, else its author, credit line or source; empty if it names none."""
     return "".join(_credits(info)[:1])
 
 
 def _credits(info: PictureInfo) -> list[str]:
-    return [*filter(None, _credits_by_kind(info).values())]
+    fields = texts_in_xmp(info.get("xmp", b""))
+    return [*filter(None, _credits_by_kind(info).values()), *fields.get("Credit", ()), *fields.get("Source", ())]
 
 
 def _credits_by_kind(info: PictureInfo) -> dict[str, str]:
@@ -83,7 +84,7 @@ def overlaid_info(ground: Picture, front: Picture, front_area: float) -> dict[An
 
 def tell_of_lost_credit(parts: Sequence[PictureInfo], result: PictureInfo, why: str) -> None:
     """Prints the credits and terms of use of the parts that their result lacks."""
-    for what, texts_of in (("credit", _credits), ("terms", lambda info: [terms_in_xmp(info.get("xmp", b""))])):
+    for what, texts_of in (("credit", _credits), ("terms", lambda info: terms_in_xmp(info.get("xmp", b"")))):
         kept = ("", *texts_of(result))
         if lost := [*dict.fromkeys(f'"{text[:80]}"' for part in parts for text in texts_of(part) if text not in kept)]:
             named = ", ".join(lost[:_NAMED_MAX] + ["…"] * (len(lost) > _NAMED_MAX))

@@ -222,10 +222,10 @@ def credits_in_xmp(packet: bytes) -> dict[str, str]:
     return {"Copyright": "".join(texts.get("rights", [])[:1]), "Author": "; ".join(texts.get("creator", []))}
 
 
-def terms_in_xmp(packet: bytes) -> str:
-    """The terms of use in the result of `lasting_xmp`; empty if it has none."""
+def terms_in_xmp(packet: bytes) -> list[str]:
+    """The terms of use and the instructions in the result of `lasting_xmp`."""
     fields = dict(_fields(_parsed(packet)))
-    return next(filter(None, (" ".join(_words(fields[name])) for name in _TERMS if name in fields)), "")
+    return [*filter(None, (" ".join(_words(fields[name])) for name in _TERMS if name in fields))]
 
 
 def passing_fields(image: Any) -> list[str]:

@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 from meshwit.lang.types import describe
 from meshwit.plugins.image.keywords import texts_in_xmp, with_fields
 from meshwit.plugins.image.metadata import with_texts
-from meshwit.plugins.image.photo_facts import LEVELS
+from meshwit.plugins.image.photo_facts import LEVELS, OF_PRESS
 from meshwit.plugins.owned_files import composed
 
 
@@ -30,6 +30,7 @@ _PLACES: Final = {
     "People": _FactPlaces("PersonInImage"),
     "Rating": _FactPlaces("Rating", others=(0x4746, 0x4749)),
     "Label": _FactPlaces("Label"),
+    **{name: _FactPlaces(name) for name in OF_PRESS},
 }
 _LISTS: Final = ("Keywords", "People")
 _NOT_IN_XML: Final = re.compile(r"[\0-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uffff]")

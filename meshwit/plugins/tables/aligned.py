@@ -12,10 +12,29 @@ _NUMBER = re.compile(r"-?\d+(\.\d+)?([eE][+-]?\d+)?")
 _RULE = re.compile(r"^ *+[-=]{3,}+(?: ++[-=]{2,}+)*+ *+\r?$", re.MULTILINE)
 """A line below the names, or above the totals."""
 _BETWEEN_WORDS = re.compile(r"(?<=\S) +(?=\S)")
+_BETWEEN_CELLS = re.compile(r"[^\s,] {2,}+[^\s,]")
+_TITLE = re.compile(r"(?:(?!.*\S  +\S).*\n){1,12} *\r?\n(?=.*\S  +\S)")
+"""Lines without columns, and an empty one."""
+_EXAMINED_CHARS = 20_000
+
+
+def is_aligned(text: str) -> bool:
+    """True if commas belong to the values: most lines have wide gaps, and the first of these has no comma."""
+    sample = _RULE.sub("", text[:_EXAMINED_CHARS])
+    lines = [line for line in sample.split("\n") if line.strip()]
+    wide = [*filter(_BETWEEN_CELLS.search, lines)]
+    return 2 * len(wide) > len(lines) and "," not in wide[0] and not re.search(r'[;\t|]|,"', sample)
 
 
 def with_tabs(text: str, what: str) -> str:
     """A text whose columns are aligned with blanks, with tabs between them; any other one unchanged."""
+    if (title := _TITLE.match(text, 0, _EXAMINED_CHARS)) and is_aligned(text):
+        count = title[0].count("\n")
+        return title[0] + _with_tabs("\n" * count + text[title.end() :], what).split("\n", count)[-1]
+    return _with_tabs(text, what)
+
+
+def _with_tabs(text: str, what: str) -> str:
     placed = _RULE.sub("", text).split("\n")
     if (rule := _RULE.search(text)) and (at := text.count("\n", 0, rule.start())) and _GAP.search(placed[at - 1]):
         placed[at - 1 : at + 1] = "", placed[at - 1]  # a gap below the names would make them a title

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from meshwit.lang.gc_pause import without_collecting
 from meshwit.lang.types import STRING_CHARS_MAX
-from meshwit.plugins.tables.aligned import with_tabs
+from meshwit.plugins.tables.aligned import is_aligned, with_tabs
 from meshwit.plugins.tables.column import Spelling
 from meshwit.plugins.tables.drawn import barred_rows, without_count
 from meshwit.plugins.tables.headings import EXAMINED_ROWS, TITLE_ROWS_MAX, Row, has_values, heads_values, named_rows
@@ -55,10 +55,10 @@ def read_text(text: str, what: str, spelling: Spelling, *, header: bool = True, 
         lines, skipped = text[hinted.end() :], 1
     if skipped and hinted is not None:
         separator = hinted[1]
-    elif header and _are_phrases(lines):
+    elif header and _are_phrases(lines) and not is_aligned(lines):
         print(f"{what}: the first line has no comma, so each line counts as one text")
         separator = "\t"
-    elif any(each in lines for each in SEPARATORS):
+    elif any(each in lines for each in SEPARATORS) and not is_aligned(lines):
         separator = _separator(lines, spelling.decimal, header=header)
     else:
         lines, separator = with_tabs(lines, what), "\t"

@@ -41,6 +41,8 @@ With AVX-512 the result even depends on earlier contents of the memory, so one p
 """
 MUXING = {"movflags": "+faststart", "fflags": "+bitexact", "strict": "unofficial"}  # a copied panorama stays one
 _BT709, _LIMITED, _FULL = 1, 1, 2
+_CREDITED_MAX = 1000
+"""Images whose credits are looked at: more than a slide show has."""
 _ENCODERS = ("libx264", "libopenh264", "mpeg4")
 _MPEG4_QUANTISER_MAX = 31
 
@@ -91,7 +93,7 @@ def encode_film(
                 first = picture.size
                 size = film_size(picture.size, width, height)
                 stream = film_stream(container, fps, crf, size)
-            if not credited and has_credit(picture.info):
+            if len(credited) < _CREDITED_MAX and has_credit(picture.info):
                 credited.append(picture.info)
             if picture.size != first:
                 raise ValueError(
