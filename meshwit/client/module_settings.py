@@ -4,7 +4,8 @@ Worker processes import the modules anew, and would have the values of their fil
 literal has changed if its value is another one now. Of other names that cannot be known, and they may describe a
 device or hold a random generator: they travel from modules beside the program if its text may change them. Workers
 compare them with their own. Data that such a module computes from a changed name travels too: a worker may import it
-before or after that name is set. All names are searched only when one of those that may change has done so.
+before or after that name is set. So does data that it reads from files, which may change between two imports.
+All names are searched only when one of those that may change has done so.
 """
 
 from __future__ import annotations
@@ -38,6 +39,8 @@ COMPARED_BYTES_MAX: Final = 256 * 1024
 for each executor, and for each cell of a notebook."""
 SENT_BYTES_MAX: Final = 256 * 1024 * 1024
 """For one value: the program and each worker process hold it as a pickle too."""
+READ_BYTES_MAX: Final = 4 * 1024 * 1024
+"""For a value that was read from a file. Each process reads larger ones itself."""
 _PLAIN: Final = FIXED | {tuple, list, dict, set, frozenset}
 _DATA: Final = frozenset({
     "datetime", "decimal", "fractions", "pathlib", "uuid", "zoneinfo", "collections", "types", "argparse", "re",
@@ -80,6 +83,7 @@ class ModuleSettings:
         self._texts: dict[str, _ModuleText] = {}
         self._kept: dict[tuple[str, str], tuple[object, bytes]] = {}
         """Values that are not pickled for each call."""
+        self._measured: dict[tuple[str, str], tuple[int, bool]] = {}
         self._assigned: set[str] = set()
         self._derived = DerivedNames()
         self._cells = 0
@@ -142,6 +146,9 @@ class ModuleSettings:
                         found.setdefault(module, {})[name] = sent[id(value)] = data
         changed = [(module, name) for each in (settings, values) for module, names in each.items() for name in names]
         derived = dict.fromkeys(self._derived.following(changed))
+        for module, name in (place for place in self._derived.of_files() if place not in changed):
+            if (module, name) not in derived and self._is_small_data(module, name, modules):
+                derived[module, name] = None
         for module, name in derived:
             value = value_in(modules.get(module), name)
             is_data = module in values and value is not ... and not name.startswith("__") and _is_data(value, modules)
@@ -157,6 +164,15 @@ class ModuleSettings:
                 if data := self._pickled(module, f"{name}.{field}", defaults, ValueOrigin.COMPUTED):
                     values.setdefault(module, {})[f"{name}.{field}"] = data
         return (settings, values), look
+
+    def _is_small_data(self, module: str, name: str, modules: Mapping[str, ModuleType]) -> bool:
+        value, known = value_in(modules.get(module), name), self._measured.get((module, name))
+        if known is None or known[0] != id(value):
+            is_small = False
+            with contextlib.suppress(Exception):  # pickle raises all kinds
+                is_small = _is_data(value, modules) and not holds_generator(_dumps(value, READ_BYTES_MAX))
+            known = self._measured[module, name] = id(value), is_small
+        return known[1]
 
     def _sent_as(self, module: str, name: str, value: object, origin: Any, own: Container[str]) -> bytes:
         """The pickle that tasks get for a name; empty if they make the value themselves."""
@@ -194,7 +210,7 @@ class ModuleSettings:
             return kept[1]
         is_literal = not isinstance(origin, ValueOrigin)
         try:
-            data = _dumps(value)
+            data = _dumps(value, SENT_BYTES_MAX)
         except Exception as reason:  # pickle raises all kinds
             data = b""
             if self._texts[module].is_beside:
@@ -300,14 +316,18 @@ def _differs(value: object, literal: object) -> bool:
 class _Limited(io.BytesIO):
     """Ends a pickle that grows too long."""
 
+    def __init__(self, limit: int) -> None:
+        super().__init__()
+        self._limit = limit
+
     def write(self, data: Any) -> int:
-        if self.tell() + memoryview(data).nbytes > SENT_BYTES_MAX:
-            raise ValueError(f"it has more than {SENT_BYTES_MAX >> 20} MiB; pass it as an argument")
+        if self.tell() + memoryview(data).nbytes > self._limit:
+            raise ValueError(f"it has more than {self._limit >> 20} MiB; pass it as an argument")
         return super().write(data.raw() if isinstance(data, pickle.PickleBuffer) else data)
 
 
-def _dumps(value: object) -> bytes:
-    file = _Limited()
+def _dumps(value: object, limit: int) -> bytes:
+    file = _Limited(limit)
     try:
         pickle.dump(value, file, 5)
     except (pickle.PicklingError, AttributeError):  # it holds a lambda

@@ -1,0 +1,29 @@
+"""Tasks find the data that a module has read in the program, whatever its file holds by then."""
+
+import subprocess
+import sys
+
+import pytest
+
+PROGRAM = """
+import importlib, pathlib, meshwit, tariff
+
+pathlib.Path("rate.json").write_text("7")
+print({*meshwit.map(tariff.price, [1] * 8, here=True)})
+importlib.reload(tariff)
+print({*meshwit.map(tariff.price, [1] * 8, here=True)})
+"""
+READINGS = [
+    "with open('rate.json') as file:\n    RATE = json.load(file)",
+    "FILE = pathlib.Path('rate.json')\nTEXT = FILE.read_text()\nRATE = int(TEXT)",
+    "def rate(): return int(pathlib.Path('rate.json').read_bytes())\nRATE = rate()",
+]
+
+
+@pytest.mark.parametrize("reading", READINGS)
+def test_a_file_that_changes_counts_from_a_reload_on(tmp_path, reading):
+    (tmp_path / "rate.json").write_text("2")
+    (tmp_path / "tariff.py").write_text(f"import json, pathlib\n{reading}\ndef price(count): return count * RATE\n")
+    (tmp_path / "main.py").write_text(PROGRAM)
+    done = subprocess.run([sys.executable, "main.py"], cwd=tmp_path, capture_output=True, text=True, timeout=120)
+    assert done.stdout == "{2}\n{7}\n", done.stderr
