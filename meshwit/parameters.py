@@ -106,17 +106,29 @@ def _in_microseconds(value: Any) -> Any:
     return value.astype(f"{value.dtype.kind}8[us]") if value.dtype.kind in "Mm" else value
 
 
+def _rows_of(frame: Any) -> Any:
+    """The rows of a DataFrame; its index is a column if it has a name, or holds more than numbers of rows."""
+    if any(frame.index.names) or frame.index.dtype.kind != "i":
+        frame = frame.reset_index()
+    names = [*map(str, frame.columns)]
+    if frame.columns.nlevels > 1 or len({*names}) < len(names):
+        raise ValueError("each column of a DataFrame needs one name of its own")
+    return frame.set_axis(names, axis="columns").to_dict("records")
+
+
 def _converted(kind: ScriptType, value: Any, blobs: BlobSource) -> Any:
     is_list = isinstance(kind, CollectionType) or kind.name == "Array"
     if type(value).__module__ == "numpy" and value.ndim == 1 and is_list:
         value = _in_microseconds(value).tolist()
     elif type(value).__module__.startswith("pandas") and getattr(value, "ndim", 0) == 1 and is_list:
         value = value.tolist()
+    elif type(value).__name__ == "DataFrame" and type(value).__module__.startswith("pandas"):
+        value = _rows_of(value) if kind.name == "MapCollection" else value
     value = _plain(value, is_table=kind.name in _TABLES)
     if value is None:
         return None
     if type(value).__name__ == "DataFrame":  # as a collection it would be the names of its columns
-        raise ValueError('a DataFrame is no value of the language: pass a column, or frame.to_dict("records")')
+        raise ValueError("a DataFrame of pandas needs a parameter of the type MapCollection; else pass a column")
     if isinstance(value, Path):
         return kind.coerce(_stored(value, blobs))
     if (

@@ -29,6 +29,7 @@ _GROUPED_MEASURE: Final = lazy_pattern(r"[1-9]\d{0,2}(?:[.,' ]\d{3})+(?:[.,]\d+)
 _MOMENT: Final = lazy_pattern(r"\d{4}[-/]\d\d[-/]\d\d(?:[ T]\d\d:\d\d(?::\d\d)?(\.\d+)?(Z|[+-][\d:]{2,5})?)?")
 _FRACTION: Final = lazy_pattern(r"-?\d{1,15}\.(\d{1,15})")
 _AMONG_WORDS: Final = lazy_pattern(r"([^\W\d]\D{0,40} )?(\d{1,15})(?:[.,](\d{1,15}))?([^\d.,].{0,80})?")
+_MEASURE: Final = lazy_pattern(r"[\d.,]{1,20} ?([mck]?[gml]|t|lbs?|oz|m?s|min|h|[kmgt]b|[km]?wh?)", re.IGNORECASE)
 _FRACTIONS_MAX: Final = 20
 _WORD: Final = lazy_pattern(r"(?!(?:n/?a|n\.[ad]\.|nan|null|none)$)[^\W\d]\D{0,40}", re.IGNORECASE)
 _ORDERED_MAX: Final = 1000
@@ -132,7 +133,7 @@ class TextOrder:
         if (value[:1] == "-" or "." in value.partition(":")[0]) and span_in(value) is not None:  # a sign, or days
             return f"the text {shown(value)} is put in order by its first number", "put `TimeSpan(…)` around it"
         of_times = _unlike_times(before, value) or _out_of_time(before, value)
-        return of_times or self._as_versions(value) or self._within_words(value)
+        return of_times or self._as_versions(value) or self._within_words(value) or _unlike_units(before, value)
 
     def _within_words(self, text: str) -> Doubt:
         """Behind a word, or among amounts of several units, `2.5` comes before `2.25`. `3.10` is a version."""
@@ -163,6 +164,14 @@ class TextOrder:
         one, other, *_ = self._by_digits.values()
         message = f"texts such as {shown(one)} and {shown(other)} are put in order as versions"
         return message, "write `=> Double(…)` for amounts, or `=> String(…)` for versions"
+
+
+def _unlike_units(one: str, other: str) -> Doubt:
+    """Why `900 g` is more than `2 kg`."""
+    units = {found[1].lower() for each in (one, other) if (found := _MEASURE.fullmatch(each))}
+    if len(units) < 2:
+        return None
+    return f"{shown(one)} and {shown(other)} are put in order without regard to their units", "give them one unit"
 
 
 def _unlike_times(one: str, other: str) -> Doubt:

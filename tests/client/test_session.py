@@ -504,9 +504,19 @@ def test_cleaned_cells_that_are_compared_as_texts_are_told(session, caplog):
         ('Transform.Sort(["Dose 2.1", "Dose 2.5", "Dose 2.25"])', "as whole numbers"),
         ('Transform.Sort(x in ["0.5 mg", "0.25 mg", "2 ml"]) => Tuple(1, x)', "as whole numbers"),
         ('Transform.Sort(["0.5 mg", "0.25 mg", "2 mg"])', ""),
+        ('Transform.Max(["900 g", "2 kg"])', "their units"),
         ('Transform.Sort(["Python 3.9", "Python 3.10"])', ""),
     ],
 )
 def test_texts_that_are_joined_or_sorted_against_their_meaning_are_told(session, caplog, value, note):
     assert session.run(f"Job:Main() {{ Return({value}); }}").returned
     assert note in caplog.text if note else not caplog.text
+
+
+def test_a_data_frame_is_a_table_with_the_keys_in_its_index(session):
+    frame = pytest.importorskip("pandas").DataFrame({"Shop": ["a", "b"], 2026: [1.5, None]})
+    text = "Job:Main(MapCollection:rows) { Return(rows); }"
+    for each in (frame, frame.set_index("Shop")):
+        assert session.run(text, each).returned == [[{"Shop": "a", "2026": 1.5}, {"Shop": "b", "2026": None}]]
+    with pytest.raises(meshwit.ParameterError, match="one name of its own"):
+        session.run(text, frame[["Shop", "Shop"]])

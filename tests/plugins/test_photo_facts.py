@@ -46,7 +46,7 @@ def test_a_photo_tells_its_camera_and_what_people_have_added(facts, name):
         "Lens": "50 mm",
         "Offset": "+02:00",
         "People": [],
-        **dict.fromkeys(("Headline", "Credit", "Instructions", "City"), ""),
+        **dict.fromkeys(("Headline", "Credit", "Instructions", "City", "Location"), ""),
         "Exposure": 0.004,
         "Aperture": 2.8,
         "FocalLength": None,

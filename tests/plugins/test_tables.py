@@ -1065,3 +1065,8 @@ def test_months_of_other_languages_that_begin_as_in_english(desk, name, month):
 def test_a_first_value_below_a_limit_is_no_name_of_a_column(desk, capsys):
     assert len(desk("Table.Parse", "Sample,Toxin\na,<50\nb,300\nc,1250\n")) == 3
     assert "skip" not in capsys.readouterr().out
+
+
+def test_times_that_a_workbook_holds_as_texts_are_told(desk, capsys):
+    desk("Table.Write", "scans.xlsx", desk("Table.Parse", "Ref,At\nA,2026-12-22T09:30:00Z\n"))
+    assert "times with an offset" in capsys.readouterr().out

@@ -142,12 +142,11 @@ class Images(Controller):
         """The facts that a photo tells in EXIF, XMP and IPTC: `Image.Metadata(photo).Rating >= 4`.
 
         The texts `Make`, `Model`, `Serial`, `Lens`, `Offset` (of the camera's clock, as `+02:00`), `Label`, `Title`,
-        `Caption`, `Author`, `Copyright`, `Headline`, `Credit`, `Instructions` and `City` are empty if it does not tell.
-        The numbers `Exposure` (seconds), `Aperture`,
-        `FocalLength` (mm) and `Iso` are NULL then. `Rating` is 0 without stars, and -1 for a rejected photo. `Keywords`
-        and `People` (IPTC's persons shown) are collections. Accents are joined with their letters, as keyboards write
-        them. Notes of the camera's maker are not read: older cameras have lens and serial number only there. Nor are
-        the own fields of digiKam and Microsoft.
+        `Caption`, `Author`, `Copyright`, `Headline`, `Credit`, `Instructions`, `City` and `Location` are empty if it
+        does not tell. The numbers `Exposure` (seconds), `Aperture`, `FocalLength` (mm) and `Iso` are NULL then.
+        `Rating` is 0 without stars, and -1 for a rejected photo. `Keywords` and `People` (IPTC's persons shown) are
+        collections. Accents are joined with their letters, as keyboards write them. Notes of the camera's maker are not
+        read: older cameras have lens and serial number only there. Nor are the own fields of digiKam and Microsoft.
         """
         with opened_image(image) as opened:
             return photo_facts(opened)
@@ -257,6 +256,7 @@ class Images(Controller):
         The facts of `Image.Metadata` that do not come from the camera are written as XMP; caption, author and
         copyright as EXIF too. Each replaces the one that was there; an empty one or NULL removes it. Other metadata
         is kept as in any changed photo, so use it for copies, not for an archive.
+        `City` and `Location` also remove IPTC's locations shown and created.
         """
         written = written_facts.WrittenFacts(facts)
         return relabelling.relabelled(context, image, exif=written.in_exif, xmp=written.in_xmp)
@@ -268,7 +268,7 @@ class Images(Controller):
 
     @activity(work=_bytes_of)
     def WithoutMetadata(self, context: Context, image: Image) -> Image:
-        """The image without date, place, camera, author, copyright and keywords."""
+        """The image without date, place, camera, author, copyright, keywords and all other XMP, such as a 360° mark."""
         return relabelling.relabelled(context, image, is_bare=True, exif=only_dots, xmp=lambda _: b"")
 
     @activity(work=_bytes_of)

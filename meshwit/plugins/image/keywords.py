@@ -100,6 +100,8 @@ _IPTC: Final = {
 _WRITTEN: Final = {name: (prefix, form) for prefix, name, form in _IPTC.values()} | {
     "Rating": ("xmp", ""),
     "Label": ("xmp", ""),
+    "LocationShown": ("Iptc4xmpExt", "Bag"),
+    "LocationCreated": ("Iptc4xmpExt", "Bag"),
     "PersonInImage": ("Iptc4xmpExt", "Bag"),
     "hierarchicalSubject": ("lr", "Bag"),
     "TagsList": ("digiKam", "Seq"),

@@ -24,7 +24,7 @@ _WINDOWS_TITLE, _WINDOWS_KEYWORDS = 0x9C9B, 0x9C9E
 _OF_CAMERA: Final = {"Make": 0x010F, "Model": 0x0110, "Serial": 0xA431, "Lens": 0xA434, "Offset": 0x9011}
 _OF_MAKER: Final = {"Serial": "SerialNumber", "Lens": "Lens"}
 _MEASURES: Final = {"Exposure": 0x829A, "Aperture": 0x829D, "FocalLength": 0x920A}
-OF_PRESS: Final = ("Headline", "Credit", "Instructions", "City")
+OF_PRESS: Final = ("Headline", "Credit", "Instructions", "City", "Location")
 _OF_PEOPLE: Final = {
     "Label": ("Label", None),
     "Title": ("title", None),

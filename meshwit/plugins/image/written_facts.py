@@ -56,6 +56,8 @@ class WrittenFacts:
             before, words = texts_in_xmp(packet), set(map(composed, fields["subject"]))
             for name, mark in LEVELS.items():
                 fields[name] = [each for each in before.get(name, ()) if composed(each.split(mark)[-1]) in words]
+        if fields.keys() & {"City", "Location"}:
+            fields |= {"LocationShown": [], "LocationCreated": []}
         return with_fields(packet, fields)
 
 

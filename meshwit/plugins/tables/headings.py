@@ -155,7 +155,7 @@ def _row_of_names(rows: Sequence[Row], first: int, what: str) -> int:
         return first
     print(
         f"{what}, line {rows[later].line} has only texts above numbers, and counts as values: "
-        f"if it has the names of the columns, add `skip: {rows[later].line - 1}`; if it has units, put them in brackets"
+        f"only if it has the names of the columns, add `skip: {rows[later].line - 1}`; units go in brackets"
     )
     return first
 

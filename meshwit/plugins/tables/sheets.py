@@ -195,3 +195,5 @@ def write_sheet(file: BinaryIO, names: Sequence[str], rows: Sequence[Sequence[An
     book.close()
     if any(type(value) is datetime.timedelta and value.days < 0 for row in rows for value in row):
         print("spreadsheets have no negative time spans: these are texts, which their sums skip; write `.TotalHours`")
+    if any(type(each) is datetime.datetime and (each.tzinfo or each.year < 1900) for row in rows for each in row):
+        print("times with an offset or before 1900 are texts in a spreadsheet; `.DateTime` leaves the offset out")
