@@ -1,8 +1,7 @@
-"""Finds the names that the program's own modules have computed on import from changed settings, or from files."""
+"""Finds the names that the program's own modules have computed on import from settings that have changed."""
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator, Mapping
 from types import ModuleType
 from typing import Any, Final, TypeAlias
@@ -13,8 +12,6 @@ _ANY_MODULE: Final = ""
 """The home of a name that was imported by `from`."""
 _Place: TypeAlias = tuple[str, str]
 """Module and name."""
-_FILES: Final = ("", "")
-_READING: Final = re.compile(r"open|read|read_\w+|load|loadtxt|genfromtxt|glob|rglob|listdir|iterdir|fetchall|fetchone")
 
 
 class DerivedNames:
@@ -32,16 +29,7 @@ class DerivedNames:
         self._sources[name] = {
             each: {_place(name, module, path, set_here) for path in read} for each, read in found.items()
         }
-        for each, read in found.items():
-            if any(_READING.fullmatch(path[-1]) for path in read):
-                self._sources[name][each].add(_FILES)
         return found
-
-    def of_files(self) -> Iterator[_Place]:
-        """The names that are computed from files, which may have changed when a worker imports their module."""
-        apart = DerivedNames()
-        apart._sources = self._sources
-        return apart.following([_FILES])
 
     def following(self, changed: Iterable[_Place]) -> Iterator[_Place]:
         """Note names as changed; yields all others that are computed from changed ones."""

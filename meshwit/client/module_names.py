@@ -30,7 +30,7 @@ class ValueOrigin(enum.Enum):
 
 def origins(text: bytes) -> dict[str, Any]:
     """The literal or the `ValueOrigin` of the names at the top of a module; those of its classes as `Class.name`."""
-    return dict(_set_by(_parsed(text).body, ""))
+    return dict(_set_by(parsed(text).body, ""))
 
 
 def _set_by(lines: list[ast.stmt], prefix: str) -> Iterator[tuple[str, Any]]:
@@ -48,7 +48,7 @@ def sources(text: bytes) -> dict[str, set[NamePath]]:
     """The names from which a module computes each of its own on import, as in `GROSS = 100 + settings.VAT`; for a
     function those in its default arguments, and behind `CALLED` all that it uses. Names in classes as `Class.name`."""
     found: dict[str, set[NamePath]] = {}
-    for name, read in _computed_by(_parsed(text).body, ""):
+    for name, read in _computed_by(parsed(text).body, ""):
         found.setdefault(name, set()).update(read)
     return {name: read for name, read in found.items() if read}
 
@@ -90,7 +90,7 @@ def changed_names(text: str | bytes, module: str = "") -> frozenset[str]:
     Args:
         module: its name, if it is imported: then it does the same to its own names in each process.
     """
-    lines = _parsed(text).body
+    lines = parsed(text).body
     own = {name for name, origin in _set_by(lines, "") if module and origin is not ValueOrigin.IMPORTED}
     names: set[str] = set()
     for line in lines:
@@ -182,7 +182,8 @@ def _changed_by(node: ast.AST, module: str) -> list[str]:
     return []
 
 
-def _parsed(text: str | bytes) -> ast.Module:
+def parsed(text: str | bytes) -> ast.Module:
+    """The tree of a text; an empty one if it is no Python."""
     try:
         with warnings.catch_warnings(action="ignore"):  # the program has had them
             return ast.parse(text)

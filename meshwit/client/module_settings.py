@@ -4,8 +4,7 @@ Worker processes import the modules anew, and would have the values of their fil
 literal has changed if its value is another one now. Of other names that cannot be known, and they may describe a
 device or hold a random generator: they travel from modules beside the program if its text may change them. Workers
 compare them with their own. Data that such a module computes from a changed name travels too: a worker may import it
-before or after that name is set. So does data that it reads from files, which may change between two imports.
-All names are searched only when one of those that may change has done so.
+before or after that name is set. All names are searched only when one of those that may change has done so.
 """
 
 from __future__ import annotations
@@ -26,6 +25,7 @@ from types import FunctionType, ModuleType
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from meshwit.client.derived_names import DerivedNames
+from meshwit.client.module_files import ModuleFiles
 from meshwit.client.module_names import ALL, INSIDE, ValueOrigin, changed_names, origins
 from meshwit.client.shared_randomness import holds_generator
 from meshwit.client.watched_names import WatchedNames
@@ -39,8 +39,6 @@ COMPARED_BYTES_MAX: Final = 256 * 1024
 for each executor, and for each cell of a notebook."""
 SENT_BYTES_MAX: Final = 256 * 1024 * 1024
 """For one value: the program and each worker process hold it as a pickle too."""
-READ_BYTES_MAX: Final = 4 * 1024 * 1024
-"""For a value that was read from a file. Each process reads larger ones itself."""
 _PLAIN: Final = FIXED | {tuple, list, dict, set, frozenset}
 _DATA: Final = frozenset({
     "datetime", "decimal", "fractions", "pathlib", "uuid", "zoneinfo", "collections", "types", "argparse", "re",
@@ -83,9 +81,9 @@ class ModuleSettings:
         self._texts: dict[str, _ModuleText] = {}
         self._kept: dict[tuple[str, str], tuple[object, bytes]] = {}
         """Values that are not pickled for each call."""
-        self._measured: dict[tuple[str, str], tuple[int, bool]] = {}
         self._assigned: set[str] = set()
         self._derived = DerivedNames()
+        self._files = ModuleFiles()
         self._cells = 0
         self._found: tuple[object, object] = {}, {}
         self._packed = PackedSettings()
@@ -108,6 +106,7 @@ class ModuleSettings:
                     self._found = found
                     packed = (pickle.dumps(each) if each else b"" for each in found)
                     self._packed = PackedSettings(self._packed.version + 1, *packed)
+            self._files.tell_of_changes()
             return self._packed
 
     def _holds(self, look: _Look, modules: Mapping[str, ModuleType]) -> bool:
@@ -146,9 +145,6 @@ class ModuleSettings:
                         found.setdefault(module, {})[name] = sent[id(value)] = data
         changed = [(module, name) for each in (settings, values) for module, names in each.items() for name in names]
         derived = dict.fromkeys(self._derived.following(changed))
-        for module, name in (place for place in self._derived.of_files() if place not in changed):
-            if (module, name) not in derived and self._is_small_data(module, name, modules):
-                derived[module, name] = None
         for module, name in derived:
             value = value_in(modules.get(module), name)
             is_data = module in values and value is not ... and not name.startswith("__") and _is_data(value, modules)
@@ -164,15 +160,6 @@ class ModuleSettings:
                 if data := self._pickled(module, f"{name}.{field}", defaults, ValueOrigin.COMPUTED):
                     values.setdefault(module, {})[f"{name}.{field}"] = data
         return (settings, values), look
-
-    def _is_small_data(self, module: str, name: str, modules: Mapping[str, ModuleType]) -> bool:
-        value, known = value_in(modules.get(module), name), self._measured.get((module, name))
-        if known is None or known[0] != id(value):
-            is_small = False
-            with contextlib.suppress(Exception):  # pickle raises all kinds
-                is_small = _is_data(value, modules) and not holds_generator(_dumps(value, READ_BYTES_MAX))
-            known = self._measured[module, name] = id(value), is_small
-        return known[1]
 
     def _sent_as(self, module: str, name: str, value: object, origin: Any, own: Container[str]) -> bytes:
         """The pickle that tasks get for a name; empty if they make the value themselves."""
@@ -210,7 +197,7 @@ class ModuleSettings:
             return kept[1]
         is_literal = not isinstance(origin, ValueOrigin)
         try:
-            data = _dumps(value, SENT_BYTES_MAX)
+            data = _dumps(value)
         except Exception as reason:  # pickle raises all kinds
             data = b""
             if self._texts[module].is_beside:
@@ -231,7 +218,9 @@ class ModuleSettings:
             found = origins(text)
             computed = self._derived.read(name, module, text, found) if is_beside else ()
             classes = sorted({each.partition(".")[0] for each in (*found, *computed) if "." in each})
-            if not is_beside:
+            if is_beside:
+                self._files.loaded(name, text, os.path.dirname(str(module.__file__)))
+            else:
                 found = {each: origin for each, origin in found.items() if not isinstance(origin, ValueOrigin)}
             known = self._texts[name] = _ModuleText(module.__spec__, found, classes, is_beside)
             self._assigned |= changed_names(text, name.rpartition(".")[2]) if is_beside else set()
@@ -316,18 +305,14 @@ def _differs(value: object, literal: object) -> bool:
 class _Limited(io.BytesIO):
     """Ends a pickle that grows too long."""
 
-    def __init__(self, limit: int) -> None:
-        super().__init__()
-        self._limit = limit
-
     def write(self, data: Any) -> int:
-        if self.tell() + memoryview(data).nbytes > self._limit:
-            raise ValueError(f"it has more than {self._limit >> 20} MiB; pass it as an argument")
+        if self.tell() + memoryview(data).nbytes > SENT_BYTES_MAX:
+            raise ValueError(f"it has more than {SENT_BYTES_MAX >> 20} MiB; pass it as an argument")
         return super().write(data.raw() if isinstance(data, pickle.PickleBuffer) else data)
 
 
-def _dumps(value: object, limit: int) -> bytes:
-    file = _Limited(limit)
+def _dumps(value: object) -> bytes:
+    file = _Limited()
     try:
         pickle.dump(value, file, 5)
     except (pickle.PicklingError, AttributeError):  # it holds a lambda

@@ -1,4 +1,4 @@
-"""Tasks find the data that a module has read in the program, whatever its file holds by then."""
+"""A file that changes after a module has read it is told, and counts from a reload on."""
 
 import subprocess
 import sys
@@ -8,8 +8,10 @@ import pytest
 PROGRAM = """
 import importlib, pathlib, meshwit, tariff
 
-pathlib.Path("rate.json").write_text("7")
 print({*meshwit.map(tariff.price, [1] * 8, here=True)})
+pathlib.Path("later.json").write_text("7")
+pathlib.Path("rate.json").write_text("7")
+list(meshwit.map(tariff.price, [1] * 8, here=True))
 importlib.reload(tariff)
 print({*meshwit.map(tariff.price, [1] * 8, here=True)})
 """
@@ -23,7 +25,10 @@ READINGS = [
 @pytest.mark.parametrize("reading", READINGS)
 def test_a_file_that_changes_counts_from_a_reload_on(tmp_path, reading):
     (tmp_path / "rate.json").write_text("2")
+    (tmp_path / "later.json").write_text("2")
+    reading += "\nLATER = 'later.json'\ndef later(): return open(LATER).read()"
     (tmp_path / "tariff.py").write_text(f"import json, pathlib\n{reading}\ndef price(count): return count * RATE\n")
     (tmp_path / "main.py").write_text(PROGRAM)
     done = subprocess.run([sys.executable, "main.py"], cwd=tmp_path, capture_output=True, text=True, timeout=120)
     assert done.stdout == "{2}\n{7}\n", done.stderr
+    assert done.stderr.count("rate.json has changed") == 1 and "later.json" not in done.stderr
