@@ -94,6 +94,8 @@ def _plain(value: Any, *, is_table: bool) -> Any:
     origin = kind.__module__.partition(".")[0]
     if origin == "pandas" and kind.__name__ in ("Timestamp", "NaTType", "NAType"):
         return value.to_pydatetime() if kind.__name__ == "Timestamp" else None
+    if origin == "pandas" and kind.__name__ in ("Period", "Interval"):
+        return str(value)
     if origin == "pandas" and kind.__name__ == "Timedelta":
         return value.to_pytimedelta()
     if origin == "numpy" and getattr(value, "ndim", 1) == 0:
@@ -108,11 +110,11 @@ def _in_microseconds(value: Any) -> Any:
 
 def _rows_of(frame: Any) -> Any:
     """The rows of a DataFrame; its index is a column if it has a name, or holds more than numbers of rows."""
-    if any(frame.index.names) or frame.index.dtype.kind != "i":
-        frame = frame.reset_index()
+    if any(frame.index.names) or frame.index.dtype.kind not in "iu":
+        frame = frame.reset_index(allow_duplicates=True)
     names = [*map(str, frame.columns)]
     if frame.columns.nlevels > 1 or len({*names}) < len(names):
-        raise ValueError("each column of a DataFrame needs one name of its own")
+        raise ValueError("each column and index of a DataFrame needs one name of its own, of one level")
     return frame.set_axis(names, axis="columns").to_dict("records")
 
 

@@ -103,6 +103,7 @@ class TextOrder:
         self._places: dict[int, TextOrder] = {}
         self._by_digits: dict[int, str] = {}
         self._by_start: dict[str, dict[str, str]] = {}
+        self._by_unit: dict[str, str] = {}
         self._units: set[str] = set()
         self._swapped: tuple[str, str] | None = None
         self._are_versions = False
@@ -133,7 +134,16 @@ class TextOrder:
         if (value[:1] == "-" or "." in value.partition(":")[0]) and span_in(value) is not None:  # a sign, or days
             return f"the text {shown(value)} is put in order by its first number", "put `TimeSpan(…)` around it"
         of_times = _unlike_times(before, value) or _out_of_time(before, value)
-        return of_times or self._as_versions(value) or self._within_words(value) or _unlike_units(before, value)
+        return of_times or self._as_versions(value) or self._within_words(value) or self._unlike_units(value)
+
+    def _unlike_units(self, text: str) -> Doubt:
+        """Why `900 g` is more than `2 kg`."""
+        if found := _MEASURE.fullmatch(text):
+            self._by_unit.setdefault(found[1].lower().replace("lbs", "lb"), text)
+        if len(self._by_unit) < 2:
+            return None
+        one, other, *_ = map(shown, self._by_unit.values())
+        return f"{one} and {other} are put in order without regard to their units", "give them one unit"
 
     def _within_words(self, text: str) -> Doubt:
         """Behind a word, or among amounts of several units, `2.5` comes before `2.25`. `3.10` is a version."""
@@ -141,7 +151,7 @@ class TextOrder:
             return None
         word, whole, digits, unit = found.groups("")
         self._units.add(unit.strip())
-        if digits and not digits.endswith("0"):
+        if digits and (unit or not digits.endswith("0")):
             seen = self._by_start.setdefault(word + whole, {})
             swapped = (each for old, each in seen.items() if (old < digits) != (int(old) < int(digits)))
             if other := next(swapped, ""):
@@ -164,14 +174,6 @@ class TextOrder:
         one, other, *_ = self._by_digits.values()
         message = f"texts such as {shown(one)} and {shown(other)} are put in order as versions"
         return message, "write `=> Double(…)` for amounts, or `=> String(…)` for versions"
-
-
-def _unlike_units(one: str, other: str) -> Doubt:
-    """Why `900 g` is more than `2 kg`."""
-    units = {found[1].lower() for each in (one, other) if (found := _MEASURE.fullmatch(each))}
-    if len(units) < 2:
-        return None
-    return f"{shown(one)} and {shown(other)} are put in order without regard to their units", "give them one unit"
 
 
 def _unlike_times(one: str, other: str) -> Doubt:

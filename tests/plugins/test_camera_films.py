@@ -399,3 +399,16 @@ def test_a_slide_show_tells_the_credits_and_terms_of_all_its_photos(desk, capsys
     desk("Video.Compose", [desk("Image.WithMetadata", desk("Image.Color", 8, 8, "#000000"), each) for each in facts])
     told = capsys.readouterr().out
     assert '"Studio A", "Archive B"' in told and "not before noon" in told
+
+
+@pytest.mark.parametrize(("count", "used"), [(3, 2), (6, 3), (8, 3)])
+def test_each_channel_of_a_recorder_is_heard(desk, clip, tmp_path, count, used):
+    samples = np.zeros((44100, count), "<i2")
+    samples[:, used] = 16384 * np.sin(np.arange(44100) / 20)
+    with waves.open(str(tmp_path / "a.wav"), "w") as file:
+        file.setparams((count, 2, 44100, 0, "NONE", ""))
+        file.writeframes(samples.tobytes())
+    film = desk("Video.AddSound", clip(), desk.blobs.put((tmp_path / "a.wav").read_bytes()))
+    with film.open() as file, av.open(file) as container:
+        heard = np.concatenate([frame.to_ndarray() for frame in container.decode(audio=0)], axis=1)
+    assert heard[:, 40000:45000].max(axis=1) == pytest.approx([0.5, 0.5], abs=0.03)

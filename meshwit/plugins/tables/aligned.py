@@ -7,6 +7,8 @@ from collections import Counter
 from collections.abc import Sequence
 from itertools import groupby, pairwise
 
+from meshwit.plugins.tables.headings import has_values
+
 _GAP, _BLANKS = re.compile(r" {2,}"), re.compile(r" +")
 _NUMBER = re.compile(r"-?\d+(\.\d+)?([eE][+-]?\d+)?")
 _RULE = re.compile(r"^ *+[-=]{3,}+(?: ++[-=]{2,}+)*+ *+\r?$", re.MULTILINE)
@@ -15,22 +17,32 @@ _BETWEEN_WORDS = re.compile(r"(?<=\S) +(?=\S)")
 _BETWEEN_CELLS = re.compile(r"[^\s,] {2,}+[^\s,]")
 _TITLE = re.compile(r"(?:(?!.*\S  +\S).*\n){1,12} *\r?\n(?=.*\S  +\S)")
 """Lines without columns, and an empty one."""
+_CSV_NAMES = re.compile(r"\D, ?\D")
 _EXAMINED_CHARS = 20_000
 
 
 def is_aligned(text: str) -> bool:
-    """True if commas belong to the values: most lines have wide gaps, and the first of these has no comma."""
+    """True if commas belong to the values: most lines have wide gaps, the first of these has no comma, or
+    only `Debit, EUR` above amounts, and no names with commas between them follow it."""
     sample = _RULE.sub("", text[:_EXAMINED_CHARS])
     lines = [line for line in sample.split("\n") if line.strip()]
     wide = [*filter(_BETWEEN_CELLS.search, lines)]
-    return 2 * len(wide) > len(lines) and "," not in wide[0] and not re.search(r'[;\t|]|,"', sample)
+    if 2 * len(wide) <= len(lines) or re.search(r'[;\t|]|,"', sample):
+        return False
+    narrow = (line for line in lines[lines.index(wide[0]) :] if not _BETWEEN_CELLS.search(line))
+    are_amounts = not re.search(r",(?! )", wide[0]) and not re.search(r"\D,|,\D", "\n".join(wide[1:]))
+    return ("," not in wide[0] or (are_amounts and len(wide) > 1)) and not any(
+        _CSV_NAMES.search(line) for line in narrow
+    )
 
 
 def with_tabs(text: str, what: str) -> str:
     """A text whose columns are aligned with blanks, with tabs between them; any other one unchanged."""
     if (title := _TITLE.match(text, 0, _EXAMINED_CHARS)) and is_aligned(text):
         count = title[0].count("\n")
-        return title[0] + _with_tabs("\n" * count + text[title.end() :], what).split("\n", count)[-1]
+        names, _, below = text[title.end() :].partition("\n")
+        if not has_values(_GAP.split(names.strip())) and has_values(below[:_EXAMINED_CHARS].split()):
+            return title[0] + _with_tabs("\n" * count + text[title.end() :], what).split("\n", count)[-1]
     return _with_tabs(text, what)
 
 

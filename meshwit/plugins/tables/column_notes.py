@@ -23,7 +23,9 @@ _CHOICES = re.compile(r"1?\d(?:,(?:[1-9]|1[0-2]))?")
 _TRIPLES = re.compile(r"\d{3}(?:,\d{3})*")
 _LEADING_ZERO = re.compile(r"0\d+(?:[.,]\d+)?")
 _NAME_OF_KEYS = re.compile(
-    r"account|konto|room|flat|pos\.?|section|.+[ _-]no\.?|(?:.*[ _-])?(?:code|id|key|nr\.?|version|sku)", re.IGNORECASE
+    r"(?:g/?l )?account|acct|konto|(?-i:No)\.?|room|flat|pos\.?|section|"
+    r".+[ _-]no\.?|(?:.*[ _-])?(?:code|id|key|nr\.?|version|sku)",
+    re.IGNORECASE,
 )
 _FRACTION = re.compile(r"[.,](\d+)$")
 _CLOCK = re.compile(r"\d+(?::[0-5]\d){1,2}(?:\.\d+)?")

@@ -60,7 +60,8 @@ class Videos(Controller):
     if they say that they need it; transparent parts become black. Images of a film that names no colour space are read
     as BT.601. Images are encoded with 8 bits, sound as stereo AAC of 48 kHz. New videos also keep title, description,
     keywords, author and copyright, and no other metadata or tracks; a note tells of a lost timecode,
-    camera, rating, subtitles or chapters.
+    camera, rating, subtitles or chapters. Surround sound loses the channel of its subwoofer; more than two channels
+    that name no speakers are added up.
     """
 
     prefix = "Video"

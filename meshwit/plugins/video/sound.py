@@ -130,10 +130,13 @@ class Resampler:
         self._resampler = av.AudioResampler("fltp", "stereo", RATE)
         self._end = Fraction(0)
         self._gain = 1.0
+        self._as_floats = av.AudioResampler("flt")
 
     def samples(self, frame: Any) -> Iterator[tuple[Fraction, Samples]]:
         """The samples of a frame; those that are left for None."""
         time = self._end if frame is None or frame.pts is None else frame.pts * frame.time_base
+        if frame is not None and frame.layout.nb_channels > 2 and frame.layout.name.endswith(" channels"):
+            frame = self._mixed(frame)
         if frame is not None:  # players give one channel to both sides as it is; FFmpeg lowers it by 3 dB
             self._gain = math.sqrt(2) if frame.layout.name in ("mono", "1 channels") else 1.0
         for part in self._resampler.resample(frame):
@@ -141,6 +144,13 @@ class Resampler:
             yield time, samples
             time += Fraction(part.samples, RATE)
         self._end = time
+
+    def _mixed(self, frame: Any) -> Any:
+        """The sum of channels that name no speakers, as those of a recorder: FFmpeg would drop one as a subwoofer's."""
+        samples = np.concatenate([part.to_ndarray() for part in self._as_floats.resample(frame)], axis=1)
+        mixed = av.AudioFrame.from_ndarray(samples.reshape(1, -1, frame.layout.nb_channels).sum(axis=2), "fltp", "mono")
+        mixed.sample_rate = frame.sample_rate
+        return mixed
 
 
 def add_sound(film: Path, sound: Blob, path: Path) -> None:
