@@ -70,7 +70,7 @@ class Tables(Controller):
         `n/a`, `NA`, `NaN`, `null` and `none` are empty cells. Numbers with a fraction are Doubles: `Decimal(row.Net)`
         is exact. `skip: 3` leaves out the first three lines, where a title is not found out. Dates are written as
         `2025-12-31`, `31.12.2025`, `12/31/2025`, `31 Dec 2025` or `Dec 31, 2025`, with a time or without.
-        Quotation marks around a cell are removed, with any separator.
+        Quotation marks around a cell are removed, with any separator. A second column `Rating` is `Rating 2`.
         """
         file = existing_file(context, path)
         kind = file.suffix.lower()

@@ -85,6 +85,7 @@ class Videos(Controller):
         `crf` is the quality, from 0 (best) to 51 (smallest file). `width` and `height` scale the video; one alone keeps
         the proportions. `missing` decides about images that are NULL because their task was skipped: "Fail" names them,
         "Hold" shows the image before for longer, so that the video keeps its length, "Skip" leaves them out.
+        Transparent parts become black: `Image.Pad` gives them another ground.
         """
         return composing.compose(context, images, fps, crf, width, height, missing)
 
