@@ -39,9 +39,9 @@ def older_files(folder: JobFolder, filled: Mapping[str, int]) -> list[str]:
             matches = glob.glob("*".join(map(glob.escape, pattern.split("*"))), root_dir=root)
             there = [path for path in matches if not _SET_ASIDE.search(path)]
             if len(there) > written:
-                there = [path for path in there if not (root / path).is_dir()]
-                surplus = sorted(there, key=lambda path: -_made_ns(root / path))[written:]
-                found.update(path for path in surplus if _made_ns(root / path) < began * 1e9)
+                made = {path: _made_ns(root / path) for path in there if not (root / path).is_dir()}
+                surplus = sorted(made, key=made.__getitem__, reverse=True)[written:]
+                found.update(path for path in surplus if made[path] < began * 1e9)
     return sorted(Path(path).as_posix() for path in found)
 
 

@@ -30,7 +30,7 @@ class CycleSearch:
     def __init__(self) -> None:
         self._process: psutil.Process | None = None
         self._usual: tuple[int, int, int] | None = None
-        self._has_excluded = False
+        self.has_excluded = False
         self._bytes = self._clean_bytes = 0
         self._clean_at = 0.0
 
@@ -62,8 +62,8 @@ class CycleSearch:
 
     def search_all(self) -> None:
         """Search the excluded objects too; those that are still in use stay excluded."""
-        if self._has_excluded:
-            self._has_excluded = self._usual is not None  # those of running jobs are excluded again
+        if self.has_excluded:
+            self.has_excluded = self._usual is not None  # those of running jobs are excluded again
             gc.unfreeze()
             gc.collect()
             gc.freeze()
@@ -82,7 +82,7 @@ class CycleSearch:
                 self._exclude()
 
     def _exclude(self) -> None:
-        self._has_excluded = True
+        self.has_excluded = True
         gc.freeze()
 
     def size(self) -> int:

@@ -131,4 +131,5 @@ class MemoryTrimmer:
             self._soon()
         else:
             CYCLES.restore()
-            CYCLES.search_all()
+            if CYCLES.has_excluded:  # all others were searched just now
+                CYCLES.search_all()

@@ -55,13 +55,13 @@ def read_text(text: str, what: str, spelling: Spelling, *, header: bool = True, 
         lines, skipped = text[hinted.end() :], 1
     if skipped and hinted is not None:
         separator = hinted[1]
-    elif header and _are_phrases(lines) and not is_aligned(lines):
+    elif is_aligned(lines) or not any(each in lines for each in SEPARATORS):
+        lines, separator = with_tabs(lines, what), "\t"
+    elif header and _are_phrases(lines):
         print(f"{what}: the first line has no comma, so each line counts as one text")
         separator = "\t"
-    elif any(each in lines for each in SEPARATORS) and not is_aligned(lines):
-        separator = _separator(lines, spelling.decimal, header=header)
     else:
-        lines, separator = with_tabs(lines, what), "\t"
+        separator = _separator(lines, spelling.decimal, header=header)
     with without_collecting():  # a large table would take twice as long
         rows = list(_rows(lines, separator, what, skipped))
         _tell_of_quoted_rows(rows, separator, what)
