@@ -149,7 +149,7 @@ def _has_other_functions(module: ModuleType, code: bytes) -> bool:
         whole = code_object(code, str(module.__file__))
     except (SyntaxError, ValueError, EOFError):
         return True
-    codes = (each.__code__ for each in vars(module).values() if type(each) is FunctionType)
+    codes = (each.__code__ for each in list(vars(module).values()) if type(each) is FunctionType)
     own = (each for each in codes if each.co_filename == module.__file__ and each.co_qualname.isidentifier())
     written = {each for each in whole.co_consts if isinstance(each, CodeType)}
     names = {each.co_name for each in written}  # a reload leaves functions that the file has no more

@@ -186,7 +186,7 @@ class ModuleSettings:
 
     def _follow_functions(self, module: ModuleType) -> None:
         """If the program changes what a function returns, that may be any value that the function names."""
-        for name, value in list(vars(module).items()):
+        for name, value in vars(module).copy().items():
             if type(value) is FunctionType and name + INSIDE in self._assigned:
                 self._assigned.update(each + INSIDE for each in names_in(value.__code__))
 
@@ -254,7 +254,7 @@ def _named(
             watched.add(vars(module), name, found)
     for prefix, space in spaces.items():
         watched.add_space(space)
-        for name, value in list(space.items()):
+        for name, value in dict(space).items():
             is_special = name.startswith("__") and name != "__init__"
             is_open = text.is_beside and not (type(value) is ModuleType or is_special)
             if is_open or (not text.is_beside and prefix + name in text.origins):

@@ -61,7 +61,7 @@ class _LoadedCode:
                 self._version += 1
             if is_new or len(known) != self._count:
                 self._count = len(known)
-                own = {name: module for name, module in list(known.items()) if _is_own(name, module)}
+                own = _own_loaded()
                 if is_new or own != self._modules:
                     self._note(own)
                 if is_new and AUTORELOAD not in known:
@@ -193,8 +193,12 @@ def edited_modules() -> dict[str, bytes]:
 
 def own_modules() -> dict[str, Path]:
     """The files of the program's own modules that are loaded, by name."""
-    loaded = list(sys.modules.items())
-    return {name: Path(str(module.__file__)) for name, module in loaded if _is_own(name, module)}
+    return {name: Path(str(module.__file__)) for name, module in _own_loaded().items()}
+
+
+def _own_loaded() -> dict[str, ModuleType]:
+    # Other threads import. `list(items())` is not atomic: its tuples start the garbage collector, which lets them run.
+    return {name: module for name, module in sys.modules.copy().items() if _is_own(name, module)}
 
 
 def _is_own(name: str, module: ModuleType) -> bool:

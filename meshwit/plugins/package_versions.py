@@ -16,7 +16,7 @@ _PACKAGES = ("site-packages", "dist-packages")
 def loaded_packages() -> dict[str, str]:
     """Versions of the installed packages that this process has loaded, by the names that are imported."""
     found = {}
-    for name, module in list(sys.modules.items()):
+    for name, module in sys.modules.copy().items():
         file = getattr(module, "__file__", None)
         if "." not in name and isinstance(file, str) and any(part in file for part in _PACKAGES):
             version = vars(module).get("__version__")

@@ -510,3 +510,21 @@ def test_a_requirement_may_name_this_device():
     name = platform.node()
     with meshwit.Executor(here=True, requires=f'peer == "{name}"') as executor:
         assert executor.submit(abs, -7).result() == 7
+
+
+def test_modules_may_be_loaded_at_any_moment_of_a_call(tmp_path):
+    """The garbage collector stands for another thread, to which it may yield."""
+    program = """if True:
+        import gc, sys, types, meshwit
+        def load(phase, search):
+            name = f"late_{len(sys.modules)}"
+            if sys._getframe(1).f_globals.get("__name__", "").startswith("meshwit."):
+                sys.modules[name] = types.ModuleType(name)
+        with meshwit.Executor(here=True) as executor:
+            sys.modules.update({f"early_{at}": types.ModuleType("early") for at in range(5000)})
+            gc.callbacks.append(load)
+            print(executor.submit(abs, -7).result())
+            gc.callbacks.clear()
+    """
+    ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, cwd=tmp_path, timeout=120)
+    assert ended.stdout == "7\n", ended.stderr
