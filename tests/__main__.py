@@ -18,7 +18,7 @@ CHECKS = (
     ("ruff", "check", "."),
     ("ruff", "format", "--check", "."),
     ("mypy",),
-    ("pytest", "-q", "-n", str(min(4, CORES)), "--dist", "loadfile"),
+    ("pytest", "-q", "-n", str(min(4, CORES)), "--dist", "loadfile", "--max-worker-restart", "0", "--durations", "10"),
 )
 
 SEEDS = ("--seed", str(date.today().toordinal() * 10_000), "--processes", str(CORES), "--seeds")

@@ -2,8 +2,34 @@
 
 from __future__ import annotations
 
+import faulthandler
 import os
 import signal
+
+import pytest
+
+HANG_S = 900
+"""A test that takes longer ends its process with the stacks of all threads. Long checks have no limit."""
+_STDERR = pytest.StashKey[int]()
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.stash[_STDERR] = os.dup(2)  # tests have theirs captured
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    if not item.get_closest_marker("long"):
+        faulthandler.dump_traceback_later(HANG_S, exit=True, file=item.config.stash[_STDERR])
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_teardown(item: pytest.Item) -> None:
+    pytest_runtest_setup(item)  # pytest stops the clock at a failure, also that of its own `faulthandler_timeout`
+
+
+def pytest_runtest_logfinish() -> None:
+    faulthandler.cancel_dump_traceback_later()
 
 
 def pytest_sessionstart() -> None:

@@ -12,8 +12,12 @@ from simulations.scenarios import SCENARIOS
 RANGES = 40
 SEEDS_EACH = 50
 """Two thousand seeds of the scenario with random faults, in parts that the processes of pytest share."""
-QUICK_RANGES = 8
+QUICK_RANGES = 2
 """The others are long checks: all together would take a quarter of the time of the tests."""
+
+
+def _first_seeds(ranges, quick):
+    return [pytest.param(at * SEEDS_EACH, marks=[pytest.mark.long] * (at >= quick)) for at in range(ranges)]
 
 
 @pytest.mark.parametrize(("scenario", "seed", "what"), KNOWN_SEEDS)
@@ -21,21 +25,19 @@ def test_what_once_went_wrong_is_right(scenario, seed, what):
     assert play(Task(scenario, seed, 6, 0.0)).faults == [], what
 
 
-@pytest.mark.parametrize(
-    "first", [pytest.param(at * SEEDS_EACH, marks=[pytest.mark.long] * (at >= QUICK_RANGES)) for at in range(RANGES)]
-)
+@pytest.mark.parametrize("first", _first_seeds(RANGES, QUICK_RANGES))
 def test_jobs_end_whatever_happens(first):
     wrong = {seed: faults for seed in range(first, first + SEEDS_EACH) if (faults := _faults(seed))}
     assert wrong == {}
 
 
-@pytest.mark.parametrize("first", range(0, 100, SEEDS_EACH))
+@pytest.mark.parametrize("first", _first_seeds(2, 1))
 def test_what_must_not_run_twice_begins_once(first):
     wrong = {seed: found for seed in range(first, first + SEEDS_EACH) if (found := _faults(seed, "takeover-once"))}
     assert wrong == {}
 
 
-@pytest.mark.parametrize("first", range(0, 200, SEEDS_EACH))
+@pytest.mark.parametrize("first", _first_seeds(4, 1))
 def test_jobs_keep_to_the_versions_that_they_began_with(first):
     wrong = {seed: found for seed in range(first, first + SEEDS_EACH) if (found := _faults(seed, "takeover-people"))}
     assert wrong == {}
