@@ -24,6 +24,8 @@ from meshwit.peer.replication.record_builder import RecordBuilder
 from meshwit.peer.replication.records import Body, JobSpec, LogRecord
 from meshwit.peer.replication.store_thread import StoreThread
 
+FREED_MAX: Final = 8
+"""Records that are freed at once when their job has ended."""
 CONFIRMED_MAX: Final = 64
 """Steps that are confirmed in one turn of the loop."""
 FLUSH_S: Final = 0.05
@@ -114,6 +116,14 @@ class LogRecorder:
                 timer.cancel()
         if log is not None:
             log.release()
+            self._free(log.writer.recent)
+
+    def _free(self, records: deque[LogRecord]) -> None:
+        """Some in each turn of the loop, the latest first: the C library returns memory from the end of its heap."""
+        for _ in range(min(FREED_MAX, len(records))):
+            records.pop()
+        if records and not self._closed:
+            self._loop.call_soon(self._free, records)
 
     def secured(self, job: str) -> asyncio.Future[None]:
         """A future that ends when all records so far are durable, or cannot be made so."""

@@ -46,7 +46,7 @@ CHUNK_BYTES_MAX: Final = 4 * 1024 * 1024
 RECENT_BYTES_MAX: Final = 64 * 1024 * 1024
 """Limit for the records that stay in memory after they were written, since standbys are about to need them."""
 RECENT_MAX: Final = 2000
-"""The same by their number. They are freed at once when the job ends: those of a script of 4 MB took 30 ms."""
+"""The same by their number."""
 _LIST_OF_ONE: Final = b"\x91"
 """In MessagePack; the item follows."""
 

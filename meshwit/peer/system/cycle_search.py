@@ -18,6 +18,8 @@ from meshwit.lang.gc_pause import MANY_OBJECTS, after_many
 
 BULK_BYTES: Final = 4 * 1024 * 1024
 """A process whose size has changed by more since the last search may have a new list of 500,000 items."""
+NEW_OBJECTS: Final = 4000
+"""Objects between two short searches. Python subtracts those that were freed, old ones too: a search may meet more."""
 OVERDUE_S: Final = 600.0
 """Least time between two searches of all objects in a peer that is busy with few jobs."""
 _NEVER: Final = 2**31 - 1
@@ -45,7 +47,7 @@ class CycleSearch:
         if self._process is not None and self._usual is None:
             self._usual = gc.get_threshold()
             self._note_clean()
-            gc.set_threshold(MANY_OBJECTS, _NEVER, _NEVER)
+            gc.set_threshold(NEW_OBJECTS, _NEVER, _NEVER)
             gc.callbacks.append(self._exclude_bulk)
 
     def restore(self) -> None:
