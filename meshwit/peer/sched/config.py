@@ -19,7 +19,7 @@ class SchedulerConfig(msgspec.Struct, frozen=True, kw_only=True):
         batch_s: seconds of work in a batch of small tasks. Too low: messages cost more than tasks. Too high:
             assignments cannot be corrected in time.
         batch_min_s: minimum length of a batch towards the end. Too low: too many messages. Too high: an uneven end.
-        batch_items_max: items in a batch. Too low: too many messages. Too high: frames beyond their limit.
+        batch_items_max: items in a batch. Too low: too many messages. Too high: each report holds up the leader.
         growth: while few tasks are measured, a batch holds at most this many times their number. Too low: a slow start
             with tiny tasks. Too high: one early mistake is large.
         message_s: CPU time of the leader per message. Too low: a large mesh overloads its leader. Too high: large
@@ -46,7 +46,7 @@ class SchedulerConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     batch_s: float = 0.05
     batch_min_s: float = 0.005
-    batch_items_max: int = 4096
+    batch_items_max: int = 2048
     growth: int = 32
     message_s: float = 0.0001
     load_max: float = 0.25
