@@ -100,6 +100,8 @@ class WorkerCrew:
         give_up = loop.time() + _END_S
         while any(worker is not None for worker in self.workers) and loop.time() < give_up:
             await asyncio.sleep(_LOOK_S)
+            for worker in filter(None, self.workers):
+                worker.look()
 
     def _exited(self, slot: int, worker: WorkerProcess) -> None:
         at = worker.progress()

@@ -363,7 +363,7 @@ class WorkerPool:
     def _perform(self, effects: list[do.Effect], arrived: tuple[RunResults, list[Buffer]] | None = None) -> None:
         """Carry out effects in order. Effects of a callback that submits are appended, so that the order holds."""
         self._effects.extend(effects)
-        if self._performing:
+        if self._performing or self._closing:  # nobody would end a process that starts now
             return
         self._performing = True
         try:

@@ -14,6 +14,7 @@ import msgspec
 
 import meshwit
 from meshwit.peer.exec import process_trees
+from meshwit.peer.exec.shielded import shielded
 from meshwit.peer.rates.activity_rates import Rate, RateError
 
 LIMIT_S: Final = 120.0
@@ -38,7 +39,7 @@ async def measure_apart(activity: str, limit_s: float = LIMIT_S) -> Rate:
     except TimeoutError:
         raise RateError(f"the benchmark of `{activity}` took longer than {limit_s:g} s") from None
     finally:
-        await _end(process)
+        await shielded(_end(process))
 
 
 async def _started(activity: str) -> Process:

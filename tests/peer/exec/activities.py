@@ -98,6 +98,17 @@ def fork_and_die(item):
     os._exit(5)
 
 
+def leave_a_daemon(item):
+    """Leave a forked child in a session of its own, which holds our pipes open; its id."""
+    if (child := os.fork()) == 0:
+        os.setsid()
+        time.sleep(600)
+        os._exit(0)
+    while os.getsid(child) != child:
+        time.sleep(0.001)
+    return child
+
+
 def forever_on_3(item):
     while item == 3:
         pass

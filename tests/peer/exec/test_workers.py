@@ -574,6 +574,26 @@ def test_closing_with_tasks_running_leaves_nothing(tmp_path):
     run_async(main)
 
 
+def test_a_closing_pool_starts_no_process():
+    async def main():
+        before = set(psutil.Process().children())
+        async with Driver(3) as driver:
+            await driver.run("noop", [1])
+            driver.pool.prepare(9, "noop")
+            for item in range(3):
+                asyncio.get_running_loop().call_soon(driver.start, 9, [item], Outcome())
+        assert set(psutil.Process().children()) <= before
+
+    run_async(main)
+
+
+@posix
+def test_closing_notices_an_end_though_a_daemon_holds_the_pipes():
+    before = set(psutil.Process().children())
+    os.kill(drive("leave_a_daemon", [1], size=1).values[0], signal.SIGKILL)
+    assert set(psutil.Process().children()) <= before
+
+
 PARENT = """
 import asyncio, sys
 from driver import Driver, Outcome
