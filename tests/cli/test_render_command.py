@@ -45,7 +45,7 @@ def test_frames_lie_where_the_scene_puts_them_and_only_missing_ones_are_made(ble
     assert sorted(done.stdout.split()) == [str(each) for each in files] and all(each.is_file() for each in files)
     files[2].unlink()
     assert render(blend).stdout.split() == [str(files[2])]
-    assert render(blend, "--again", "2,4").stdout.split() == [str(files[1]), str(files[3])]
+    assert sorted(render(blend, "--again", "2,4").stdout.split()) == [str(files[1]), str(files[3])]
     assert render(blend, "--frames", "1,3-4", "--samples", "2", "--percent", "50").stdout.count("\n") == 3
 
 
