@@ -18,6 +18,7 @@ from meshwit.lang.check_expressions import ExpressionChecker
 from meshwit.lang.checker import JobChecker
 from meshwit.lang.findings import Findings
 from meshwit.lang.gc_pause import without_collecting
+from meshwit.lang.lost_variables import ScriptJobs
 from meshwit.lang.offer import Activity, Offer
 from meshwit.lang.parser import DEFAULT_LIMITS, parse
 from meshwit.lang.scope import Variable
@@ -42,7 +43,7 @@ class ScriptNames:
         self.meanings: dict[Span, Meaning] = {}
         self.types: dict[Span, str] = {}
         self._extents: list[Span] = []
-        self.jobs: dict[str, tree.JobNode] = {}
+        self.jobs = ScriptJobs()
         with without_collecting():
             self._read()
 
@@ -116,7 +117,7 @@ class ScriptNames:
 class _NotingChecker(ExpressionChecker):
     """Checks expressions, and notes their types and the variables in them."""
 
-    def __init__(self, offer: Offer, jobs: dict[str, tree.JobNode], findings: Findings, *, sound: bool) -> None:
+    def __init__(self, offer: Offer, jobs: ScriptJobs, findings: Findings, *, sound: bool) -> None:
         super().__init__(offer, jobs, findings, sound=sound)
         self.types: dict[Span, str] = {}
         self.uses: dict[Span, Variable] = {}

@@ -25,7 +25,7 @@ from meshwit.lang.argument_fitting import (
 from meshwit.lang.corrections import choice
 from meshwit.lang.findings import Findings
 from meshwit.lang.foreign_words import type_for
-from meshwit.lang.lost_variables import LostVariables
+from meshwit.lang.lost_variables import LostVariables, ScriptJobs
 from meshwit.lang.offer import Activity, Form, Gives, Offer, Parameter, Role, Shape
 from meshwit.lang.scope import Scopes, Variable
 from meshwit.lang.surprises import Surprises
@@ -40,7 +40,7 @@ Declares = TypeVar("Declares", tree.DeclarationNode, tree.ParameterNode)
 class CallChecker(ABC):
     """Checks the calls of one job. Their arguments are expressions, which a subclass checks."""
 
-    def __init__(self, offer: Offer, jobs: dict[str, tree.JobNode], findings: Findings, *, sound: bool) -> None:
+    def __init__(self, offer: Offer, jobs: ScriptJobs, findings: Findings, *, sound: bool) -> None:
         self.sound = sound
         """True if the syntax had no fault. After one, a value may be missing only because it could not be read."""
         self.offer = offer

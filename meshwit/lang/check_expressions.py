@@ -15,6 +15,7 @@ from meshwit.lang.check_calls import CallChecker
 from meshwit.lang.check_operators import OperatorChecker
 from meshwit.lang.findings import Findings
 from meshwit.lang.foreign_words import Subject, activity_for, value_for
+from meshwit.lang.lost_variables import ScriptJobs
 from meshwit.lang.offer import Offer
 from meshwit.lang.scope import Variable
 from meshwit.lang.tree import Span
@@ -27,7 +28,7 @@ _PARTS = {"key": "Item1", "name": "Item1", "first": "Item1", "value": "Item2", "
 class ExpressionChecker(CallChecker):
     """Checks the expressions of one job."""
 
-    def __init__(self, offer: Offer, jobs: dict[str, tree.JobNode], findings: Findings, *, sound: bool) -> None:
+    def __init__(self, offer: Offer, jobs: ScriptJobs, findings: Findings, *, sound: bool) -> None:
         super().__init__(offer, jobs, findings, sound=sound)
         self.operators = OperatorChecker(offer, self.fitter, self.sites, findings)
 

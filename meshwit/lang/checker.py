@@ -15,6 +15,7 @@ from meshwit.lang.findings import Findings
 from meshwit.lang.gc_pause import without_collecting
 from meshwit.lang.job_tasks import led_calls
 from meshwit.lang.lines import LineIndex
+from meshwit.lang.lost_variables import ScriptJobs
 from meshwit.lang.offer import Offer
 from meshwit.lang.parser import DEFAULT_LIMITS, parse
 from meshwit.lang.scope import Region
@@ -53,7 +54,7 @@ def find_faults(text: str, offer: Offer, filename: str = "script.wit") -> list[D
 def _check(text: str, offer: Offer, filename: str) -> tuple[ir.Program, list[Diagnostic]]:
     file, syntax = parse(text)
     findings = Findings(DEFAULT_LIMITS.diagnostics, text)
-    jobs: dict[str, tree.JobNode] = {}
+    jobs = ScriptJobs()
     for job in file.jobs:
         name = job.name.text
         if name in jobs:
@@ -114,7 +115,7 @@ class JobChecker:
 
     expression_checker = ExpressionChecker
 
-    def __init__(self, offer: Offer, jobs: dict[str, tree.JobNode], findings: Findings, *, sound: bool) -> None:
+    def __init__(self, offer: Offer, jobs: ScriptJobs, findings: Findings, *, sound: bool) -> None:
         self.offer = offer
         self.findings = findings
         self.expressions = self.expression_checker(offer, jobs, findings, sound=sound)

@@ -7,6 +7,7 @@ The answers are looked up in what scripts can use here. So the tables name only 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import lru_cache
 from typing import NamedTuple
 
 from meshwit.lang.argument_fitting import describe_form
@@ -187,10 +188,12 @@ def value_for(name: str, offer: Offer) -> str:
     word = name.casefold()
     if word in ("na", "nan", "missing", "nothing", "empty"):
         return "NULL"
-    for each, activity in offer.activities.items():
-        if word in (each.casefold(), _last(each)) and any(not form.parameters for form in activity.forms):
-            return f"{each}()"
-    return ""
+    return next((f"{each}()" for each in _without_parameters(offer) if word in (each.casefold(), _last(each))), "")
+
+
+@lru_cache(maxsize=1)
+def _without_parameters(offer: Offer) -> list[str]:
+    return [name for name, each in offer.activities.items() if any(not form.parameters for form in each.forms)]
 
 
 def _last(name: str) -> str:

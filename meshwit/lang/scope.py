@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import chain, islice
+
 import msgspec
 
 from meshwit.lang.tree import Span
@@ -84,6 +86,8 @@ class Scopes:
         """The space around the innermost parallel block, where the statements of the block declare their variables."""
         self.loop_depth = 0
         self.variables: list[Variable] = []
+        self.first_named: dict[str, Variable] = {}
+        """The first variable of each name, visible or not."""
         self._scopes: list[dict[str, Variable]] = [{}]
 
     def find(self, name: str) -> Variable | None:
@@ -96,7 +100,8 @@ class Scopes:
 
     def names(self) -> list[str]:
         """The visible names that were declared last, to suggest one of them."""
-        return [name for scope in self._scopes for name in scope][-SUGGESTED_MAX:]
+        newest_first = chain.from_iterable(map(reversed, reversed(self._scopes)))
+        return list(islice(newest_first, SUGGESTED_MAX))[::-1]
 
     def declare(self, name: str, type: str, span: Span, *, with_value: bool) -> Variable:
         """Declares a variable in the innermost scope. The caller has checked that the name is free."""
@@ -112,6 +117,7 @@ class Scopes:
             with_value,
         )
         self.variables.append(made)
+        self.first_named.setdefault(name, made)
         self._scopes[-1][name] = made
         return made
 
