@@ -40,18 +40,19 @@ def jobs(
     with errors_reported(as_json), peer_for_jobs(home, on) as client:
         views = client.jobs_like(like) if like else client.jobs()
         away = out_of_reach(client)
-    if as_json:
-        print(msgspec.json.encode({"jobs": views}).decode())
-        return
+    older = max((view.older for view in views), default=0)
     if away:
         print(f"{away}: jobs that no other device has are not listed", file=sys.stderr)
+    if as_json:
+        print(msgspec.json.encode({"jobs": views} | ({"older": older} if older else {})).decode())
+        return
     if not views:
         none = f"no job has the name `{like}`, or an id that begins like this" if like else "no job has run yet"
         print(f"{none}: meshwit {'jobs' if like else 'run SCRIPT'}", file=sys.stderr)
         return
     width = shutil.get_terminal_size().columns if is_terminal(sys.stdout) else None
     print("\n".join(job_lines(views, width)))
-    if older := max(view.older for view in views):
+    if older:
         print(f"and {older:,} that ended earlier: `meshwit jobs JOB` lists those of a name or id", file=sys.stderr)
 
 

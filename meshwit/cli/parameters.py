@@ -123,8 +123,11 @@ def _loaded(path: Path) -> dict[str, Any]:
             text = decode_source(data, str(path))
             found = tomllib.loads(text) if ending == ".toml" else json.loads(text)
     except (ValueError, RecursionError) as reason:
-        forms = "" if ending in _FILE_FORMS else f"parameters are read from {', '.join(_FILE_FORMS)} files"
-        raise CommandError(f"{path} is not a valid parameters file: {reason}", forms) from None
+        refusal = f"{path} is not a valid parameters file"
+        if ending in _FILE_FORMS:
+            raise CommandError(f"{refusal}: {reason}") from None
+        forms = f"parameters are read from {', '.join(_FILE_FORMS)} files"
+        raise CommandError(f"{refusal}: {forms}", f"read as JSON, it gives: {reason}") from None
     if not isinstance(found, dict) or not all(isinstance(name, str) for name in found):
         raise CommandError(f"{path} must hold an object with the parameters as keys", 'such as {"width": 640}')
     return found

@@ -130,6 +130,8 @@ def _awaited(process: subprocess.Popen[str]) -> BackgroundPeer:
         elif message.text:
             print(harmless(message.text), file=sys.stderr, flush=True)
         if message.kind in LAST_KINDS:
+            readers[1].join(EXIT_WITHIN_S)
+            sys.stderr.write(harmless("".join(errors)))  # warnings, such as of a broken controller
             return BackgroundPeer(process.pid, Path(message.folder) if message.folder else None, message.log)
 
 

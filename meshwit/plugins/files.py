@@ -65,9 +65,8 @@ class Files(Controller):
         file = existing_file(context, path)
         size = file.stat().st_size
         if size > TEXT_BYTES_MAX:
-            raise ValueError(
-                f"{path} has {size_text(size)}, more than a String holds: use Files.Read, which has no limit"
-            )
+            advice = f"use Files.Read for more than {size_text(TEXT_BYTES_MAX)}"
+            raise ValueError(f"{path} has {size_text(size)}, more than a String holds: {advice}")
         return decode_text(file.read_bytes(), encoding, path)
 
     @activity(local=True, effect=True)

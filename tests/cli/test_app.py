@@ -137,6 +137,12 @@ def test_a_broken_controller_is_named_and_the_rest_works(cli, tmp_path, module, 
     assert line.startswith("the controller broken_controller:Broken is off until it is repaired: ")
     assert told in line
 
+    alone = {"PYTHONPATH": path, "MESHWIT_HOME": str(tmp_path / "home"), "MESHWIT_MULTICAST": "off"}
+    try:
+        assert line in cli("up", "--new", "--background", env=alone | {"MESHWIT_INTERFACES": "lo"}).stderr
+    finally:
+        cli("down", env=alone)
+
 
 @pytest.mark.skipif(sys.platform == "win32", reason="there is no such device, and no way to close a stream")
 @pytest.mark.parametrize(("redirection", "code", "told"), [(">/dev/full", 1, "No space left"), (">&-", 0, "completed")])

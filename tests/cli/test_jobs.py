@@ -37,6 +37,8 @@ def test_the_list_tells_how_many_jobs_it_leaves_out_and_how_to_find_them(served,
     served.jobs.known[-1] = msgspec.structs.replace(served.jobs.known[-1], older=1234)
     jobs_command()
     assert "1,234 that ended earlier: `meshwit jobs JOB`" in capsys.readouterr().err
+    jobs_command(as_json=True)
+    assert json.loads(capsys.readouterr().out)["older"] == 1234
 
     jobs_command("a1b")
     assert [line.split()[0] for line in capsys.readouterr().out.splitlines()] == ["id", "a1b2c3"]

@@ -346,7 +346,7 @@ def test_other_forms_are_answered_with_those_that_are_read(tmp_path: Path, name:
     with pytest.raises(CommandError) as caught:
         from_file(tmp_path / name, *FILM)
 
-    assert ".json, .toml, .msgpack" in caught.value.hint
+    assert ".json, .toml, .msgpack" in caught.value.message
 
 
 def test_parameters_in_a_code_page_name_the_line(tmp_path: Path):
