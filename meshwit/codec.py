@@ -29,7 +29,17 @@ from typing import Any, Final, TypeAlias
 import msgspec
 from msgspec.msgpack import Ext
 
-from meshwit.long_lists import FIELDS, PART_ITEMS, decoded_in_parts, encoded_in_parts, joined, parts_of, types_in
+from meshwit.long_lists import (
+    FIELDS,
+    PART_BYTES,
+    PART_ITEMS,
+    decoded_in_parts,
+    encoded_in_parts,
+    joined,
+    long_extension,
+    parts_of,
+    types_in,
+)
 
 Buffer: TypeAlias = bytes | bytearray | memoryview
 
@@ -248,11 +258,15 @@ class _Encoding:
     def _list(self, values: list[Any], depth: int) -> object:
         kinds = types_in(values)
         if not self.wide and kinds == _ONLY_TUPLES and all(map(_are_flat, parts_of(values))):
-            return Ext(_TUPLES, encoded_in_parts(values, _ENCODER.encode))
+            data = encoded_in_parts(values, _ENCODER.encode)
+            return Ext(_TUPLES, data) if len(data) <= PART_BYTES else self._long(long_extension(_TUPLES, data))
         are_plain = not self.wide and kinds <= _PLAIN
         if len(values) <= PART_ITEMS:
             return values if are_plain else self._trees(values, depth)
         data = encoded_in_parts(values, lambda part: _ENCODER.encode(part if are_plain else self._trees(part, depth)))
+        return self._long(data)
+
+    def _long(self, data: bytes) -> msgspec.Raw:
         self.long.append((msgspec.Raw(data), data))
         return self.long[-1][0]
 

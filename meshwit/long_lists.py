@@ -106,6 +106,11 @@ def encoded_in_parts(values: Sequence[T], encode: Callable[[Sequence[T]], bytes]
     return b"".join([_list_mark(len(values)), *parts])
 
 
+def long_extension(code: int, data: bytes) -> bytes:
+    """An extension of MessagePack with more than 64 KiB; see `joined`."""
+    return b"".join([b"\xc9", len(data).to_bytes(4, "big"), bytes([code]), data])
+
+
 def joined(tree: object, encode: Callable[[object], bytes], long: Mapping[int, bytes]) -> bytes:
     """A value as MessagePack; `long` has the bytes of the `Raw` values in it by their ids. The encoder would keep the
     lock while it copies these, `join` does not."""
@@ -113,6 +118,10 @@ def joined(tree: object, encode: Callable[[object], bytes], long: Mapping[int, b
     def pieces(value: object, levels: int) -> Iterator[bytes]:
         if id(value) in long:
             yield long[id(value)]
+        elif type(value) is str and len(value) > PART_BYTES:
+            parts = [value[at : at + PART_BYTES].encode() for at in range(0, len(value), PART_BYTES)]
+            yield b"\xdb" + sum(map(len, parts)).to_bytes(4, "big")
+            yield from parts
         elif levels and type(value) is list and len(value) < _FEW:
             yield _list_mark(len(value))
             for each in value:

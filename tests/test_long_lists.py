@@ -41,6 +41,15 @@ def test_long_values_come_back_as_they_were(item):
     assert codec.decode(*codec.encode(value)) == value
 
 
+def test_long_tuples_and_texts_are_written_as_in_one_go():
+    rows, text = [(number, "a") for number in range(70_000)], "aä€😀" * PART_BYTES
+    code = msgspec.msgpack.decode(codec.encode(rows[:1])[0]).code
+    whole = msgspec.msgpack.Ext(code, msgspec.msgpack.encode(rows))
+    assert codec.encode([rows, text])[0] == msgspec.msgpack.encode([whole, text])
+    with pytest.raises(CodecError):
+        codec.encode([rows, text + "\ud800"])
+
+
 def test_no_part_of_a_table_is_decoded_that_is_longer_than_a_part():
     value = {"variables": [7, [{"name": f"the row {number}"} for number in range(60_000)], 8]}
     lengths = []

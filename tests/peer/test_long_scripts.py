@@ -14,9 +14,10 @@ import pytest
 from meshwit.events import Traced
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import PeerError, Submission
-from meshwit.peer.control.job_outline import JobOutline
+from meshwit.peer.control.job_outline import JobOutline, with_results_encoded
 from meshwit.peer.engine import JobEngine, PeerSettings
 from meshwit.peer.job_requests import JobRequests
+from meshwit.peer.protocol.event_encoding import encode_printable
 from meshwit.plugins.discovery import installed
 
 LINES = 10_000
@@ -52,6 +53,12 @@ def test_the_loop_turns_while_a_long_script_is_compiled(tmp_path: Path) -> None:
             assert stored.variables == outcome.variables
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("name", ["Main", "\ud800"], ids=["valid", "invalid Unicode"])
+def test_a_long_outline_is_written_as_in_one_go(name: str) -> None:
+    outline = JobOutline(name, [(f"n{line}", "Int") for line in range(LINES)])
+    assert encode_printable(with_results_encoded(outline)) == encode_printable(outline)
 
 
 def test_a_peer_checks_a_script_and_tells_what_its_client_needs(tmp_path: Path) -> None:

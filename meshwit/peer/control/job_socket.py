@@ -18,6 +18,7 @@ import msgspec
 
 from meshwit.codec import CodecError
 from meshwit.lang.diagnostics import ScriptError
+from meshwit.long_lists import PART_ITEMS
 from meshwit.peer.control.api import JobRun, JobsApi, PeerError, Submission
 from meshwit.peer.control.guard import Receive, Scope, Send
 from meshwit.peer.control.job_messages import (
@@ -40,6 +41,7 @@ from meshwit.peer.control.job_messages import (
     wanted,
 )
 from meshwit.peer.control.job_outbox import JobOutbox, ReaderTooSlow
+from meshwit.peer.control.job_outline import with_results_encoded
 from meshwit.peer.control.stream_socket import OutcomeQueue, StreamMisused, serve_stream
 from meshwit.peer.protocol.job_script import JobScript
 
@@ -238,7 +240,10 @@ class JobSocket:
             await asyncio.gather(telling, return_exceptions=True)
 
     async def _tell_all(self, report: _Telling, send: Send) -> None:
-        await self._send(send, encode(Accepted(report.job.id, script=report.script, outline=report.job.outline)))
+        outline = report.job.outline
+        if outline is not None and len(outline.results) > PART_ITEMS:
+            outline = await asyncio.to_thread(with_results_encoded, outline)
+        await self._send(send, encode(Accepted(report.job.id, script=report.script, outline=outline)))
         ending = asyncio.create_task(report.job.outcome())
         ending.add_done_callback(lambda _: report.outbox.end())
         try:

@@ -18,7 +18,7 @@ def encode_printable(message: object) -> bytes:
     try:
         return _ENCODER.encode(message)
     except UnicodeEncodeError:
-        return _ENCODER.encode(_printable(msgspec.to_builtins(message, builtin_types=(bytes, memoryview))))
+        return _ENCODER.encode(_printable(msgspec.to_builtins(message, builtin_types=(bytes, memoryview, msgspec.Raw))))
 
 
 def json_printable(message: object) -> bytes:
