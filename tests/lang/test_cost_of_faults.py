@@ -15,12 +15,12 @@ def calls(text):
     return sum(each.callcount for each in profile.getstats())
 
 
-@pytest.mark.parametrize("fault", ["Trace(unknown);", "unknown = 1;"])
+@pytest.mark.parametrize("fault", ["Trace(unknown);", "unknown{} = 1;"])
 @pytest.mark.parametrize("apart", [False, True])
 def test_faults_do_not_read_all_lines_again(fault, apart):
     def cost(lines):
         sound = "Job:Main() {" + "".join(f"Int:v{n} = 1;\n" for n in range(lines))
-        faults = "".join(f"}} Job:Other{n}() {{" * apart + fault for n in range(200))
+        faults = "".join(f"}} Job:Other{n}() {{" * apart + fault.format(n) for n in range(200))
         return calls(sound + faults + "}") - calls(sound + "}")
 
     assert cost(4000) - cost(1000) < 10 * 3000

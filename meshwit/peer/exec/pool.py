@@ -425,8 +425,6 @@ class WorkerPool:
     # Time
 
     def _arm(self) -> None:
-        if self._closing:
-            return
         if self._poll_timer is None:
             interval_s = self._core.poll_interval_s()
             if interval_s is not None:
