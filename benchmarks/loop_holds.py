@@ -72,6 +72,34 @@ SCRIPTS = {
     Return(Vector(Transform.Reverse(Transform.Sort(drawn))));
 }
 """,
+    "a text of 50 MB": """Job:Main()
+{
+    String:text = Files.ReadText("sales.csv");
+    Loop(3) { text = text + text; }
+    Files.WriteText("long.txt", Text.Replace(Text.Upper(text), "SHOP", "Café"));
+    Return(Text.Trim(Files.ReadText("long.txt")));
+}
+""",
+    "a step of 20 texts of 6 MB": """Job:Main()
+{
+    String:text = Files.ReadText("sales.csv");
+    StringCollection:texts = ForEach(number in Int.Range(0, 20)) => text + number;
+    StringCollection:upper = Grid.ForEach(each in texts) => Text.Upper(each);
+}
+""",
+    "a matrix of 72 MB": """Job:Main()
+{
+    Matrix:drawn = Matrix(3000, 3000, Random.Numbers(9000000));
+    Matrix:twice = drawn + drawn;
+    Array:rows = Grid.ForEach(row in [1, 2, 3]) => Matrix.GetRow(twice, row);
+}
+""",
+    "20 rows of 1,000,000 numbers": """Job:Main()
+{
+    Array:rows = ForEach(row in Int.Range(0, 20)) => Int.Range(0, 1000000);
+    Return(rows, rows[0] == rows[1], Transform.Distinct(rows[0] + rows[1]).Count);
+}
+""",
 }
 
 

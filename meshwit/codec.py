@@ -29,17 +29,8 @@ from typing import Any, Final, TypeAlias
 import msgspec
 from msgspec.msgpack import Ext
 
-from meshwit.long_lists import (
-    FIELDS,
-    PART_BYTES,
-    PART_ITEMS,
-    decoded_in_parts,
-    encoded_in_parts,
-    joined,
-    long_extension,
-    parts_of,
-    types_in,
-)
+from meshwit.long_lists import PART_ITEMS, parts_of, types_in
+from meshwit.long_messages import PART_BYTES, decoded_in_parts, fields_of, packed, packed_extension, packed_list
 
 Buffer: TypeAlias = bytes | bytearray | memoryview
 
@@ -153,7 +144,7 @@ class Codec:
         """Return a dict, with the value under a name as it came, perhaps a table of a million rows, to be passed on.
         Raises CodecError."""
         try:
-            found = FIELDS.decode(header)
+            found = fields_of(header, name)
         except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
             raise CodecError(f"not an encoded dict: {error}") from None
         return {
@@ -178,11 +169,7 @@ class Codec:
             raise CodecError(f"no type is registered for the wire tag {tag!r}") from None
 
 
-def _refuse(value: object) -> object:
-    raise CodecError(f"a value of type {_type_name(type(value))} cannot cross")
-
-
-_ENCODER: Final = msgspec.msgpack.Encoder(enc_hook=_refuse)
+_ENCODER: Final = msgspec.msgpack.Encoder()
 
 
 def _type_name(python_type: type) -> str:
@@ -197,7 +184,7 @@ def _numpy() -> Any:
 class _Encoding:
     """Encodes one value: the tree for msgspec, the buffers set aside, and the blobs found."""
 
-    __slots__ = ("blobs", "buffers", "codec", "count", "long", "wide")
+    __slots__ = ("blobs", "buffers", "codec", "count", "wide")
 
     def __init__(self, codec: Codec, wide: bool = False) -> None:
         self.codec = codec
@@ -205,13 +192,9 @@ class _Encoding:
         self.wide = wide  # check every int: the first attempt found one beyond 64 bits
         self.buffers: list[memoryview] = []
         self.blobs: dict[str, int] = {}
-        self.long: list[tuple[msgspec.Raw, bytes]] = []
 
     def header(self, value: object) -> bytes:
-        tree = self.tree(value, 0)
-        if not self.long:
-            return _ENCODER.encode(tree)
-        return joined(tree, _ENCODER.encode, {id(raw): data for raw, data in self.long})
+        return packed(self.tree(value, 0))
 
     def tree(self, value: Any, depth: int) -> object:
         kind = type(value)
@@ -228,7 +211,7 @@ class _Encoding:
             return self._list(value, depth)
         if kind is tuple:
             flat = not self.wide and set(map(type, value)) <= _PLAIN
-            return Ext(_TUPLE, _ENCODER.encode(value if flat else self._trees(value, depth)))
+            return packed_extension(_TUPLE, value if flat else self._trees(value, depth))
         if kind is dict:
             return self._mapping(value, depth)
         simple = _SIMPLE.get(kind)
@@ -253,22 +236,17 @@ class _Encoding:
         blob = None if wire_type.blob is None else wire_type.blob(value)
         if blob is not None:
             self.blobs[blob[0]] = blob[1]
-        return Ext(_REGISTERED, _ENCODER.encode([wire_type.tag, self.tree(wire_type.encode(value), depth + 1)]))
+        return packed_extension(_REGISTERED, [wire_type.tag, self.tree(wire_type.encode(value), depth + 1)])
 
     def _list(self, values: list[Any], depth: int) -> object:
         kinds = types_in(values)
         if not self.wide and kinds == _ONLY_TUPLES and all(map(_are_flat, parts_of(values))):
-            data = encoded_in_parts(values, _ENCODER.encode)
-            return Ext(_TUPLES, data) if len(data) <= PART_BYTES else self._long(long_extension(_TUPLES, data))
-        are_plain = not self.wide and kinds <= _PLAIN
+            return packed_extension(_TUPLES, values)
+        if not self.wide and kinds <= _PLAIN:
+            return values
         if len(values) <= PART_ITEMS:
-            return values if are_plain else self._trees(values, depth)
-        data = encoded_in_parts(values, lambda part: _ENCODER.encode(part if are_plain else self._trees(part, depth)))
-        return self._long(data)
-
-    def _long(self, data: bytes) -> msgspec.Raw:
-        self.long.append((msgspec.Raw(data), data))
-        return self.long[-1][0]
+            return self._trees(values, depth)
+        return packed_list(len(values), (self._trees(part, depth) for part in parts_of(values)))
 
     def _trees(self, values: Sequence[Any], depth: int) -> list[object]:
         return [self.tree(value, depth + 1) for value in values]
@@ -277,7 +255,7 @@ class _Encoding:
         for key in mapping:
             if type(key) is not str:
                 raise CodecError(f"a dict with a key of type {_type_name(type(key))} cannot cross; keys must be str")
-        if not self.wide and set(map(type, mapping.values())) <= _PLAIN:
+        if not self.wide and len(mapping) <= PART_ITEMS and set(map(type, mapping.values())) <= _PLAIN:
             return mapping
         tree, plain = self.tree, _PLAIN if not self.wide else _NOTHING
         return {key: value if type(value) in plain else tree(value, depth + 1) for key, value in mapping.items()}
@@ -338,6 +316,14 @@ def _nested(code: int, data: memoryview) -> object:
     raise _Nested
 
 
+def _as_tuple(items: object) -> tuple[Any, ...]:
+    if type(items) is not list:
+        raise CodecError("a tuple without a list of items")
+    return tuple(items)
+
+
+_LONG_TUPLES: Final = msgspec.msgpack.Decoder(list[object], ext_hook=_nested, dec_hook=lambda _, row: _as_tuple(row))
+"""Python switches threads in the hook."""
 _FLAT_TUPLE: Final = msgspec.msgpack.Decoder(tuple[Any, ...], ext_hook=_nested)
 _FLAT_TUPLES: Final = msgspec.msgpack.Decoder(list[tuple[Any, ...]], ext_hook=_nested)
 
@@ -359,6 +345,8 @@ class _Decoding:
 
     def extension(self, code: int, data: memoryview) -> object:
         match code:
+            case 1 if len(data) > PART_BYTES:
+                return _as_tuple(decoded_in_parts(data, self._deeper().value))
             case 1:  # _TUPLE
                 try:
                     return _FLAT_TUPLE.decode(data)
@@ -386,6 +374,8 @@ class _Decoding:
             case 10:  # _REGISTERED
                 tag, inner = self._inner(data, tuple[str, Any])
                 return self.codec.tagged(tag).decode(inner)
+            case 11 if len(data) > 8 * PART_BYTES:
+                return _LONG_TUPLES.decode(data)
             case 11:  # _TUPLES
                 return _FLAT_TUPLES.decode(data)
             case 12:  # _ENCODED
@@ -393,10 +383,12 @@ class _Decoding:
         raise CodecError(f"unknown extension {code}")
 
     def _inner(self, data: memoryview, shape: Any) -> Any:
+        return self._deeper().value(data, type=shape)
+
+    def _deeper(self) -> _Decoding:
         if self.depth > DEPTH_MAX:
             raise CodecError(f"nested deeper than {DEPTH_MAX}")
-        deeper = _Decoding(self.codec, self.buffers, self.depth + 1, self.left)
-        return msgspec.msgpack.decode(data, type=shape, ext_hook=deeper.extension)
+        return _Decoding(self.codec, self.buffers, self.depth + 1, self.left)
 
     def _encoded(self, place: int, count: int) -> Any:
         if not self.left or count < 0:

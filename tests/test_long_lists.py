@@ -8,19 +8,13 @@ import random
 import sys
 
 import msgspec
+import numpy as np
 import pytest
 
 from meshwit.codec import Codec, CodecError, UnreadValue
 from meshwit.lang.gc_pause import without_collecting
-from meshwit.long_lists import (
-    PART_BYTES,
-    PART_ITEMS,
-    decoded_in_parts,
-    encoded_around,
-    free_in_parts,
-    sorted_in_parts,
-    split_in_parts,
-)
+from meshwit.long_lists import PART_ITEMS, chained, free_in_parts, hash_tables, listed, picked, sorted_in_parts
+from meshwit.long_messages import PART_BYTES, decoded_in_parts
 from meshwit.plugins.collections.comparing import identity
 
 codec = Codec()
@@ -75,21 +69,6 @@ def test_threads_can_switch_after_each_row_of_a_very_long_table():
     assert len(calls) > len(rows)
 
 
-@pytest.mark.parametrize("size", [0, PART_BYTES, PART_BYTES + 1])
-@pytest.mark.parametrize("around", [lambda data: data, lambda data: [b"", {"a": data}, b"\0"]])
-def test_long_bytes_are_written_as_the_encoder_writes_them(size, around):
-    def encode(data):
-        return msgspec.msgpack.encode(around(data))
-
-    assert encoded_around(b"x" * size, encode) == encode(b"x" * size)
-
-
-@pytest.mark.parametrize("separator", ["a", "aa", "aba", "abababababababababa", "c"])
-def test_a_long_text_is_split_as_a_short_one(separator):
-    text = "".join(random.Random(1).choices("ab", k=5 * PART_BYTES))
-    assert split_in_parts(text, separator) == text.split(separator)
-
-
 def test_keys_for_groups_leave_nothing_to_the_collector():
     gc.collect()
     with without_collecting():
@@ -132,3 +111,20 @@ def test_only_lists_that_nobody_else_has_are_emptied():
     free_in_parts(values)
     assert [len(each) for each in values[:6]] == [len(kept), 0, 1, 4, len(kept), len(kept)]
     assert len(kept) == PART_ITEMS + 1
+
+
+@pytest.mark.parametrize("count", [0, 1, PART_ITEMS, PART_ITEMS + 1, 3 * PART_ITEMS + 7])
+def test_lists_are_copied_whole(count):
+    values = list(range(4 * PART_ITEMS))
+    assert picked(values, range(3, 3 + count)) == values[3 : 3 + count]
+    assert chained(values[:count], values) == values[:count] + values
+    for array in (np.arange(count), np.arange(3 * count).reshape(3, count), np.arange(3 * count).reshape(count, 3)):
+        assert listed(array) == array.tolist()
+
+
+def test_equal_keys_meet_in_one_of_many_tables():
+    with hash_tables(10_000_000) as table_of:
+        for number in range(0, 1_000_000, 1000):
+            table_of(number)[number] = number
+        assert table_of(7000.0)[7000.0] == 7000
+        assert len(table_of(0)) < 20

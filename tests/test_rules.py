@@ -19,7 +19,7 @@ VAGUE_NAMES = {"utils", "util", "helpers", "helper", "common", "manager", "base"
 
 SHARED = {
     "meshwit.codec", "meshwit.blob", "meshwit.lazy", "meshwit.events", "meshwit.outcome", "meshwit.ids",
-    "meshwit.long_lists", "meshwit.surroundings", "meshwit.shown_texts",
+    "meshwit.long_lists", "meshwit.long_texts", "meshwit.long_messages", "meshwit.surroundings", "meshwit.shown_texts",
     "meshwit.records", "meshwit.version", "meshwit.text_encoding", "meshwit.written_files", "meshwit.whole_files",
 }  # fmt: skip
 """Names that every part may use."""

@@ -49,7 +49,7 @@ def check(
             continue
         index = LineIndex(source.text)
         for diagnostic in run_by_peer.explained_by_peers(diagnose(source)):
-            counts[diagnostic.severity] += 1
+            counts[diagnostic.severity] += diagnostic.code != "WIT153"  # it only tells of the others
             if as_json:
                 records.append(to_json(diagnostic, source.text, source.name, index=index))
             else:

@@ -85,8 +85,8 @@ def collect(
     returned = None
     if outcome.returned and (not only or RETURNED in only):
         value = _one_or_all(outcome.returned)
-        same = next((one.files for one in variables if _is_same(one.value, value)), None)
-        returned = Result(RETURNED, outcome.returned, None, same or write_result(RETURNED, value, out))
+        same = next((one for one in variables if _is_same(one.value, value)), None)
+        returned = Result(RETURNED, outcome.returned, None, same.files if same else write_result(RETURNED, value, out))
     errors = [error for one in (*variables, returned) if one and one.files for error in one.files.errors]
     partial: dict[Path, int] = {}
     for name, items in outcome.partial.items():

@@ -10,7 +10,6 @@ import sys
 from collections import ChainMap
 from collections.abc import Callable
 from copy import copy
-from itertools import chain
 from typing import Any
 
 from meshwit.lang import program as ir
@@ -18,6 +17,8 @@ from meshwit.lang.frames import Frame
 from meshwit.lang.map_names import changes_by_name
 from meshwit.lang.meter import Meter
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, STRING_CHARS_MAX
+from meshwit.long_lists import PART_ITEMS, chained, one_by_one
+from meshwit.long_texts import joined_texts
 
 Added = tuple[Callable[[Any, Any], Any], Callable[[Frame], Any]]
 """The function that joins one more part, and the code of that part."""
@@ -56,13 +57,18 @@ def growing_store(
             return
         meter.weigh(more, span)
         meter.made(more, span)
-        if sys.getrefcount(value) > _REFERENCES:
+        is_shared = sys.getrefcount(value) > _REFERENCES
+        if is_shared:
             meter.weigh(value, span)  # it is copied
             meter.made(value, span)
-            value = copy(value)
+            value = chained(value) if type(value) is list else copy(value)
         slots[slot] = None
         if type(value) is dict:
             value |= more
+        elif type(value) is list:
+            value += more if len(more) <= PART_ITEMS else one_by_one(more)
+        elif is_shared or len(more) > _APPENDED_CHARS_MAX:
+            value = joined_texts("", (value, more))
         else:
             value += more
         slots[slot] = value
@@ -70,6 +76,8 @@ def growing_store(
     return store
 
 
+_APPENDED_CHARS_MAX = 16_000_000
+"""More would hold up other threads; so few of them fit into a text that a copy in parts for each costs little."""
 _LIMITS: dict[type, int] = {str: STRING_CHARS_MAX, list: COLLECTION_ITEMS_MAX, dict: COLLECTION_ITEMS_MAX}
 
 
@@ -81,8 +89,8 @@ def _joined(parts: list[Added], frame: Frame, kind: type) -> Any:
     except Exception:
         return None
     if kind is str:
-        return "".join(pieces)
-    return list(chain.from_iterable(pieces)) if kind is list else dict(ChainMap(*reversed(pieces)))
+        return pieces[0] if len(pieces) == 1 else joined_texts("", pieces)
+    return chained(*pieces) if kind is list else dict(ChainMap(*reversed(pieces)))
 
 
 def _references() -> int:

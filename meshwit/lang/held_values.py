@@ -8,17 +8,18 @@ make any number of them one after the other.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from typing import Any, Final
 
 from meshwit.lang.tree import Span
 from meshwit.lang.wishes import Exceeded
-from meshwit.long_lists import PART_ITEMS, parts_of
+from meshwit.long_lists import PART_ITEMS, are_numbers, free_in_parts, parts_of
 
 CHARACTERS_PER_ITEM: Final = 16
 """An item of a collection takes about 36 bytes, a character 1 to 4."""
-_NUMBERS = frozenset((int, float, bool))
-_SMALL = _NUMBERS | {type(None)}
+_SMALL = frozenset((int, float, bool, type(None)))
+_KEPT_ITEMS: Final = 200_000
+"""Longer lists take more than a few milliseconds to be freed."""
 
 
 class HeldValues:
@@ -28,12 +29,13 @@ class HeldValues:
         items_max: items of collections that the job may hold; texts count by their length.
     """
 
-    __slots__ = ("_bound", "_fresh", "_places", "_statement", "items_max", "largest")
+    __slots__ = ("_bound", "_fresh", "_kept", "_places", "_statement", "items_max", "largest")
 
     def __init__(self, items_max: int) -> None:
         self.items_max = items_max
         self.largest = 0
         self._places: dict[int, Sequence[Any]] = {}
+        self._kept: list[list[Any]] = []
         self._bound = 0
         self._statement = -1
         self._fresh = 0
@@ -52,6 +54,18 @@ class HeldValues:
         """Counts the values in `place` as held from now on."""
         self._places[id(place)] = place
 
+    def keep(self, value: Any) -> None:
+        """Refers to a long list, so that it is not freed in one go wherever the script lets go of it."""
+        if type(value) is list and len(value) > _KEPT_ITEMS and not any(each is value for each in self._kept):
+            self.free_unused()
+            self._kept.append(value)
+
+    def free_unused(self, *, for_good: bool = False) -> None:
+        """Frees the kept lists that are of no use any more; `for_good`: and leaves the others to their users."""
+        if self._kept:
+            free_in_parts(self._kept)
+            self._kept = [] if for_good else list(filter(None, self._kept))
+
     def made(self, value: Any, statement: int, span: Span, *, parts: bool = False) -> int:
         """Counts a new value, and returns its size; raises Exceeded if the job holds too much. With `parts`, what it
         contains is new too."""
@@ -59,6 +73,8 @@ class HeldValues:
         self._fresh = self._fresh + size if statement == self._statement else size
         self._statement = statement
         self._bound += size
+        if size > _KEPT_ITEMS:
+            self.keep(value)
         if size > self.largest:
             self.largest = size
         if self._bound <= self.items_max:
@@ -102,9 +118,7 @@ def _holds_little(values: Collection[Any]) -> bool:
     """True if a collection contains numbers, or short texts: nothing larger than itself."""
     if type(values) is list and len(values) > PART_ITEMS:
         return all(map(_holds_little, parts_of(values)))
-    if type(next(iter(values), None)) in _NUMBERS:
-        with suppress(TypeError, OverflowError):  # to add numbers takes a fifth of the time of a look at their types
-            sum(values)
-            return True
+    if are_numbers(values):
+        return True
     types = set(map(type, values))
     return types <= _SMALL or (types == {str} and sum(map(len, values)) <= CHARACTERS_PER_ITEM * len(values))

@@ -99,6 +99,7 @@ class Interpreter:
         while self._ready and self.state is InterpreterState.RUNNING and self._meter.steps < self._meter.breath:
             strand, value, error = self._ready.popleft()
             self._resume(strand, value, error)
+        self._meter.held.free_unused(for_good=self.state is not InterpreterState.RUNNING)
         requests, self._requests = self._requests, []
         return requests
 
@@ -164,7 +165,7 @@ class Interpreter:
                 return
             except (Failed, Leaving) as reason:
                 strand.stack.pop()
-                value, error = None, reason
+                value, error = None, reason.with_traceback(None)  # a cycle, through which all values would stay
             except RecursionError:
                 strand.stack.pop()
                 value, error = None, Failed(Failure("the script is nested too deeply to run"))

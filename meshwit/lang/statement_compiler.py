@@ -269,6 +269,7 @@ class StatementCompiler:
                         yield BREATHE
             except (ValueError, ArithmeticError, MemoryError) as reason:
                 raise fail_with(reason, span, node.activity.name) from reason
+            meter.held.keep(joined)
             return joined
 
         return Code(run, waits=True, is_new=True)

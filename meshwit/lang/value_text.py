@@ -139,8 +139,9 @@ def _limited(value: object, other: TextOf) -> str:
     return "".join(pieces)
 
 
-def _pieces(value: object, other: TextOf = _own_text, depth_enough: int | None = None) -> Iterator[str]:
-    """The text in pieces. Not recursive, since each piece would then cost as much as its depth."""
+def _pieces(value: object, other: TextOf = _own_text, enough: int | None = None) -> Iterator[str]:
+    """The text in pieces. Not recursive, since each piece would then cost as much as its depth. Deeper levels
+    and longer strings than `enough` are cut."""
     around: list[tuple[Iterator[object], str]] = []
     follows = False
     while True:
@@ -151,9 +152,9 @@ def _pieces(value: object, other: TextOf = _own_text, depth_enough: int | None =
             yield f"{quote_text(value.name)}: "
             value = value.value
         if not isinstance(value, _WITH_PARTS):
-            yield quote_text(value) if isinstance(value, str) else _plain_text(value, other)
-        elif len(around) != depth_enough:
-            if depth_enough is None and len(around) > NESTING_MAX:
+            yield quote_text(value[: enough or TEXT_CHARS_MAX]) if isinstance(value, str) else _plain_text(value, other)
+        elif len(around) != enough:
+            if enough is None and len(around) > NESTING_MAX:
                 raise ValueError(f"this value is nested too deeply: at most {NESTING_MAX} levels are allowed")
             opening, closing = _BRACKETS[next(kind for kind in _WITH_PARTS if isinstance(value, kind))]
             yield opening

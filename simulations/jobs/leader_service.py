@@ -54,9 +54,9 @@ class WatchedLeaderService(LeaderService):
         self._paths[effect.step] = job.id, effect.path
         super()._prepare(job, effect)
 
-    def _assign(self, effect: Assign) -> None:
+    def _assign(self, job: RunningJob, effect: Assign) -> None:
         self._watch.assigned(self.me, *self._paths[effect.step], effect)
-        super()._assign(effect)
+        super()._assign(job, effect)
 
     def _call_inline(self, effect: RunInline) -> Answer:
         match effect.call.activity.name:

@@ -12,12 +12,14 @@ import msgspec
 import pytest
 
 from meshwit.events import Traced
+from meshwit.long_messages import packed
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import PeerError, Submission
-from meshwit.peer.control.job_outline import JobOutline, with_results_encoded
+from meshwit.peer.control.job_outline import JobOutline
 from meshwit.peer.engine import JobEngine, PeerSettings
 from meshwit.peer.job_requests import JobRequests
 from meshwit.peer.protocol.event_encoding import encode_printable
+from meshwit.peer.protocol.tasks import CloseStep
 from meshwit.plugins.discovery import installed
 
 LINES = 10_000
@@ -58,7 +60,7 @@ def test_the_loop_turns_while_a_long_script_is_compiled(tmp_path: Path) -> None:
 @pytest.mark.parametrize("name", ["Main", "\ud800"], ids=["valid", "invalid Unicode"])
 def test_a_long_outline_is_written_as_in_one_go(name: str) -> None:
     outline = JobOutline(name, [(f"n{line}", "Int") for line in range(LINES)])
-    assert encode_printable(with_results_encoded(outline)) == encode_printable(outline)
+    assert encode_printable(outline, packed) == encode_printable(outline)
 
 
 def test_a_peer_checks_a_script_and_tells_what_its_client_needs(tmp_path: Path) -> None:
@@ -143,5 +145,32 @@ def test_a_script_that_runs_on_a_thread_is_paused_and_cancelled(tmp_path: Path) 
             await job.resume()
             await job.cancel()
             assert (await job.outcome()).state is JobState.CANCELLED
+
+    asyncio.run(main())
+
+
+LONG_ITEMS = """Job:Main(String:text, StringCollection:texts) {
+    StringCollection:made = Grid.ForEach(each in texts) => Text.Join(text, [each, "."]);
+}"""
+
+
+@pytest.mark.parametrize("cancelled", [False, True])
+def test_long_items_are_encoded_apart_and_their_step_ends_at_its_worker(tmp_path: Path, cancelled: bool) -> None:
+    text, texts = "€" * 2_000_000, [letter * 5_000_000 for letter in "abc"]
+
+    async def main() -> None:
+        settings = PeerSettings(workers=2, blobs=tmp_path / "blobs", journal=tmp_path / "jobs.sqlite")
+        async with JobEngine(installed(), settings) as engine, asyncio.timeout(120):
+            asked = Submission(text=LONG_ITEMS, filename="job.wit", job="Main", arguments=[text, texts])
+            job = await JobRequests(engine, tmp_path).submit(asked, lambda _: None)
+            leader, host = engine.leader_service, engine.services.worker_service.host
+            while not (host.leaders() and leader._held._waiting):  # the worker knows the step, and a batch waits
+                await asyncio.sleep(0)
+            if cancelled:
+                leader.cancel(leader.jobs[0])
+                assert any(isinstance(message, CloseStep) for message, _ in engine.services.mailbox._own)
+            else:
+                assert (await job.outcome()).variables["made"] == [f"{each}{text}." for each in texts]
+                assert (await engine.replicated.outcome(job.id))[1].variables["made"][2] == f"{texts[2]}{text}."
 
     asyncio.run(main())

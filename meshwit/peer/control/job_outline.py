@@ -5,14 +5,11 @@ So a command that gives a script to a running peer needs no controllers, which t
 
 from __future__ import annotations
 
-from typing import Any
-
 import msgspec
 
 from meshwit.lang.diagnostics import Diagnostic
 from meshwit.lang.offer import Offer
 from meshwit.lang.program import Block, CheckedJob, Program
-from meshwit.long_lists import encoded_in_parts
 
 
 class JobOutline(msgspec.Struct, frozen=True):
@@ -26,12 +23,6 @@ class JobOutline(msgspec.Struct, frozen=True):
 def outline_of(program: Program, job: str) -> JobOutline:
     """The outline of a job."""
     return JobOutline(job, [(name, kind) for name, _, kind in program.jobs[job].results], program.warnings)
-
-
-def with_results_encoded(outline: JobOutline) -> JobOutline:
-    """The same for the encoder, which would keep other threads waiting for the many results of a long script."""
-    results: Any = msgspec.Raw(encoded_in_parts(outline.results, msgspec.msgpack.encode))
-    return msgspec.structs.replace(outline, results=results)
 
 
 def outlined(outline: JobOutline, text: str, filename: str) -> tuple[Program, CheckedJob]:

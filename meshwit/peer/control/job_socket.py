@@ -18,7 +18,7 @@ import msgspec
 
 from meshwit.codec import CodecError
 from meshwit.lang.diagnostics import ScriptError
-from meshwit.long_lists import PART_ITEMS
+from meshwit.long_messages import PART_WEIGHT, packed, weight
 from meshwit.peer.control.api import JobRun, JobsApi, PeerError, Submission
 from meshwit.peer.control.guard import Receive, Scope, Send
 from meshwit.peer.control.job_messages import (
@@ -41,8 +41,8 @@ from meshwit.peer.control.job_messages import (
     wanted,
 )
 from meshwit.peer.control.job_outbox import JobOutbox, ReaderTooSlow
-from meshwit.peer.control.job_outline import with_results_encoded
 from meshwit.peer.control.stream_socket import OutcomeQueue, StreamMisused, serve_stream
+from meshwit.peer.protocol.event_encoding import encode_printable
 from meshwit.peer.protocol.job_script import JobScript
 
 _log = logging.getLogger(__name__)
@@ -240,10 +240,11 @@ class JobSocket:
             await asyncio.gather(telling, return_exceptions=True)
 
     async def _tell_all(self, report: _Telling, send: Send) -> None:
-        outline = report.job.outline
-        if outline is not None and len(outline.results) > PART_ITEMS:
-            outline = await asyncio.to_thread(with_results_encoded, outline)
-        await self._send(send, encode(Accepted(report.job.id, script=report.script, outline=outline)))
+        accepted = Accepted(report.job.id, script=report.script, outline=report.job.outline)
+        is_long = weight(accepted) > PART_WEIGHT
+        await self._send(
+            send, await asyncio.to_thread(encode_printable, accepted, packed) if is_long else encode(accepted)
+        )
         ending = asyncio.create_task(report.job.outcome())
         ending.add_done_callback(lambda _: report.outbox.end())
         try:

@@ -37,7 +37,7 @@ from meshwit.peer.device.messages import (
     encode,
     proof,
 )
-from meshwit.peer.exec.messages import SegmentRef
+from meshwit.peer.exec.messages import Later, SegmentRef
 from meshwit.peer.exec.shared_memory import SegmentError, Segments, segments_max
 
 VARIABLE: Final = "MESHWIT_ONE_DEVICE"
@@ -244,12 +244,12 @@ class MemoryTransfer:
 
     # --- buffers ---------------------------------------------------------------------------------------------------
 
-    def place(self, peer: PeerId, buffer: Buffer) -> SegmentRef | None:
+    def place(self, peer: PeerId, buffer: Buffer, later: Later | None = None) -> SegmentRef | None:
         """Writes a buffer into a segment for that peer; None if it has to go over the link."""
         view = memoryview(buffer).cast("B")
         if view.nbytes < self._settings.bytes_min or self._out is None or not self.shares_memory_with(peer):
             return None
-        place = self._out.place_all([view], peer)[0][0]
+        place = self._out.place_all([view], peer, later)[0][0]
         if isinstance(place, int):
             return None
         self.passed_bytes += view.nbytes

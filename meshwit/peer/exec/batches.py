@@ -8,6 +8,7 @@ from functools import cached_property
 from typing import Any, TypeAlias
 
 from meshwit.codec import Buffer, Codec
+from meshwit.long_messages import LongBytes
 from meshwit.peer.exec.messages import TaskFailure
 
 
@@ -18,7 +19,7 @@ class EncodedItems:
     They go to a worker process unchanged, and are decoded only if some of them must be sent without the others.
     """
 
-    header: bytes
+    header: LongBytes
     buffers: Sequence[Buffer]
     count: int
 
@@ -63,11 +64,11 @@ class BatchResults:
     worker: int
     finished: bool
     _codec: Codec = field(repr=False)
-    _encoded: tuple[bytes, list[Buffer]] | None = field(repr=False)
+    _encoded: tuple[LongBytes, list[Buffer]] | None = field(repr=False)
     blobs: Sequence[tuple[str, int]] = ()
 
     @property
-    def encoded(self) -> tuple[bytes, list[Buffer]] | None:
+    def encoded(self) -> tuple[LongBytes, list[Buffer]] | None:
         """The list of values as it arrived, header and buffers, for forwarding; None if no item ran to its end."""
         return self._encoded
 

@@ -9,11 +9,14 @@ Values cross as `Encoded`. A worker process does not know item numbers; it count
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final, Literal, TypeAlias
 
 import msgspec
 
+from meshwit.codec import Buffer
 from meshwit.lazy import lazy_object
+from meshwit.long_messages import COPIED_BYTES_MAX, LongBytes
 
 
 class SegmentRef(msgspec.Struct, frozen=True, array_like=True):
@@ -26,13 +29,28 @@ class SegmentRef(msgspec.Struct, frozen=True, array_like=True):
 
 Place: TypeAlias = int | SegmentRef
 """Place of a buffer: in this frame behind the message (given by its size in bytes), or in a segment."""
+Later: TypeAlias = Callable[[Iterator[None]], None]
+"""Takes a long copy, to do it part by part."""
+PlaceAll: TypeAlias = Callable[[Sequence[memoryview]], tuple[list[Place], list[memoryview]]]
 
 
 class Encoded(msgspec.Struct, frozen=True, array_like=True):
-    """A value encoded by `meshwit.codec`: its header, and the places of its buffers in order."""
+    """A value encoded by `meshwit.codec`: its header, and the places of its buffers in order. A long header is
+    empty here and follows the buffers as one of them, so that the pool never copies it in one go."""
 
     header: bytes
     places: list[Place] = []
+
+    @classmethod
+    def placed(cls, header: Buffer, buffers: Sequence[Buffer], place: PlaceAll) -> tuple[Encoded, list[memoryview]]:
+        """The value, and its buffers that go inline."""
+        is_long = len(header) > COPIED_BYTES_MAX
+        places, inline = place([memoryview(each) for each in ([*buffers, header] if is_long else buffers)])
+        return cls(b"" if is_long else bytes(header), places), inline
+
+    def parts(self, found: list[Buffer]) -> tuple[LongBytes, list[Buffer]]:
+        """Header and buffers, given the bytes at all places."""
+        return (self.header, found) if self.header or not found else (memoryview(found[-1]), found[:-1])
 
 
 FailureKind: TypeAlias = Literal["raised", "unencodable", "unloadable", "killed", "timeout", "memory", "unstartable"]

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from meshwit.codec import Buffer, Codec, CodecError
+from meshwit.long_messages import LongBytes
 from meshwit.peer.exec import pool_effects as do
 from meshwit.peer.exec.batches import BatchResults, EncodedItems, OnResults, OnStarted, TaskBatch
 from meshwit.peer.exec.messages import RunResults, TaskFailure
@@ -53,7 +54,7 @@ class OpenBatch:
             self.uncrossable = _uncrossable(items, codec)
             self.positions = [position for position in self.positions if position not in self.uncrossable]
 
-    def encoded(self, positions: Sequence[int]) -> tuple[bytes, list[memoryview]]:
+    def encoded(self, positions: Sequence[int]) -> tuple[LongBytes, list[memoryview]]:
         """Return the items at those positions as one encoded list. Raises CodecError."""
         given = self.batch.items
         encoded, self._encoded = self._encoded, None
@@ -101,7 +102,7 @@ class OpenBatch:
         if outputs:
             outputs = {numbers[at - results.first]: text for at, text in outputs.items()}
         seconds = array.array("f", results.seconds)
-        encoded = (results.values.header, buffers)
+        encoded = results.values.parts(buffers)
         return BatchResults(
             self.batch.batch_id,
             numbers,

@@ -1,14 +1,18 @@
 """Messages from a pool to its worker processes: encoded as frames, with values in segments or inline.
 
 The program of a step is placed once for all worker processes. Messages to one process leave together with the next
-`flush`, so that it wakes only once. Nothing here decides or waits.
+`flush`, so that it wakes only once. Large values are copied into segments in parts, one in each turn of the loop;
+messages wait behind them.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from itertools import starmap
 
 from meshwit.codec import Buffer
+from meshwit.long_messages import LongBytes
 from meshwit.peer.exec.frames import frame, split_inline
 from meshwit.peer.exec.messages import Encoded, PrepareProgram, RunItems, SegmentsFreed, ToWorker, write_message
 from meshwit.peer.exec.pool_effects import SendRun
@@ -23,17 +27,36 @@ class WorkerOutbox:
         programs: encoded programs by step id.
     """
 
-    def __init__(self, workers: Sequence[WorkerProcess | None], segments: Segments) -> None:
-        """``workers`` is read again for each message, since its processes change."""
+    def __init__(
+        self, workers: Sequence[WorkerProcess | None], segments: Segments, soon: Callable[[Callable[[], None]], object]
+    ) -> None:
+        """``workers`` is read again for each message, since its processes change. ``soon`` calls in the next turn."""
         self._workers = workers
         self._segments = segments
+        self._soon = soon
+        self._backlog: deque[Iterator[None]] = deque()
         self.programs: dict[int, tuple[Encoded, list[memoryview]]] = {}
         self._unsent: dict[WorkerProcess, list[bytes | memoryview]] = {}
 
-    def keep(self, step_id: int, header: bytes, buffers: Sequence[Buffer]) -> None:
+    def keep(self, step_id: int, header: LongBytes, buffers: Sequence[Buffer]) -> None:
         """Place the program of a step for all worker processes."""
-        places, inline = self._segments.place_all([memoryview(buffer) for buffer in buffers], f"step{step_id}")
-        self.programs[step_id] = (Encoded(header, places), inline)
+        self.programs[step_id] = self._placed(header, buffers, f"step{step_id}")
+
+    def _placed(self, header: LongBytes, buffers: Sequence[Buffer], reader: str) -> tuple[Encoded, list[memoryview]]:
+        return Encoded.placed(header, buffers, lambda views: self._segments.place_all(views, reader, self._later))
+
+    def _later(self, work: Iterator[None]) -> None:
+        if not self._backlog:
+            self._soon(self._work_off)
+        self._backlog.append(work)
+
+    def _work_off(self) -> None:
+        """Do one part of the backlog."""
+        while self._backlog:
+            for _ in self._backlog[0]:
+                self._soon(self._work_off)
+                return
+            self._backlog.popleft()
 
     def forget(self, step_id: int) -> None:
         """Release the program of a step."""
@@ -53,8 +76,11 @@ class WorkerOutbox:
             pieces += framed
 
     def flush(self) -> None:
-        """Write all messages."""
+        """Write all messages, once the segments that they name are filled."""
         unsent, self._unsent = self._unsent, {}
+        if self._backlog:
+            self._later(starmap(WorkerProcess.send, unsent.items()))
+            return
         for worker, pieces in unsent.items():
             worker.send(pieces)
 
@@ -66,13 +92,12 @@ class WorkerOutbox:
             self._segments.share(program.places, worker.name)
             self.send(slot, PrepareProgram(step_id, program), inline)
 
-    def send_run(self, run: SendRun, header: bytes, buffers: Sequence[memoryview]) -> None:
+    def send_run(self, run: SendRun, header: LongBytes, buffers: Sequence[memoryview]) -> None:
         """Send items, encoded as one list. Raises FrameError if they are too large."""
         worker = self._workers[run.slot]
         if worker is not None:
-            places, inline = self._segments.place_all(buffers, worker.name)
-            message = RunItems(run.serial, run.step_id, len(run.positions), Encoded(header, places))
-            self.send(run.slot, message, inline)
+            items, inline = self._placed(header, buffers, worker.name)
+            self.send(run.slot, RunItems(run.serial, run.step_id, len(run.positions), items), inline)
 
     def arrived(self, values: Encoded, inline: memoryview, sender: str) -> list[Buffer]:
         """The buffers of a value that a worker process sent. Raises FrameError or SegmentError if they do not exist."""

@@ -117,7 +117,7 @@ class WorkerPool:
         self._directory = ProcessDirectory(self._root)
         count_max = segments_max()
         self._segments = Segments(self._directory.path, "pool", self._segments_bytes_max, count_max)
-        self._outbox = WorkerOutbox(self._crew.workers, self._segments)
+        self._outbox = WorkerOutbox(self._crew.workers, self._segments, self._loop.call_soon)
         config = self._config | {
             "path": [path or os.getcwd() for path in sys.path],
             "python_path": os.environ.get("PYTHONPATH"),

@@ -17,17 +17,17 @@ from __future__ import annotations
 import contextlib
 import importlib
 import mmap
-import os
 import re
 import sys
 import threading
 import weakref
 from collections import Counter, defaultdict, deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from meshwit.peer.exec.messages import Place, SegmentRef
+from meshwit.peer.exec.messages import Later, Place, SegmentRef
+from meshwit.peer.exec.segment_files import SegmentFiles
 
 if sys.platform != "win32":
     import resource
@@ -36,11 +36,7 @@ _NAME: Final = re.compile(r"\w+-\d+\.seg")
 _SPARE_RATIO_MAX: Final = 2
 """A spare segment can hold a buffer if it is at most this many times as large."""
 _SEGMENT_BYTES_MIN: Final = 256 * 1024
-_WRITE_BYTES: Final = 1 << 28
-_MAP_OPTIONS: Final[dict[str, Any]] = (
-    {"trackfd": False} if sys.version_info >= (3, 13) and sys.platform != "win32" else {}
-)
-_BINARY: Final = getattr(os, "O_BINARY", 0)
+_PART_BYTES: Final = 4 * 1024 * 1024
 
 
 def segments_max() -> int:
@@ -56,16 +52,16 @@ class SegmentError(ValueError):
 
 class _Own:
     """A segment of this process. ``holds`` counts its readers by name, and leases of this process under ''. An
-    ``abandoned`` segment is not written again."""
+    ``abandoned`` segment is not written again, nor is one that is released while it ``is_unfilled``."""
 
-    __slots__ = ("abandoned", "holds", "map", "name", "size")
+    __slots__ = ("abandoned", "holds", "is_unfilled", "map", "name", "size")
 
     def __init__(self, name: str, size: int) -> None:
         self.name = name
         self.size = size
         self.map: mmap.mmap | None = None
         self.holds: Counter[str] = Counter()
-        self.abandoned = False
+        self.abandoned = self.is_unfilled = False
 
 
 class _Lease:
@@ -89,7 +85,7 @@ class Segments:
     def __init__(self, directory: Path, name: str, bytes_max: int, count_max: int) -> None:
         """Use this directory. Our files begin with ``name``; there are at most ``count_max``, with ``bytes_max`` bytes
         in all."""
-        self._directory = directory
+        self._files = SegmentFiles(directory)
         self._name = name
         self._bytes_max = bytes_max
         self._count_max = count_max
@@ -105,19 +101,25 @@ class Segments:
         self._dropped: defaultdict[str, list[str]] = defaultdict(list)
         self._lent: defaultdict[tuple[str, str], list[object]] = defaultdict(list)
         self._orphans: set[str] = set()
-        self._mapped: set[str] = set()
 
     # Writing
 
-    def place_all(self, buffers: Sequence[memoryview], reader: str) -> tuple[list[Place], list[memoryview]]:
-        """Put buffers where ``reader`` can map them; returns their places, and the buffers that must be sent inline."""
+    def place_all(
+        self, buffers: Sequence[memoryview], reader: str, later: Later | None = None
+    ) -> tuple[list[Place], list[memoryview]]:
+        """Put buffers where ``reader`` can map them; returns their places, and the buffers that must be sent inline.
+
+        ``later`` takes copies that would take long, as iterators. The reader must not look before they have run out.
+        """
+        if later is not None and sum(each.nbytes for each in buffers) <= _PART_BYTES:
+            later = None
         places: list[Place] = []
         inline: list[memoryview] = []
         for buffer in buffers:
             with self._lock:
                 place = self._send_on(buffer, reader)
                 if place is None and buffer.nbytes >= _SEGMENT_BYTES_MIN:
-                    place = self._write(buffer, reader)
+                    place = (later and self._reserve(buffer, reader, later)) or self._write(buffer, reader)
             if place is None:
                 places.append(buffer.nbytes)
                 inline.append(buffer)
@@ -184,9 +186,7 @@ class Segments:
                 del self._maps[name]
             for lease in list(self._leases.values()):
                 lease.linked = lease.linked and not lease.name.startswith(prefix)
-            with contextlib.suppress(OSError):
-                for path in self._directory.glob(f"{prefix}*.seg"):
-                    self._orphans.add(path.name)
+            self._orphans.update(self._files.names(f"{prefix}*.seg"))
             self._unlink_orphans()
 
     def trim(self) -> None:
@@ -286,7 +286,7 @@ class Segments:
     def _unheld(self, own: _Own) -> None:
         if own.holds:
             return
-        if own.abandoned:
+        if own.abandoned or own.is_unfilled:
             self._discard(own)
         else:
             self._spare.append(own)
@@ -327,7 +327,7 @@ class Segments:
         own = self._take_spare(size)
         try:
             if own is None:
-                own = self._make(buffer)
+                own = self._make(buffer, size)
             else:
                 self._own_map(own)[:size] = buffer
         except (OSError, ValueError):
@@ -339,6 +339,37 @@ class Segments:
         own.holds[reader] += 1
         return SegmentRef(own.name, 0, size)
 
+    def _reserve(self, buffer: memoryview, reader: str, later: Later) -> SegmentRef | None:
+        """None if room is short: only a write at once can leave the buffer to the pipe."""
+        self._collect()
+        size = buffer.nbytes
+        own = spare = self._take_spare(size)
+        with contextlib.suppress(OSError):
+            if own is None and self._files.free_bytes() > 2 * (self._bytes + size):
+                own = self._make(buffer[:0], size)
+        if own is None:
+            return None
+        own.holds[reader] += 1
+        own.is_unfilled = True
+        later(self._fill(own, buffer, is_new=spare is None))
+        return SegmentRef(own.name, 0, size)
+
+    def _fill(self, own: _Own, buffer: memoryview, *, is_new: bool) -> Iterator[None]:
+        try:
+            for at in range(0, buffer.nbytes, _PART_BYTES):
+                if own.name not in self._own:
+                    return
+                part = buffer[at : at + _PART_BYTES]
+                if is_new:
+                    self._files.write(own.name, at, part)
+                else:
+                    self._own_map(own)[at : at + part.nbytes] = part
+                yield
+        except (OSError, ValueError):
+            self._files.remove(own.name)  # its readers fail, rather than read a part
+        else:
+            own.is_unfilled = False
+
     def _take_spare(self, size: int) -> _Own | None:
         best: _Own | None = None
         for own in self._spare:
@@ -349,30 +380,20 @@ class Segments:
         if best is None:
             return None
         self._spare.remove(best)
-        if os.path.exists(self._directory / best.name):
+        if self._files.exists(best.name):
             return best
         self._discard(best)  # removed behind our back
         return None
 
-    def _make(self, buffer: memoryview) -> _Own | None:
-        size = buffer.nbytes
+    def _make(self, buffer: memoryview, size: int) -> _Own | None:
+        """A new segment that begins with the buffer."""
         while self._bytes + size > self._bytes_max or len(self._own) >= self._count_max:
             if not self._spare:
                 return None
             self._discard(self._spare.popleft())
         self._serial += 1
         own = _Own(f"{self._name}-{self._serial}.seg", size)
-        path = self._directory / own.name
-        fd = os.open(path, os.O_CREAT | os.O_EXCL | os.O_WRONLY | _BINARY, 0o600)
-        try:
-            written = 0
-            while written < size:
-                written += os.write(fd, buffer[written : written + _WRITE_BYTES])
-        except OSError:
-            os.close(fd)
-            path.unlink()
-            raise
-        os.close(fd)
+        self._files.create(own.name, buffer)
         self._own[own.name] = own
         self._bytes += size
         return own
@@ -381,27 +402,17 @@ class Segments:
         del self._own[own.name]
         self._bytes -= own.size
         own.map = None
-        self._unlink(own.name)
+        self._files.remove(own.name)
 
     def _unlink_orphan(self, name: str) -> None:
         if name in self._orphans and not any(key[0] == name for key in self._lent):
             self._orphans.discard(name)
             self._maps.pop(name, None)
-            self._unlink(name)
-
-    def _unlink(self, name: str) -> None:
-        """Remove the file of a segment. Windows refuses while another process maps it; then a later call does it."""
-        self._mapped.add(name)
-        for one in list(self._mapped):
-            try:
-                (self._directory / one).unlink(missing_ok=True)
-            except OSError:
-                continue
-            self._mapped.discard(one)
+            self._files.remove(name)
 
     def _own_map(self, own: _Own) -> mmap.mmap:
         if own.map is None:
-            own.map = self._open(own.name)
+            own.map = self._files.mapped(own.name)
         return own.map
 
     def _map(self, name: str) -> mmap.mmap:
@@ -409,14 +420,10 @@ class Segments:
         if mapped is None:
             if _NAME.fullmatch(name) is None:
                 raise SegmentError(f"no segment is called {name!r}")
-            mapped = self._open(name)
+            mapped = self._files.mapped(name)
             # Owners discard segments without notice; mappings beyond our limit are most likely of such segments.
             total = sum(map(len, self._maps.values()))
             while self._maps and (total + len(mapped) > self._bytes_max or len(self._maps) > self._count_max):
                 total -= len(self._maps.pop(next(iter(self._maps))))
         self._maps[name] = mapped  # moved to the end: the first is the least recently used
         return mapped
-
-    def _open(self, name: str) -> mmap.mmap:
-        with (self._directory / name).open("r+b") as file:
-            return mmap.mmap(file.fileno(), 0, **_MAP_OPTIONS)

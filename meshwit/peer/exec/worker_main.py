@@ -321,13 +321,12 @@ class WorkerRuntime:
                     values[index] = None
                     failures[first + index] = failure_of("unencodable", error)
             header, buffers, blobs = codec.encode_with_blobs(values)
-        places, inline = self._segments.place_all(buffers, _POOL)
-        return Encoded(header, places), inline, blobs
+        return *Encoded.placed(header, buffers, lambda views: self._segments.place_all(views, _POOL)), blobs
 
     def _decode(self, encoded: Encoded, inline: memoryview) -> Any:
         here = split_inline(encoded.places, inline)
         buffers = [next(here) if isinstance(p, int) else self._segments.view(p, _POOL) for p in encoded.places]
-        return (self._codec or Codec()).decode(encoded.header, buffers)
+        return (self._codec or Codec()).decode(*encoded.parts([*buffers]))
 
     def _send(self, message: FromWorker, inline: list[memoryview] | None = None) -> None:
         pieces = frame(write_message(message), inline or ())

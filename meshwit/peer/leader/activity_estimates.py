@@ -10,6 +10,7 @@ from meshwit.codec import Codec, CodecError
 from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.peer.leader.item_estimates import ItemEstimates
+from meshwit.peer.leader.long_values import LONG_BYTES, is_long
 from meshwit.peer.rates.item_durations import ITEMS_MAX, ItemDurations
 from meshwit.peer.sched.config import LINK_BYTES_PER_S
 from meshwit.peer.sched.data_locality import DataLocality
@@ -19,6 +20,8 @@ NEAR_ITEMS_MAX: Final = 5_000
 """The data of steps with more items are not located, since that costs the leader time for each item."""
 NEAR_BYTES_MIN: Final = 1024 * 1024
 """The place of smaller data does not matter: they are moved in no time."""
+HASHED_BYTES_MAX: Final = 4 * 1024 * 1024
+"""For the items of a step together."""
 
 
 class ActivityEstimates(ItemEstimates):
@@ -53,15 +56,26 @@ class ActivityEstimates(ItemEstimates):
             return None  # a failed estimate costs a good order, never the job
 
     def item_bytes(self, items: Sequence[Any]) -> float:
+        try:
+            return self._mean_bytes(items, 3)
+        except (CodecError, OSError):
+            return 0.0
+
+    def _mean_bytes(self, items: Sequence[Any], levels: int) -> float:
         sample = [items[0], items[len(items) // 2], items[-1]] if len(items) > 3 else items
-        size = 0
-        for item in sample:
-            try:
-                header, buffers = self._codec.encode(item)
-            except (CodecError, OSError):
-                return 0.0
-            size += len(header) + sum(buffer.nbytes for buffer in buffers)
-        return size / len(sample) if sample else 0.0
+        return sum(self._bytes(each, levels) for each in sample) / len(sample) if sample else 0.0
+
+    def _bytes(self, value: Any, levels: int) -> float:
+        """Long values are estimated: to encode them would hold up the loop."""
+        if not is_long([value]):
+            header, buffers = self._codec.encode(value)
+            return len(header) + sum(buffer.nbytes for buffer in buffers)
+        if isinstance(value, str | bytes):
+            return len(value)
+        if levels and isinstance(value, list | tuple | dict):
+            parts = list(value.values()) if isinstance(value, dict) else value
+            return max(LONG_BYTES, len(parts) * self._mean_bytes(parts, levels - 1))
+        return LONG_BYTES
 
     def near(self, items: Sequence[Any]) -> DataLocality | None:
         if len(items) > NEAR_ITEMS_MAX or not any(self._blobs(each) for each in (items[:1], items[-1:])):
@@ -78,21 +92,25 @@ class ActivityEstimates(ItemEstimates):
 
     def _blobs(self, item: Any) -> list[tuple[str, int]]:
         try:
-            return self._codec.encode_with_blobs(item)[2]
+            return [] if is_long([item]) else self._codec.encode_with_blobs(item)[2]
         except (CodecError, OSError):
             return []
 
 
 def fingerprints(codec: Codec, items: Sequence[Any]) -> list[bytes] | None:
-    """Hashes of the encoded items; None if one cannot be encoded, or is so large that hashing costs more than it
-    gives."""
+    """Hashes of the encoded items; None if one cannot be encoded, or they are so large that hashing costs more
+    than it gives."""
     prints = []
+    size = 0
     for item in items:
+        if size > HASHED_BYTES_MAX or is_long([item]):
+            return None
         try:
             header, buffers = codec.encode(item)
         except (CodecError, OSError):
             return None
         if buffers:
             return None
+        size += len(header)
         prints.append(hashlib.blake2b(header, digest_size=8).digest())
     return prints

@@ -16,6 +16,7 @@ from meshwit.peer.leader.effects import Effect, PrepareStep, SendToWorker
 from meshwit.peer.leader.long_values import is_long
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.leader.worker_messenger import HEARD_S, WorkerMessenger
+from meshwit.peer.protocol.tasks import CloseStep
 from meshwit.peer.sched.effects import Assign
 
 T = TypeVar("T")
@@ -51,8 +52,12 @@ class HeldMessages:
             task.cancel()
 
     def forget(self, step: int) -> None:
-        """Drop the messages of a step that has ended."""
-        self._waiting.pop(step, None)
+        """Drop the messages of a step that has ended. Workers that know it still hear of its end."""
+        waiting = self._waiting.pop(step, None)
+        if waiting and isinstance(waiting[0], Assign):
+            for each in waiting:
+                if isinstance(each, SendToWorker) and isinstance(each.message, CloseStep):
+                    self._messenger.send(each.peer, each.message)
         self._secured.discard(step)
 
     def holds(self, step: int, effect: Waiting) -> bool:
@@ -73,7 +78,16 @@ class HeldMessages:
             self._delay(job, effect, encoding, partial(self._messenger.take, effect.step))
         return effect.step in self._waiting
 
-    def _delay(self, job: RunningJob, effect: PrepareStep, until: asyncio.Future[T], take: Callable[[T], None]) -> None:
+    def delays_batch(self, job: RunningJob, effect: Assign) -> bool:
+        """The same for a batch with long items."""
+        if not self._messenger.has_batch(effect.step) and is_long([effect.items]):
+            encoding = asyncio.ensure_future(asyncio.to_thread(self._messenger.encode_batch, effect))
+            self._delay(job, effect, encoding, partial(self._messenger.take_batch, effect))
+        return effect.step in self._waiting
+
+    def _delay(
+        self, job: RunningJob, effect: PrepareStep | Assign, until: asyncio.Future[T], take: Callable[[T], None]
+    ) -> None:
         async def wait() -> None:
             while not (await asyncio.wait({until}, timeout=HEARD_S))[0]:
                 for peer in {each.peer for each in self._waiting.get(effect.step, ())}:

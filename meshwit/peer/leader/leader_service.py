@@ -289,7 +289,7 @@ class LeaderService:
                 case PrepareStep():
                     self._prepare(job, effect)
                 case Assign():
-                    self._assign(effect)
+                    self._assign(job, effect)
                 case SendToWorker(peer=peer, message=message):
                     if not self._held.holds(message.step, effect):
                         self._messenger.send(peer, message)
@@ -365,8 +365,8 @@ class LeaderService:
         worker = self.workers.get(effect.peer)
         self._messenger.open(job, effect, same_person=worker is not None and worker.own)
 
-    def _assign(self, effect: Assign) -> None:
-        if self._held.holds(effect.step, effect):
+    def _assign(self, job: RunningJob, effect: Assign) -> None:
+        if self._held.holds(effect.step, effect) or self._held.delays_batch(job, effect):
             return
         unsendable = self._messenger.assign(effect)
         if unsendable is not None:

@@ -15,7 +15,7 @@ import msgspec
 
 from meshwit.bench.allowed_functions import PICKLE
 from meshwit.blob import Blob
-from meshwit.codec import Buffer, Codec, CodecError
+from meshwit.codec import Buffer, Codec
 from meshwit.ids import PeerId
 from meshwit.lang.task_packing import activities_in, pack
 from meshwit.peer.leader.effects import PrepareStep
@@ -59,6 +59,10 @@ class BufferStore(Protocol):
 
 StepMessage: TypeAlias = OpenStep | AssignBatch | ReturnItems | CancelItems | CloseStep
 """A leader's message about a step."""
+
+
+EncodedBatch = tuple[bytes, list[memoryview], list[BlobRef]] | dict[int, str]
+"""Header, buffers and blobs; or why items cannot be encoded, by their numbers."""
 
 
 class EncodedStep:
@@ -119,6 +123,7 @@ class WorkerMessenger:
         self._owners = owners
         self._steps: dict[int, EncodedStep] = {}
         self._unsendable: dict[int, str] = {}
+        self._batches: dict[int, tuple[Assign, EncodedBatch]] = {}
 
     def close(self) -> None:
         """Forget all steps."""
@@ -156,21 +161,37 @@ class WorkerMessenger:
         unsendable = self._unsendable.get(assign.step, "")
         if unsendable:
             return dict.fromkeys(assign.numbers, unsendable)
-        try:
-            header, buffers, blobs = self._codec.encode_with_blobs(assign.items)
-        except (CodecError, OSError):
-            return self._unencodable(assign)
+        early = self._batches.pop(assign.step, None)
+        encoded = early[1] if early is not None and early[0] is assign else self.encode_batch(assign)
+        if isinstance(encoded, dict):
+            return encoded
+        header, buffers, blobs = encoded
         holders = [str(each) for each in self._holders(blobs)][:HOLDERS_MAX]
         message = AssignBatch(assign.step, assign.batch, span(assign.numbers), header, list(blobs), holders)
         self.send(assign.peer, message, buffers)
         return None
+
+    def encode_batch(self, assign: Assign) -> EncodedBatch:
+        """Encode the items of a batch, on any thread."""
+        try:
+            return self._codec.encode_with_blobs(assign.items)
+        except Exception:  # a controller's own types may raise anything
+            return self._unencodable(assign)
+
+    def take_batch(self, assign: Assign, encoded: EncodedBatch) -> None:
+        """Take what `encode_batch` returned, for the next batch of its step."""
+        self._batches[assign.step] = (assign, encoded)
+
+    def has_batch(self, step: int) -> bool:
+        """True if the next batch of a step needs no encoding."""
+        return step in self._batches or step in self._unsendable
 
     def _unencodable(self, assign: Assign) -> dict[int, str]:
         reasons = {}
         for number, item in zip(assign.numbers, assign.items, strict=True):
             try:
                 self._codec.encode(item)
-            except (CodecError, OSError) as reason:
+            except Exception as reason:
                 reasons[number] = str(reason)
         return reasons
 
@@ -190,6 +211,7 @@ class WorkerMessenger:
     def forget(self, step: int) -> None:
         """Drop a step that has ended, with its shared buffers and the messages that wait."""
         self._unsendable.pop(step, None)
+        self._batches.pop(step, None)
         encoded = self._steps.pop(step, None)
         if encoded is None:
             return

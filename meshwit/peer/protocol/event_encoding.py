@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any, Final
 
 import msgspec
@@ -13,12 +14,12 @@ _ENCODER: Final = msgspec.msgpack.Encoder()
 _DECODER: Final[msgspec.msgpack.Decoder[JobEvent]] = lazy_object(lambda: msgspec.msgpack.Decoder(JobEvent))
 
 
-def encode_printable(message: object) -> bytes:
+def encode_printable(message: object, encode: Callable[[object], bytes] = _ENCODER.encode) -> bytes:
     """The event or message as bytes. Invalid Unicode in its texts becomes `?`, since activities can print anything."""
     try:
-        return _ENCODER.encode(message)
+        return encode(message)
     except UnicodeEncodeError:
-        return _ENCODER.encode(_printable(msgspec.to_builtins(message, builtin_types=(bytes, memoryview, msgspec.Raw))))
+        return encode(_printable(msgspec.to_builtins(message, builtin_types=(bytes, memoryview, msgspec.Raw))))
 
 
 def json_printable(message: object) -> bytes:

@@ -13,6 +13,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from meshwit.ids import PeerId
+from meshwit.long_messages import LongBytes
 from meshwit.outcome import JobState
 from meshwit.peer.protocol.tasks import BlobRef
 
@@ -64,7 +65,7 @@ class StandbyRequest(msgspec.Struct, frozen=True, array_like=True, tag=42):
 
     job: str
     term: Term
-    header: bytes
+    header: LongBytes
 
 
 class StandbyRefusal(msgspec.Struct, frozen=True, array_like=True, tag=43):
@@ -99,7 +100,7 @@ class AppendRecords(msgspec.Struct, frozen=True, array_like=True, tag=45):
     epoch: int
     leader: PeerId
     first: int
-    header: bytes
+    header: LongBytes
     blobs: list[BlobRef] = []
 
 

@@ -15,6 +15,7 @@ from typing import Final, Protocol
 from meshwit.codec import Buffer
 from meshwit.peer.protocol.messages import PeerMessage
 from meshwit.peer.protocol.transfer import (
+    PAUSE,
     Frame,
     MakeRoom,
     Packer,
@@ -57,7 +58,7 @@ class MessageRoute:
     def __init__(
         self,
         link: RouteLink,
-        place: PlaceBuffer = lambda _: None,
+        place: PlaceBuffer = lambda *_: None,
         view: ViewSegment | None = None,
         room: MakeRoom | None = None,
     ) -> None:
@@ -104,7 +105,7 @@ class MessageRoute:
         while self._queue:
             try:
                 for frame in self._queue[0]:
-                    if not self._link.send(Channel.JOB, *frame):
+                    if frame is PAUSE or not self._link.send(Channel.JOB, *frame):
                         return frame
             except TransferError as reason:
                 _log.error("%s", reason)
@@ -115,7 +116,9 @@ class MessageRoute:
         try:
             while rest is not None and not self._closed:
                 await self._link.drain()
-                if not self._link.send(Channel.JOB, *rest):
+                if rest is PAUSE:
+                    await asyncio.sleep(0)
+                elif not self._link.send(Channel.JOB, *rest):
                     if getattr(self._link, "ended", None) is not None:
                         return
                     await asyncio.sleep(0.001)

@@ -15,6 +15,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
+from meshwit.long_messages import LongBytes
 from meshwit.peer.exec.messages import TaskFailure
 from meshwit.peer.protocol.calling_program import CallingProgram
 
@@ -78,7 +79,7 @@ class OpenStep(msgspec.Struct, frozen=True, array_like=True, tag=1):
 
     step: int
     job: str
-    header: bytes
+    header: LongBytes
     priority: int = 0
     one_at_a_time: bool = False
     exclusive: list[str] = []
@@ -113,7 +114,7 @@ class AssignBatch(msgspec.Struct, frozen=True, array_like=True, tag=2):
     step: int
     batch: int
     items: Span
-    header: bytes
+    header: LongBytes
     blobs: list[BlobRef] = []
     holders: list[str] = []
 
@@ -181,7 +182,7 @@ class TaskResults(msgspec.Struct, frozen=True, array_like=True, tag=14):
 
     step: int
     items: Span
-    header: bytes
+    header: LongBytes
     seconds: bytes
     worker: int = -1
     failures: dict[int, TaskFailure] = {}
@@ -258,7 +259,7 @@ class KeptResults(msgspec.Struct, frozen=True, array_like=True, tag=19):
     job: str
     path: tuple[int, ...]
     items: Span
-    header: bytes
+    header: LongBytes
     blobs: list[BlobRef] = []
     epoch: int = 0
     leader: str = ""

@@ -17,7 +17,8 @@ import msgspec
 
 from meshwit.codec import Buffer
 from meshwit.lazy import lazy_object
-from meshwit.peer.exec.messages import SegmentRef
+from meshwit.long_messages import uncopied
+from meshwit.peer.exec.messages import Later, SegmentRef
 from meshwit.peer.protocol.messages import PeerMessage
 from meshwit.peer.wire.frames import FrameTarget
 
@@ -39,7 +40,7 @@ _LONG_MESSAGE: Final = struct.Struct("<BI")
 """Kind, stream."""
 
 
-PlaceBuffer: TypeAlias = Callable[[Buffer], SegmentRef | None]
+PlaceBuffer: TypeAlias = Callable[[Buffer, Later], SegmentRef | None]
 """Puts a buffer where the receiver can read it; None if it has to be sent."""
 ViewSegment: TypeAlias = Callable[[SegmentRef], Buffer]
 """Reads a buffer that the sender has put there. Raises ValueError if there is none."""
@@ -49,6 +50,8 @@ MakeRoom: TypeAlias = Callable[[int], memoryview]
 
 Frame: TypeAlias = tuple[bytes, Buffer]
 """A frame in two parts: its head, and the bytes after that."""
+PAUSE: Final[Frame] = (b"", b"")
+"""No frame: others get a turn, amid a long copy into shared memory."""
 
 
 class Parcel(msgspec.Struct, frozen=True):
@@ -78,7 +81,7 @@ _decoder: Final = lazy_object(lambda: msgspec.msgpack.Decoder(Envelope))
 class Packer:
     """Splits messages into frames; one for each link."""
 
-    def __init__(self, place: PlaceBuffer = lambda _: None) -> None:
+    def __init__(self, place: PlaceBuffer = lambda *_: None) -> None:
         self._place = place
         self._stream = 0
 
@@ -88,7 +91,9 @@ class Packer:
         streams = []
         placed: dict[int, SegmentRef] = {}
         for number, buffer in enumerate(buffers):
-            ref = self._place(buffer)
+            copies: list[Iterator[None]] = []
+            ref = self._place(buffer, copies.append)
+            yield from (PAUSE for copy in copies for _ in copy)
             if ref is not None:
                 placed[number] = ref
                 continue
@@ -220,7 +225,7 @@ class Unpacker:
         if envelope.header >= 0:
             if not hasattr(message, "header"):
                 raise TransferError("a header for a message that has none")
-            message = msgspec.structs.replace(message, header=bytes(self._taken(envelope.header)))
+            message = msgspec.structs.replace(message, header=uncopied(memoryview(self._taken(envelope.header))))
         return Parcel(message, buffers)
 
     def _seen(self, ref: SegmentRef) -> Buffer:

@@ -90,6 +90,8 @@ def _prepare(db: Database) -> None:
     db.execute("PRAGMA auto_vacuum = INCREMENTAL")
     db.execute("PRAGMA journal_mode = WAL")
     db.execute("PRAGMA synchronous = NORMAL")
+    db.execute("PRAGMA temp_store = MEMORY")
+    db.execute("PRAGMA temp.auto_vacuum = FULL")  # so that it gives the memory back
     db.execute(f"PRAGMA journal_size_limit = {_WAL_BYTES}")
     if fresh:
         db.execute("BEGIN IMMEDIATE")

@@ -17,7 +17,7 @@ import msgspec
 
 from meshwit.codec import Buffer
 from meshwit.ids import PeerId
-from meshwit.long_lists import encoded_around
+from meshwit.long_messages import packed
 from meshwit.peer.protocol.replication import LogId, Versions
 from meshwit.peer.replication.job_database import Database, NotOursError
 from meshwit.peer.replication.records import EndRecord, LogRecord, decode_body, decode_spec
@@ -142,9 +142,23 @@ def insert(db: Database, job: str, log: LogId, number: int, body: bytes, buffers
         digest.update(piece)
         db.execute("INSERT INTO pieces VALUES (?, ?, ?, ?, ?, ?)", (*key, place, piece))
     sizes = [memoryview(buffer).nbytes for buffer in buffers]
-    sealed = _sealed(encoded_around(body, lambda data: _encode(RecordRow(data, sizes, digest.digest()))), *key)
-    db.execute("INSERT INTO entries VALUES (?, ?, ?, ?, ?)", (*key, sealed))
+    sealed = _sealed(packed(RecordRow(body, sizes, digest.digest())), *key)
+    if len(sealed) <= _PIECE_BYTES:
+        db.execute("INSERT INTO entries VALUES (?, ?, ?, ?, ?)", (*key, sealed))
+    else:
+        _insert_long(db, key, sealed)
     return len(sealed) + sum(sizes)
+
+
+def _insert_long(db: Database, key: tuple[bytes, int, bytes, int], entry: bytes) -> None:
+    """Python keeps its global lock while it binds a parameter, but not while it writes a blob. Only tables with row
+    ids have blobs, so the entry goes through one in memory."""
+    db.execute("CREATE TEMP TABLE IF NOT EXISTS staged (entry BLOB)")
+    db.execute("REPLACE INTO staged (rowid, entry) VALUES (1, zeroblob(?))", (len(entry),))
+    with db.blobopen("staged", "entry", 1, name="temp") as blob:
+        blob.write(entry)
+    db.execute("INSERT INTO entries SELECT ?, ?, ?, ?, entry FROM staged", key)
+    db.execute("DELETE FROM staged")
 
 
 def cut(db: Database, job: str, log: LogId, number: int) -> None:

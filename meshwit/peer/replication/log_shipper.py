@@ -32,7 +32,8 @@ from meshwit.peer.replication import effects as do
 from meshwit.peer.replication.job_store import StoreError
 from meshwit.peer.replication.log_recorder import LogRecorder
 from meshwit.peer.replication.record_batches import append_messages
-from meshwit.peer.replication.records import AnswerRecord, LogRecord, encode_spec
+from meshwit.peer.replication.record_builder import record_size
+from meshwit.peer.replication.records import LogRecord, encode_spec
 from meshwit.peer.replication.settings import APPEND_BYTES_MAX
 from meshwit.peer.replication.store_thread import StoreThread
 
@@ -225,10 +226,5 @@ def _messages(effect: do.SendRecords, records: Sequence[LogRecord]) -> _Messages
 
 
 def _are_long(records: Sequence[LogRecord]) -> bool:
-    return len(records) > _MANY_RECORDS or any(map(_is_long, records))
-
-
-def _is_long(record: LogRecord) -> bool:
-    """True for an answer such as a table, whose copies would hold up the loop."""
-    body = record.body
-    return isinstance(body, AnswerRecord) and body.content is not None and len(body.content.header) > _LONG_BYTES
+    """True if their copies would hold up the loop."""
+    return len(records) > _MANY_RECORDS or sum(map(record_size, records)) > _LONG_BYTES

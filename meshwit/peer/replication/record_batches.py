@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 import msgspec
 
 from meshwit.codec import Buffer
-from meshwit.long_lists import encoded_around
+from meshwit.long_messages import packed
 from meshwit.peer.protocol.replication import RECORDS_MAX, AppendRecords, LogId
 from meshwit.peer.replication.records import (
     AnswerRecord,
@@ -21,8 +21,7 @@ from meshwit.peer.replication.records import (
 )
 from meshwit.peer.replication.settings import APPEND_BYTES_MAX
 
-_encoder = msgspec.msgpack.Encoder()
-_decoder = msgspec.msgpack.Decoder(list[bytes])
+_decoder = msgspec.msgpack.Decoder(list[memoryview])
 
 
 def append_messages(
@@ -37,7 +36,7 @@ def append_messages(
         body = encode_body(record.body)
         more = len(body) + sum(memoryview(each).nbytes for each in record.buffers)
         if bodies and (size + more > APPEND_BYTES_MAX or len(bodies) >= RECORDS_MAX):
-            yield AppendRecords(job, *log, number - len(bodies), _header(bodies), list(blobs)), buffers
+            yield AppendRecords(job, *log, number - len(bodies), packed(bodies), list(blobs)), buffers
             bodies, buffers, blobs, size = [], [], {}, 0
         bodies.append(body)
         buffers += record.buffers
@@ -45,16 +44,9 @@ def append_messages(
         size += more
     if bodies:
         yield (
-            AppendRecords(job, *log, first + len(records) - len(bodies), _header(bodies), list(blobs)),
+            AppendRecords(job, *log, first + len(records) - len(bodies), packed(bodies), list(blobs)),
             buffers,
         )
-
-
-def _header(bodies: list[bytes]) -> bytes:
-    """A very long body is alone in its message."""
-    if len(bodies) > 1:
-        return _encoder.encode(bodies)
-    return encoded_around(bodies[0], lambda body: _encoder.encode([body]))
 
 
 def records_of(message: AppendRecords, buffers: Sequence[Buffer]) -> list[LogRecord]:

@@ -17,6 +17,7 @@ from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.ids import PeerId
 from meshwit.lang.control import Failure
 from meshwit.lang.wishes import Path
+from meshwit.long_messages import uncopied
 from meshwit.peer.leader.effects import (
     RecordAnswer,
     RecordConclusion,
@@ -137,7 +138,7 @@ class RecordBuilder:
         self._open, self._chunks, self._reports, self._intents = [], {}, {}, {}
         self.count += len(records)
         self.recent.extend(records)
-        self._recent_bytes += sum(map(_size, records))
+        self._recent_bytes += sum(map(record_size, records))
         return records
 
     def stored(self, upto: int) -> None:
@@ -145,7 +146,7 @@ class RecordBuilder:
         while self.recent_first < min(upto, self.count) and (
             self._recent_bytes > RECENT_BYTES_MAX or len(self.recent) > RECENT_MAX
         ):
-            self._recent_bytes -= _size(self.recent.popleft())
+            self._recent_bytes -= record_size(self.recent.popleft())
             self.recent_first += 1
 
     def recent_records(self, first: int, stop: int) -> list[LogRecord] | None:
@@ -208,10 +209,11 @@ def _as_reported(value: object, report: WorkerReport | None) -> tuple[Content, l
     if report is None or report.unfit or report.done.header[:1] != _LIST_OF_ONE or report.values[0] is not value:
         return None
     sizes = [memoryview(each).nbytes for each in report.buffers]
-    return Content(bytes(report.done.header[1:]), sizes, list(report.done.blobs)), list(report.buffers)
+    return Content(uncopied(memoryview(report.done.header)[1:]), sizes, list(report.done.blobs)), list(report.buffers)
 
 
-def _size(record: LogRecord) -> int:
+def record_size(record: LogRecord) -> int:
+    """The bytes that a record takes, roughly."""
     size = 256 + sum(memoryview(each).nbytes for each in record.buffers)
     if isinstance(record.body, WithEvents):
         size += sum(map(len, record.body.events))

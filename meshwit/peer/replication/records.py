@@ -18,7 +18,7 @@ from meshwit.codec import Buffer
 from meshwit.ids import PeerId
 from meshwit.lang.control import Failure
 from meshwit.lang.wishes import Path
-from meshwit.long_lists import PART_BYTES, encoded_around
+from meshwit.long_messages import LongBytes, packed
 from meshwit.outcome import JobState
 from meshwit.peer.protocol.job_account import JobAccount
 from meshwit.peer.protocol.tasks import BlobRef, Span
@@ -31,7 +31,7 @@ class Content(msgspec.Struct, frozen=True, array_like=True):
     """A value encoded by `meshwit.codec`. The record holds its header and the sizes of its buffers, which are stored
     and sent beside the record."""
 
-    header: bytes
+    header: LongBytes
     sizes: list[int] = []
     blobs: list[BlobRef] = []
 
@@ -211,19 +211,13 @@ class JobSpec(msgspec.Struct, frozen=True, kw_only=True):
         )  # fmt: skip
 
 
-_encoder: Final = msgspec.msgpack.Encoder()
 _decoder: Final = msgspec.msgpack.Decoder(Body)
 _spec_decoder: Final = msgspec.msgpack.Decoder(JobSpec)
 
 
 def encode_body(body: Body) -> bytes:
     """Encode a record's body for the disk and for messages."""
-    if isinstance(body, AnswerRecord) and (content := body.content) is not None and len(content.header) > PART_BYTES:
-        replace = msgspec.structs.replace
-        return encoded_around(
-            content.header, lambda data: _encoder.encode(replace(body, content=replace(content, header=data)))
-        )
-    return _encoder.encode(body)
+    return packed(body)
 
 
 def decode_body(data: Buffer) -> Body:
@@ -236,7 +230,7 @@ def decode_body(data: Buffer) -> Body:
 
 def encode_spec(spec: JobSpec) -> bytes:
     """Encode a job's specification for the disk and for messages."""
-    return _encoder.encode(spec)
+    return packed(spec)
 
 
 def decode_spec(data: Buffer) -> JobSpec:

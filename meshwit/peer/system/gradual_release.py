@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from meshwit.long_lists import PART_ITEMS
+from meshwit.long_messages import weight
 
 LOOK_S: Final = 0.5
 LOOKS: Final = 120
@@ -15,8 +16,8 @@ LOOKS: Final = 120
 
 
 def long_lists(values: Iterable[object]) -> list[list[Any]]:
-    """The long lists among values, each once."""
-    return list({id(each): each for each in values if type(each) is list and len(each) > PART_ITEMS}.values())
+    """The lists among values that are long or have long items, each once."""
+    return list({id(each): each for each in values if type(each) is list and weight(each, 4) > PART_ITEMS}.values())
 
 
 async def release(lists: list[list[Any]]) -> None:
@@ -25,9 +26,20 @@ async def release(lists: list[list[Any]]) -> None:
     for _ in range(LOOKS):
         alone, *counts = (sys.getrefcount(lists[at]) for at in range(len(lists)))
         for at in [at for at, count in enumerate(counts, 1) if count == alone]:
-            while lists[at]:
-                del lists[at][-PART_ITEMS:]
-                await asyncio.sleep(0)
+            lists += await _empty(lists[at])
+        lists[1:] = long_lists(lists)
         if not any(lists):
             return
         await asyncio.sleep(LOOK_S)
+
+
+async def _empty(values: list[Any]) -> list[list[Any]]:
+    """Returns the long lists that were in it."""
+    inner: list[list[Any]] = []
+    count = max(1, PART_ITEMS * len(values) // weight(values, 4))
+    while values:
+        if count == 1:
+            inner += long_lists(values[-1:])
+        del values[-count:]
+        await asyncio.sleep(0)
+    return inner

@@ -18,6 +18,7 @@ from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.tasks import TaskResults
 from meshwit.peer.worker.hosted_step import NO_ORIGIN, Origin, StepKey
 
+_COPIED_BYTES_MAX: Final = 16 * 1024 * 1024
 BYTES_MAX: Final = 256 * 1024 * 1024
 _OVERHEAD_BYTES: Final = 1024
 """Estimate for the objects around a result."""
@@ -151,9 +152,10 @@ class RetainedResults:
 
 
 def owned(buffer: Buffer) -> Buffer:
-    """A buffer in memory of its own: views of shared memory, which is scarce, are copied."""
+    """A buffer in memory of its own: views of shared memory, which is scarce, are copied, unless that would
+    hold up the loop."""
     view = memoryview(buffer)
-    return buffer if isinstance(view.obj, bytes) else view.tobytes()
+    return buffer if isinstance(view.obj, bytes) or view.nbytes > _COPIED_BYTES_MAX else view.tobytes()
 
 
 def _size(key: StepKey, done: TaskResults) -> int:

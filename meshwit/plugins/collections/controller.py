@@ -17,7 +17,7 @@ from meshwit.lang.control import Control
 from meshwit.lang.offer import Gives
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, describe
 from meshwit.lazy import lazy_module
-from meshwit.long_lists import PART_ITEMS, emptied, one_by_one, sorted_in_parts
+from meshwit.long_lists import PART_ITEMS, chained, emptied, hash_tables, one_by_one, picked, sorted_in_parts
 from meshwit.plugins.annotations import Array, Arrow, Bool, Double, Each, Int, Object, Test
 from meshwit.plugins.collections.comparing import are_equal, extreme, has_nan, identity, in_order, two_kinds
 from meshwit.plugins.controller import Controller, activity, composite
@@ -43,19 +43,21 @@ class Collections(Controller):
     @activity(inline=True, gives=Gives.COLLECTION)
     def Take(self, items: Array, count: Int) -> Array:
         """The first items, or all if there are fewer."""
-        return items[: _count("Take", count)]
+        return picked(items, range(len(items))[: _count("Take", count)])
 
     @activity(inline=True, gives=Gives.COLLECTION)
     def Skip(self, items: Array, count: Int) -> Array:
         """The items without the first ones."""
-        return items[_count("Skip", count) :]
+        return picked(items, range(len(items))[_count("Skip", count) :])
 
     @activity(inline=True, gives=Gives.COLLECTION)
     def With(self, items: Array, place: Int, value: Object) -> Array:
         """The items with another value at one place, counted from 0."""
         if not 0 <= place < len(items):
             raise ValueError(f"there is no item {place}: the collection has {len(items)}")
-        return [*items[:place], value, *items[place + 1 :]]
+        changed = chained(items)
+        changed[place] = value
+        return changed
 
     @activity(inline=True, gives=Gives.COLLECTION)
     def Distinct(self, items: Array) -> Array:
@@ -93,10 +95,16 @@ class Collections(Controller):
     @composite(gives="TupleCollection")
     def GroupBy(self, each: Each, arrow: Arrow) -> Control:
         """Tuples (value, items) for each value behind `=>`, in the order in which the values first come."""
-        groups: dict[Any, tuple[Any, list[Any]]] = {}
-        for item, value in zip(each, (yield from _values(each, arrow)), strict=True):
-            groups.setdefault(identity(value), (value, []))[1].append(item)
-        return list(groups.values())
+        values = yield from _values(each, arrow)
+        groups: list[tuple[Any, list[Any]]] = []
+        with hash_tables(len(values)) as table_of:
+            for item, value in zip(each, values, strict=True):
+                key = identity(value)
+                members = table_of(key).setdefault(key, [])
+                if not members:
+                    groups.append((value, members))
+                members.append(item)
+        return groups
 
     @activity(inline=True, gives=Gives.ITEM)
     def Flatten(self, items: Array) -> Array:
@@ -209,10 +217,13 @@ def _truths(name: str, items: Sequence[Any], test: control.Arrow) -> Control:
 
 def _first_of_each(items: Sequence[Any], values: Sequence[Any]) -> list[Any]:
     """The first item for each value."""
-    first: dict[Any, Any] = {}
-    for item, value in zip(items, values, strict=True):
-        first.setdefault(identity(value), item)
-    return list(one_by_one(first.values()))
+    first = []
+    with hash_tables(len(items)) as table_of:
+        for item, key in zip(items, map(identity, values), strict=True):
+            if key not in (seen := table_of(key)):
+                seen[key] = None
+                first.append(item)
+    return first
 
 
 def _count(name: str, count: int) -> int:

@@ -17,7 +17,17 @@ from typing import Any
 from meshwit.blob import size_text
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, STRING_CHARS_MAX, describe
 from meshwit.lang.value_text import text_of
-from meshwit.long_lists import parts_of, split_in_parts
+from meshwit.long_lists import emptied
+from meshwit.long_texts import (
+    find,
+    joined_texts,
+    occurrences,
+    sliced,
+    split_in_parts,
+    stripped,
+    substituted,
+    word_by_word,
+)
 from meshwit.plugins.annotations import Array, Blob, Bool, Int, Object, String, StringCollection, TupleCollection
 from meshwit.plugins.controller import Controller, activity
 from meshwit.plugins.text.patterns import compiled, replaced, replacement_parts, tell_of_line_ends
@@ -92,14 +102,15 @@ class Text(Controller):
         """The texts of the values in order, with the separator between them."""
         texts = [text_of(value) for value in values]
         _check_size(sum(len(text) for text in texts) + len(separator) * max(0, len(texts) - 1))
-        return separator.join(separator.join(part) for part in parts_of(texts))
+        with emptied(texts):
+            return joined_texts(separator, texts)
 
     @activity(inline=True)
     def Split(self, text: String, separator: String) -> StringCollection:
         """The parts of a text between the separators; a text without separators is one part."""
         if not separator:
             raise ValueError("the separator is empty: use Text.Lines or Text.Matches to divide a text differently")
-        if len(text) >= COLLECTION_ITEMS_MAX and text.count(separator) >= COLLECTION_ITEMS_MAX:
+        if len(text) >= COLLECTION_ITEMS_MAX and occurrences(text, separator) >= COLLECTION_ITEMS_MAX:
             raise ValueError(f"the text has more than {COLLECTION_ITEMS_MAX:,} parts")
         return split_in_parts(text, separator)
 
@@ -113,8 +124,8 @@ class Text(Controller):
         """The text with each `old` replaced by `new`; neither is a pattern."""
         if not old:
             raise ValueError("the text to be replaced is empty")
-        _check_size(len(text) + text.count(old) * (len(new) - len(old)))
-        return text.replace(old, new)
+        _check_size(len(text) + occurrences(text, old) * (len(new) - len(old)))
+        return substituted(text, old, new)
 
     @activity(inline=True)
     def Format(self, template: String, *values: Object) -> String:
@@ -146,22 +157,22 @@ class Text(Controller):
     @activity(inline=True)
     def Upper(self, text: String) -> String:
         """The text in upper case."""
-        return _bounded(text.upper())
+        return _bounded(word_by_word(str.upper, text))
 
     @activity(inline=True)
     def Lower(self, text: String) -> String:
         """The text in lower case."""
-        return _bounded(text.lower())
+        return _bounded(word_by_word(str.lower, text))
 
     @activity(inline=True)
     def Normalize(self, text: String) -> String:
         """The text with letters such as `é` in one piece, as they are typed. Macs write accents of file names apart."""
-        return unicodedata.normalize("NFC", text)
+        return word_by_word(lambda part: unicodedata.normalize("NFC", part), text)
 
     @activity(inline=True)
     def Trim(self, text: String) -> String:
         """The text without white space at its ends."""
-        return text.strip()
+        return stripped(text)
 
     @activity(inline=True)
     def Part(self, text: String, start: Int, length: Int | None = None) -> String:
@@ -169,17 +180,17 @@ class Text(Controller):
         if start < 0 or (length is not None and length < 0):
             what, wrong = ("start", start) if start < 0 else ("length", length)
             raise ValueError(f"the {what} of a part may not be negative, it is {wrong}")
-        return text[start:] if length is None else text[start : start + length]
+        return sliced(text, start, len(text) if length is None else start + length)
 
     @activity(inline=True)
     def IndexOf(self, text: String, part: String) -> Int:
         """The place where a text first contains another one, from 0; -1 if it does not."""
-        return text.find(part)
+        return find(text, part)
 
     @activity(inline=True)
     def Contains(self, text: String, part: String) -> Bool:
         """True if a text contains another, letter for letter."""
-        return part in text
+        return find(text, part) >= 0
 
     @activity(inline=True)
     def StartsWith(self, text: String, part: String) -> Bool:
@@ -210,11 +221,11 @@ def _assembled(parts: Iterable[str]) -> str:
         size += len(part)
         _check_size(size)
         taken.append(part)
-    return "".join(taken)
+    return joined_texts("", taken)
 
 
 def _lines(text: str) -> list[str]:
-    lines = split_in_parts(text.replace("\r\n", "\n").replace("\r", "\n") if "\r" in text else text, "\n")
+    lines = split_in_parts(substituted(substituted(text, "\r\n", "\n"), "\r", "\n"), "\n")
     if not lines[-1]:
         lines.pop()
     return lines

@@ -10,7 +10,7 @@ from typing import Annotated, Any
 
 from meshwit.lang.time_texts import parse_span
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, ScriptType, describe
-from meshwit.long_lists import one_by_one
+from meshwit.long_lists import chained, listed, one_by_one
 from meshwit.plugins.annotations import (
     Array,
     Blob,
@@ -106,9 +106,9 @@ class Variables(Controller):
     def array_of_numbers(self, values: Object) -> Array:
         """An array of the numbers in a Vector, or of the rows of a Matrix."""
         if isinstance(values, list | tuple):
-            return list(values)
+            return chained(values)
         if getattr(values, "ndim", 0):
-            return values.tolist()  # type: ignore[no-any-return]
+            return listed(values)
         raise ValueError(f"{describe(values)} has no items for an Array")
 
     @activity(local=True, name="Blob")

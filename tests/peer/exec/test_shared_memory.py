@@ -5,8 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 import numpy as np
+import pytest
 
-from meshwit.peer.exec.shared_memory import Segments
+from meshwit.peer.exec.shared_memory import SegmentError, Segments
 
 
 def test_a_file_that_is_mapped_elsewhere_is_removed_later(tmp_path, monkeypatch):
@@ -46,3 +47,42 @@ def test_a_spare_segment_is_filled_in_place_and_not_given_out_while_it_is_read(t
     own.freed([second.name], "reader")
     assert own.spare_room(size) is not None
     assert own.take_dropped("") == []
+
+
+LONG = 10_000_000
+
+
+def begun(segments, byte):
+    """A long buffer of which one part is copied: its place, and the rest of the copy."""
+    copies = []
+    (place,), _ = segments.place_all([memoryview(byte * LONG)], "reader", copies.append)
+    next(copies[0])
+    return place, copies[0]
+
+
+def test_long_buffers_are_copied_in_parts_into_new_and_spare_segments(tmp_path):
+    own, reader = Segments(tmp_path, "own", 1 << 26, 8), Segments(tmp_path, "reader", 1 << 26, 8)
+    for byte in (b"a", b"b"):
+        place, rest = begun(own, byte)
+        assert list(rest)
+        assert bytes(reader.view(place, "own")) == byte * LONG
+        own.freed([place.name], "reader")
+    assert place.name == "own-1.seg"
+
+
+def test_a_copy_that_nobody_waits_for_spoils_no_other(tmp_path):
+    own = Segments(tmp_path, "own", 1 << 26, 8)
+    _, late = begun(own, b"a")
+    own.let_go("reader")
+    place, rest = begun(own, b"b")
+    assert list(rest)
+    assert not list(late)
+    assert [path.read_bytes() for path in tmp_path.iterdir()] == [b"b" * place.size]
+
+
+def test_a_copy_that_fails_leaves_nothing_to_read(tmp_path):
+    place, rest = begun(Segments(tmp_path, "own", 1 << 26, 8), b"a")
+    (tmp_path / place.name).unlink()
+    assert not list(rest)
+    with pytest.raises(SegmentError):
+        Segments(tmp_path, "reader", 1 << 26, 8).view(place, "own")

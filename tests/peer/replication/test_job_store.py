@@ -445,3 +445,12 @@ def test_one_bad_page_does_not_cost_the_other_jobs(written, tmp_path):
             whole.append(40 in counts)
         store.close()
     assert whole.count(True) > len(whole) / 2
+
+
+def test_very_long_records_come_back_after_reopening(tmp_path):
+    long = [LogRecord(AnswerRecord((n,), 0, Content(random.Random(n).randbytes(18_000_000 - n)))) for n in (1, 2)]
+    with contextlib.closing(JobStore(tmp_path)) as first:
+        first.put(spec(), [b"abc", b""])
+        first.append("job", LOGS[0], 0, [*told(1), *long])
+    with contextlib.closing(JobStore(tmp_path)) as again:
+        assert plain(all_of(again, LOGS[0])[1:]) == plain(long)

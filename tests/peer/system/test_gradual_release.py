@@ -17,7 +17,7 @@ def test_a_list_is_freed_in_parts_once_it_is_of_no_use():
 
     async def main():
         used = [Row() for _ in range(COUNT)]
-        task = asyncio.gather(release(long_lists([used, [Row() for _ in range(COUNT)], used, 7])))
+        task = asyncio.gather(release(long_lists([used, [[Row() for _ in range(COUNT)], used], used, 7])))
         for total in (COUNT, 2 * COUNT):
             while sum(freed) < total:
                 freed.append(0)

@@ -1,0 +1,247 @@
+"""Writes and reads long MessagePack in parts, so that other threads run in between; see `long_lists`.
+
+A value of much `weight` is divided until each part is light enough for one call of msgspec. The bytes are the same as
+from one call for the whole.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from itertools import islice
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+import msgspec
+from msgspec.msgpack import Ext
+
+from meshwit.long_texts import from_utf8, text_parts
+
+if TYPE_CHECKING:
+    LongBytes: TypeAlias = bytes | memoryview
+    """A field of a message that may hold what `uncopied` returns."""
+else:
+    LongBytes = bytes  # msgspec takes one such type only
+
+PART_WEIGHT: Final = 10_000
+"""Takes up to 5 ms to be encoded."""
+PART_BYTES: Final = 128 * 1024
+"""MessagePack of one part, which takes as long to be decoded."""
+COPIED_BYTES_MAX: Final = 4 * 1024 * 1024
+"""Take as long to be copied into fresh memory."""
+_BYTES_PER_ITEM: Final = 200
+_SEEN_MAX: Final = 64
+"""Items of a value that are weighed; half as many on each deeper level. Of a longer list, three stand for all."""
+_ITEM_BYTES_MIN: Final = 16
+"""Shorter items, such as numbers, are decoded faster than they are told apart."""
+_SHORT_ITEMS_MAX: Final = 250_000
+_LEVELS: Final = 4
+"""Depth to which long values are looked for in bytes; each level reads over all of them once."""
+_SCALARS: Final = frozenset({type(None), bool, int, float})
+_STRINGS: Final = frozenset({str, bytes, memoryview})
+
+_ITEMS: Final = msgspec.msgpack.Decoder(list[msgspec.Raw])
+_FIELDS: Final = msgspec.msgpack.Decoder(dict[str, msgspec.Raw])
+
+
+def uncopied(data: bytes | memoryview) -> LongBytes:
+    """Bytes of their own if they are few; otherwise as they are."""
+    return bytes(data) if len(data) <= COPIED_BYTES_MAX else data
+
+
+# --- writing ---------------------------------------------------------------------------------------------------------
+
+
+class PackedValue:
+    """A value that is encoded already, within one that is not."""
+
+    __slots__ = ("pieces", "size")
+
+    def __init__(self, pieces: list[bytes]) -> None:
+        self.pieces = pieces
+        self.size = sum(map(len, pieces))
+
+
+def _whole(value: object) -> msgspec.Raw:
+    if not isinstance(value, PackedValue):
+        raise TypeError(f"a value of type {type(value).__name__} cannot be encoded")
+    return msgspec.Raw(b"".join(value.pieces))
+
+
+_encode: Final = msgspec.msgpack.Encoder(enc_hook=_whole).encode
+
+
+def weight(value: Any, seen_max: int = _SEEN_MAX) -> int:
+    """An estimate of the items within a value; texts and bytes count by their length."""
+    kind = type(value)
+    if kind is list or kind is tuple:
+        seen = value if len(value) <= max(3, seen_max) else (value[0], value[len(value) // 2], value[-1])
+    elif kind is dict:
+        seen = list(islice(value.values(), 4 * seen_max))
+    elif isinstance(value, msgspec.Struct):
+        seen = value = msgspec.structs.astuple(value)
+    else:
+        return 1 + _bytes_in(value) // _BYTES_PER_ITEM
+    if not seen_max or _SCALARS.issuperset(map(type, seen)):
+        return 1 + len(value)
+    total = count = 0
+    for each in seen:
+        total += 1 if type(each) in _SCALARS else weight(each, seen_max // 2)
+        count += 1
+        if total > 2 * PART_WEIGHT:  # so that weighing never takes long itself
+            break
+    return 1 + len(value) * total // count
+
+
+def _bytes_in(value: Any) -> int:
+    kind = type(value)
+    if kind in _STRINGS:
+        return len(value)
+    return len(value.data) if kind is Ext else value.size if kind is PackedValue else 0
+
+
+def packed(value: object) -> bytes:
+    """As `msgspec.msgpack.encode`."""
+    if weight(value) <= PART_WEIGHT:
+        return _encode(value)
+    pieces = list(_pieces(value))
+    data = b"".join(pieces)  # releases the lock, as long as all are `bytes`
+    while pieces:
+        pieces.pop()
+    return data
+
+
+def packed_list(count: int, parts: Iterable[Sequence[Any]]) -> PackedValue:
+    """A list of so many items, of which only one part exists at a time."""
+    return PackedValue([_list_mark(count), *(piece for part in parts for piece in _items(part))])
+
+
+def packed_extension(code: int, value: object) -> Ext | PackedValue:
+    """An extension that holds a value."""
+    if weight(value) <= PART_WEIGHT:
+        return Ext(code, _encode(value))
+    inner = PackedValue(list(_pieces(value)))
+    if inner.size <= PART_BYTES:
+        return Ext(code, b"".join(inner.pieces))
+    return PackedValue([_long_mark(0xC9, inner.size), bytes([code]), *inner.pieces])
+
+
+def _pieces(value: Any) -> Iterator[bytes]:
+    """A heavy value, encoded."""
+    match value:
+        case PackedValue():
+            yield from value.pieces
+        case str():
+            parts = [part.encode() for part in text_parts(value)]
+            yield _long_mark(0xDB, sum(map(len, parts)))
+            yield from parts
+        case bytes():
+            yield from (_long_mark(0xC6, len(value)), value)
+        case memoryview():
+            yield _long_mark(0xC6, len(value))
+            yield from (bytes(value[at : at + PART_BYTES]) for at in range(0, len(value), PART_BYTES))
+        case list() | tuple():
+            yield _list_mark(len(value))
+            yield from _items(value)
+        case dict():
+            yield _count_mark(0x80, 0xDE, len(value))
+            entries = iter(value.items())
+            while part := [each for entry in islice(entries, PART_WEIGHT // 4) for each in entry]:
+                yield from _items(part)
+        case msgspec.Struct() if not value.__struct_config__.omit_defaults:
+            yield from _pieces(_fields(value))
+        case _:
+            yield _encode(value)
+
+
+def _items(values: Sequence[Any]) -> Iterator[bytes]:
+    """The items of a list, without its mark."""
+    heavy = weight(values[0] if len(values) == 1 else values)
+    if heavy <= PART_WEIGHT:
+        yield _encode(values)[len(_list_mark(len(values))) :]
+    elif len(values) == 1:
+        yield from _pieces(values[0])
+    else:
+        count = max(1, len(values) * PART_WEIGHT // (2 * heavy))
+        for first in range(0, len(values), count):
+            yield from _items(values[first : first + count])
+
+
+def _fields(value: Any) -> list[Any] | dict[str, Any]:
+    config = value.__struct_config__
+    fields = {} if config.tag is None else {config.tag_field: config.tag}
+    fields.update(zip(value.__struct_encode_fields__, msgspec.structs.astuple(value), strict=True))
+    return list(fields.values()) if config.array_like else fields
+
+
+def _list_mark(count: int) -> bytes:
+    return _count_mark(0x90, 0xDC, count)
+
+
+def _count_mark(few: int, more: int, count: int) -> bytes:
+    if count < 16:
+        return bytes([few + count])
+    return bytes([more]) + count.to_bytes(2, "big") if count < 65_536 else _long_mark(more + 1, count)
+
+
+def _long_mark(mark: int, length: int) -> bytes:
+    return bytes([mark]) + length.to_bytes(4, "big")
+
+
+# --- reading ---------------------------------------------------------------------------------------------------------
+
+
+def fields_of(data: Any, long: str) -> dict[str, Any]:
+    """The values of a map, still encoded. If the field `long` comes last, it is not even read over."""
+    if len(data) > PART_BYTES:
+        before, key, _ = bytes(data[:PART_BYTES]).partition(_encode(long))
+        with suppress(msgspec.DecodeError):
+            if key and long in (found := _FIELDS.decode(before + key + _encode(None))):
+                return {**found, long: memoryview(data)[len(before) + len(key) :]}
+    return _FIELDS.decode(data)
+
+
+def decoded_in_parts(data: Any, decode: Callable[..., Any], levels: int = _LEVELS) -> Any:
+    """The value in MessagePack; `decode` reads a short one, and takes the options of msgspec."""
+    if len(data) <= PART_BYTES:
+        return decode(data)
+    view = memoryview(data)
+    mark, length = view[0], int.from_bytes(view[1:5], "big")
+    if mark == 0xDB and COPIED_BYTES_MAX < length == len(data) - 5:
+        return from_utf8(view[5:])
+    if not levels:
+        return decode(data)
+    if mark == 0xDF:  # a map of more than 65,535; as such a list
+        return decode(data, type=dict[Any, object], dec_hook=_as_it_is)
+    if 0x80 <= mark < 0x90 or mark == 0xDE:  # a map of up to 65,535
+        return {name: decoded_in_parts(value, decode, levels - 1) for name, value in _FIELDS.decode(data).items()}
+    is_list = 0x90 <= mark < 0xA0 or mark in (0xDC, 0xDD)
+    if not is_list or (mark == 0xDD and len(data) / _ITEM_BYTES_MIN < length <= _SHORT_ITEMS_MAX):
+        return decode(data)
+    if mark == 0x91:  # the one result of a call
+        return [decoded_in_parts(view[1:], decode, levels - 1)]
+    if mark == 0xDD:  # too many items to be told apart at once; Python switches threads in the hook
+        return decode(data, type=list[object], dec_hook=_as_it_is)
+    values = []
+    for part in _grouped(_ITEMS.decode(data)):
+        if len(part) == 1:
+            values.append(decoded_in_parts(part[0], decode, levels - 1))
+        else:
+            values += decode(b"".join([_list_mark(len(part)), *part]))
+    return values
+
+
+def _as_it_is(_: type, item: object) -> object:
+    return item
+
+
+def _grouped(items: Iterable[Any]) -> Iterator[list[Any]]:
+    """Encoded items in parts; a longer item is a part by itself."""
+    part: list[Any] = []
+    size = 0
+    for item in items:
+        size += len(item)
+        if part and size > PART_BYTES:
+            yield part
+            part, size = [], len(item)
+        part.append(item)
+    yield part

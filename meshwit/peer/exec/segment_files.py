@@ -1,0 +1,88 @@
+"""The files behind segments of shared memory. Adapter."""
+
+from __future__ import annotations
+
+import contextlib
+import mmap
+import os
+import sys
+import threading
+from pathlib import Path
+from typing import Any, Final
+
+from meshwit.lazy import lazy_module
+
+shutil = lazy_module("shutil")
+
+_LARGE_BYTES: Final = 32 * 1024 * 1024
+"""The system takes some 10 ms to free the pages of such a file."""
+_MAP_OPTIONS: Final[dict[str, Any]] = (
+    {"trackfd": False} if sys.version_info >= (3, 13) and sys.platform != "win32" else {}
+)
+
+
+class SegmentFiles:
+    """The files of one folder, by their names."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._unremoved: set[str] = set()
+
+    def names(self, pattern: str) -> list[str]:
+        """The files that match a pattern."""
+        try:
+            return [path.name for path in self._directory.glob(pattern)]
+        except OSError:
+            return []
+
+    def exists(self, name: str) -> bool:
+        """True if a file is there."""
+        return os.path.exists(self._directory / name)
+
+    def free_bytes(self) -> int:
+        """The room for more. Raises OSError."""
+        return int(shutil.disk_usage(self._directory).free)
+
+    def create(self, name: str, data: memoryview) -> None:
+        """Make a file for this user alone. Raises OSError, and leaves none then."""
+        (self._directory / name).touch(0o600, exist_ok=False)
+        try:
+            self.write(name, 0, data)
+        except OSError:
+            self.remove(name)
+            raise
+
+    def write(self, name: str, at: int, data: memoryview) -> None:
+        """Write into a file. Raises OSError."""
+        with (self._directory / name).open("r+b") as file:
+            file.seek(at)
+            file.write(data)
+
+    def mapped(self, name: str) -> mmap.mmap:
+        """The memory of a file. Raises OSError, and ValueError if it is empty."""
+        with (self._directory / name).open("r+b") as file:
+            return mmap.mmap(file.fileno(), 0, **_MAP_OPTIONS)
+
+    def remove(self, name: str) -> None:
+        """Remove a file. Windows refuses while another process maps it; then a later call does it."""
+        self._unremoved.add(name)
+        for one in list(self._unremoved):
+            with contextlib.suppress(OSError):
+                _unlink(self._directory / one)
+                self._unremoved.discard(one)
+
+
+def _unlink(path: Path) -> None:
+    """The pages of a large file are freed by the thread that closes it last."""
+    last = None
+    with contextlib.suppress(OSError):
+        if sys.platform != "win32" and path.stat().st_size > _LARGE_BYTES:
+            last = os.open(path, os.O_RDONLY)
+    try:
+        path.unlink(missing_ok=True)
+    finally:
+        if last is not None:
+            try:
+                threading.Thread(target=os.close, args=(last,), daemon=True).start()
+            except RuntimeError:  # Python is about to end
+                os.close(last)
