@@ -30,7 +30,16 @@ import msgspec
 from msgspec.msgpack import Ext
 
 from meshwit.long_lists import PART_ITEMS, parts_of, types_in
-from meshwit.long_messages import PART_BYTES, decoded_in_parts, fields_of, packed, packed_extension, packed_list
+from meshwit.long_messages import (
+    ITEMS_SEEN,
+    PART_BYTES,
+    PART_WEIGHT,
+    decoded_in_parts,
+    fields_of,
+    packed,
+    packed_extension,
+    packed_list,
+)
 
 Buffer: TypeAlias = bytes | bytearray | memoryview
 
@@ -242,11 +251,12 @@ class _Encoding:
         kinds = types_in(values)
         if not self.wide and kinds == _ONLY_TUPLES and all(map(_are_flat, parts_of(values))):
             return packed_extension(_TUPLES, values)
-        if not self.wide and kinds <= _PLAIN:
+        count = ITEMS_SEEN if _may_hide_long(values, kinds) else PART_ITEMS
+        if not self.wide and kinds <= _PLAIN and count == PART_ITEMS:
             return values
-        if len(values) <= PART_ITEMS:
+        if len(values) <= count:
             return self._trees(values, depth)
-        return packed_list(len(values), (self._trees(part, depth) for part in parts_of(values)))
+        return packed_list(len(values), (self._trees(part, depth) for part in parts_of(values, count)))
 
     def _trees(self, values: Sequence[Any], depth: int) -> list[object]:
         return [self.tree(value, depth + 1) for value in values]
@@ -286,6 +296,11 @@ class _Encoding:
     def _aside(self, view: memoryview) -> int:
         self.buffers.append(view)
         return len(self.buffers) - 1
+
+
+def _may_hide_long(values: list[Any], kinds: set[type]) -> bool:
+    """True for such as the texts of a folder: too many for all to be weighed, and some of them long."""
+    return ITEMS_SEEN < len(values) <= PART_WEIGHT and kinds <= {str, list} and sum(map(len, values)) >= 1_000_000
 
 
 def _are_flat(tuples: Iterable[tuple[Any, ...]]) -> bool:

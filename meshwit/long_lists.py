@@ -21,9 +21,9 @@ _TABLES: Final = 101
 """A prime, so that round numbers spread too."""
 
 
-def parts_of(values: Sequence[T]) -> Iterator[Sequence[T]]:
+def parts_of(values: Sequence[T], count: int = PART_ITEMS) -> Iterator[Sequence[T]]:
     """The values in parts."""
-    return (values[first : first + PART_ITEMS] for first in range(0, len(values), PART_ITEMS))
+    return (values[first : first + count] for first in range(0, len(values), count))
 
 
 def one_by_one(values: Iterable[T]) -> Iterator[T]:

@@ -29,8 +29,9 @@ PART_BYTES: Final = 128 * 1024
 COPIED_BYTES_MAX: Final = 4 * 1024 * 1024
 """Take as long to be copied into fresh memory."""
 _BYTES_PER_ITEM: Final = 200
-_SEEN_MAX: Final = 64
-"""Items of a value that are weighed; half as many on each deeper level. Of a longer list, three stand for all."""
+ITEMS_SEEN: Final = 16
+"""Of a longer list, three items stand for all."""
+_FIELDS_SEEN: Final = 256
 _ITEM_BYTES_MIN: Final = 16
 """Shorter items, such as numbers, are decoded faster than they are told apart."""
 _SHORT_ITEMS_MAX: Final = 250_000
@@ -46,6 +47,12 @@ _FIELDS: Final = msgspec.msgpack.Decoder(dict[str, msgspec.Raw])
 def uncopied(data: bytes | memoryview) -> LongBytes:
     """Bytes of their own if they are few; otherwise as they are."""
     return bytes(data) if len(data) <= COPIED_BYTES_MAX else data
+
+
+def same_bytes(one: LongBytes, other: LongBytes) -> bool:
+    """As `==`, which takes twenty times as long for views as for bytes."""
+    parts = (slice(at, at + PART_BYTES) for at in range(0, len(one), PART_BYTES))
+    return len(one) == len(other) and all(bytes(one[part]) == bytes(other[part]) for part in parts)
 
 
 # --- writing ---------------------------------------------------------------------------------------------------------
@@ -70,26 +77,29 @@ def _whole(value: object) -> msgspec.Raw:
 _encode: Final = msgspec.msgpack.Encoder(enc_hook=_whole).encode
 
 
-def weight(value: Any, seen_max: int = _SEEN_MAX) -> int:
-    """An estimate of the items within a value; texts and bytes count by their length."""
+def weight(value: Any, levels: int = 7) -> int:
+    """An estimate of the items within a value, so many levels deep; texts and bytes count by their length."""
     kind = type(value)
     if kind is list or kind is tuple:
-        seen = value if len(value) <= max(3, seen_max) else (value[0], value[len(value) // 2], value[-1])
+        seen = value if len(value) <= ITEMS_SEEN else (value[0], value[len(value) // 2], value[-1])
     elif kind is dict:
-        seen = list(islice(value.values(), 4 * seen_max))
+        seen = value.values() if len(value) <= _FIELDS_SEEN else list(islice(value.values(), _FIELDS_SEEN))
     elif isinstance(value, msgspec.Struct):
         seen = value = msgspec.structs.astuple(value)
     else:
         return 1 + _bytes_in(value) // _BYTES_PER_ITEM
-    if not seen_max or _SCALARS.issuperset(map(type, seen)):
+    if not seen or not levels:
         return 1 + len(value)
-    total = count = 0
+    total = len(seen)
     for each in seen:
-        total += 1 if type(each) in _SCALARS else weight(each, seen_max // 2)
-        count += 1
-        if total > 2 * PART_WEIGHT:  # so that weighing never takes long itself
-            break
-    return 1 + len(value) * total // count
+        kind = type(each)
+        if kind in _STRINGS:
+            total += len(each) // _BYTES_PER_ITEM
+        elif kind not in _SCALARS:
+            total += weight(each, levels - 1) - 1
+            if total > 2 * PART_WEIGHT:  # heavy anyway, and weighing must not take long itself
+                break
+    return 1 + len(value) * total // len(seen)
 
 
 def _bytes_in(value: Any) -> int:
@@ -161,7 +171,8 @@ def _items(values: Sequence[Any]) -> Iterator[bytes]:
     elif len(values) == 1:
         yield from _pieces(values[0])
     else:
-        count = max(1, len(values) * PART_WEIGHT // (2 * heavy))
+        parts = min(ITEMS_SEEN, 2 * heavy // PART_WEIGHT)  # few: one item may have all the weight
+        count = -(-len(values) // parts)
         for first in range(0, len(values), count):
             yield from _items(values[first : first + count])
 

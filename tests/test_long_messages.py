@@ -64,3 +64,25 @@ def test_a_value_that_holds_itself_is_weighed():
 def test_a_long_field_is_found_whatever_stands_around_it(first, last):
     value = {"first": first, "long": TEXT, **last}
     assert {name: msgspec.msgpack.decode(data) for name, data in fields_of(packed(value), "long").items()} == value
+
+
+def test_one_heavy_item_does_not_make_parts_of_single_items(monkeypatch):
+    calls, encode = [], long_messages._encode
+    monkeypatch.setattr(long_messages, "_encode", lambda part: calls.append(1) or encode(part))
+    value = [TEXT, *["a"] * 100_000]
+    assert packed(value) == msgspec.msgpack.encode(value)
+    assert len(calls) < 200
+
+
+def test_a_long_text_among_short_ones_is_found(monkeypatch):
+    sizes, encode = [], long_messages._encode
+    monkeypatch.setattr(long_messages, "_encode", lambda part: sizes.append(len(data := encode(part))) or data)
+    value = ["a", TEXT, *["b"] * 100]
+    assert Codec().encode(value)[0] == msgspec.msgpack.encode(value)
+    assert max(sizes) < 1000
+
+
+def test_views_are_compared_to_their_end():
+    data = TEXT.encode()
+    assert long_messages.same_bytes(memoryview(data), data)
+    assert not any(long_messages.same_bytes(memoryview(data), other) for other in (data + b"a", data[:-1] + b"a"))

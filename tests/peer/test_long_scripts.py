@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import importlib
 import sys
 from collections.abc import Coroutine
 from pathlib import Path
@@ -105,6 +106,7 @@ TABLE = """Job:Main()
 
 def test_the_loop_goes_through_no_long_table(tmp_path: Path) -> None:
     """Counted in calls of functions on its thread, not in time."""
+    importlib.import_module("numpy")  # as `meshwit up` has by now
     rows = 40_000
     (tmp_path / "rows.csv").write_text("Number,Day\n" + "".join(f"{n},2026-03-01\n" for n in range(rows)))
     calls = [0]

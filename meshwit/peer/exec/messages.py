@@ -16,7 +16,7 @@ import msgspec
 
 from meshwit.codec import Buffer
 from meshwit.lazy import lazy_object
-from meshwit.long_messages import COPIED_BYTES_MAX, LongBytes
+from meshwit.long_messages import COPIED_BYTES_MAX, LongBytes, uncopied
 
 
 class SegmentRef(msgspec.Struct, frozen=True, array_like=True):
@@ -35,10 +35,10 @@ PlaceAll: TypeAlias = Callable[[Sequence[memoryview]], tuple[list[Place], list[m
 
 
 class Encoded(msgspec.Struct, frozen=True, array_like=True):
-    """A value encoded by `meshwit.codec`: its header, and the places of its buffers in order. A long header is
-    empty here and follows the buffers as one of them, so that the pool never copies it in one go."""
+    """A value encoded by `meshwit.codec`: its header, and the places of its buffers in order. The pool copies no
+    long header: it reads one where it arrived, and sends one as a last buffer, with an empty header here."""
 
-    header: bytes
+    header: memoryview
     places: list[Place] = []
 
     @classmethod
@@ -46,11 +46,11 @@ class Encoded(msgspec.Struct, frozen=True, array_like=True):
         """The value, and its buffers that go inline."""
         is_long = len(header) > COPIED_BYTES_MAX
         places, inline = place([memoryview(each) for each in ([*buffers, header] if is_long else buffers)])
-        return cls(b"" if is_long else bytes(header), places), inline
+        return cls(memoryview(b"" if is_long else header), places), inline
 
     def parts(self, found: list[Buffer]) -> tuple[LongBytes, list[Buffer]]:
         """Header and buffers, given the bytes at all places."""
-        return (self.header, found) if self.header or not found else (memoryview(found[-1]), found[:-1])
+        return (uncopied(self.header), found) if self.header or not found else (memoryview(found[-1]), found[:-1])
 
 
 FailureKind: TypeAlias = Literal["raised", "unencodable", "unloadable", "killed", "timeout", "memory", "unstartable"]

@@ -321,7 +321,8 @@ class WorkerRuntime:
                     values[index] = None
                     failures[first + index] = failure_of("unencodable", error)
             header, buffers, blobs = codec.encode_with_blobs(values)
-        return *Encoded.placed(header, buffers, lambda views: self._segments.place_all(views, _POOL)), blobs
+        places, inline = self._segments.place_all(buffers, _POOL)
+        return Encoded(memoryview(header), places), inline, blobs
 
     def _decode(self, encoded: Encoded, inline: memoryview) -> Any:
         here = split_inline(encoded.places, inline)

@@ -6,11 +6,14 @@ import hashlib
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
+import msgspec
+
 from meshwit.codec import Codec, CodecError
 from meshwit.ids import PeerId
 from meshwit.lang import program as ir
+from meshwit.long_messages import weight
 from meshwit.peer.leader.item_estimates import ItemEstimates
-from meshwit.peer.leader.long_values import LONG_BYTES, is_long
+from meshwit.peer.leader.long_values import is_long
 from meshwit.peer.rates.item_durations import ITEMS_MAX, ItemDurations
 from meshwit.peer.sched.config import LINK_BYTES_PER_S
 from meshwit.peer.sched.data_locality import DataLocality
@@ -20,6 +23,7 @@ NEAR_ITEMS_MAX: Final = 5_000
 """The data of steps with more items are not located, since that costs the leader time for each item."""
 NEAR_BYTES_MIN: Final = 1024 * 1024
 """The place of smaller data does not matter: they are moved in no time."""
+_PARTS_SEEN: Final = 16
 HASHED_BYTES_MAX: Final = 4 * 1024 * 1024
 """For the items of a step together."""
 
@@ -56,26 +60,26 @@ class ActivityEstimates(ItemEstimates):
             return None  # a failed estimate costs a good order, never the job
 
     def item_bytes(self, items: Sequence[Any]) -> float:
+        sample = [items[0], items[len(items) // 2], items[-1]] if len(items) > 3 else items
         try:
-            return self._mean_bytes(items, 3)
+            return sum(self._bytes(each, 2) for each in sample) / len(sample) if sample else 0.0
         except (CodecError, OSError):
             return 0.0
-
-    def _mean_bytes(self, items: Sequence[Any], levels: int) -> float:
-        sample = [items[0], items[len(items) // 2], items[-1]] if len(items) > 3 else items
-        return sum(self._bytes(each, levels) for each in sample) / len(sample) if sample else 0.0
 
     def _bytes(self, value: Any, levels: int) -> float:
         """Long values are estimated: to encode them would hold up the loop."""
         if not is_long([value]):
             header, buffers = self._codec.encode(value)
             return len(header) + sum(buffer.nbytes for buffer in buffers)
-        if isinstance(value, str | bytes):
+        if isinstance(value, str | bytes | memoryview):
             return len(value)
-        if levels and isinstance(value, list | tuple | dict):
-            parts = list(value.values()) if isinstance(value, dict) else value
-            return max(LONG_BYTES, len(parts) * self._mean_bytes(parts, levels - 1))
-        return LONG_BYTES
+        if isinstance(value, msgspec.Struct):
+            value = msgspec.structs.astuple(value)
+        if not levels:
+            return 8 * weight(value)
+        parts = list(value.values()) if isinstance(value, dict) else value
+        sizes = sorted(self._bytes(each, levels - 1) for each in parts[:: 1 + len(parts) // _PARTS_SEEN])
+        return sum(sizes) + (len(parts) - len(sizes)) * sizes[len(sizes) // 2]
 
     def near(self, items: Sequence[Any]) -> DataLocality | None:
         if len(items) > NEAR_ITEMS_MAX or not any(self._blobs(each) for each in (items[:1], items[-1:])):
@@ -100,10 +104,12 @@ class ActivityEstimates(ItemEstimates):
 def fingerprints(codec: Codec, items: Sequence[Any]) -> list[bytes] | None:
     """Hashes of the encoded items; None if one cannot be encoded, or they are so large that hashing costs more
     than it gives."""
+    if is_long(items[:1]):
+        return None
     prints = []
     size = 0
     for item in items:
-        if size > HASHED_BYTES_MAX or is_long([item]):
+        if size > HASHED_BYTES_MAX:
             return None
         try:
             header, buffers = codec.encode(item)

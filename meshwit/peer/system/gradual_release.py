@@ -8,8 +8,9 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from meshwit.long_lists import PART_ITEMS
-from meshwit.long_messages import weight
+from meshwit.long_messages import PART_WEIGHT, weight
 
+_LEVELS: Final = 3
 LOOK_S: Final = 0.5
 LOOKS: Final = 120
 """A list that others still use after so many looks is left to them."""
@@ -17,7 +18,9 @@ LOOKS: Final = 120
 
 def long_lists(values: Iterable[object]) -> list[list[Any]]:
     """The lists among values that are long or have long items, each once."""
-    return list({id(each): each for each in values if type(each) is list and weight(each, 4) > PART_ITEMS}.values())
+    return list(
+        {id(each): each for each in values if type(each) is list and weight(each, _LEVELS) > PART_ITEMS}.values()
+    )
 
 
 async def release(lists: list[list[Any]]) -> None:
@@ -36,10 +39,12 @@ async def release(lists: list[list[Any]]) -> None:
 async def _empty(values: list[Any]) -> list[list[Any]]:
     """Returns the long lists that were in it."""
     inner: list[list[Any]] = []
-    count = max(1, PART_ITEMS * len(values) // weight(values, 4))
     while values:
-        if count == 1:
-            inner += long_lists(values[-1:])
+        count = PART_ITEMS
+        while count > 1 and weight(values[-count:], _LEVELS) > PART_WEIGHT:
+            count //= 2
+        if count == 1 or len(values) < PART_ITEMS:
+            inner += long_lists(values[-count:])
         del values[-count:]
         await asyncio.sleep(0)
     return inner

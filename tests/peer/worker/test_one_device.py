@@ -94,3 +94,17 @@ def test_attack_memory_that_is_not_shared_ends_the_link_and_nothing_is_read(tmp_
             assert [who for who, _ in mesh.accused] == [stranger.me]
 
     asyncio.run(main())
+
+
+def test_long_arrays_are_read_only_once_they_are_copied_whole(tmp_path: Path):
+    arrays = [np.arange(1_500_000.0) + number for number in range(6)]
+
+    async def main() -> None:
+        async with small_mesh(2, tmp_path) as mesh:
+            leader, other = mesh.engines
+            await until(lambda: shared(leader, other), "they share memory")
+            outcome = await Watched(leader, TWICE, arrays).ends()
+            assert np.array_equal(outcome.variables["ys"], 2 * np.array(arrays))
+            assert leader.routes.memory_transfer.passed_bytes and not mesh.accused
+
+    asyncio.run(main())
