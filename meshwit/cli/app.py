@@ -9,6 +9,7 @@ import os
 import signal
 import sys
 from collections.abc import Callable
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import click
@@ -168,6 +169,17 @@ meshwit = LazyCommands(
 )
 
 
+def _no_space(error: OSError) -> CommandError:
+    if isinstance(error.filename, str):
+        full = importlib.import_module("meshwit.peer.system.full_disk").full_disk(Path(error.filename).absolute())
+        return CommandError(f"{full.what}, {full.why}", full.do)
+    sys.stdout = open(os.devnull, "w")  # noqa: SIM115  buffered output cannot be written any more
+    hint = "the disk that it goes to is full: free some space there, and repeat the command"
+    if "run" in sys.argv[1:2]:
+        hint = "the disk that it goes to is full: free some space; `meshwit result` prints the results again"
+    return CommandError(f"cannot write the output: {error.strerror}", hint)
+
+
 def main() -> None:
     """Run the command line on `sys.argv` and leave the process with its exit code."""
     gc.set_threshold(OBJECTS_PER_COLLECTION)
@@ -183,12 +195,8 @@ def main() -> None:
         report(error)
         sys.exit(error.code)
     except Exception as bug:
-        if isinstance(bug, OSError) and bug.errno in (errno.ENOSPC, errno.EDQUOT) and bug.filename is None:
-            sys.stdout = open(os.devnull, "w")  # noqa: SIM115  buffered output cannot be written any more
-            hint = "the disk that it goes to is full: free some space there, and repeat the command"
-            if "run" in sys.argv[1:2]:
-                hint = "the disk that it goes to is full: free some space; `meshwit result` prints the results again"
-            report(CommandError(f"cannot write the output: {bug.strerror}", hint))
+        if isinstance(bug, OSError) and bug.errno in (errno.ENOSPC, errno.EDQUOT):
+            report(_no_space(bug))
             sys.exit(ExitCode.FAILED)
         if os.environ.get("MESHWIT_DEBUG"):
             raise

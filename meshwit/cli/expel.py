@@ -32,7 +32,8 @@ def expel(
         print(
             f"{shown(one.name)} ({short(one.id)}) will be refused by every peer: at once by those that are reachable,\n"
             "by the others as soon as they hear of it. Its tasks run elsewhere. It keeps the data that it has, but\n"
-            "receives nothing new. To come back it has to join again, as a new device.",
+            "receives nothing new. To come back it has to join again, as a new device. So do devices that it\n"
+            "has let in and that `meshwit peers` does not list here.",
             file=sys.stderr,
         )
         confirmed(f"expel {shown(one.name)}?", yes)

@@ -214,14 +214,14 @@ def notes(results: JobResults) -> Iterator[str]:
         yield f"{folder}/ is of an earlier, unfinished run"
     for folder in results.emptied:
         yield f"{folder}/ is of an earlier run: this time the result is empty"
-    for one in (*results.variables, results.returned):
-        if one and one.files and one.files.older:
-            files = count_text(one.files.older, "file")
-            yield f"{one.files.folder}/ also holds {files} from earlier runs"
-        if one and one.files and one.files.kept:
-            for path in one.files.files.values():
-                yield f"your own file {one.files.kept} stays as it is, the result is {path}"
-        for path, own in one.files.moved.items() if one and one.files else ():
+    written = {id(one.files): one.files for one in (*results.variables, results.returned) if one and one.files}
+    for each in written.values():  # a returned variable is written once
+        if each.older:
+            yield f"{each.folder}/ also holds {count_text(each.older, 'file')} from earlier runs"
+        if each.kept:
+            for path in each.files.values():
+                yield f"your own file {each.kept} stays as it is, the result is {path}"
+        for path, own in each.moved.items():
             yield f"your own file {path} is {own.name} now"
 
 

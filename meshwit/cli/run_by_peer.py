@@ -7,6 +7,7 @@ itself. Modules that only a peer needs are imported once there is one.
 
 from __future__ import annotations
 
+import contextlib
 import math
 import sys
 import time
@@ -29,6 +30,7 @@ from meshwit.lang.program import CheckedJob, Program
 from meshwit.lazy import lazy_module
 from meshwit.peer.control.activity_notice import first_running
 from meshwit.peer.control.api import PeerError
+from meshwit.peer.trust.profile_marks import is_marked
 
 if TYPE_CHECKING:
     from meshwit import parameters
@@ -85,9 +87,19 @@ def start_by_peer(
     """
 
     def start(client: ControlClient, asked: Submit, codec: Codec) -> WatchedJob:
-        return job_submission.start(client, asked, codec, _onlooker(watching))
+        return _started(client, asked, codec, watching)
 
     return _asked(program, job, params, options, start)
+
+
+def _started(client: ControlClient, asked: Submit, codec: Codec, watching: Watcher) -> WatchedJob:
+    """Start a job, and say so if the mesh refuses this device: the job runs here alone then."""
+    job = job_submission.start(client, asked, codec, _onlooker(watching))
+    if is_marked(client.folder):
+        with contextlib.suppress(PeerError):
+            for each in client.mesh().notices:
+                print(harmless(f"{each.what}: {each.why}; {each.do}"), file=sys.stderr)
+    return job
 
 
 class CodecAsNeeded(Codec):
@@ -119,7 +131,7 @@ def start_unchecked(
         keep_s=options.keep_s, standbys=options.standbys, unchecked=True, on_end=options.on_end,
     )  # fmt: skip
     try:
-        started = job_submission.start(client, asked, codec, _onlooker(watching))
+        started = _started(client, asked, codec, watching)
     except job_client.PeerLostError:
         raise
     except (PeerError, ScriptError):

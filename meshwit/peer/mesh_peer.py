@@ -403,7 +403,8 @@ class MeshPeer:
             heard_s = max(0.0, time.time() - entry.heard_at)
             if expelled_in(chain, expelled) is None and heard_s < AWAY_SHOWN_S:
                 address = parts.address_of(peer)
-                known = KnownPeer(id=peer, state="dead", heard_s=heard_s, address=address, remembered_name=entry.name)
+                state = _STATES[MemberState.LEFT if entry.left else MemberState.DEAD]
+                known = KnownPeer(id=peer, state=state, heard_s=heard_s, address=address, remembered_name=entry.name)
                 away.append(known)
         return away
 

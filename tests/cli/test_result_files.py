@@ -228,6 +228,12 @@ def test_a_file_that_a_result_only_repeats_stays_the_users_own(tmp_path, monkeyp
     assert own.read_text() == "mine"
 
 
+def test_a_note_on_a_returned_variable_comes_once(cli, script, tmp_path):
+    (tmp_path / "note.txt").write_text("a")
+    ended = cli("run", script('Job:Main() { Blob:note = Blob("b"); Return(note); }'), "--here")
+    assert ended.stderr.count("your own file note.txt") == 1
+
+
 def test_a_script_reads_the_same_file_each_time(cli, script, tmp_path):
     (tmp_path / "note.txt").write_text("a")
     path = script('Job:Main() { Blob:note = Blob(Files.ReadText("note.txt") + "b"); }')

@@ -110,3 +110,14 @@ def test_leaving_forgets_the_mesh(tmp_path):
         wait_for(lambda: made[0].peers()["d1"]["state"] == "left", "it is gone")
         made[0].tell("forget", "d1")
         assert set(made[0].peers()) == {"d0"}
+
+
+def test_a_run_on_a_refused_device_says_that_it_is_alone(tmp_path):
+    (tmp_path / "job.wit").write_text("Job:Main() { Return(1); }")
+    with devices(2, tmp_path) as (_, (first, second)):
+        open_mesh([first, second])
+        second.stop()
+        first.tell("expel", "d1", "--yes")
+        second.up()
+        wait_for(lambda: "run here alone" in second.run("peers").stderr, "the refusal", second)
+        assert "run here alone" in second.run("run", str(tmp_path / "job.wit")).stderr

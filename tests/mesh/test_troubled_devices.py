@@ -134,7 +134,18 @@ def test_a_full_disk_is_named_by_a_running_peer_and_by_doctor_without_one(mesh):
         second.stop()
         fill()  # a peer removes files when it ends
         told = second.run("doctor").stdout
+        assert full in second.run("up", "--background").stderr
     finally:
         large.unlink()
     assert re.search(f"^fail +{re.escape(full)}", told, re.M), told
     assert "remove files that you do not need" in told and "give the folder to this user" not in told
+
+
+def test_a_device_that_was_stopped_is_not_taken_for_lost_after_a_restart(mesh):
+    _, first, second = mesh
+    second.stop()
+    wait_for(lambda: first.peers()[second.name]["state"] == "left", "the goodbye", first)
+    first.stop()
+    first.up()
+    first.wait_until_up()
+    assert first.peers()[second.name]["state"] == "left"

@@ -67,8 +67,10 @@ def write_private(path: Path, data: bytes) -> None:
         with open(descriptor, "wb") as file:
             file.write(data)
         replace_file(beside, path)
-    except BaseException:
+    except BaseException as error:
         beside.unlink(missing_ok=True)
+        if isinstance(error, OSError):
+            error.filename = error.filename or str(path)
         raise
 
 

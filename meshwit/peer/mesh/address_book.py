@@ -54,12 +54,14 @@ class PeerAddresses(msgspec.Struct, frozen=True):
         heard_at: time of the latest news of it.
         chain: its certificates, encoded, once it has announced itself as a member. So a member that is away is still
             known after a restart: it stays when the one that let it in is expelled.
+        left: it said goodbye when it was last heard.
     """
 
     name: str = ""
     addresses: tuple[KnownAddress, ...] = ()
     heard_at: float = 0.0
     chain: bytes = b""
+    left: bool = False
 
 
 class Book(msgspec.Struct, frozen=True):
@@ -118,11 +120,11 @@ class AddressBook:
         left = [each for each in entry.addresses if not each.at and each.address not in announced]
         self._put(peer, name, [*announced.values(), *succeeded, *left], entry.heard_at or now, chain)
 
-    def heard(self, peers: Iterable[PeerId], now: float) -> None:
-        """Records that these peers are alive now."""
+    def heard(self, peers: Iterable[PeerId], now: float, *, left: bool = False) -> None:
+        """Records that these peers are alive now, or have `left` now."""
         for peer in peers:
             if (entry := self._peers.get(peer)) is not None:
-                self._peers[peer] = msgspec.structs.replace(entry, heard_at=now)
+                self._peers[peer] = msgspec.structs.replace(entry, heard_at=now, left=left)
                 self.version += 1
 
     def add_host(self, address: Address, now: float = 0.0) -> None:
@@ -169,7 +171,8 @@ class AddressBook:
             if len(addresses) > ADDRESSES_MAX
             else addresses
         )
-        entry = PeerAddresses(name, tuple(latest), heard_at, chain or (before.chain if before else b""))
+        left = before is not None and before.left and heard_at == before.heard_at
+        entry = PeerAddresses(name, tuple(latest), heard_at, chain or (before.chain if before else b""), left)
         self._peers[peer] = entry
         if len(self._peers) > PEERS_MAX:
             del self._peers[min(self._peers, key=lambda each: self._peers[each].heard_at)]

@@ -129,7 +129,7 @@ def _peer(observed: Observations) -> Iterator[Finding]:
             yield Finding(
                 state="warn",
                 what=f"members: no answer from {', '.join(observed.lost)}",
-                why="switched off, asleep, or without network",
+                why=f"switched off, asleep, or without network{_unlinked_answers(observed)}",
                 do="if one should be here, run `meshwit doctor` on it; if it is gone for good: meshwit forget NAME",
             )
     else:
@@ -139,6 +139,14 @@ def _peer(observed: Observations) -> Iterator[Finding]:
             why="others can neither see it nor use it",
             do="start it: meshwit up",
         )
+
+
+def _unlinked_answers(observed: Observations) -> str:
+    """A further reason, if more devices take a connection than are linked: the handshake needs larger packets."""
+    members = (each for each in observed.seen if each.sighting.mesh_hash == observed.own_mesh)
+    answering = sum(DialOutcome.ANSWERED in each.dialled.values() for each in members)
+    path = "; or it answers, but a VPN or switch between loses packets of 1,280 bytes: raise its MTU"
+    return path if answering >= observed.peers_alive else ""
 
 
 def _home(observed: Observations) -> Iterator[Finding]:

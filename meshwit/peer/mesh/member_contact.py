@@ -11,7 +11,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from typing import Any, Final, Protocol
 
-from meshwit.gossip.effects import MemberDied, MemberForgotten, MemberJoined, MemberRecovered, RecordChanged
+from meshwit.gossip.effects import MemberDied, MemberForgotten, MemberJoined, MemberLeft, MemberRecovered, RecordChanged
 from meshwit.ids import PeerId
 from meshwit.peer.mesh import profile
 from meshwit.peer.mesh.address_book import AddressBook
@@ -279,6 +279,9 @@ class MemberContact:
                 self._unlinked_at.pop(peer, None)
             case MemberDied(peer=peer):
                 self._neighbour_links.member_died(peer)
+            case MemberLeft(peer=peer) if peer in self.links.links or peer in self._unlinked_at:  # else old news
+                self.book.heard([peer], self._wall(), left=True)
+                self._book_file.changed()
             case MemberJoined(peer=peer) | MemberRecovered(peer=peer):
                 if peer not in self.links.links:
                     self._unlinked_at[peer] = self._loop.time()

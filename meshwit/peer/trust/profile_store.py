@@ -42,10 +42,9 @@ from meshwit.peer.trust.file_lock import LOCK_FILE, FileLock
 from meshwit.peer.trust.keys import KEY_FILE, DeviceKey, Entropy
 from meshwit.peer.trust.membership import Membership
 from meshwit.peer.trust.private_files import private_folder, read_private, write_private
+from meshwit.peer.trust.profile_marks import COPIED_FILE, REFUSED_FILE
 
 PROFILES_MAX: Final = 64
-REFUSED_FILE: Final = "refused"
-COPIED_FILE: Final = "copied"
 _MAGIC: Final = b"meshwit membership 1\n"
 _DIGEST_BYTES: Final = 32
 _PROFILE_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,39}")

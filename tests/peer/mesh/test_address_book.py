@@ -194,3 +194,13 @@ def test_names_are_resolved_and_numbers_left():
             await resolve(("localhost", 7723), limit_s=0)
 
     asyncio.run(asyncio.wait_for(main(), 20))
+
+
+def test_a_goodbye_counts_until_the_peer_is_reached_again():
+    book = AddressBook()
+    book.add_reached(DEN, NEAR, now=10)
+    book.heard([DEN], 20, left=True)
+    book.add_announced(DEN, [FAR], now=30)
+    assert book.peers[DEN].left
+    book.add_reached(DEN, NEAR, now=40)
+    assert not book.peers[DEN].left

@@ -234,3 +234,9 @@ def test_a_taken_default_port_is_noticed(tmp_path):
             pytest.skip("port 7723 is in use on this device")
         observed = asyncio.run(asyncio.wait_for(observe(tmp_path, None), 20))
     assert observed.default_port_fault
+
+
+@pytest.mark.parametrize(("alive", "mesh", "is_named"), [(1, OWN, True), (2, OWN, False), (1, OTHER, False)])
+def test_a_narrow_path_is_named_if_a_lost_member_answers(alive, mesh, is_named):
+    observed = changed(lost=("den",), peers_alive=alive, seen=seen(DialOutcome.ANSWERED, mesh))
+    assert any("MTU" in each.why for each in troubles(observed)) is is_named

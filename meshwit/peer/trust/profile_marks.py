@@ -1,0 +1,14 @@
+"""Empty files that mark a profile whose key is in trouble. Commands look for them without loading any cryptography."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+REFUSED_FILE: Final = "refused"
+COPIED_FILE: Final = "copied"
+
+
+def is_marked(folder: Path) -> bool:
+    """True if a member has refused the key of a profile, or another device was seen with it."""
+    return any((folder / name).exists() for name in (REFUSED_FILE, COPIED_FILE))
