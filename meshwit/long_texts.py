@@ -4,43 +4,67 @@ from __future__ import annotations
 
 import codecs
 import re
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Final
+from functools import cache
+from typing import Any, Final, TypeAlias
 
+from meshwit.lazy import lazy_module
 from meshwit.long_lists import PART_ITEMS, parts_of
+
+ctypes = lazy_module("ctypes")
 
 PART_CHARS: Final = 128 * 1024
 """Characters of one part, which take up to 5 ms to be split into words."""
 _BETWEEN_WORDS: Final = re.compile(r"[\t\n\r ,;0-9]")
 """Neither case nor accents depend on what stands on the other side of these."""
-
-
-class _Span:
-    """A part of a text, which is copied only when it is asked for."""
-
-    __slots__ = ("start", "stop", "text")
-
-    def __init__(self, text: str, start: int, stop: int) -> None:
-        self.text, self.start, self.stop = text, start, stop
-
-    def __str__(self) -> str:
-        text, self.text = self.text, ""  # so that the parts are freed one by one, too
-        return text[self.start : self.stop]
+_Span: TypeAlias = tuple[str, slice]
+"""A part of a text, which is copied only when it is needed."""
 
 
 def _spans(text: str, start: int, stop: int) -> Iterator[_Span]:
-    return (_Span(text, at, min(at + PART_CHARS, stop)) for at in range(start, stop, PART_CHARS))
+    return ((text, slice(at, min(at + PART_CHARS, stop))) for at in range(start, stop, PART_CHARS))
 
 
 def _written(spans: Iterable[_Span]) -> str:
-    """`join` copies all in one go. `%` writes into one growing text, and calls Python for each part."""
-    parts = tuple(spans)
-    return "%s" * len(parts) % parts
+    """`join` copies all in one go, and so does a text that outgrows its place. Only Python's C API fills a new text
+    part by part; it allows that as long as no second reference exists."""
+    left = deque(spans)
+    length = sum(part.stop - part.start for _, part in left)
+    widest = max((_widest(text[part]) for text, part in left if not text.isascii()), default=0x7F)
+    new, copy, release = _c_api()
+    address, at = new(length, widest), 0
+    try:
+        while left:
+            text, part = left.popleft()  # so that they are freed one by one, too
+            at += copy(address, at, text[part], 0, part.stop - part.start)
+        return str(ctypes.cast(address, ctypes.py_object).value)
+    finally:
+        release(address)
+
+
+def _widest(text: str) -> int:
+    """The limit of the narrowest form that holds a text. In a wider one, it would equal no other."""
+    if text.isascii():
+        return 0x7F
+    if len(text.encode("latin-1", "ignore")) == len(text):
+        return 0xFF
+    return 0xFFFF if len(text.encode("utf-16-le", "surrogatepass")) == 2 * len(text) else 0x10FFFF
+
+
+@cache
+def _c_api() -> tuple[Any, Any, Any]:
+    address, size, function, api = ctypes.c_void_p, ctypes.c_ssize_t, ctypes.PYFUNCTYPE, ctypes.pythonapi
+    return (
+        function(address, size, ctypes.c_uint32)(("PyUnicode_New", api)),
+        function(size, address, size, ctypes.py_object, size, size)(("PyUnicode_CopyCharacters", api)),
+        function(None, address)(("Py_DecRef", api)),
+    )
 
 
 def text_parts(text: str) -> Iterator[str]:
     """The text in parts."""
-    return map(str, _spans(text, 0, len(text)))
+    return (text[at : at + PART_CHARS] for at in range(0, len(text), PART_CHARS))
 
 
 def concatenated(texts: Iterable[str]) -> str:

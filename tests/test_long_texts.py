@@ -1,6 +1,7 @@
 """Long texts give the same in parts as in one go. Parts are made tiny here, so that cuts fall everywhere."""
 
 import random
+import sys
 import unicodedata
 from functools import partial
 
@@ -48,3 +49,12 @@ def test_joining_and_decoding():
         assert long_texts.from_utf8(memoryview(text.encode())) == text
     with pytest.raises(UnicodeDecodeError):
         long_texts.from_utf8(memoryview("ab€".encode()[:-1]))
+
+
+@pytest.mark.parametrize("letter", ["", "\x7f", "\x80", "ÿ", "\u0100", "\ud83d\ude00", "\uffff", "😀"], ids=ascii)
+def test_a_text_that_was_filled_in_parts_is_like_any_other(letter):
+    wanted = "a" * 20 + letter
+    made = long_texts.sliced(f"😀{wanted}😀", 1, 1 + len(wanted))
+    assert (made, hash(made), made.isascii()) == (wanted, hash(wanted), wanted.isascii())
+    joined, plain = long_texts.concatenated([made, "b"]), made + "b"
+    assert (sys.getrefcount(joined), sys.getsizeof(joined)) == (sys.getrefcount(plain), sys.getsizeof(plain))

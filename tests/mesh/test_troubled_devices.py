@@ -147,5 +147,5 @@ def test_a_device_that_was_stopped_is_not_taken_for_lost_after_a_restart(mesh):
     wait_for(lambda: first.peers()[second.name]["state"] == "left", "the goodbye", first)
     first.stop()
     first.up()
-    first.wait_until_up()
+    wait_for(first.peers, "it answers", first)
     assert first.peers()[second.name]["state"] == "left"

@@ -6,10 +6,12 @@ buffers normally go into a segment; they are inline only if no segment is availa
 
 from __future__ import annotations
 
+import mmap
 import struct
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from meshwit.long_messages import COPIED_BYTES_MAX
 from meshwit.peer.exec.messages import Place
 
 PREFIX: Final = struct.Struct("<II")
@@ -57,18 +59,28 @@ class FrameReader:
     __slots__ = ("_begun", "_missing")
 
     def __init__(self) -> None:
-        self._begun = bytearray()
-        """Of the next frame. It grows as pieces come: to join a long one at its end would hold up the loop."""
+        self._begun: bytearray | mmap.mmap = bytearray()
+        """Of the next frame. A long one gets all its room at once: to move or join it would hold up the loop."""
         self._missing = 0
 
     def feed(self, data: bytes | bytearray) -> list[tuple[memoryview, memoryview]]:
         """Return the frames that ``data`` completes: message and inline part. Raises FrameError."""
+        if isinstance(self._begun, mmap.mmap):
+            taken = self._begun.write(data[: self._missing])
+            self._missing -= taken
+            if self._missing:
+                return []
+            whole, self._begun = self._begun, bytearray()
+            return self._frames(whole) + self._frames(data[taken:])
         if self._begun:
             self._begun += data
             self._missing -= len(data)
             if self._missing > 0:
                 return []
             data, self._begun = self._begun, bytearray()
+        return self._frames(data)
+
+    def _frames(self, data: bytes | bytearray | mmap.mmap) -> list[tuple[memoryview, memoryview]]:
         frames: list[tuple[memoryview, memoryview]] = []
         start, end = 0, len(data)
         while True:
@@ -86,7 +98,10 @@ class FrameReader:
             inline = memoryview(bytes(memoryview(data)[body + message_size : start + size])) if inline_size else _EMPTY
             frames.append((memoryview(data)[body : body + message_size], inline))
             start += size
-        if start < end:
+        if self._missing > COPIED_BYTES_MAX:
+            self._begun = mmap.mmap(-1, end - start + self._missing)
+            self._begun.write(memoryview(data)[start:])
+        elif start < end:
             self._begun = bytearray(memoryview(data)[start:])
         return frames
 
