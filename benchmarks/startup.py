@@ -18,8 +18,6 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-import psutil
-
 import meshwit
 from benchmarks.household import CONTROLLER
 from benchmarks.long_script import long_script
@@ -130,7 +128,6 @@ def _fastest_runs(folder: Path) -> list[Verdict]:
     peers.environment["PYTHONPYCACHEPREFIX"] = str(folder / "bytecode")
     try:
         peers.up("desk")
-        _wait_for_quiet()
         by_peer = fastest(lambda: peers.command("run", str(folder / "tiny.wit")))
     finally:
         peers.command("down", "--all")
@@ -138,13 +135,6 @@ def _fastest_runs(folder: Path) -> list[Verdict]:
         at_most(f"the fastest of {RUNS} runs without a peer", 0.6, alone, "s"),
         at_most(f"the fastest of {RUNS} runs with one", 0.2, by_peer, "s"),
     ]
-
-
-def _wait_for_quiet() -> None:
-    """A new peer measures the speed of its device first. Waits half a minute at most."""
-    for _ in range(15):
-        if psutil.cpu_percent(2.0) < 10:
-            return
 
 
 def _memory(folder: Path) -> list[Verdict]:
