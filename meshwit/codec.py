@@ -24,7 +24,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 from itertools import chain
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias, TypeVar
 
 import msgspec
 from msgspec.msgpack import Ext
@@ -39,8 +39,10 @@ from meshwit.long_messages import (
     packed,
     packed_extension,
     packed_list,
+    packed_pieces,
 )
 
+_T = TypeVar("_T")
 Buffer: TypeAlias = bytes | bytearray | memoryview
 
 INLINE_BYTES_MAX: Final = 64 * 1024 - 1
@@ -123,13 +125,22 @@ class Codec:
 
     def encode_with_blobs(self, value: object) -> tuple[bytes, list[memoryview], list[tuple[str, int]]]:
         """As `encode`, with hash and size of the blobs that the value refers to, each once and in order."""
+        return self._written(value, packed)
+
+    def encode_in_pieces(self, value: object) -> tuple[list[bytes], list[memoryview]]:
+        """As `encode`, for a header that is sent piece by piece: it is neither copied nor freed as a whole."""
+        return self._written(value, packed_pieces)[:2]
+
+    def _written(
+        self, value: object, pack: Callable[[object], _T]
+    ) -> tuple[_T, list[memoryview], list[tuple[str, int]]]:
         encoding = _Encoding(self)
         try:
             try:
-                header = encoding.header(value)
+                header = pack(encoding.tree(value, 0))
             except OverflowError:
                 encoding = _Encoding(self, wide=True)
-                header = encoding.header(value)
+                header = pack(encoding.tree(value, 0))
         except UnicodeEncodeError as error:
             raise CodecError(f"a str cannot cross: {error}") from None
         except RecursionError:
@@ -201,9 +212,6 @@ class _Encoding:
         self.wide = wide  # check every int: the first attempt found one beyond 64 bits
         self.buffers: list[memoryview] = []
         self.blobs: dict[str, int] = {}
-
-    def header(self, value: object) -> bytes:
-        return packed(self.tree(value, 0))
 
     def tree(self, value: Any, depth: int) -> object:
         kind = type(value)

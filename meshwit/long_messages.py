@@ -120,6 +120,11 @@ def packed(value: object) -> bytes:
     return data
 
 
+def packed_pieces(value: object) -> list[bytes]:
+    """The same, not joined."""
+    return list(_items([value]))
+
+
 def packed_list(count: int, parts: Iterable[Sequence[Any]]) -> PackedValue:
     """A list of so many items, of which only one part exists at a time."""
     return PackedValue([_list_mark(count), *(piece for part in parts for piece in _items(part))])

@@ -287,9 +287,9 @@ def outcome_messages(outcome: Outcome, codec: Codec) -> Iterator[bytes]:
     partial = {name: {str(number): value for number, value in items.items()} for name, items in outcome.partial.items()}
     values = {"variables": outcome.variables, "returned": outcome.returned, "partial": partial}
     try:
-        header, buffers = codec.encode(values)
+        header, buffers = codec.encode_in_pieces(values)
     except CodecError:
-        header, buffers = codec.encode(
+        header, buffers = codec.encode_in_pieces(
             {
                 "variables": {name: _crossing(value, codec) for name, value in outcome.variables.items()},
                 "returned": [_crossing(value, codec) for value in outcome.returned],
@@ -299,10 +299,23 @@ def outcome_messages(outcome: Outcome, codec: Codec) -> Iterator[bytes]:
                 },
             }
         )
-    for block in (memoryview(header), *buffers):
-        for at in range(0, max(block.nbytes, 1), PIECE_BYTES):
-            yield encode(Piece(block[at : at + PIECE_BYTES], at + PIECE_BYTES >= block.nbytes))
+    yield from _block(header)
+    for buffer in buffers:
+        yield from _block([buffer])
     yield encode(Ended(outcome.state, outcome.trace, outcome.error))
+
+
+def _block(parts: list[Any]) -> Iterator[bytes]:
+    """The messages of one block; its parts are freed as they go."""
+    parts.reverse()
+    piece = bytearray()
+    while parts:
+        part = memoryview(parts.pop())
+        while len(part) > (room := PIECE_BYTES - len(piece)):
+            yield encode(Piece(memoryview(piece + part[:room]) if piece else part[:room], False))
+            piece, part = bytearray(), part[room:]
+        piece += part
+    yield encode(Piece(memoryview(piece), True))
 
 
 def _crossing(value: Any, codec: Codec) -> Any:
