@@ -281,14 +281,15 @@ def test_a_device_that_was_away_stays_when_the_one_that_let_it_in_is_expelled_or
         await lab.until_all_know(attic, den, laptop)
         assert [each.name for each in laptop.peer.parts.keeper.membership.chain] == ["attic", "den", "laptop"]
         await laptop.down()
+        await lab.until(lambda: attic.states()["laptop"] == "left", "the goodbye is heard")
         await attic.down()
         await den.down()
         await attic.up()
-        assert attic.states() == {"den": "dead", "laptop": "dead"}, "it shows who was here before"
+        assert attic.states() == {"den": "dead", "laptop": "left"}, "it shows who was here before"
         if forgotten:
             await attic.peer.forget("laptop")
         await attic.peer.expel("den")
-        assert attic.states() == ({} if forgotten else {"laptop": "dead"})
+        assert attic.states() == ({} if forgotten else {"laptop": "left"})
         await laptop.up(attic)
         if forgotten:
             await lab.until(lambda: laptop.peer.mesh().notices, "its owner is told")
