@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 import msgspec
 from msgspec.msgpack import Ext
 
+from meshwit.long_lists import parts_of
 from meshwit.long_texts import from_utf8, text_parts
 
 if TYPE_CHECKING:
@@ -177,9 +178,8 @@ def _items(values: Sequence[Any]) -> Iterator[bytes]:
         yield from _pieces(values[0])
     else:
         parts = min(ITEMS_SEEN, 2 * heavy // PART_WEIGHT)  # few: one item may have all the weight
-        count = -(-len(values) // parts)
-        for first in range(0, len(values), count):
-            yield from _items(values[first : first + count])
+        for part in parts_of(values, -(-len(values) // parts)):
+            yield from _items(part)
 
 
 def _fields(value: Any) -> list[Any] | dict[str, Any]:

@@ -15,6 +15,7 @@ from meshwit.codec import Codec, CodecError, UnreadValue
 from meshwit.lang.gc_pause import without_collecting
 from meshwit.long_lists import PART_ITEMS, chained, free_in_parts, hash_tables, listed, picked, sorted_in_parts
 from meshwit.long_messages import PART_BYTES, decoded_in_parts
+from meshwit.long_texts import split_in_parts
 from meshwit.plugins.collections.comparing import identity
 
 codec = Codec()
@@ -36,7 +37,7 @@ def test_long_values_come_back_as_they_were(item):
 
 
 def test_long_tuples_and_texts_are_written_as_in_one_go():
-    rows, text = [(number, "a") for number in range(70_000)], "aä€😀" * PART_BYTES
+    rows, text = [(number, "a") for number in range(70_000)], "aä€😀" * 5 * PART_BYTES
     code = msgspec.msgpack.decode(codec.encode(rows[:1])[0]).code
     whole = msgspec.msgpack.Ext(code, msgspec.msgpack.encode(rows))
     assert codec.encode([rows, text])[0] == msgspec.msgpack.encode([whole, text])
@@ -67,6 +68,12 @@ def test_threads_can_switch_after_each_row_of_a_very_long_table():
         sys.setprofile(None)
     assert decoded == [rows]
     assert len(calls) > len(rows)
+
+
+@pytest.mark.parametrize("separator", ["a", "aa", "aba", "abababababababababa", "c"])
+def test_a_long_text_is_split_as_a_short_one(separator):
+    text = "".join(random.Random(1).choices("ab", k=5 * PART_BYTES))
+    assert split_in_parts(text, separator) == text.split(separator)
 
 
 def test_keys_for_groups_leave_nothing_to_the_collector():

@@ -9,7 +9,6 @@ import os
 import signal
 import sys
 from collections.abc import Callable
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import click
@@ -171,7 +170,8 @@ meshwit = LazyCommands(
 
 def _no_space(error: OSError) -> CommandError:
     if isinstance(error.filename, str):
-        full = importlib.import_module("meshwit.peer.system.full_disk").full_disk(Path(error.filename).absolute())
+        path = importlib.import_module("pathlib").Path(error.filename).absolute()
+        full = importlib.import_module("meshwit.peer.system.full_disk").full_disk(path)
         return CommandError(f"{full.what}, {full.why}", full.do)
     sys.stdout = open(os.devnull, "w")  # noqa: SIM115  buffered output cannot be written any more
     hint = "the disk that it goes to is full: free some space there, and repeat the command"

@@ -34,7 +34,7 @@ from meshwit.peer.trust.profile_marks import is_marked
 
 if TYPE_CHECKING:
     from meshwit import parameters
-    from meshwit.cli import compiling
+    from meshwit.cli import compiling, up_table
     from meshwit.lang import job_analysis
     from meshwit.peer.blobs import store
     from meshwit.peer.blobs.store import BlobStore
@@ -52,6 +52,7 @@ if TYPE_CHECKING:
     from meshwit.peer.control.watched_job import WatchedJob
 else:
     parameters, compiling = lazy_module("meshwit.parameters"), lazy_module("meshwit.cli.compiling")
+    up_table = lazy_module("meshwit.cli.up_table")
     job_analysis, store = lazy_module("meshwit.lang.job_analysis"), lazy_module("meshwit.peer.blobs.store")
     control_client, watched_job, job_client, job_messages, job_outline, job_submission, peer_controllers = (
         lazy_module(f"meshwit.peer.control.{name}")
@@ -97,8 +98,8 @@ def _started(client: ControlClient, asked: Submit, codec: Codec, watching: Watch
     job = job_submission.start(client, asked, codec, _onlooker(watching))
     if is_marked(client.folder):
         with contextlib.suppress(PeerError):
-            for each in client.mesh().notices:
-                print(harmless(f"{each.what}: {each.why}; {each.do}"), file=sys.stderr)
+            for text in up_table.notice_texts(client.mesh().notices):
+                print(text, file=sys.stderr)
     return job
 
 

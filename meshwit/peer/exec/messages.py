@@ -9,14 +9,14 @@ Values cross as `Encoded`. A worker process does not know item numbers; it count
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from typing import Final, Literal, TypeAlias
 
 import msgspec
 
 from meshwit.codec import Buffer
 from meshwit.lazy import lazy_object
-from meshwit.long_messages import COPIED_BYTES_MAX, LongBytes, uncopied
+from meshwit.long_messages import LongBytes, uncopied
 
 
 class SegmentRef(msgspec.Struct, frozen=True, array_like=True):
@@ -31,7 +31,6 @@ Place: TypeAlias = int | SegmentRef
 """Place of a buffer: in this frame behind the message (given by its size in bytes), or in a segment."""
 Later: TypeAlias = Callable[[Iterator[None]], None]
 """Takes a long copy, to do it part by part."""
-PlaceAll: TypeAlias = Callable[[Sequence[memoryview]], tuple[list[Place], list[memoryview]]]
 
 
 class Encoded(msgspec.Struct, frozen=True, array_like=True):
@@ -40,13 +39,6 @@ class Encoded(msgspec.Struct, frozen=True, array_like=True):
 
     header: memoryview
     places: list[Place] = []
-
-    @classmethod
-    def placed(cls, header: Buffer, buffers: Sequence[Buffer], place: PlaceAll) -> tuple[Encoded, list[memoryview]]:
-        """The value, and its buffers that go inline."""
-        is_long = len(header) > COPIED_BYTES_MAX
-        places, inline = place([memoryview(each) for each in ([*buffers, header] if is_long else buffers)])
-        return cls(memoryview(b"" if is_long else header), places), inline
 
     def parts(self, found: list[Buffer]) -> tuple[LongBytes, list[Buffer]]:
         """Header and buffers, given the bytes at all places."""

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import starmap
 
 from meshwit.codec import Buffer
-from meshwit.long_messages import LongBytes
+from meshwit.long_messages import COPIED_BYTES_MAX, LongBytes
 from meshwit.peer.exec.frames import frame, split_inline
 from meshwit.peer.exec.messages import Encoded, PrepareProgram, RunItems, SegmentsFreed, ToWorker, write_message
 from meshwit.peer.exec.pool_effects import SendRun
@@ -43,7 +43,10 @@ class WorkerOutbox:
         self.programs[step_id] = self._placed(header, buffers, f"step{step_id}")
 
     def _placed(self, header: LongBytes, buffers: Sequence[Buffer], reader: str) -> tuple[Encoded, list[memoryview]]:
-        return Encoded.placed(header, buffers, lambda views: self._segments.place_all(views, reader, self._later))
+        is_long = len(header) > COPIED_BYTES_MAX
+        views = [memoryview(each) for each in ([*buffers, header] if is_long else buffers)]
+        places, inline = self._segments.place_all(views, reader, self._later)
+        return Encoded(memoryview(b"" if is_long else header), places), inline
 
     def _later(self, work: Iterator[None]) -> None:
         if not self._backlog:

@@ -26,6 +26,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from meshwit.long_messages import COPIED_BYTES_MAX
 from meshwit.peer.exec.messages import Later, Place, SegmentRef
 from meshwit.peer.exec.segment_files import SegmentFiles
 
@@ -36,7 +37,6 @@ _NAME: Final = re.compile(r"\w+-\d+\.seg")
 _SPARE_RATIO_MAX: Final = 2
 """A spare segment can hold a buffer if it is at most this many times as large."""
 _SEGMENT_BYTES_MIN: Final = 256 * 1024
-_PART_BYTES: Final = 4 * 1024 * 1024
 
 
 def segments_max() -> int:
@@ -111,7 +111,7 @@ class Segments:
 
         ``later`` takes copies that would take long, as iterators. The reader must not look before they have run out.
         """
-        if later is not None and sum(each.nbytes for each in buffers) <= _PART_BYTES:
+        if later is not None and sum(each.nbytes for each in buffers) <= COPIED_BYTES_MAX:
             later = None
         places: list[Place] = []
         inline: list[memoryview] = []
@@ -356,10 +356,10 @@ class Segments:
 
     def _fill(self, own: _Own, buffer: memoryview, *, is_new: bool) -> Iterator[None]:
         try:
-            for at in range(0, buffer.nbytes, _PART_BYTES):
+            for at in range(0, buffer.nbytes, COPIED_BYTES_MAX):
                 if own.name not in self._own:
                     return
-                part = buffer[at : at + _PART_BYTES]
+                part = buffer[at : at + COPIED_BYTES_MAX]
                 if is_new:
                     self._files.write(own.name, at, part)
                 else:

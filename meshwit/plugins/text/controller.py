@@ -225,7 +225,9 @@ def _assembled(parts: Iterable[str]) -> str:
 
 
 def _lines(text: str) -> list[str]:
-    lines = split_in_parts(substituted(substituted(text, "\r\n", "\n"), "\r", "\n"), "\n")
+    if find(text, "\r") >= 0:
+        text = substituted(substituted(text, "\r\n", "\n"), "\r", "\n")
+    lines = split_in_parts(text, "\n")
     if not lines[-1]:
         lines.pop()
     return lines
