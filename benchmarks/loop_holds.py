@@ -1,9 +1,11 @@
 """Longest wait for a peer while it leads a large job: `python -m benchmarks.loop_holds`.
 
 Two peers run on this device: one leads, the other works and stands by. The leader's control API is asked every 5 ms,
-from the start of a job until its outcome has arrived, and the slowest answer counts. That is the longest time for which
-its loop was held, and whatever the system adds. The best of all rounds counts. The leader's memory counts
-in the first round: it holds the values of a job for some seconds after its end.
+from the start of a job until its outcome has arrived. The slowest answer of all rounds is the longest wait. The loop
+was held for that time, less the time in which it had no core; see `standstills`. On busy cores, a wait for one
+can hide a hold, so both figures are printed. After the last round the idle peer is asked until it has cleared up.
+
+The leader's memory counts in the first round: it holds the values of a job for some seconds after its end.
 """
 
 from __future__ import annotations
@@ -13,8 +15,11 @@ import contextlib
 import http.client
 import tempfile
 import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
 import psutil
 
@@ -22,11 +27,14 @@ from benchmarks.household import CONTROLLER
 from benchmarks.long_script import long_script
 from benchmarks.loopback import Peers
 from benchmarks.ratio import Verdict, at_most, main
+from benchmarks.standstills import Standstills, queued_s
 from meshwit.peer.control import runtime_file
 
 ROWS = 200_000
 LONGEST_MS = 50
 LARGEST_MB = 1600
+AFTER_S = 35
+"""A peer has cleared up so long after its last job."""
 STEP = """Job:Main()
 {{
     LongCollection:values = Grid.ForEach(number in Int.Range(0, {})) => Long(number);
@@ -100,7 +108,46 @@ SCRIPTS = {
     Return(rows, rows[0] == rows[1], Transform.Distinct(rows[0] + rows[1]).Count);
 }
 """,
+    "a step of four texts of 50 MB": """Job:Main()
+{
+    String:text = Files.ReadText("sales.csv");
+    Loop(3) { text = text + text; }
+    StringCollection:upper = Grid.ForEach(each in [text, text, text, text]) => Text.Upper(each);
 }
+""",
+    "traces of 50 MB": """Job:Main()
+{
+    String:text = Files.ReadText("sales.csv");
+    Trace(text + text + text + text);
+    Loop(50000) { Trace(Text.Part(text, 0, 500)); }
+}
+""",
+    "100 MB in one of 100 records": """Job:Main()
+{
+    String:text = Files.ReadText("sales.csv");
+    Loop(4) { text = text + text; }
+    MapCollection:notes = ForEach(number in Int.Range(0, 100)) => Map(Text: "short");
+    Array:counts = Grid.ForEach(note in Transform.With(notes, 7, Map(Text: text))) => Map.Count(note);
+}
+""",
+    "a join of 1,000,000 keys": """Job:Main()
+{
+    MapCollection:rows = ForEach(number in Int.Range(0, 1000000)) => Map(Number: number);
+    Return(Table.Join(rows, rows, "Number").Count);
+}
+""",
+}
+
+
+class WatchedRun(NamedTuple):
+    """The longest hold and wait, and the most memory of the leader."""
+
+    held_ms: float
+    waited_ms: float
+    memory_mb: float
+
+    def __str__(self) -> str:
+        return f"held {self.held_ms:.0f} ms, waited {self.waited_ms:.0f}"
 
 
 def loop_holds(options: argparse.Namespace) -> list[Verdict]:
@@ -110,40 +157,42 @@ def loop_holds(options: argparse.Namespace) -> list[Verdict]:
         verdicts = []
         for number, (title, script) in enumerate(SCRIPTS.items()):
             Path("work.wit").write_text(script)
-            waits, memory = zip(*_rounds(Path(name, f"peers{number}"), options.rounds), strict=True)
-            print(f"{title}: {', '.join(f'{each:.0f}' for each in waits)} ms; {memory[0]:.0f} MB", flush=True)
-            verdicts.append(at_most(f"longest wait beside {title}", LONGEST_MS, min(waits), "ms"))
-            verdicts.append(at_most(f"memory of the leader of {title}", LARGEST_MB, memory[0], "MB"))
+            *rounds, idle = _rounds(Path(name, f"peers{number}"), options.rounds)
+            print(f"{title}: {'; '.join(map(str, rounds))}; {rounds[0].memory_mb:.0f} MB; idle: {idle}", flush=True)
+            verdicts.append(at_most(f"longest hold by {title}", LONGEST_MS, max(rounds).held_ms, "ms"))
+            verdicts.append(at_most(f"longest hold after {title}", LONGEST_MS, idle.held_ms, "ms"))
+            verdicts.append(at_most(f"memory of the leader of {title}", LARGEST_MB, rounds[0].memory_mb, "MB"))
         return verdicts
 
 
-def _rounds(folder: Path, count: int) -> list[tuple[float, float]]:
-    """Runs of one script on peers of its own."""
+def _rounds(folder: Path, count: int) -> list[WatchedRun]:
+    """Runs of one script on peers of its own, and last the time after them."""
     peers = Peers(folder, "Chores", CONTROLLER)
     try:
         peers.up("leader")
         [(_, leader)] = runtime_file.running(peers.home)
         peers.up("standby")
-        return [_watched_run(peers, leader) for _ in range(count)]
+        runs = [_watched(leader, partial(peers.command, "run", "work.wit", "--quiet")) for _ in range(count)]
+        return [*runs, _watched(leader, partial(time.sleep, AFTER_S))]
     finally:
         peers.command("down", "--all")
 
 
-def _watched_run(peers: Peers, leader: runtime_file.RuntimeFile) -> tuple[float, float]:
-    """The longest wait in milliseconds, and the most memory of the leader in MB."""
-    longest, memory, process = 0.0, 0, psutil.Process(leader.pid)
+def _watched(leader: runtime_file.RuntimeFile, during: Callable[[], object]) -> WatchedRun:
+    waits, memory, process = [], 0, psutil.Process(leader.pid)
     connection = http.client.HTTPConnection("127.0.0.1", leader.port)
-    with contextlib.closing(connection), ThreadPoolExecutor(1) as thread:
-        job = thread.submit(peers.command, "run", "work.wit", "--quiet")
-        while not job.done():
-            began = time.perf_counter()
+    with contextlib.closing(connection), ThreadPoolExecutor(1) as thread, Standstills() as still:
+        work = thread.submit(during)
+        while not work.done():
+            queued, began = queued_s(leader.pid), time.perf_counter()
             connection.request("GET", "/v1/nothing", headers={"Authorization": f"Bearer {leader.token}"})
             connection.getresponse().read()
-            longest = max(longest, time.perf_counter() - began)
+            waits.append((began, time.perf_counter(), queued_s(leader.pid) - queued))
             memory = max(memory, process.memory_info().rss)
             time.sleep(0.005)
-        job.result()
-    return 1000 * longest, memory / 1e6
+        work.result()
+    held = max(ended - began - max(queued, still.within(began, ended)) for began, ended, queued in waits)
+    return WatchedRun(1000 * held, 1000 * max(ended - began for began, ended, _ in waits), memory / 1e6)
 
 
 if __name__ == "__main__":
