@@ -31,9 +31,7 @@ from msgspec.msgpack import Ext
 
 from meshwit.long_lists import PART_ITEMS, parts_of, types_in
 from meshwit.long_messages import (
-    ITEMS_SEEN,
     PART_BYTES,
-    PART_WEIGHT,
     decoded_in_parts,
     fields_of,
     packed,
@@ -72,9 +70,9 @@ class CodecError(ValueError):
 @dataclass(frozen=True, slots=True)
 class UnreadValue:
     """A value that is encoded already, for a process that passes it on and does not read it. It arrives as the value.
-    A value may hold one of them: with more, a few bytes could stand for endless values."""
+    A value may hold one of them: with more, a few bytes could stand for endless values. Its header may be in pieces."""
 
-    header: Buffer
+    header: Buffer | list[Buffer]
     buffers: Sequence[Buffer] = ()
 
 
@@ -238,9 +236,10 @@ class _Encoding:
         if kind is bytes or kind is bytearray or kind is memoryview:
             return self._bytes(value)
         if kind is UnreadValue:
-            place = self._aside(memoryview(value.header))
+            pieces = value.header if isinstance(value.header, list) else [value.header]
+            places = [self._aside(memoryview(piece)) for piece in pieces]
             self.buffers += map(memoryview, value.buffers)
-            return Ext(_ENCODED, _ENCODER.encode([place, len(value.buffers)]))
+            return Ext(_ENCODED, _ENCODER.encode([places[-1], len(value.buffers), len(places)]))
         numpy = sys.modules.get("numpy")
         if numpy is not None:
             if kind is numpy.ndarray or kind is numpy.memmap:
@@ -259,12 +258,11 @@ class _Encoding:
         kinds = types_in(values)
         if not self.wide and kinds == _ONLY_TUPLES and all(map(_are_flat, parts_of(values))):
             return packed_extension(_TUPLES, values)
-        count = ITEMS_SEEN if _may_hide_long(values, kinds) else PART_ITEMS
-        if not self.wide and kinds <= _PLAIN and count == PART_ITEMS:
+        if not self.wide and kinds <= _PLAIN:
             return values
-        if len(values) <= count:
+        if len(values) <= PART_ITEMS:
             return self._trees(values, depth)
-        return packed_list(len(values), (self._trees(part, depth) for part in parts_of(values, count)))
+        return packed_list(len(values), (self._trees(part, depth) for part in parts_of(values)))
 
     def _trees(self, values: Sequence[Any], depth: int) -> list[object]:
         return [self.tree(value, depth + 1) for value in values]
@@ -304,11 +302,6 @@ class _Encoding:
     def _aside(self, view: memoryview) -> int:
         self.buffers.append(view)
         return len(self.buffers) - 1
-
-
-def _may_hide_long(values: list[Any], kinds: set[type]) -> bool:
-    """True for such as the texts of a folder: too many for all to be weighed, and some of them long."""
-    return ITEMS_SEEN < len(values) <= PART_WEIGHT and kinds <= {str, list} and sum(map(len, values)) >= 1_000_000
 
 
 def _are_flat(tuples: Iterable[tuple[Any, ...]]) -> bool:
@@ -402,7 +395,7 @@ class _Decoding:
             case 11:  # _TUPLES
                 return _FLAT_TUPLES.decode(data)
             case 12:  # _ENCODED
-                return self._encoded(*self._inner(data, tuple[int, int]))
+                return self._encoded(*self._inner(data, tuple[int, ...]))
         raise CodecError(f"unknown extension {code}")
 
     def _inner(self, data: memoryview, shape: Any) -> Any:
@@ -413,12 +406,13 @@ class _Decoding:
             raise CodecError(f"nested deeper than {DEPTH_MAX}")
         return _Decoding(self.codec, self.buffers, self.depth + 1, self.left)
 
-    def _encoded(self, place: int, count: int) -> Any:
+    def _encoded(self, place: int, count: int, pieces: int = 1) -> Any:
         if not self.left or count < 0:
             raise CodecError("a value holds more than one that was encoded before")
         self.left.clear()
         inner = self.buffers[place + 1 : place + 1 + count]
-        return _Decoding(self.codec, inner, self.depth + 1, self.left).value(self._buffer(place))
+        header = self._buffer(place) if pieces == 1 else b"".join(self.buffers[place + 1 - pieces : place + 1])
+        return _Decoding(self.codec, inner, self.depth + 1, self.left).value(header)
 
     def _buffer(self, index: int) -> Buffer:
         if not 0 <= index < len(self.buffers):

@@ -12,6 +12,8 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Final, TypeVar
 
+import msgspec
+
 T = TypeVar("T")
 
 PART_ITEMS: Final = 2_500
@@ -19,6 +21,8 @@ PART_ITEMS: Final = 2_500
 _TABLE_KEYS: Final = 250_000
 _TABLES: Final = 101
 """A prime, so that round numbers spread too."""
+_NUMBERS: Final = frozenset({type(None), bool, int, float})
+_PLAIN: Final = _NUMBERS | {str}
 
 
 def parts_of(values: Sequence[T], count: int = PART_ITEMS) -> Iterator[Sequence[T]]:
@@ -83,17 +87,58 @@ def hash_tables(keys_max: int) -> Iterator[Callable[[Hashable], dict[Any, Any]]]
         tables.pop()
 
 
+def take_unused(values: list[Any]) -> list[Any]:
+    """Take the values out of a list to which nothing else refers."""
+    unused: list[Any] = []
+    used: list[Any] = []
+    while values:
+        (unused if _references(values) == _ALONE else used).append(values.pop())
+    values += used
+    return unused
+
+
 def free_in_parts(values: list[Any]) -> None:
-    """Empty the long lists among values to which nothing else refers; `values` must be of no use afterwards."""
-    values.append([])  # shows how many references Python counts for such a one
-    for at in range(len(values)):
-        is_long = type(values[at]) is list and len(values[at]) > PART_ITEMS
-        if is_long and sys.getrefcount(values[at]) == sys.getrefcount(values[-1]):
-            empty_in_parts(values[at])
+    """As `clear`. Python would free all that only this list refers to in one go: a second for a million rows."""
+    pending = [values]
+    while pending:
+        part = pending[-1][-PART_ITEMS:]
+        del pending[-1][-PART_ITEMS:]
+        if not pending[-1]:
+            pending.pop()
+        if _NUMBERS.issuperset(map(type, part)):
+            continue
+        while part:
+            if type(part[-1]) in _PLAIN or _references(part) > _ALONE:
+                part.pop()
+            elif len(inner := _contents(part.pop())) > PART_ITEMS:
+                pending.append(inner)
+            else:
+                part += inner
+                inner.clear()
+
+
+def _contents(value: Any) -> list[Any]:
+    """The values within one that nobody sees any more; it may be emptied."""
+    if type(value) is list:
+        return value
+    if type(value) is dict:
+        if len(value) <= PART_ITEMS:
+            return [*value.values()]
+        return [each for _ in range(len(value)) for each in value.popitem()]
+    if isinstance(value, msgspec.Struct):
+        value = msgspec.structs.astuple(value)
+    return [*value] if type(value) is tuple else []
+
+
+def _references(values: list[Any]) -> int:
+    return sys.getrefcount(values[-1])
+
+
+_ALONE: Final = _references([[]])
 
 
 def empty_in_parts(values: list[Any]) -> None:
-    """As `clear`."""
+    """As `free_in_parts`, and faster, for items that are small or stay in use."""
     while values:
         del values[-PART_ITEMS:]
 

@@ -6,22 +6,25 @@ from one call for the whole.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
-from itertools import islice
+from itertools import accumulate, islice
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 import msgspec
 from msgspec.msgpack import Ext
 
-from meshwit.long_lists import parts_of
+from meshwit.long_lists import PART_ITEMS
 from meshwit.long_texts import from_utf8, text_parts
 
 if TYPE_CHECKING:
     LongBytes: TypeAlias = bytes | memoryview
     """A field of a message that may hold what `uncopied` returns."""
+    ViewedBytes: TypeAlias = bytes | memoryview
+    """The same, and decoded as a view of its message."""
 else:
     LongBytes = bytes  # msgspec takes one such type only
+    ViewedBytes = memoryview
 
 PART_WEIGHT: Final = 10_000
 """Takes up to 5 ms to be encoded."""
@@ -30,16 +33,13 @@ PART_BYTES: Final = 128 * 1024
 COPIED_BYTES_MAX: Final = 4 * 1024 * 1024
 """Take as long to be copied into fresh memory."""
 _BYTES_PER_ITEM: Final = 200
-ITEMS_SEEN: Final = 16
-"""Of a longer list, three items stand for all."""
-_FIELDS_SEEN: Final = 256
+_FEW: Final = 16
 _ITEM_BYTES_MIN: Final = 16
 """Shorter items, such as numbers, are decoded faster than they are told apart."""
 _SHORT_ITEMS_MAX: Final = 250_000
-_LEVELS: Final = 4
+_LEVELS: Final = 12
 """Depth to which long values are looked for in bytes; each level reads over all of them once."""
 _SCALARS: Final = frozenset({type(None), bool, int, float})
-_STRINGS: Final = frozenset({str, bytes, memoryview})
 
 _ITEMS: Final = msgspec.msgpack.Decoder(list[msgspec.Raw])
 _FIELDS: Final = msgspec.msgpack.Decoder(dict[str, msgspec.Raw])
@@ -62,11 +62,11 @@ def same_bytes(one: LongBytes, other: LongBytes) -> bool:
 class PackedValue:
     """A value that is encoded already, within one that is not."""
 
-    __slots__ = ("pieces", "size")
+    __slots__ = ("nbytes", "pieces")
 
     def __init__(self, pieces: list[bytes]) -> None:
         self.pieces = pieces
-        self.size = sum(map(len, pieces))
+        self.nbytes = sum(map(len, pieces))
 
 
 def _whole(value: object) -> msgspec.Raw:
@@ -78,36 +78,30 @@ def _whole(value: object) -> msgspec.Raw:
 _encode: Final = msgspec.msgpack.Encoder(enc_hook=_whole).encode
 
 
-def weight(value: Any, levels: int = 7) -> int:
-    """An estimate of the items within a value, so many levels deep; texts and bytes count by their length."""
-    kind = type(value)
-    if kind is list or kind is tuple:
-        seen = value if len(value) <= ITEMS_SEEN else (value[0], value[len(value) // 2], value[-1])
-    elif kind is dict:
-        seen = value.values() if len(value) <= _FIELDS_SEEN else list(islice(value.values(), _FIELDS_SEEN))
-    elif isinstance(value, msgspec.Struct):
-        seen = value = msgspec.structs.astuple(value)
-    else:
-        return 1 + _bytes_in(value) // _BYTES_PER_ITEM
-    if not seen or not levels:
-        return 1 + len(value)
-    total = len(seen)
-    for each in seen:
-        kind = type(each)
-        if kind in _STRINGS:
-            total += len(each) // _BYTES_PER_ITEM
-        elif kind not in _SCALARS:
-            total += weight(each, levels - 1) - 1
-            if total > 2 * PART_WEIGHT:  # heavy anyway, and weighing must not take long itself
-                break
-    return 1 + len(value) * total // len(seen)
-
-
-def _bytes_in(value: Any) -> int:
-    kind = type(value)
-    if kind in _STRINGS:
-        return len(value)
-    return len(value.data) if kind is Ext else value.size if kind is PackedValue else 0
+def weight(value: Any, enough: int = PART_WEIGHT) -> int:
+    """The items within a value; texts, bytes and arrays count by their length. Counting ends beyond `enough`."""
+    total = 1
+    pending: list[Collection[Any]] = [(value,)]
+    for values in pending:
+        if len(values) > _FEW and _SCALARS.issuperset(map(type, values)):
+            continue
+        for each in values:
+            kind = type(each)
+            if kind in _SCALARS:
+                continue
+            if kind is str or kind is bytes:
+                total += len(each) // _BYTES_PER_ITEM
+            elif kind is list or kind is tuple or kind is dict:
+                total += len(each)
+                pending.append(each.values() if kind is dict else each)
+            elif isinstance(each, msgspec.Struct):
+                pending.append(msgspec.structs.astuple(each))
+                total += len(pending[-1])
+            elif type(size := len(each.data) if kind is Ext else getattr(each, "nbytes", 0)) is int:
+                total += size // _BYTES_PER_ITEM
+        if total > enough:
+            break
+    return total
 
 
 def packed(value: object) -> bytes:
@@ -136,9 +130,9 @@ def packed_extension(code: int, value: object) -> Ext | PackedValue:
     if weight(value) <= PART_WEIGHT:
         return Ext(code, _encode(value))
     inner = PackedValue(list(_pieces(value)))
-    if inner.size <= PART_BYTES:
+    if inner.nbytes <= PART_BYTES:
         return Ext(code, b"".join(inner.pieces))
-    return PackedValue([_long_mark(0xC9, inner.size), bytes([code]), *inner.pieces])
+    return PackedValue([_long_mark(0xC9, inner.nbytes), bytes([code]), *inner.pieces])
 
 
 def _pieces(value: Any) -> Iterator[bytes]:
@@ -170,16 +164,18 @@ def _pieces(value: Any) -> Iterator[bytes]:
 
 
 def _items(values: Sequence[Any]) -> Iterator[bytes]:
-    """The items of a list, without its mark."""
-    heavy = weight(values[0] if len(values) == 1 else values)
-    if heavy <= PART_WEIGHT:
-        yield _encode(values)[len(_list_mark(len(values))) :]
-    elif len(values) == 1:
-        yield from _pieces(values[0])
-    else:
-        parts = min(ITEMS_SEEN, 2 * heavy // PART_WEIGHT)  # few: one item may have all the weight
-        for part in parts_of(values, -(-len(values) // parts)):
-            yield from _items(part)
+    """The items of a list, without its mark. Each part is as long as the weight of the one before suggests."""
+    at, count = 0, PART_ITEMS
+    while part := values[at : at + count]:
+        heavy = weight(part[0] if len(part) == 1 else part)
+        if heavy <= PART_WEIGHT:
+            yield _encode(part)[len(_list_mark(len(part))) :]
+            at, count = at + len(part), max(1, len(part) * PART_WEIGHT * 3 // (4 * heavy))
+        elif len(part) == 1:
+            yield from _pieces(part[0])
+            at += 1
+        else:
+            count = max(1, len(part) // 4)
 
 
 def _fields(value: Any) -> list[Any] | dict[str, Any]:
@@ -214,6 +210,25 @@ def fields_of(data: Any, long: str) -> dict[str, Any]:
             if key and long in (found := _FIELDS.decode(before + key + _encode(None))):
                 return {**found, long: memoryview(data)[len(before) + len(key) :]}
     return _FIELDS.decode(data)
+
+
+def item_bounds(data: LongBytes) -> list[int] | None:
+    """The places at which the items of an encoded list begin, and its end; None if it is no list."""
+    try:
+        sizes = list(map(len, _ITEMS.decode(data)))
+    except (msgspec.DecodeError, RecursionError):
+        return None
+    return list(accumulate(sizes, initial=len(data) - sum(sizes)))
+
+
+def picked_pieces(data: LongBytes, bounds: Sequence[int], positions: Sequence[int]) -> list[LongBytes]:
+    """The encoded list of some items of another one with these `item_bounds`, as views of it."""
+    runs: list[list[int]] = []
+    for position in positions:
+        if not runs or runs[-1][1] != position:
+            runs.append([position, position])
+        runs[-1][1] += 1
+    return [_list_mark(len(positions)), *(memoryview(data)[bounds[first] : bounds[stop]] for first, stop in runs)]
 
 
 def decoded_in_parts(data: Any, decode: Callable[..., Any], levels: int = _LEVELS) -> Any:

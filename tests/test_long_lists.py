@@ -112,12 +112,44 @@ def test_long_lists_within_other_values_are_plain_messagepack(width):
     assert Codec().encode(value)[0] == msgspec.msgpack.encode(value)
 
 
-def test_only_lists_that_nobody_else_has_are_emptied():
-    kept = list(range(PART_ITEMS + 1))
-    values = [kept, list(kept), [1], "text", *[list(kept)] * 2]
+class Box(msgspec.Struct):
+    inside: object
+
+
+SHAPES = {
+    "list": list,
+    "tuple": tuple,
+    "map": lambda items: dict(enumerate(items)),
+    "deep": lambda items: Box({"a": (1, [list(items), 2])}),
+    "rows": lambda items: [{"a": [each]} for each in items],
+}
+
+
+@pytest.mark.parametrize("count", [3, 2 * PART_ITEMS + 1])
+@pytest.mark.parametrize("shape", SHAPES)
+def test_freeing_changes_no_value_that_is_in_use(shape, count):
+    kept = SHAPES[shape](range(count))
+    values = [kept, SHAPES[shape]([kept] * count), "text"]
     free_in_parts(values)
-    assert [len(each) for each in values[:6]] == [len(kept), 0, 1, 4, len(kept), len(kept)]
-    assert len(kept) == PART_ITEMS + 1
+    assert (values, kept) == ([], SHAPES[shape](range(count)))
+
+
+@pytest.mark.parametrize("shape", SHAPES)
+def test_few_objects_are_freed_between_two_calls(shape):
+    freed = [0]
+
+    class Cell:
+        def __del__(self):
+            freed[-1] += 1
+
+    values = [SHAPES[shape](Cell() for _ in range(3 * PART_ITEMS))] * 2
+    sys.setprofile(lambda frame, event, _: event == "c_call" and freed.append(0))
+    try:
+        free_in_parts(values)
+    finally:
+        sys.setprofile(None)
+    assert sum(freed) == 3 * PART_ITEMS
+    assert max(freed) <= PART_ITEMS
 
 
 @pytest.mark.parametrize("count", [0, 1, PART_ITEMS, PART_ITEMS + 1, 3 * PART_ITEMS + 7])

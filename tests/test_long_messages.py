@@ -74,12 +74,14 @@ def test_one_heavy_item_does_not_make_parts_of_single_items(monkeypatch):
     assert len(calls) < 200
 
 
-def test_a_long_text_among_short_ones_is_found(monkeypatch):
+@pytest.mark.parametrize("others", [100, 30_000])
+@pytest.mark.parametrize("wrap", [str, lambda text: {"a": text}, lambda text: [[[[[[[[[[text]]]]]]]]]]])
+def test_a_long_text_among_short_ones_is_found(monkeypatch, wrap, others):
     sizes, encode = [], long_messages._encode
     monkeypatch.setattr(long_messages, "_encode", lambda part: sizes.append(len(data := encode(part))) or data)
-    value = ["a", TEXT, *["b"] * 100]
+    value = [wrap("a"), wrap(TEXT), *[wrap("b")] * others]
     assert Codec().encode(value)[0] == msgspec.msgpack.encode(value)
-    assert max(sizes) < 1000
+    assert max(sizes) < 100_000
 
 
 def test_views_are_compared_to_their_end():

@@ -73,6 +73,7 @@ SHELLS = {
     "meshwit/peer/leader/job_feed.py",
     "meshwit/peer/leader/lanes_reporter.py",
     "meshwit/peer/leader/held_messages.py",
+    "meshwit/peer/leader/gradual_release.py",
     "meshwit/peer/leader/long_work.py",
     "meshwit/peer/leader/worker_messenger.py",
     "meshwit/peer/leader/worker_reports.py",

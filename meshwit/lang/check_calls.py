@@ -310,7 +310,7 @@ class CallChecker(ABC):
         self, activity: Activity, form: int, fitted: list[ir.Expression | None], node: tree.CallNode
     ) -> ir.InvokeControl:
         return ir.InvokeControl(
-            activity, form, tuple(fitted), (), (), (), None, frozenset(), 0, OBJECT, next(self.sites), node.span
+            activity, form, tuple(fitted), (), (), (), None, ir.NO_IDS, 0, OBJECT, next(self.sites), node.span
         )
 
     # --- transforms --------------------------------------------------------------------------------------------
@@ -392,7 +392,7 @@ class CallChecker(ABC):
             case str() as named:
                 type = named
         made = ir.InvokeControl(
-            activity, index, tuple(arguments), (), (), (), arrow, frozenset(), 0, type, next(self.sites), node.span
+            activity, index, tuple(arguments), (), (), (), arrow, ir.NO_IDS, 0, type, next(self.sites), node.span
         )
         if activity.gives is Gives.ITEM and returns not in (None, OBJECT):
             return Checked(ir.Convert(made, returns, node.span), returns)

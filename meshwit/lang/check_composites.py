@@ -130,7 +130,7 @@ class _CompositeParts:
         self.lazies: list[ir.Expression] = []
         self.bodies: list[ir.BodyPart] = []
         self.clauses: list[ir.ClausePart] = []
-        self.contended: frozenset[int] = frozenset()
+        self.contended: frozenset[int] = ir.NO_IDS
         self.owned: list[tuple[int, int, int, int]] = []
         self.branch_space_size = 0
         self.form = 0

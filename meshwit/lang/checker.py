@@ -12,7 +12,7 @@ from meshwit.lang.check_composites import CompositeChecker
 from meshwit.lang.check_expressions import ExpressionChecker
 from meshwit.lang.diagnostics import Diagnostic, ScriptError, Severity
 from meshwit.lang.findings import Findings
-from meshwit.lang.gc_pause import without_collecting
+from meshwit.lang.gc_pause import settle, without_collecting
 from meshwit.lang.job_tasks import led_calls
 from meshwit.lang.lines import LineIndex
 from meshwit.lang.lost_variables import ScriptJobs
@@ -20,10 +20,13 @@ from meshwit.lang.offer import Offer
 from meshwit.lang.parser import DEFAULT_LIMITS, parse
 from meshwit.lang.scope import Region
 from meshwit.lang.types import OBJECT
+from meshwit.long_lists import free_in_parts
 
 _WORD = re.compile(r"\w+")
 _CALLED = re.compile(r"(?<![\w.])[^\W\d]\w*(?:\.\w+)*(?=\s*\()")
 _HEAD = re.compile(r"^\s*(?:[Jj]ob\s*:?|\w+:)\s*(\w+)(?=\s*[({]|\s*$)")
+_FREED_CHARS_MAX = 500_000
+"""The tree of such a script takes 10 ms to be freed."""
 
 
 def compile_script(text: str, offer: Offer, filename: str = "script.wit") -> ir.Program:
@@ -33,7 +36,10 @@ def compile_script(text: str, offer: Offer, filename: str = "script.wit") -> ir.
         ScriptError: with every fault of the file.
     """
     with without_collecting():  # collecting would take half of the time
-        program, found = _check(text, offer, filename)
+        used: list[object] = []
+        program, found = _check(text, offer, filename, used)
+        if len(text) > _FREED_CHARS_MAX:
+            free_in_parts(used)
     if any(one.severity is Severity.ERROR for one in found):
         raise ScriptError(found, text, filename)
     for call, reason in led_calls(program):
@@ -51,7 +57,8 @@ def find_faults(text: str, offer: Offer, filename: str = "script.wit") -> list[D
         return error.diagnostics
 
 
-def _check(text: str, offer: Offer, filename: str) -> tuple[ir.Program, list[Diagnostic]]:
+def _check(text: str, offer: Offer, filename: str, used: list[object]) -> tuple[ir.Program, list[Diagnostic]]:
+    """`used` gets what is large and of no use afterwards. Checkers refer to each other, and would keep it."""
     file, syntax = parse(text)
     findings = Findings(DEFAULT_LIMITS.diagnostics, text)
     jobs = ScriptJobs()
@@ -70,8 +77,11 @@ def _check(text: str, offer: Offer, filename: str) -> tuple[ir.Program, list[Dia
         findings.warn("WIT906", f"the first job of a file runs: `{first}`", jobs["Main"].name.span, help=help)
     checked: dict[str, ir.CheckedJob] = {}
     for job in file.jobs:
-        made = JobChecker(offer, jobs, findings, sound=not syntax).job(job)
-        checked.setdefault(made.name, made)
+        checker = JobChecker(offer, jobs, findings, sound=not syntax)
+        checked.setdefault(job.name.text, checker.job(job))
+        used.append(checker.scopes.forget())
+    used.append(file)
+    jobs.clear()
     found = sorted(syntax + _without_echoes(findings.found, syntax, text), key=lambda one: one.span)
     if findings.full:
         found = _first_errors(found, findings.errors_max)
@@ -118,6 +128,7 @@ class JobChecker:
     def __init__(self, offer: Offer, jobs: ScriptJobs, findings: Findings, *, sound: bool) -> None:
         self.offer = offer
         self.findings = findings
+        self._sound = sound
         self.expressions = self.expression_checker(offer, jobs, findings, sound=sound)
         self.scopes = self.expressions.scopes
         self.composites = CompositeChecker(self.expressions, self)
@@ -174,7 +185,8 @@ class JobChecker:
         pending = list(block.statements)
         position = 0
         left: tree.Statement | None = None
-        while position < len(pending):
+        while position < len(pending) and not (self._sound and self.findings.full):
+            settle()
             node = pending[position]
             position += 1
             if left is not None and node is not None:

@@ -53,8 +53,9 @@ class Findings:
         self.found.append(Diagnostic(code, clipped(message), span, clipped(label), clipped(help)))
 
     def warn(self, code: str, message: str, span: Span, label: str = "", help: str = "") -> None:
-        """Adds a warning about something that is probably not meant."""
-        self.found.append(Diagnostic(code, clipped(message), span, clipped(label), clipped(help), Severity.WARNING))
+        """Adds a warning about something that is probably not meant; none once the rest may go unchecked."""
+        if not self.full:
+            self.found.append(Diagnostic(code, clipped(message), span, clipped(label), clipped(help), Severity.WARNING))
 
     def suggestion(self, name: str, names: Callable[[], Iterable[str]]) -> str:
         """`did you mean ...?` with the nearest of the names, or an empty text."""

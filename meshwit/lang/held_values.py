@@ -7,13 +7,14 @@ make any number of them one after the other.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Final
 
 from meshwit.lang.tree import Span
 from meshwit.lang.wishes import Exceeded
-from meshwit.long_lists import PART_ITEMS, are_numbers, free_in_parts, parts_of
+from meshwit.long_lists import PART_ITEMS, are_numbers, free_in_parts, parts_of, take_unused
 
 CHARACTERS_PER_ITEM: Final = 16
 """An item of a collection takes about 36 bytes, a character 1 to 4."""
@@ -63,13 +64,12 @@ class HeldValues:
     def free_unused(self, *, for_good: bool = False) -> None:
         """Frees the kept lists that are of no use any more; `for_good`: and leaves the others to their users."""
         if self._kept:
-            free_in_parts(self._kept)
-            self._kept = [] if for_good else list(filter(None, self._kept))
+            free_in_parts(self._kept if for_good else take_unused(self._kept))
 
     def made(self, value: Any, statement: int, span: Span, *, parts: bool = False) -> int:
         """Counts a new value, and returns its size; raises Exceeded if the job holds too much. With `parts`, what it
         contains is new too."""
-        size = _size([value], set()) if parts else _own_size(value)
+        size = _size([value]) if parts else _own_size(value)
         self._fresh = self._fresh + size if statement == self._statement else size
         self._statement = statement
         self._bound += size
@@ -79,7 +79,7 @@ class HeldValues:
             self.largest = size
         if self._bound <= self.items_max:
             return size
-        held = _size(self._places.values(), set()) + self._fresh
+        held = _size(self._places.values()) + self._fresh
         if held > self.items_max:
             raise Exceeded(
                 f"the job holds more than {self.items_max:,} values at its leader: "
@@ -97,20 +97,23 @@ def _own_size(value: Any) -> int:
     return len(value) if kind is list or kind is tuple or kind is dict else 0
 
 
-def _size(values: Any, seen: set[int]) -> int:
+def _size(values: Any) -> int:
     """The size of all values with what they contain, each counted once."""
     total = 0
+    seen: defaultdict[int, set[int]] = defaultdict(set)  # by region of memory: one set would grow and go in one go
     pending = [values]
     while pending:
         for value in pending.pop():
             size = _own_size(value)
-            if not size or id(value) in seen:
+            if not size or id(value) in (near := seen[id(value) >> 20]):
                 continue
-            seen.add(id(value))
+            near.add(id(value))
             total += size
             parts = value.values() if type(value) is dict else value
             if type(value) is not str and not _holds_little(parts):
                 pending.append(parts)
+    while seen:
+        seen.popitem()
     return total
 
 

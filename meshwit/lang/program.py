@@ -23,6 +23,8 @@ from meshwit.lang.lines import LineIndex
 from meshwit.lang.offer import Activity, Offer
 from meshwit.lang.tree import Span
 
+NO_IDS: frozenset[int] = frozenset()
+"""One for all nodes without shared variables."""
 UNSET: Any = msgspec.UNSET
 
 

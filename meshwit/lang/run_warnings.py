@@ -130,7 +130,7 @@ class RunWarnings:
         join: Callable[..., TableJoin] = unwatched
         for remark, times in OF_JOINS.items():
             join = self._watched(join, remark, "WIT906", node, times)
-        return lambda *values: join(*values).rows
+        return lambda *values: join(*values).result()
 
     def keys(self, node: ir.InvokeControl) -> Callable[[Any], Any] | None:
         """The function through which each value behind `=>` passes; None if they are not watched."""

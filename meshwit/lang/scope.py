@@ -121,6 +121,11 @@ class Scopes:
         self._scopes[-1][name] = made
         return made
 
+    def forget(self) -> list[Variable]:
+        """Hands all variables over, once the job is checked."""
+        variables, self.variables, self.first_named = self.variables, [], {}
+        return variables
+
     def touch(self, variable: Variable, *, write: bool) -> int:
         """Records an access; returns how many spaces up the variable is."""
         for region in self.regions:

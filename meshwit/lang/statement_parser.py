@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from meshwit.lang.foreign_statements import ForeignStatements
 from meshwit.lang.foreign_words import plain_type_for
+from meshwit.lang.gc_pause import settle
 from meshwit.lang.parser_recovery import OPERAND_START, BrokenStatementError
 from meshwit.lang.tokens import CONSTANT, END, NAME, NUMBER, STRING, SourceLimits, Tokens
 from meshwit.lang.tree import (
@@ -69,6 +70,7 @@ class StatementParser(ForeignStatements):
             return self._too_deep_block(opener)
         statements: list[Statement] = []
         while True:
+            settle()
             pos = self.pos
             kind = kinds[pos]
             if kind == "}":

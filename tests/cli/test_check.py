@@ -28,6 +28,12 @@ def test_all_faults_are_shown_with_their_places(cli, script):
     assert "\x1b" not in done.stdout
 
 
+def test_only_shown_faults_are_counted_and_the_unchecked_rest_causes_no_warning(cli, script):
+    done = cli("check", script("Job:Sum(Int:n)\n{\n" + "Trace(k);\n" * 1200 + "Trace(n);\n}\n"))
+
+    assert "1000 errors, 0 warnings" in done.stderr.replace("1,000", "1000")
+
+
 def test_color_is_for_terminals_and_for_who_asks(cli, script):
     name = script(FAULTY)
 

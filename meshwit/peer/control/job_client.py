@@ -29,6 +29,7 @@ from meshwit.peer.control.job_messages import (
     Attach,
     Cancel,
     Ended,
+    Fragment,
     Happened,
     JobRefused,
     NotDone,
@@ -273,7 +274,7 @@ def _accepted(
     on_event: OnEvent | None,
     on_not_done: OnNotDone | None,
 ) -> RemoteJob:
-    connection, reply = granted(client, asked, Accepted)
+    connection, reply = granted(client, msgspec.structs.replace(asked, takes_fragments=True), Accepted)
     try:
         return RemoteJob(connection, reply, codec, on_event, on_not_done)
     except BaseException:
@@ -369,7 +370,14 @@ def answer(connection: WebSocket, asked: Submit | Attach | Plan | OpenStream) ->
 
 def received(connection: WebSocket, timeout_s: float | None = None) -> ToClient:
     """The next message. Raises ClosedError, TimeoutError, and ValueError for an invalid message."""
-    data = connection.recv(timeout_s)
+    message, whole = _decoded(connection.recv(timeout_s)), bytearray()
+    while isinstance(message, Fragment):
+        whole += message.data
+        message = _decoded(bytes(whole) if message.last else connection.recv(timeout_s))
+    return message
+
+
+def _decoded(data: str | bytes) -> ToClient | Fragment:
     if isinstance(data, str):
         raise ValueError("a text instead of a message")
     try:

@@ -11,7 +11,7 @@ have an outcome and `StreamEnded` follows.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Any, Final, Literal, TypeAlias
+from typing import Any, Final, Literal, TypeAlias, cast
 
 import msgspec
 
@@ -20,6 +20,7 @@ from meshwit.events import JobEvent
 from meshwit.lang.diagnostics import Diagnostic
 from meshwit.lang.value_text import short_text
 from meshwit.lazy import lazy_object
+from meshwit.long_messages import packed
 from meshwit.outcome import JobError, JobState, Outcome, TaskFault
 from meshwit.peer.control.job_outline import JobOutline
 from meshwit.peer.protocol.calling_program import CallingProgram
@@ -75,6 +76,7 @@ class Submit(Asked, frozen=True, kw_only=True, tag="submit"):
             one, and without `arguments` the parameters have their defaults.
         on_end: what the peer does at the end, see `job_ends`.
         surroundings: of the command, for the job's activities on this device.
+        takes_fragments: the client knows `Fragment`.
     """
 
     keep_s: float = 86400.0
@@ -83,15 +85,17 @@ class Submit(Asked, frozen=True, kw_only=True, tag="submit"):
     unchecked: bool = False
     on_end: str = ""
     surroundings: Surroundings | None = None
+    takes_fragments: bool = False
 
 
 class Attach(msgspec.Struct, frozen=True, kw_only=True, tag="attach"):
     """Requests the events of this job of the mesh, by its full id: from now on, or `after` the one with a number.
-    `only` as for `wanted`. First message."""
+    `only` and `takes_fragments` as for `Submit`. First message."""
 
     job: str
     only: list[str] | None = None
     after: int | None = None
+    takes_fragments: bool = False
 
 
 class Plan(Asked, frozen=True, kw_only=True, tag="plan"):
@@ -227,15 +231,36 @@ class StreamEnded(msgspec.Struct, frozen=True, tag="stream_ended"):
     why: str = ""
 
 
+class Fragment(msgspec.Struct, frozen=True, tag="fragment"):
+    """A part of any long message about a job; `last` ends it."""
+
+    data: memoryview
+    last: bool
+
+
 ToClient: TypeAlias = Accepted | NotDone | JobRefused | Planned | Happened | Piece | Ended | Outcomes | StreamEnded
 
 _TO_PEER: Final[msgspec.msgpack.Decoder[Any]] = lazy_object(lambda: msgspec.msgpack.Decoder(ToPeer))
-_TO_CLIENT: Final[msgspec.msgpack.Decoder[Any]] = lazy_object(lambda: msgspec.msgpack.Decoder(ToClient))
+_TO_CLIENT: Final[msgspec.msgpack.Decoder[Any]] = lazy_object(lambda: msgspec.msgpack.Decoder(ToClient | Fragment))
 
 
 def encode(message: ToPeer | ToClient | JobEvent) -> bytes:
     """The message as bytes. Invalid Unicode in its texts becomes `?`, since activities can print anything."""
     return encode_printable(message)
+
+
+def encode_long(message: object) -> bytes:
+    """The same in parts, between which other threads run."""
+    return encode_printable(message, packed)
+
+
+def fragments(message: bytes) -> Iterator[bytes]:
+    """An encoded message as `Fragment`s; a short one as it is."""
+    if len(message) <= 2 * PIECE_BYTES:
+        yield message
+        return
+    for at in range(0, len(message), PIECE_BYTES):
+        yield encode_printable(Fragment(memoryview(message)[at : at + PIECE_BYTES], at + PIECE_BYTES >= len(message)))
 
 
 def decode_to_peer(data: bytes) -> ToPeer:
@@ -244,9 +269,9 @@ def decode_to_peer(data: bytes) -> ToPeer:
     return message
 
 
-def decode_to_client(data: bytes) -> ToClient:
+def decode_to_client(data: bytes) -> ToClient | Fragment:
     """Decode a message of a peer. Raises ValueError."""
-    message: ToClient = _decoded(_TO_CLIENT, data)
+    message: ToClient | Fragment = _decoded(_TO_CLIENT, data)
     return message
 
 
@@ -260,6 +285,11 @@ def _decoded(decoder: msgspec.msgpack.Decoder[Any], data: bytes) -> Any:
 def happened(event: JobEvent) -> bytes:
     """The event as a message."""
     return encode(Happened(msgspec.Raw(encode(event))))
+
+
+def happened_long(event: JobEvent) -> bytes:
+    """The same, as by `encode_long`."""
+    return encode_long(Happened(cast(msgspec.Raw, event)))
 
 
 def event_of(message: Happened) -> JobEvent | None:
@@ -302,7 +332,7 @@ def outcome_messages(outcome: Outcome, codec: Codec) -> Iterator[bytes]:
     yield from _block(header)
     for buffer in buffers:
         yield from _block([buffer])
-    yield encode(Ended(outcome.state, outcome.trace, outcome.error))
+    yield encode_long(Ended(outcome.state, outcome.trace, outcome.error))
 
 
 def _block(parts: list[Any]) -> Iterator[bytes]:

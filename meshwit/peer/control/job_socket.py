@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from functools import partial
 from pathlib import Path
@@ -18,7 +19,7 @@ import msgspec
 
 from meshwit.codec import CodecError
 from meshwit.lang.diagnostics import ScriptError
-from meshwit.long_messages import PART_WEIGHT, packed, weight
+from meshwit.long_messages import PART_WEIGHT, weight
 from meshwit.peer.control.api import JobRun, JobsApi, PeerError, Submission
 from meshwit.peer.control.guard import Receive, Scope, Send
 from meshwit.peer.control.job_messages import (
@@ -37,12 +38,13 @@ from meshwit.peer.control.job_messages import (
     ToPeer,
     decode_to_peer,
     encode,
+    encode_long,
+    fragments,
     outcome_messages,
     wanted,
 )
 from meshwit.peer.control.job_outbox import JobOutbox, ReaderTooSlow
 from meshwit.peer.control.stream_socket import OutcomeQueue, StreamMisused, serve_stream
-from meshwit.peer.protocol.event_encoding import encode_printable
 from meshwit.peer.protocol.job_script import JobScript
 
 _log = logging.getLogger(__name__)
@@ -56,6 +58,8 @@ STEER_TIMEOUT_S: Final = 15.0
 """Limit for a request to the leader of the job, which may be another peer."""
 KEEP_MAX_S: Final = 366 * 86400.0
 STANDBYS_MAX: Final = 16
+TURN_S: Final = 0.005
+"""Time for sending to one client in one turn of the loop."""
 
 
 class SocketLimits(Protocol):
@@ -99,6 +103,7 @@ class _Telling(NamedTuple):
     outbox: JobOutbox
     script: JobScript | None
     only: list[str] | None
+    takes_fragments: bool
 
 
 class JobSocket:
@@ -162,10 +167,10 @@ class JobSocket:
         if isinstance(job, Planned):
             await self._send(send, encode(job))
             return
-        only = asked.only if isinstance(asked, Submit | Attach) else None
+        assert isinstance(asked, Submit | Attach)
         script = job.script if isinstance(asked, Attach) else None
         async with self._followed(job, outbox, receive) as reading:
-            await self._tell(_Telling(job, outbox, script, only), send, reading)
+            await self._tell(_Telling(job, outbox, script, asked.only, asked.takes_fragments), send, reading)
 
     async def _job(self, asked: Asked | Attach, outbox: JobOutbox) -> JobRun | Planned:
         """Start the requested job, or attach to it. Raises the errors of the peer."""
@@ -240,19 +245,27 @@ class JobSocket:
             await asyncio.gather(telling, return_exceptions=True)
 
     async def _tell_all(self, report: _Telling, send: Send) -> None:
+        turn_ends = time.monotonic() + TURN_S
+
+        async def tell(message: bytes) -> None:
+            nonlocal turn_ends
+            for each in fragments(message) if report.takes_fragments else [message]:
+                await self._send(send, each)
+                if time.monotonic() > turn_ends:  # sending to a quick reader never waits
+                    await asyncio.sleep(0)
+                    turn_ends = time.monotonic() + TURN_S
+
         accepted = Accepted(report.job.id, script=report.script, outline=report.job.outline)
         is_long = weight(accepted) > PART_WEIGHT
-        await self._send(
-            send, await asyncio.to_thread(encode_printable, accepted, packed) if is_long else encode(accepted)
-        )
+        await tell(await asyncio.to_thread(encode_long, accepted) if is_long else encode(accepted))
         ending = asyncio.create_task(report.job.outcome())
         ending.add_done_callback(lambda _: report.outbox.end())
         try:
             while (message := await report.outbox.next()) is not None:
-                await self._send(send, message)
+                await tell(message)
             messages = outcome_messages(wanted(await ending, report.only), self.jobs.codec)
             while (piece := await asyncio.to_thread(_next, messages)) is not None:
-                await self._send(send, piece)
+                await tell(piece)
         except PeerError as reason:
             await self._send(send, encode(JobRefused(reason.message, reason.hint)))
         except (OSError, ReaderTooSlow, TimeoutError, asyncio.CancelledError):

@@ -8,8 +8,8 @@ import itertools
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
-from meshwit.codec import Buffer, Codec, CodecError
-from meshwit.long_messages import LongBytes
+from meshwit.codec import Buffer, Codec, CodecError, UnreadValue
+from meshwit.long_messages import PART_BYTES, LongBytes, item_bounds, picked_pieces
 from meshwit.peer.exec import pool_effects as do
 from meshwit.peer.exec.batches import BatchResults, EncodedItems, OnResults, OnStarted, TaskBatch
 from meshwit.peer.exec.messages import RunResults, TaskFailure
@@ -26,7 +26,7 @@ class OpenBatch:
     """
 
     __slots__ = (
-        "_encoded", "_items", "back", "batch", "codec", "numbers", "on_results", "on_started", "positions",
+        "_bounds", "_encoded", "_items", "back", "batch", "codec", "numbers", "on_results", "on_started", "positions",
         "uncrossable",
     )  # fmt: skip
 
@@ -45,6 +45,7 @@ class OpenBatch:
         self.uncrossable: dict[int, TaskFailure] = {}
         self._encoded: tuple[bytes, list[memoryview]] | None = None  # of all items, until it is first used
         self._items: Sequence[Any] | None = None
+        self._bounds: list[int] | None = None
         if isinstance(items, EncodedItems):
             return
         self._items = items
@@ -63,6 +64,8 @@ class OpenBatch:
                 return given.header, [memoryview(buffer) for buffer in given.buffers]
             if encoded is not None:
                 return encoded
+        if (unread := self._unread(positions)) is not None:
+            return self.codec.encode(unread)
         if self._items is None:
             self._items = self._decoded()
         items = self._items
@@ -78,6 +81,16 @@ class OpenBatch:
     def nothing_left(self) -> BatchResults:
         """Return an empty result that finishes the batch."""
         return BatchResults(self.batch.batch_id, (), {}, {}, (), -1, True, self.codec, None)
+
+    def _unread(self, positions: Sequence[int]) -> UnreadValue | None:
+        """Some of the items of a long batch: to decode them would hold up the loop."""
+        given = self.batch.items
+        if not isinstance(given, EncodedItems) or given.buffers or len(given.header) <= PART_BYTES:
+            return None
+        self._bounds = self._bounds or item_bounds(given.header)
+        if self._bounds is None or len(self._bounds) != given.count + 1:
+            return None
+        return UnreadValue([*picked_pieces(given.header, self._bounds, positions)])
 
     def _decoded(self) -> Sequence[Any]:
         given = self.batch.items

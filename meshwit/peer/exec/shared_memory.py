@@ -36,6 +36,8 @@ if sys.platform != "win32":
 _NAME: Final = re.compile(r"\w+-\d+\.seg")
 _SPARE_RATIO_MAX: Final = 2
 """A spare segment can hold a buffer if it is at most this many times as large."""
+_FILLED_BYTES: Final = 1024 * 1024
+"""In one turn of the loop."""
 _SEGMENT_BYTES_MIN: Final = 256 * 1024
 
 
@@ -356,10 +358,10 @@ class Segments:
 
     def _fill(self, own: _Own, buffer: memoryview, *, is_new: bool) -> Iterator[None]:
         try:
-            for at in range(0, buffer.nbytes, COPIED_BYTES_MAX):
+            for at in range(0, buffer.nbytes, _FILLED_BYTES):
                 if own.name not in self._own:
                     return
-                part = buffer[at : at + COPIED_BYTES_MAX]
+                part = buffer[at : at + _FILLED_BYTES]
                 if is_new:
                     self._files.write(own.name, at, part)
                 else:

@@ -13,7 +13,7 @@ from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.long_messages import weight
 from meshwit.peer.leader.item_estimates import ItemEstimates
-from meshwit.peer.leader.long_values import is_long
+from meshwit.peer.leader.long_values import LONG_PARTS, is_long
 from meshwit.peer.rates.item_durations import ITEMS_MAX, ItemDurations
 from meshwit.peer.sched.config import LINK_BYTES_PER_S
 from meshwit.peer.sched.data_locality import DataLocality
@@ -71,12 +71,14 @@ class ActivityEstimates(ItemEstimates):
         if not is_long([value]):
             header, buffers = self._codec.encode(value)
             return len(header) + sum(buffer.nbytes for buffer in buffers)
-        if isinstance(value, str | bytes | memoryview):
+        if isinstance(value, str | bytes):
             return len(value)
+        if not isinstance(value, list | tuple | dict | msgspec.Struct):
+            return float(value.nbytes)
         if isinstance(value, msgspec.Struct):
             value = msgspec.structs.astuple(value)
         if not levels:
-            return 8 * weight(value)
+            return 8 * weight(value, LONG_PARTS)
         parts = list(value.values()) if isinstance(value, dict) else value
         sizes = sorted(self._bytes(each, levels - 1) for each in parts[:: 1 + len(parts) // _PARTS_SEEN])
         return sum(sizes) + (len(parts) - len(sizes)) * sizes[len(sizes) // 2]
@@ -104,12 +106,11 @@ class ActivityEstimates(ItemEstimates):
 def fingerprints(codec: Codec, items: Sequence[Any]) -> list[bytes] | None:
     """Hashes of the encoded items; None if one cannot be encoded, or they are so large that hashing costs more
     than it gives."""
-    if is_long(items[:1]):
-        return None
+    may_be_long = is_long([items])
     prints = []
     size = 0
     for item in items:
-        if size > HASHED_BYTES_MAX:
+        if size > HASHED_BYTES_MAX or (may_be_long and is_long([item])):
             return None
         try:
             header, buffers = codec.encode(item)

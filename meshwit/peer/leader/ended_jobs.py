@@ -33,15 +33,21 @@ class EndedJobs:
     def __reversed__(self) -> Iterator[RunningJob]:
         return (job for job, _ in reversed(self._jobs))
 
-    def add(self, job: RunningJob) -> None:
-        """Add a job, and drop the oldest beyond the limits. The last one stays, however large it is."""
+    def add(self, job: RunningJob) -> list[object]:
+        """Add a job, and drop the oldest beyond the limits. The last one stays, however large it is. Returns the long
+        programs of dropped jobs, to be freed in parts."""
+        programs: list[object] = []
         if not job.is_replicated:
-            return
+            return programs
         items = _items(job) + max(0, len(job.leader.program.text) - SHORT_CHARACTERS) // 2
         self._jobs.append((job, items))
         self._items += items
         while len(self._jobs) > 1 and (len(self._jobs) > ENDED_MAX or self._items > ITEMS_MAX):
-            self._items -= self._jobs.popleft()[1]
+            oldest, items = self._jobs.popleft()
+            self._items -= items
+            if len(oldest.leader.program.text) > SHORT_CHARACTERS:
+                programs.append(oldest.leader.program)
+        return programs
 
 
 def _items(job: RunningJob) -> int:

@@ -13,7 +13,7 @@ import msgspec
 
 from meshwit import events
 from meshwit.events import EPOCH_BITS
-from meshwit.peer.protocol.event_encoding import encode_printable
+from meshwit.peer.protocol.event_encoding import encode_printable, shortened, text_chars
 
 EVENTS_MAX: Final = 10_000
 TEXT_CHARS_MAX: Final = 4 * 1024 * 1024
@@ -59,6 +59,8 @@ class EventLog:
 
     def _keep(self, event: events.JobEvent) -> None:
         key = ("progress", event.step) if isinstance(event, events.Progressed) else event.number
+        if text_chars(event) > TEXT_CHARS_MAX:  # it would push out all others, and itself
+            event = shortened(event)
         self._kept.pop(key, None)
         self._kept[key] = event
         self._chars += text_chars(event)
@@ -78,14 +80,10 @@ class EventLog:
         room = LASTING_BYTES_MAX
         for event in reversed(self._kept.values()):
             if not isinstance(event, PASSING):
+                event = shortened(event) if text_chars(event) > LASTING_BYTES_MAX else event
                 encoded = encode_printable(event)
                 room -= len(encoded)
                 if room < 0:
                     break
                 found.append((event, encoded))
         return found[::-1]
-
-
-def text_chars(event: events.JobEvent) -> int:
-    """Length of what a task printed or the script traced; 0 for other events."""
-    return len(event.text) if isinstance(event, events.Printed | events.Traced) else 0

@@ -67,6 +67,10 @@ class Journal:
             if len(parts := self._latest.pop(path, [])) > FREED_PARTS_MAX:
                 self.dropped += parts
 
+    def values(self) -> list[Any]:
+        """The values of all answers."""
+        return [answer.value for answer in self._answers.values()]
+
     def items(self, path: Path) -> dict[int, Any]:
         """Results of a Grid step so far, by item; see `record_items`."""
         results = self._items.get(path, {})

@@ -318,7 +318,7 @@ class LeaderService:
                     recorded |= isinstance(effect, RecordResults)
                     job.recorder.record(job, effect, report)
                 case JobEnded():
-                    self.ended.add(job)
+                    self._long_work.release(self.ended.add(job))
                     job.ended_at = self._wall()
                     self._remove(job)
                     if job.recorder is not None:

@@ -14,5 +14,5 @@ LONG_BYTES: Final = 256 * 1024
 
 
 def is_long(values: Iterable[Any]) -> bool:
-    """True if a few values have many parts, estimated in microseconds from some of those."""
-    return sum(map(weight, values)) >= LONG_PARTS
+    """True if values have many parts together."""
+    return weight(list(values), LONG_PARTS) >= LONG_PARTS

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from meshwit.lang.wishes import Request
+from meshwit.peer.leader import gradual_release
 from meshwit.peer.leader.effects import RunInline
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.long_values import is_long
@@ -45,6 +46,11 @@ class LongWork:
     def free(self, parts: list[object]) -> None:
         """Empty a list, one part in each turn of the loop."""
         self._spawn(self._free(parts))
+
+    def release(self, values: list[object]) -> None:
+        """Free values in parts, once nothing else refers to them."""
+        if values:
+            self._spawn(gradual_release.release(values))
 
     async def _free(self, parts: list[object]) -> None:
         while parts:

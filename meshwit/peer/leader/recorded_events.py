@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from typing import Final
 
 from meshwit import events
-from meshwit.peer.leader.event_log import EVENTS_MAX, TEXT_CHARS_MAX, text_chars
-from meshwit.peer.protocol.event_encoding import decode_event, encode_printable
+from meshwit.peer.leader.event_log import EVENTS_MAX, TEXT_CHARS_MAX
+from meshwit.peer.protocol.event_encoding import decode_event, encode_printable, text_chars
 
 RECORDED_BYTES_MAX: Final = 16 * 1024 * 1024
 """For the events that one leader gives to the records; a successor lacks later ones."""

@@ -7,9 +7,11 @@ from typing import Any, Final
 
 import msgspec
 
-from meshwit.events import JobEvent
+from meshwit.events import JobEvent, Printed, Traced, Waited
 from meshwit.lazy import lazy_object
 
+BEGINNING_CHARS: Final = 1000
+"""Characters that are left of a text for which there is no room."""
 _ENCODER: Final = msgspec.msgpack.Encoder()
 _DECODER: Final[msgspec.msgpack.Decoder[JobEvent]] = lazy_object(lambda: msgspec.msgpack.Decoder(JobEvent))
 
@@ -36,6 +38,18 @@ def decode_event(data: bytes | msgspec.Raw) -> JobEvent | None:
         return _DECODER.decode(data)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         return None
+
+
+def text_chars(event: JobEvent) -> int:
+    """Length of what a task printed or the script said; 0 for other events."""
+    return len(event.text) if isinstance(event, Printed | Traced | Waited) else 0
+
+
+def shortened(event: JobEvent) -> JobEvent:
+    """The event with the beginning of a long text of the script, and its length."""
+    if not isinstance(event, Traced | Waited) or len(event.text) <= BEGINNING_CHARS:
+        return event
+    return msgspec.structs.replace(event, text=f"{event.text[:BEGINNING_CHARS]}… ({len(event.text):,} characters)")
 
 
 def _printable(value: Any) -> Any:

@@ -16,7 +16,7 @@ from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.leader.long_values import is_long
 from meshwit.peer.leader.running_job import RunningJob
-from meshwit.peer.protocol.event_encoding import encode_printable
+from meshwit.peer.protocol.event_encoding import encode_printable, shortened, text_chars
 from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.remote_jobs import (
     EVENT_BYTES_MAX,
@@ -112,7 +112,7 @@ class RemoteJobsServer:
         elif running.leader.state is not JobState.RUNNING:
             if message.after is not None:
                 earlier: list[bytes] = []
-                running.shown.watch(lambda event: earlier.append(encode_printable(event)), message.after)
+                running.shown.watch(lambda event: earlier.append(_encoded(event)), message.after)
                 self._send_events(peer, message.key, earlier)
             self._send_outcome(peer, message.key, running.script, self._local.outcome(running))
         elif len(self._watchers) >= WATCHERS_MAX:
@@ -146,7 +146,7 @@ class RemoteJobsServer:
         else:
             if message.after is not None:
                 kept = await self._local.stored_events(message.job, message.after)
-                self._send_events(peer, message.key, map(encode_printable, kept))
+                self._send_events(peer, message.key, map(_encoded, kept))
             self._send_outcome(peer, message.key, script, outcome)
 
     def _send_outcome(self, peer: PeerId, key: int, script: JobScript, outcome: Outcome) -> None:
@@ -155,7 +155,7 @@ class RemoteJobsServer:
         async def send_long() -> None:
             self._send(peer, *await asyncio.to_thread(write))
 
-        if is_long([*outcome.variables.values(), *outcome.returned, *outcome.partial.values()]):
+        if is_long([*outcome.variables.values(), *outcome.returned, *outcome.partial.values(), outcome.trace]):
             self._spawn(send_long())
         else:
             self._send(peer, *write())
@@ -167,6 +167,13 @@ class RemoteJobsServer:
         elif ended is not None:
             self._send_outcome(*key, ended.script, self._local.outcome(ended))
         self._watchers.pop(key, None)
+
+
+def _encoded(event: events.JobEvent) -> bytes:
+    """An event for another peer; of a text that is too long for that, the beginning."""
+    if text_chars(event) <= EVENT_BYTES_MAX and len(whole := encode_printable(event)) <= EVENT_BYTES_MAX:
+        return whole
+    return encode_printable(shortened(event))
 
 
 class _Watcher:
@@ -205,7 +212,7 @@ class _Watcher:
     def _on_event(self, event: events.JobEvent) -> None:
         if isinstance(event, events.LanesChanged):
             return  # about this device's worker processes
-        encoded = encode_printable(event)
+        encoded = _encoded(event)
         if len(self._waiting) < WAITING_MAX and len(encoded) <= EVENT_BYTES_MAX:
             self._waiting.append(encoded)
         if self._timer is None:

@@ -17,7 +17,7 @@ import msgspec
 
 from meshwit.codec import Buffer
 from meshwit.ids import PeerId
-from meshwit.long_messages import packed
+from meshwit.long_messages import COPIED_BYTES_MAX, ViewedBytes, packed_pieces
 from meshwit.peer.protocol.replication import LogId, Versions
 from meshwit.peer.replication.job_database import Database, NotOursError
 from meshwit.peer.replication.records import EndRecord, LogRecord, decode_body, decode_spec
@@ -26,18 +26,19 @@ from meshwit.peer.replication.valid_records import History
 SUBMITTED: Final[LogId] = (-1, PeerId(""))
 """Log that holds a job's specification."""
 NUMBER_MAX: Final = 2**63 - 1
-_PIECE_BYTES: Final = 16 * 1024 * 1024
+_PIECE_BYTES: Final = COPIED_BYTES_MAX
 _CHECK_BYTES: Final = 16
 _OF_LOG: Final = "job = ? AND epoch = ? AND leader = ?"
+_STAGED: Final = "CREATE TEMP TABLE IF NOT EXISTS staged (entry BLOB)"
 
-Found = tuple[bytes, tuple[Buffer, ...]]
+Found = tuple[Buffer, tuple[Buffer, ...]]
 """Body of a record, and its buffers."""
 
 
 class RecordRow(msgspec.Struct, frozen=True, array_like=True):
     """A record as stored in a row: its body, the lengths of its buffers, and one checksum of all buffers."""
 
-    body: bytes
+    body: ViewedBytes
     sizes: list[int]
     check: bytes
 
@@ -80,7 +81,7 @@ def has_job(db: Database, job: str) -> bool:
 
 def insert_job(db: Database, job: str, roots: Sequence[str]) -> None:
     """Insert the row of a job."""
-    sealed = _sealed(_encode(list(roots)), job, "roots")
+    sealed = _sealed([_encode(list(roots))], job, "roots")
     db.execute("INSERT INTO jobs VALUES (?, ?, NULL, 0)", (job.encode(), sealed))
 
 
@@ -115,7 +116,7 @@ def set_job_end(db: Database, job: str, log: LogId, body: bytes) -> None:
     """Store the end of a job, unless its row has one from a higher log."""
     stored = job_end(db, job)
     if stored is None or stored.log <= log:
-        sealed = _sealed(_encode(JobEndRow(*log, body)), job, "ended")
+        sealed = _sealed(packed_pieces(JobEndRow(*log, body)), job, "ended")
         db.execute("UPDATE jobs SET ended = ? WHERE id = ?", (sealed, job.encode()))
 
 
@@ -142,7 +143,7 @@ def insert(db: Database, job: str, log: LogId, number: int, body: bytes, buffers
         digest.update(piece)
         db.execute("INSERT INTO pieces VALUES (?, ?, ?, ?, ?, ?)", (*key, place, piece))
     sizes = [memoryview(buffer).nbytes for buffer in buffers]
-    sealed = _sealed(packed(RecordRow(body, sizes, digest.digest())), *key)
+    sealed = _sealed(packed_pieces(RecordRow(body, sizes, digest.digest())), *key)
     if len(sealed) <= _PIECE_BYTES:
         db.execute("INSERT INTO entries VALUES (?, ?, ?, ?, ?)", (*key, sealed))
     else:
@@ -153,12 +154,24 @@ def insert(db: Database, job: str, log: LogId, number: int, body: bytes, buffers
 def _insert_long(db: Database, key: tuple[bytes, int, bytes, int], entry: bytes) -> None:
     """Python keeps its global lock while it binds a parameter, but not while it writes a blob. Only tables with row
     ids have blobs, so the entry goes through one in memory."""
-    db.execute("CREATE TEMP TABLE IF NOT EXISTS staged (entry BLOB)")
+    db.execute(_STAGED)
     db.execute("REPLACE INTO staged (rowid, entry) VALUES (1, zeroblob(?))", (len(entry),))
     with db.blobopen("staged", "entry", 1, name="temp") as blob:
         blob.write(entry)
     db.execute("INSERT INTO entries SELECT ?, ?, ?, ?, entry FROM staged", key)
     db.execute("DELETE FROM staged")
+
+
+def _read_long(db: Database, key: tuple[bytes, int, bytes, int]) -> bytes | None:
+    """The way back of `_insert_long`; None if the entry is damaged."""
+    db.execute(_STAGED)
+    found = f"SELECT 1, entry FROM entries WHERE {_OF_LOG} AND number = ? AND typeof(entry) = 'blob'"
+    if not db.execute(f"REPLACE INTO staged (rowid, entry) {found}", key).rowcount:
+        return None
+    with db.blobopen("staged", "entry", 1, name="temp") as blob:
+        entry = blob.read()
+    db.execute("DELETE FROM staged")
+    return entry
 
 
 def cut(db: Database, job: str, log: LogId, number: int) -> None:
@@ -239,7 +252,7 @@ def blobs(db: Database, job: str) -> set[str]:
 
 
 def read(
-    db: Database, job: str, log: LogId, first: int, stop: int, bytes_max: int, is_whole: Callable[[bytes], object]
+    db: Database, job: str, log: LogId, first: int, stop: int, bytes_max: int, is_whole: Callable[[Buffer], object]
 ) -> tuple[list[Found], int | None]:
     """Records from `first` to before `stop`, up to `bytes_max` but at least one; and the number of the next one if it
     is damaged. `is_whole` raises ValueError for a body that cannot be decoded."""
@@ -268,7 +281,7 @@ def read_job(db: Database, job: str) -> tuple[Found | None, bool]:
     return (found[0] if found else None), damaged is not None
 
 
-def read_spec(db: Database, job: str) -> bytes | None:
+def read_spec(db: Database, job: str) -> Buffer | None:
     """A job's specification without its arguments; None if it is missing or damaged."""
     for _, entry in _entries(db, job, SUBMITTED, 0, 1):
         return None if entry is None else entry.body
@@ -279,10 +292,12 @@ def _entries(db: Database, job: str, log: LogId, first: int, stop: int) -> Itera
     """Records as their rows have them. The first missing or damaged one is None and ends the iteration."""
     key = _key(job, log)
     rows = db.execute(
-        f"SELECT number, entry FROM entries WHERE {_OF_LOG} AND number >= ? AND number < ? ORDER BY number",
-        (*key, first, stop),
+        "SELECT number, CASE WHEN length(entry) > ? THEN 0 ELSE entry END FROM entries"
+        f" WHERE {_OF_LOG} AND number >= ? AND number < ? ORDER BY number",
+        (_PIECE_BYTES, *key, first, stop),
     )
-    for expected, (number, sealed) in enumerate(rows, first):
+    for expected, (number, short) in enumerate(rows, first):
+        sealed = _read_long(db, (*key, expected)) if short == 0 else short
         data = _unsealed(sealed, *key, expected) if number == expected else None
         yield expected, None if data is None else _entry_decoder.decode(data)
         if data is None:
@@ -344,20 +359,21 @@ def _text(raw: object) -> str | None:
         return None
 
 
-def _sealed(data: bytes, *place: object) -> bytes:
+def _sealed(pieces: list[bytes], *place: object) -> bytes:
     """Data with a checksum in front, which covers the data and its key."""
-    return b"".join([_check(data, place), data])  # `+` would keep the global lock while it copies
+    return b"".join([_check(pieces, place), *pieces])  # `+` would keep the global lock while it copies
 
 
-def _unsealed(sealed: object, *place: object) -> bytes | None:
+def _unsealed(sealed: object, *place: object) -> memoryview | None:
     """Data of a sealed value; None if the checksum is wrong."""
     if not isinstance(sealed, bytes):
         return None
-    data = sealed[_CHECK_BYTES:]
-    return data if sealed[:_CHECK_BYTES] == _check(data, place) else None
+    data = memoryview(sealed)[_CHECK_BYTES:]
+    return data if sealed[:_CHECK_BYTES] == _check([data], place) else None
 
 
-def _check(data: bytes, place: object) -> bytes:
+def _check(pieces: Sequence[Buffer], place: object) -> bytes:
     digest = hashlib.blake2b(_encode(place), digest_size=_CHECK_BYTES)
-    digest.update(data)
+    for piece in pieces:
+        digest.update(piece)
     return digest.digest()

@@ -396,7 +396,7 @@ def _listed(db: job_database.Database) -> tuple[list[StoredJob], list[str]]:
     return stored, damaged
 
 
-def _spec(data: bytes | None) -> JobSpec | None:
+def _spec(data: Buffer | None) -> JobSpec | None:
     try:
         return None if data is None else decode_spec(data)
     except ValueError:

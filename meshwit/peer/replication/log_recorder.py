@@ -16,11 +16,13 @@ from typing import Final, Protocol
 
 from meshwit.codec import Buffer
 from meshwit.ids import PeerId
+from meshwit.long_lists import free_in_parts
+from meshwit.long_messages import COPIED_BYTES_MAX
 from meshwit.peer.leader.effects import RecordEffect, RecordIntent, WorkerReport
 from meshwit.peer.protocol.replication import LogId
 from meshwit.peer.replication.durable_reports import DurableReports
 from meshwit.peer.replication.job_store import StoreError
-from meshwit.peer.replication.record_builder import RecordBuilder
+from meshwit.peer.replication.record_builder import RecordBuilder, record_size
 from meshwit.peer.replication.records import Body, JobSpec, LogRecord
 from meshwit.peer.replication.store_thread import StoreThread
 
@@ -242,7 +244,9 @@ class LogRecorder:
                 log.retry = self._loop.call_later(RETRY_S, self._write_again, job, log)
         else:
             log.stored = max(log.stored, upto)
-            log.writer.stored(upto)
+            dropped = log.writer.stored(upto)
+            if sum(map(record_size, dropped)) > COPIED_BYTES_MAX:
+                self._loop.run_in_executor(None, free_in_parts, dropped)
             self._listener.stored(job, log.writer.log, upto)
 
 

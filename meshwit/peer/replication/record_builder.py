@@ -141,13 +141,16 @@ class RecordBuilder:
         self._recent_bytes += sum(map(record_size, records))
         return records
 
-    def stored(self, upto: int) -> None:
-        """Drop the oldest records from memory beyond the limits; the first `upto` are on disk."""
+    def stored(self, upto: int) -> list[LogRecord]:
+        """Drop the oldest records from memory beyond the limits, and return them; the first `upto` are on disk."""
+        dropped = []
         while self.recent_first < min(upto, self.count) and (
             self._recent_bytes > RECENT_BYTES_MAX or len(self.recent) > RECENT_MAX
         ):
-            self._recent_bytes -= record_size(self.recent.popleft())
+            dropped.append(self.recent.popleft())
+            self._recent_bytes -= record_size(dropped[-1])
             self.recent_first += 1
+        return dropped
 
     def recent_records(self, first: int, stop: int) -> list[LogRecord] | None:
         """Records from memory; None if some of them were dropped from it."""

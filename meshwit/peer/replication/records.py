@@ -18,7 +18,7 @@ from meshwit.codec import Buffer
 from meshwit.ids import PeerId
 from meshwit.lang.control import Failure
 from meshwit.lang.wishes import Path
-from meshwit.long_messages import LongBytes, packed
+from meshwit.long_messages import ViewedBytes, packed
 from meshwit.outcome import JobState
 from meshwit.peer.protocol.job_account import JobAccount
 from meshwit.peer.protocol.tasks import BlobRef, Span
@@ -31,7 +31,7 @@ class Content(msgspec.Struct, frozen=True, array_like=True):
     """A value encoded by `meshwit.codec`. The record holds its header and the sizes of its buffers, which are stored
     and sent beside the record."""
 
-    header: LongBytes
+    header: ViewedBytes
     sizes: list[int] = []
     blobs: list[BlobRef] = []
 

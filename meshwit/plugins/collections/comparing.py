@@ -115,7 +115,8 @@ def extreme(values: Sequence[Any], choose: Callable[..., Any], name: str) -> Any
         raise ValueError(f"{name} of nothing: the collection has no values")
     if has_nan(given):
         return math.nan
-    keys = [_with_missing_last(key, choose is max) if type(key) is tuple else key for key in sort_keys(given)]
+    with emptied(plain := sort_keys(given)):
+        keys = [_with_missing_last(key, choose is max) if type(key) is tuple else key for key in plain]
     try:
         with emptied(given, keys):
             return given[choose(range(len(given)), key=lambda at: (keys[at],))]

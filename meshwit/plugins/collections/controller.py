@@ -280,7 +280,8 @@ def _deviation(values: Sequence[Any]) -> float:
     given = _plain_numbers(values, "Deviation")
     if len(given) < 2:
         raise ValueError("Deviation of one value: a sample has two or more")
-    return float(statistics.stdev(given)) if all(math.isfinite(each) for each in given) else math.nan
+    with emptied(given):
+        return float(statistics.stdev(given)) if all(math.isfinite(each) for each in given) else math.nan
 
 
 def _plain_numbers(values: Sequence[Any], name: str) -> list[Any]:

@@ -57,6 +57,11 @@ class SparseVector:
     indices: Indices
     values: Floats
 
+    @property
+    def nbytes(self) -> int:
+        """Bytes in memory."""
+        return self.indices.nbytes + self.values.nbytes
+
     @classmethod
     def from_dense(cls, values: Floats) -> SparseVector:
         """The nonzeros of a dense vector."""
@@ -126,6 +131,11 @@ class SparseMatrix:
     data: Floats
     indices: Indices
     indptr: Indices
+
+    @property
+    def nbytes(self) -> int:
+        """Bytes in memory."""
+        return self.data.nbytes + self.indices.nbytes + self.indptr.nbytes
 
     @classmethod
     def from_scipy(cls, matrix: Any) -> SparseMatrix:

@@ -9,7 +9,7 @@ from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control import job_messages, watched_job
 from meshwit.peer.control.api import JobView, PeerError
 from meshwit.peer.control.client import ControlClient
-from meshwit.peer.control.job_client import PeerGoneError, RemoteJob, asked_of, attach_job, start_job
+from meshwit.peer.control.job_client import PeerGoneError, RemoteJob, asked_of, attach_job, granted, start_job
 from meshwit.peer.control.job_messages import Attach, Submit
 from meshwit.peer.control.watched_job import RunningPeers, WatchedJob
 from tests.fake_jobs import EMPTY, SCRIPT, FakeJob, FakeJobs, ServedJobs
@@ -285,3 +285,16 @@ def test_running_peers_are_given_in_turn(jobs, tmp_path):
 
     assert sorted(folders[:2]) == ["1", "2"]
     assert folders[:2] == folders[2:]
+
+
+def test_long_traces_arrive_whole_and_in_fragments_only_if_the_client_knows_them(jobs, tmp_path):
+    traced, seen = events.Traced(at=1.0, text="ä" * 3_000_000, line=2), []
+    outcome = Outcome(JobState.COMPLETED, {}, [], [traced.text])
+    jobs.on_submit = lambda job: (job.on_event(traced), job.end(outcome))
+    with ServedJobs(tmp_path, jobs) as served:
+        assert start_job(served.client, submission(jobs), jobs.codec, seen.append).result() == outcome
+        assert seen == [traced]
+        for knows, kind in ((True, job_messages.Fragment), (False, job_messages.Happened)):
+            connection, _ = granted(served.client, submission(jobs, takes_fragments=knows), job_messages.Accepted)
+            assert isinstance(job_messages.decode_to_client(connection.recv(30)), kind)
+            connection.close()

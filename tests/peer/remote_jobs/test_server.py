@@ -97,7 +97,8 @@ def test_a_text_as_long_as_a_frame_is_in_the_outcome(tmp_path: Path):
         (tmp_path / "gate").touch()
         outcome = await followed.outcome()
         assert [len(text) for text in outcome.trace] == [3_000_000]
-        assert not any(isinstance(event, events.Traced) for event in pair.seen)
+        told = [event.text for event in pair.seen if isinstance(event, events.Traced)]
+        assert told == ["x" * 1000 + "… (3,000,000 characters)"]
         followed.detach()
 
     play(tmp_path, scene)
