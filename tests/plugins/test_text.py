@@ -15,6 +15,7 @@ from meshwit.lang.types import STRING_CHARS_MAX
 from meshwit.plugins.discovery import installed
 from meshwit.plugins.files import Files
 from meshwit.plugins.text import Text
+from meshwit.plugins.text.words import words
 
 properties = settings(derandomize=True, max_examples=50, deadline=None)
 text = Text()
@@ -345,3 +346,8 @@ def test_more_than_256_mb_are_no_text_and_the_file_is_named(tmp_path: Path) -> N
         desk("Files.ReadText", "huge.txt", "utf-32")
     with pytest.raises(ValueError, match=r"huge\.txt has 256\.0 MB: a text may have 256\.0 MB"):
         desk("Text.Decode", desk("Files.Read", "huge.txt"), "utf-32")
+
+
+def test_words_of_a_long_text_are_whole_in_every_part():
+    text = "Don\u2019t wait 12ms\n" * 20_000 + "हिन्दी cafe\u0301 " * 20_000
+    assert list(words(text)) == ["don't", "wait", "12ms"] * 20_000 + ["हिन्दी", "café"] * 20_000

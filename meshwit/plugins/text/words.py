@@ -3,42 +3,60 @@
 from __future__ import annotations
 
 import re
-import sys
 import unicodedata
 from collections import Counter
-from collections.abc import Iterable
-from functools import cache
+from collections.abc import Iterable, Iterator
+from functools import lru_cache
+from itertools import chain
 from typing import Any
 
 from meshwit.lang.types import describe
+from meshwit.long_texts import PART_CHARS
 
-_PLAIN_WORD = re.compile(r"[^\W_]+(?:['\u2019][^\W_]+)*")
-
-
-@cache
-def _marked_patterns() -> tuple[re.Pattern[str], re.Pattern[str]]:
-    """Patterns for a mark on a letter, which `\\w` excludes, and for words that may contain some."""
-    marks = "".join(
-        re.escape(chr(code)) for code in range(0x300, sys.maxunicode + 1) if unicodedata.category(chr(code))[0] == "M"
-    )
-    letter = rf"(?:[^\W_]|[{marks}])"
-    return re.compile(f"[{marks}]"), re.compile(rf"[^\W_]{letter}*+(?:['\u2019]{letter}++)*+")
-
-
+_PLAIN_WORD = re.compile(r"[^\W_]+(?:'[^\W_]+)*")
+_BLOCK = 256
+_BLANK = re.compile(r"[ \t\n]")
+_OTHER_THAN_ASCII = re.compile(r"[^\x00-\x7f]+")
 _LIGATURES = "\ufb00\ufb01\ufb02\ufb03\ufb04\ufb05\ufb06"
 """Letters that printers join, as in `ﬁn`."""
 
 
 def words(text: str) -> Iterable[str]:
     """The words of a text in order, in one case: runs of letters and digits; `don't` is one word."""
+    return chain.from_iterable(map(_words_of_part, _parts(text)))
+
+
+def _parts(text: str) -> Iterator[str]:
+    """The text, cut at blanks. In between, a worker process can report the tasks that it has done before."""
+    start = 0
+    while blank := _BLANK.search(text, start + PART_CHARS):
+        yield text[start : blank.start()]
+        start = blank.start()
+    yield text[start:]
+
+
+def _words_of_part(text: str) -> list[str]:
+    if text.isascii():
+        return _PLAIN_WORD.findall(text.lower())
     folded = unicodedata.normalize("NFC", text).lower()  # `casefold` would make `strasse` of `Straße`
     for ligature in _LIGATURES:
         folded = folded.replace(ligature, ligature.casefold())
-    pattern = _PLAIN_WORD
-    # Seven times as slow, so only for texts that need it.
-    if not folded.isascii() and _marked_patterns()[0].search(folded):
-        pattern = _marked_patterns()[1]
-    return (match[0].replace("\u2019", "'") for match in pattern.finditer(folded))
+    others = set("".join(_OTHER_THAN_ASCII.findall(folded)))
+    blocks = frozenset(ord(each) // _BLOCK for each in others if _is_mark(each))
+    return _word_with_marks(blocks).findall(folded.replace("\u2019", "'"))
+
+
+def _is_mark(character: str) -> bool:
+    return unicodedata.category(character)[0] == "M"
+
+
+@lru_cache(maxsize=256)
+def _word_with_marks(blocks: frozenset[int]) -> re.Pattern[str]:
+    """The pattern of a word with the marks in some blocks of Unicode. `\\w` excludes them; to allow all is slow."""
+    codes = (block * _BLOCK + at for block in blocks for at in range(_BLOCK))
+    marks = "".join(filter(_is_mark, map(chr, codes)))
+    letter = rf"(?:[^\W_]|[{marks}])"
+    return re.compile(rf"[^\W_]{letter}*+(?:'{letter}++)*+") if marks else _PLAIN_WORD
 
 
 def ranked(counts: Counter[str], top: int | None) -> list[tuple[Any, ...]]:
