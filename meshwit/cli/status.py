@@ -53,6 +53,7 @@ def _facts(job: JobView) -> Iterator[tuple[str, str]]:
     yield "leader", "nobody" if job.state == "interrupted" else job.leader
     yield "standbys", ", ".join(job.standbys)
     if job.state == "interrupted":
+        yield "note", "a device that is off or out of reach may have gone on with it, or finished it"
         yield "to do", f"continue it from this device: meshwit resume {job.id}"
         yield "to do", GOES_ON
     if job.state == "held":
