@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
-from itertools import accumulate, islice
+from itertools import accumulate, chain, islice
+from operator import length_hint
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 import msgspec
@@ -40,6 +41,8 @@ _SHORT_ITEMS_MAX: Final = 250_000
 _LEVELS: Final = 12
 """Depth to which long values are looked for in bytes; each level reads over all of them once."""
 _SCALARS: Final = frozenset({type(None), bool, int, float})
+_PLAIN: Final = _SCALARS | {str}
+_SEQUENCES, _DICTS, _UNKNOWN = {list, tuple}, {dict}, {object}
 
 _ITEMS: Final = msgspec.msgpack.Decoder(list[msgspec.Raw])
 _FIELDS: Final = msgspec.msgpack.Decoder(dict[str, msgspec.Raw])
@@ -79,29 +82,47 @@ _encode: Final = msgspec.msgpack.Encoder(enc_hook=_whole).encode
 
 
 def weight(value: Any, enough: int = PART_WEIGHT) -> int:
-    """The items within a value; texts, bytes and arrays count by their length. Counting ends beyond `enough`."""
-    total = 1
-    pending: list[Collection[Any]] = [(value,)]
-    for values in pending:
-        if len(values) > _FEW and _SCALARS.issuperset(map(type, values)):
+    """The `extent` of a value as one number."""
+    items, size = extent(value, enough)
+    return items + size // _BYTES_PER_ITEM
+
+
+def extent(value: Any, enough: int) -> tuple[int, int]:
+    """The items within a value, and the length of its texts, bytes and arrays. Counting ends beyond `enough` items."""
+    items, size = 1, 0
+    level: list[Any] = [value]
+    while level:
+        kinds = set(map(type, level)) if len(level) > _FEW else _UNKNOWN
+        if kinds <= _PLAIN:
+            return items, size + (sum(map(length_hint, level)) if str in kinds else 0)
+        if kinds == _DICTS:
+            inner: list[Collection[Any]] = list(map(dict.values, level))
+        elif kinds <= _SEQUENCES:
+            inner = level
+        else:
+            inner, more = _told_apart(level)
+            size += more
+        items += sum(map(len, inner))
+        level = list(chain.from_iterable(inner)) if items <= enough else []
+    return items, size
+
+
+def _told_apart(values: list[Any]) -> tuple[list[Collection[Any]], int]:
+    """The contents of the collections among values, and the length of the others."""
+    inner, size = [], 0
+    for each in values:
+        kind = type(each)
+        if kind in _SCALARS:
             continue
-        for each in values:
-            kind = type(each)
-            if kind in _SCALARS:
-                continue
-            if kind is str or kind is bytes:
-                total += len(each) // _BYTES_PER_ITEM
-            elif kind is list or kind is tuple or kind is dict:
-                total += len(each)
-                pending.append(each.values() if kind is dict else each)
-            elif isinstance(each, msgspec.Struct):
-                pending.append(msgspec.structs.astuple(each))
-                total += len(pending[-1])
-            elif type(size := len(each.data) if kind is Ext else getattr(each, "nbytes", 0)) is int:
-                total += size // _BYTES_PER_ITEM
-        if total > enough:
-            break
-    return total
+        if kind is str or kind is bytes:
+            size += len(each)
+        elif kind is list or kind is tuple or kind is dict:
+            inner.append(each.values() if kind is dict else each)
+        elif isinstance(each, msgspec.Struct):
+            inner.append(msgspec.structs.astuple(each))
+        elif type(length := len(each.data) if kind is Ext else getattr(each, "nbytes", 0)) is int:
+            size += length
+    return inner, size
 
 
 def packed(value: object) -> bytes:

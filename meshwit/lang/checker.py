@@ -61,13 +61,14 @@ def _check(text: str, offer: Offer, filename: str, used: list[object]) -> tuple[
     """`used` gets what is large and of no use afterwards. Checkers refer to each other, and would keep it."""
     file, syntax = parse(text)
     findings = Findings(DEFAULT_LIMITS.diagnostics, text)
+    of_names = Findings(DEFAULT_LIMITS.diagnostics)  # apart: they must not end the check of earlier lines
     jobs = ScriptJobs()
     for job in file.jobs:
         name = job.name.text
         if name in jobs:
-            findings.error("WIT204", f"there are two jobs named `{name}`", job.name.span)
+            of_names.error("WIT204", f"there are two jobs named `{name}`", job.name.span)
         elif name in offer.activities or (name in offer.types and offer.types[name].name == name):
-            findings.error(
+            of_names.error(
                 "WIT204", f"`{name}` is the name of an activity", job.name.span, help="choose another name for the job"
             )
         jobs.setdefault(name, job)
@@ -82,8 +83,8 @@ def _check(text: str, offer: Offer, filename: str, used: list[object]) -> tuple[
         used.append(checker.scopes.forget())
     used.append(file)
     jobs.clear()
-    found = sorted(syntax + _without_echoes(findings.found, syntax, text), key=lambda one: one.span)
-    if findings.full:
+    found = sorted(syntax + _without_echoes(of_names.found + findings.found, syntax, text), key=lambda one: one.span)
+    if findings.full or of_names.found:
         found = _first_errors(found, findings.errors_max)
     warnings = [one for one in found if one.severity is Severity.WARNING]
     return ir.Program(checked, warnings, text, filename, offer), found

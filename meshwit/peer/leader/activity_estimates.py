@@ -11,7 +11,7 @@ import msgspec
 from meshwit.codec import Codec, CodecError
 from meshwit.ids import PeerId
 from meshwit.lang import program as ir
-from meshwit.long_messages import weight
+from meshwit.long_messages import extent
 from meshwit.peer.leader.item_estimates import ItemEstimates
 from meshwit.peer.leader.long_values import LONG_PARTS, is_long
 from meshwit.peer.rates.item_durations import ITEMS_MAX, ItemDurations
@@ -71,14 +71,11 @@ class ActivityEstimates(ItemEstimates):
         if not is_long([value]):
             header, buffers = self._codec.encode(value)
             return len(header) + sum(buffer.nbytes for buffer in buffers)
-        if isinstance(value, str | bytes):
-            return len(value)
-        if not isinstance(value, list | tuple | dict | msgspec.Struct):
-            return float(value.nbytes)
+        items, size = extent(value, LONG_PARTS)
+        if items <= LONG_PARTS or not levels:
+            return size + 8 * (items - 1)
         if isinstance(value, msgspec.Struct):
             value = msgspec.structs.astuple(value)
-        if not levels:
-            return 8 * weight(value, LONG_PARTS)
         parts = list(value.values()) if isinstance(value, dict) else value
         sizes = sorted(self._bytes(each, levels - 1) for each in parts[:: 1 + len(parts) // _PARTS_SEEN])
         return sum(sizes) + (len(parts) - len(sizes)) * sizes[len(sizes) // 2]

@@ -13,7 +13,7 @@ import msgspec
 
 from meshwit import events
 from meshwit.events import EPOCH_BITS
-from meshwit.peer.protocol.event_encoding import encode_printable, shortened, text_chars
+from meshwit.peer.protocol.event_encoding import fitted, shortened, text_chars
 
 EVENTS_MAX: Final = 10_000
 TEXT_CHARS_MAX: Final = 4 * 1024 * 1024
@@ -80,8 +80,7 @@ class EventLog:
         room = LASTING_BYTES_MAX
         for event in reversed(self._kept.values()):
             if not isinstance(event, PASSING):
-                event = shortened(event) if text_chars(event) > LASTING_BYTES_MAX else event
-                encoded = encode_printable(event)
+                event, encoded = fitted(event, room // 2)
                 room -= len(encoded)
                 if room < 0:
                     break

@@ -12,6 +12,7 @@ from meshwit.lazy import lazy_object
 
 BEGINNING_CHARS: Final = 1000
 """Characters that are left of a text for which there is no room."""
+_LENGTH_CHARS: Final = 30
 _ENCODER: Final = msgspec.msgpack.Encoder()
 _DECODER: Final[msgspec.msgpack.Decoder[JobEvent]] = lazy_object(lambda: msgspec.msgpack.Decoder(JobEvent))
 
@@ -47,9 +48,17 @@ def text_chars(event: JobEvent) -> int:
 
 def shortened(event: JobEvent) -> JobEvent:
     """The event with the beginning of a long text of the script, and its length."""
-    if not isinstance(event, Traced | Waited) or len(event.text) <= BEGINNING_CHARS:
+    if not isinstance(event, Traced | Waited) or len(event.text) <= BEGINNING_CHARS + _LENGTH_CHARS:
         return event
     return msgspec.structs.replace(event, text=f"{event.text[:BEGINNING_CHARS]}… ({len(event.text):,} characters)")
+
+
+def fitted(event: JobEvent, room: int) -> tuple[JobEvent, bytes]:
+    """The event and its bytes; `shortened` if they would be more than `room`."""
+    if text_chars(event) <= room and len(whole := encode_printable(event)) <= room:
+        return event, whole
+    event = shortened(event)
+    return event, encode_printable(event)
 
 
 def _printable(value: Any) -> Any:

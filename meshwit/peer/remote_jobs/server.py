@@ -16,7 +16,7 @@ from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.leader.long_values import is_long
 from meshwit.peer.leader.running_job import RunningJob
-from meshwit.peer.protocol.event_encoding import encode_printable, shortened, text_chars
+from meshwit.peer.protocol.event_encoding import fitted
 from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.remote_jobs import (
     EVENT_BYTES_MAX,
@@ -170,10 +170,7 @@ class RemoteJobsServer:
 
 
 def _encoded(event: events.JobEvent) -> bytes:
-    """An event for another peer; of a text that is too long for that, the beginning."""
-    if text_chars(event) <= EVENT_BYTES_MAX and len(whole := encode_printable(event)) <= EVENT_BYTES_MAX:
-        return whole
-    return encode_printable(shortened(event))
+    return fitted(event, EVENT_BYTES_MAX)[1]
 
 
 class _Watcher:

@@ -11,6 +11,8 @@ from meshwit.peer.leader.activity_estimates import ActivityEstimates
     "make",
     [
         lambda: (1, np.zeros(10**7), list(range(30_000)), 2),
+        lambda: (1, {"weights": [np.zeros(10**6)] * 2}),
+        lambda: {str(at): np.zeros(10**6) if at == 1 else at for at in range(16)},
         lambda: ["x" * 100_000, *["a"] * 50_000],
         lambda: {"name": "a", "text": "x" * 5_000_000},
         lambda: [{"number": number, "shop": "north"} for number in range(50_000)],
