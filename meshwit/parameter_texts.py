@@ -47,7 +47,8 @@ def read_texts(times: list[list[str]], kind: ScriptType) -> object:
     if not texts and kind.name == "Bool":
         return True
     if len(texts) != 1:
-        raise ValueError(f"it takes one value, not {len(texts)}" if texts else "a value is missing")
+        given = ", ".join(map(quote_text, texts[:3])) + (", …" if len(texts) > 3 else "")
+        raise ValueError(f"it takes one value, not {len(texts)}: {given}" if texts else "a value is missing")
     return read_scalar(texts[0], kind)
 
 
