@@ -136,6 +136,12 @@ SCRIPTS = {
     Return(Table.Join(rows, rows, "Number").Count);
 }
 """,
+    "a loop over 300 files of 6 MB": 'Job:Main() { Loop(300) { String:text = Files.ReadText("sales.csv"); } }',
+    "a loop of 80 steps of 1,000,000 numbers": """Job:Main()
+{
+    Loop(80) { Array:rows = Grid.ForEach(count in [1000000]) => Int.Range(0, count); }
+}
+""",
 }
 
 

@@ -41,10 +41,10 @@ from meshwit.cli.up_join import approval_lines, meshes_text
 from meshwit.dht.settings import DirectorySettings
 from meshwit.gossip.config import GossipConfig
 from meshwit.lang.diagnostics import CODES, Diagnostic
-from meshwit.lang.held_values import CHARACTERS_PER_ITEM
 from meshwit.lang.limits import DEFAULT_LIMITS
 from meshwit.lang.tokens import SourceLimits
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, STRING_CHARS_MAX
+from meshwit.lang.value_sizes import CHARACTERS_PER_ITEM
 from meshwit.lang.value_text import NESTING_MAX, TEXT_CHARS_MAX
 from meshwit.peer import device_watch
 from meshwit.peer.mesh import address_book, directory_advertiser, load_reports, mesh_search, neighbour_selection

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import sys
+from functools import cache
 
 import psutil
 
@@ -19,3 +20,9 @@ def usable_memory_bytes() -> int:
                 with contextlib.suppress(OSError, ValueError):  # "max" is not a number
                     sizes.append(int((folder / name).read_text()))
     return min(size for size in sizes if size > 0)
+
+
+@cache
+def job_memory_bytes() -> int:
+    """The most memory that a peer gives to the values of one job: the rest is for workers and the system."""
+    return usable_memory_bytes() * 3 // 4

@@ -31,6 +31,7 @@ Plain = Callable[[Frame], Any]
 PART_ITEMS = 640_000
 """Items of a collection that are copied at once, in some milliseconds. The parts count as many steps as the whole: this
 is a multiple of `ITEMS_PER_STEP`."""
+_NUMBERS = frozenset((bool, int, float))
 _LONG_TEXT = 64
 """Shorter texts are not counted against the limit of what a job holds: there cannot be enough of them."""
 NULL_HAS_NO_VALUE = (
@@ -93,7 +94,8 @@ class ExpressionCompiler:
                 return self.combine([node.operand], convert, node.span)
             case ir.Operate(left=None):
                 apply = node.apply or self._dynamic_sign(node.symbol)
-                return self.combine([node.right], lambda right: apply(None, right), node.span)
+                signed = self.counted(lambda right: apply(None, right), node.type, node.span)
+                return self.combine([node.right], signed, node.span)
             case ir.Operate():
                 assert node.left is not None
                 both = node.apply or self._dynamic_operator(node.symbol, node.left.type, node.right.type)
@@ -139,7 +141,8 @@ class ExpressionCompiler:
             meter.weigh(left, span)
             meter.weigh(right, span)
             result = function(left, right)
-            if type(result) is list or (type(result) is str and len(result) >= _LONG_TEXT):
+            kind = type(result)
+            if len(result) >= _LONG_TEXT if kind is str else kind not in _NUMBERS:
                 meter.made(result, span)
             return result
 

@@ -7,37 +7,31 @@ make any number of them one after the other.
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Final
 
+from meshwit.lang.limits import JobLimits
 from meshwit.lang.tree import Span
+from meshwit.lang.value_sizes import ValueSize, own_bytes, own_items, size_of
 from meshwit.lang.wishes import Exceeded
-from meshwit.long_lists import PART_ITEMS, are_numbers, free_in_parts, parts_of, take_unused
+from meshwit.long_lists import free_in_parts, take_unused
 
-CHARACTERS_PER_ITEM: Final = 16
-"""An item of a collection takes about 36 bytes, a character 1 to 4."""
-_SMALL = frozenset((int, float, bool, type(None)))
 _KEPT_ITEMS: Final = 200_000
 """Longer lists take more than a few milliseconds to be freed."""
 
 
 class HeldValues:
-    """The values of one job.
+    """The values of one job."""
 
-    Args:
-        items_max: items of collections that the job may hold; texts count by their length.
-    """
+    __slots__ = ("_bound", "_bytes_bound", "_fresh", "_kept", "_limits", "_places", "_statement", "largest")
 
-    __slots__ = ("_bound", "_fresh", "_kept", "_places", "_statement", "items_max", "largest")
-
-    def __init__(self, items_max: int) -> None:
-        self.items_max = items_max
+    def __init__(self, limits: JobLimits) -> None:
+        self._limits = limits
         self.largest = 0
         self._places: dict[int, Sequence[Any]] = {}
-        self._kept: list[list[Any]] = []
-        self._bound = 0
+        self._kept: list[Any] = []
+        self._bound = self._bytes_bound = 0
         self._statement = -1
         self._fresh = 0
         """Size of what the current statement made: its values may lie in no place yet."""
@@ -57,7 +51,11 @@ class HeldValues:
 
     def keep(self, value: Any) -> None:
         """Refers to a long list, so that it is not freed in one go wherever the script lets go of it."""
-        if type(value) is list and len(value) > _KEPT_ITEMS and not any(each is value for each in self._kept):
+        if type(value) is list and len(value) > _KEPT_ITEMS:
+            self._keep(value)
+
+    def _keep(self, value: Any) -> None:
+        if not any(each is value for each in self._kept):
             self.free_unused()
             self._kept.append(value)
 
@@ -69,59 +67,23 @@ class HeldValues:
     def made(self, value: Any, statement: int, span: Span, *, parts: bool = False) -> int:
         """Counts a new value, and returns its size; raises Exceeded if the job holds too much. With `parts`, what it
         contains is new too."""
-        size = _size([value]) if parts else _own_size(value)
+        size, array_bytes = size_of([value]) if parts else (own_items(value), own_bytes(value))
         self._fresh = self._fresh + size if statement == self._statement else size
         self._statement = statement
         self._bound += size
-        if size > _KEPT_ITEMS:
-            self.keep(value)
+        self._bytes_bound += array_bytes
+        if size > _KEPT_ITEMS and type(value) is not str:
+            self._keep(value)
         if size > self.largest:
             self.largest = size
-        if self._bound <= self.items_max:
-            return size
-        held = _size(self._places.values()) + self._fresh
-        if held > self.items_max:
-            raise Exceeded(
-                f"the job holds more than {self.items_max:,} values at its leader: "
-                "keep less in variables, or let activities put it into files",
-                span,
-            )
-        self._bound = min(held, self.items_max * 9 // 10)
+        if self._bound > self._limits.items_held or self._bytes_bound > self._limits.array_bytes:
+            self._count_all(value, array_bytes, span)
         return size
 
-
-def _own_size(value: Any) -> int:
-    kind = type(value)
-    if kind is str:
-        return len(value) // CHARACTERS_PER_ITEM
-    return len(value) if kind is list or kind is tuple or kind is dict else 0
-
-
-def _size(values: Any) -> int:
-    """The size of all values with what they contain, each counted once."""
-    total = 0
-    seen: defaultdict[int, set[int]] = defaultdict(set)  # by region of memory: one set would grow and go in one go
-    pending = [values]
-    while pending:
-        for value in pending.pop():
-            size = _own_size(value)
-            if not size or id(value) in (near := seen[id(value) >> 20]):
-                continue
-            near.add(id(value))
-            total += size
-            parts = value.values() if type(value) is dict else value
-            if type(value) is not str and not _holds_little(parts):
-                pending.append(parts)
-    while seen:
-        seen.popitem()
-    return total
-
-
-def _holds_little(values: Collection[Any]) -> bool:
-    """True if a collection contains numbers, or short texts: nothing larger than itself."""
-    if type(values) is list and len(values) > PART_ITEMS:
-        return all(map(_holds_little, parts_of(values)))
-    if are_numbers(values):
-        return True
-    types = set(map(type, values))
-    return types <= _SMALL or (types == {str} and sum(map(len, values)) <= CHARACTERS_PER_ITEM * len(values))
+    def _count_all(self, value: Any, fresh_bytes: int, span: Span) -> None:
+        array = value if own_bytes(value) else None  # may lie in a place already: conversions do not copy it
+        held = size_of([*self._places.values(), array]).plus(ValueSize(self._fresh, fresh_bytes - own_bytes(array)))
+        if refusal := held.refusal(self._limits):
+            raise Exceeded(refusal, span)
+        self._bound = min(held.items, self._limits.items_held * 9 // 10)
+        self._bytes_bound = min(held.array_bytes, self._limits.array_bytes * 9 // 10)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import sys
+
 import msgspec
 
 
@@ -16,6 +18,7 @@ class JobLimits(msgspec.Struct, frozen=True):
         branches: branches of one parallel block that run at a time; the rest wait.
         items_held: items of collections, and texts by their length, that variables hold at a time: about 2 GB. Too
             low stops correct jobs; too high lets one script exhaust its leader.
+        array_bytes: of the matrices, vectors and bytes that variables hold at a time. A peer sets it by its memory.
         trace_texts, trace_characters: texts kept for the outcome, and their length in all. Watchers get further ones
             too. Higher, and the outcome does not fit into the message that ends a job.
     """
@@ -27,6 +30,7 @@ class JobLimits(msgspec.Struct, frozen=True):
     items_held: int = 50_000_000
     trace_texts: int = 100_000
     trace_characters: int = 50_000_000
+    array_bytes: int = sys.maxsize
 
 
 DEFAULT_LIMITS = JobLimits()

@@ -32,13 +32,13 @@ class Meter:
         self.breath = limits.steps_per_turn
         self.weighed = 0
         """Steps that were counted for the size of values."""
-        self.held = HeldValues(limits.items_held)
+        self.held = HeldValues(limits)
 
     def start_again(self) -> None:
         """Counts from 0, for another run of the same code."""
         self.steps = self.weighed = 0
         self.breath = self.limits.steps_per_turn
-        self.held = HeldValues(self.limits.items_held)
+        self.held = HeldValues(self.limits)
 
     def must_exceed(self, rounds: int, statements: int) -> bool:
         """True if a loop with so many statements must reach the limit, which would take a minute."""

@@ -402,6 +402,10 @@ class ReplicatedJobs:
         """A future that ends when all that is recorded outlives this peer, or cannot."""
         return self.replication.secured(running.id)
 
+    def backlog(self, running: RunningJob) -> asyncio.Future[None] | None:
+        """If the disk is far behind the job, a future that ends when it has caught up."""
+        return self.replication.backlog(running.id)
+
     def nothing_new(self, running: RunningJob, report: WorkerReport) -> None:
         """Handle a report that brought nothing to record."""
         self.replication.nothing_new(running.id, report.done.step, report.peer, report.done.number)

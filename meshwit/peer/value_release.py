@@ -13,8 +13,7 @@ from meshwit.peer.leader.long_values import is_long
 
 async def release_values(leader: JobLeader) -> None:
     """Have a leader drop its values; a long script has thousands, and a long list takes long to be freed."""
-    held = [*leader.variables().values(), *leader.returned, *(each.items for each in leader.explanations.values())]
-    held += leader.journal.values()
+    held = [*leader.variables().values(), *leader.returned, *leader.take_spent(), *leader.journal.values()]
     leader.release()
     if is_long([held]):
         await gradual_release.release(await asyncio.to_thread(_long_ones, held))

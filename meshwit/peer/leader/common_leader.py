@@ -15,6 +15,7 @@ import msgspec
 from meshwit import events
 from meshwit.ids import PeerId
 from meshwit.lang.control import Failure
+from meshwit.lang.value_sizes import NO_SIZE, ValueSize
 from meshwit.lang.wishes import Path
 from meshwit.outcome import JobState, TaskFault
 from meshwit.peer.leader.dispatcher import Dispatcher
@@ -127,12 +128,14 @@ class Leader(abc.ABC):
         outputs: dict[int, str],
         worker: int,
         now: float,
+        size: ValueSize = NO_SIZE,
     ) -> list[Effect]:
         """Record outcomes of items of a step: for each number a value (None if it failed) and a duration.
 
         Args:
             faults: by item number, as are `outputs`, the printed texts.
             worker: the worker process that ran them.
+            size: of the values.
         """
         step = self._given(number, peer)
         if step is None:
@@ -148,6 +151,8 @@ class Leader(abc.ABC):
         if faults and step.single and not step.settings.once:
             self._dispatcher.add_other(step, peer, now)
         recorded = step.record(peer, numbers, values, seconds, faults, now)
+        if len(recorded.fresh) + len(faults) == len(numbers):  # else some are second results, which are dropped
+            step.size = step.size.plus(size)
         if self.timeline is not None:
             useful = numbers if recorded.fresh is numbers else {*recorded.fresh, *recorded.retried, *recorded.final}
             self.timeline.ran((name, worker), step.activity, numbers, seconds, useful, faults, at)

@@ -1,7 +1,7 @@
 """Holds a leader's messages about a step back until the step is ready to be sent. Shell.
 
 Long values are encoded on a thread first. A step that changes files waits for the records before it: after a crash it
-is made again with the same arguments.
+is made again with the same arguments. Any step waits for a disk that is far behind.
 """
 
 from __future__ import annotations
@@ -70,9 +70,12 @@ class HeldMessages:
 
     def delays(self, job: RunningJob, effect: PrepareStep) -> bool:
         """True if a step is not ready to be sent: the message waits for that, and all later ones about it."""
-        if effect.settings.changes_files and job.recorder is not None and effect.step not in self._secured:
+        recording = None
+        if job.recorder is not None and effect.step not in self._secured and not self._messenger.knows(effect.step):
+            recording = job.recorder.secured(job) if effect.settings.changes_files else job.recorder.backlog(job)
+        if recording is not None:
             self._secured.add(effect.step)
-            self._delay(job, effect, job.recorder.secured(job), lambda _: None)
+            self._delay(job, effect, recording, lambda _: None)
         elif not self._messenger.knows(effect.step) and is_long(effect.captured):
             encoding = asyncio.ensure_future(asyncio.to_thread(self._messenger.encode, effect))
             self._delay(job, effect, encoding, partial(self._messenger.take, effect.step))

@@ -14,6 +14,7 @@ from meshwit import events
 from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.argument_texts import argument_texts
+from meshwit.lang.control import Failure
 from meshwit.lang.diagnostics import Diagnostic
 from meshwit.lang.interpreter import Interpreter, InterpreterState
 from meshwit.lang.limits import DEFAULT_LIMITS, JobLimits
@@ -259,12 +260,15 @@ class JobLeader(Leader):
     @property
     def counted(self) -> JobAccount:
         """Items of all Grid steps that are over."""
-        told = self._reporter
-        return JobAccount(told.done, told.total, dict(told.done_by), failed=told.failed)
+        return self._reporter.counted
 
     def partial(self) -> dict[str, dict[int, Any]]:
         """Results of unfinished Grid steps: by variable or line, then by item."""
         return partial_results(self.program, self._interpreter.job, self.journal)
+
+    def take_spent(self) -> list[object]:
+        """Take out the answers that the script has got, and the values of steps that are over, to be freed."""
+        return self.journal.take_spent() + self._reporter.take_spent()
 
     def release(self) -> None:
         """Drop all values of a job that has ended; its outcome is read from the records."""
@@ -419,17 +423,8 @@ class JobLeader(Leader):
                     self._answer_step(ended)
 
     def _begin_wait(self, wish: SleepWish, now: float) -> None:
-        """Begin a wait. It counts from the end of the wait before, not from when that was noticed, so that every leader
-        reckons the same end."""
         at = self.elapsed(now)
-        since = None if wish.since is None else self.journal.until(wish.since)
-        latest = max(at, (at if since is None else since) + wish.duration_ms / 1000)
-        until = self.journal.until(wish.path)
-        if until is None:
-            until = latest
-            self.journal.sleep(wish.path, until)
-            self.journal_effects.slept(wish.path, until)
-        self._waits.begin(wish.path, self._started + min(latest, until), next(self._numbers))
+        self._waits.begin(wish.path, self._started + self._answers.end_of_wait(wish, at), next(self._numbers))
         if wish.text or wish.duration_ms >= 1000:
             self._tell(events.Waited(at=at, duration_ms=wish.duration_ms, text=wish.text))
 
@@ -442,6 +437,10 @@ class JobLeader(Leader):
         self, step: StepRun, recorded: StepOutcomes, faults: dict[int, TaskFault], peer: PeerId, now: float
     ) -> None:
         self._steps.recorded(step, recorded, faults, peer, self._name_of(peer), now)
+        if not step.ended and (refusal := step.size.refusal(self._limits)):  # the script counts them only at the end
+            self.journal.drop_items(step.path)
+            self.failure = Failure(refusal, step.span)
+            self._end(JobState.FAILED, events.JobFailed(at=self.elapsed(now), failure=self.failure))
 
     def _give_up(self, step: StepRun, faults: dict[int, TaskFault]) -> None:
         self._steps.give_up(step, faults)

@@ -8,16 +8,13 @@ from __future__ import annotations
 
 from array import array
 from collections.abc import Iterable, Sequence
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 
 from meshwit.lang.control import Failure
 from meshwit.lang.wishes import Path, StepWish, Wish
 from meshwit.long_lists import PART_ITEMS
-
-FREED_PARTS_MAX: Final = 100
-"""Parts of results that are freed at once, in about 7 ms."""
 
 
 class Answer(msgspec.Struct, frozen=True):
@@ -28,14 +25,13 @@ class Answer(msgspec.Struct, frozen=True):
 
 
 class Journal:
-    """The journal of one job.
-
-    Attributes:
-        dropped: parts of the results of long steps that are answered, for the shell to free one by one.
-    """
+    """The journal of one job."""
 
     def __init__(self) -> None:
-        self.dropped: list[object] = []
+        self._used: list[Path] = []
+        self._dropped: list[object] = []
+        self._spent: set[Path] = set()
+        """Wishes whose answers were used and have been taken out."""
         self._answers: dict[Path, Answer] = {}
         self._items: dict[Path, dict[int, Any]] = {}
         self._latest: dict[Path, list[tuple[array[int], list[Any]]]] = {}
@@ -55,6 +51,7 @@ class Journal:
 
     def answer_to(self, wish: Wish) -> Answer | None:
         """Answer to a wish of any kind; a Grid step without items needs no record."""
+        assert wish.path not in self._spent, "a wish was made twice"
         answer = self._answers.get(wish.path)
         if answer is None and isinstance(wish, StepWish):
             return self.conclusion(wish.path, len(wish.items)) if wish.items else Answer([])
@@ -62,10 +59,27 @@ class Journal:
 
     def record(self, path: Path, answer: Answer) -> None:
         """Record the answer to a wish; the first one stands. The single results of an answered step are dropped."""
-        if self._answers.setdefault(path, answer).failure is None:
-            self._items.pop(path, None)
-            if len(parts := self._latest.pop(path, [])) > FREED_PARTS_MAX:
-                self.dropped += parts
+        if path not in self._spent and self._answers.setdefault(path, answer).failure is None:
+            self.drop_items(path)
+
+    def drop_items(self, path: Path) -> None:
+        """Drop the single results of a Grid step."""
+        if path in self._items:
+            self._dropped += [self._items.pop(path), self._latest.pop(path, None)]
+
+    def used(self, path: Path) -> None:
+        """Note that the script has got an answer. It makes no wish twice."""
+        self._used.append(path)
+
+    def take_spent(self) -> list[object]:
+        """Take out the values that this run of the script needs no more: a loop over files would pile them all up."""
+        spent, self._dropped = self._dropped, []
+        for path in self._used:
+            if path in self._answers and self._answers[path].failure is None:
+                spent.append(self._answers.pop(path).value)
+                self._spent.add(path)
+        self._used.clear()
+        return spent
 
     def values(self) -> list[Any]:
         """The values of all answers."""
@@ -82,7 +96,7 @@ class Journal:
     def record_items(self, path: Path, numbers: Sequence[int], values: Sequence[Any]) -> None:
         """Record results of items of a Grid step; the first one of an item stands."""
         answer = self._answers.get(path)
-        if answer is not None and answer.failure is None:
+        if path in self._spent or (answer is not None and answer.failure is None):
             return
         if len(numbers) != len(values):
             raise ValueError(f"{len(numbers)} items with {len(values)} results")
@@ -122,7 +136,7 @@ class Journal:
 
     def settled(self, path: Path) -> bool:
         """True if a wish has its answer."""
-        return path in self._answers or path in self._concluded
+        return path in self._answers or path in self._concluded or path in self._spent
 
     def unfinished(self) -> dict[Path, dict[int, Any]]:
         """Results of Grid steps that have not ended."""

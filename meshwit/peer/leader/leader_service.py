@@ -12,11 +12,13 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, assert_never
 
+from meshwit.bench.memory import job_memory_bytes
 from meshwit.codec import Buffer, Codec
 from meshwit.events import Lane
 from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.expression_compiler import fail_with
+from meshwit.lang.limits import JobLimits
 from meshwit.lang.wishes import Request
 from meshwit.outcome import JobState, Outcome, TaskFault
 from meshwit.peer.leader.activity_estimates import ActivityEstimates, fingerprints
@@ -175,7 +177,7 @@ class LeaderService:
         """
         return JobLeader(
             program, job, arguments, workers=self.workers.values(), numbers=self._numbers, defaults=defaults,
-            peer=self.name, owners=self.owners,
+            peer=self.name, owners=self.owners, limits=JobLimits(array_bytes=job_memory_bytes()),
             estimates=ActivityEstimates(self._registry, self._codec, self.lengths, self._holders),
             journal=journal, replicated=bool(replicated_id), id=replicated_id, files_at=files_at,
         )  # fmt: skip
@@ -296,8 +298,6 @@ class LeaderService:
                 case StepOver(step=step, activity=activity, seen=seen, items=items, lengths=lengths, idle=idle):
                     self._steps.pop(step, None)
                     self._forget(step)
-                    if isinstance(job.leader, JobLeader) and job.leader.journal.dropped:
-                        self._long_work.free(job.leader.journal.dropped)
                     self.speeds.learn(activity, seen)
                     self.speeds.doubt(activity, idle)
                     if lengths and (prints := fingerprints(self._codec, items)) is not None:
@@ -327,6 +327,8 @@ class LeaderService:
                         self.on_change(job)
                 case _:
                     assert_never(effect)
+        if isinstance(job.leader, JobLeader):
+            self._long_work.free(job.leader.take_spent())
         job.schedule(self._loop, self.perform)
         if job.feed.watched and job.leader.state is JobState.RUNNING:
             self._lanes_reporter.start()

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from meshwit.lang.wishes import Request
+from meshwit.long_lists import free_in_parts
 from meshwit.peer.leader import gradual_release
 from meshwit.peer.leader.effects import RunInline
 from meshwit.peer.leader.job_leader import JobLeader
@@ -43,19 +44,18 @@ class LongWork:
         assert isinstance(job.leader, JobLeader)
         self._spawn(self._advance(job, job.leader.script, done))
 
-    def free(self, parts: list[object]) -> None:
-        """Empty a list, one part in each turn of the loop."""
-        self._spawn(self._free(parts))
+    def free(self, values: list[object]) -> None:
+        """Let go of values; long ones on a thread, in parts."""
+        if values and is_long(values):
+            self._spawn(self._free(values))
 
     def release(self, values: list[object]) -> None:
         """Free values in parts, once nothing else refers to them."""
         if values:
             self._spawn(gradual_release.release(values))
 
-    async def _free(self, parts: list[object]) -> None:
-        while parts:
-            parts.pop()
-            await asyncio.sleep(0)
+    async def _free(self, values: list[object]) -> None:
+        await asyncio.to_thread(free_in_parts, values)
 
     async def _advance(
         self, job: RunningJob, script: ScriptRunner, done: Callable[[RunningJob, list[Request]], object]

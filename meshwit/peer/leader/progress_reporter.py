@@ -16,6 +16,7 @@ from meshwit.long_lists import picked
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.step_progress import StepProgress
 from meshwit.peer.leader.step_run import StepRun
+from meshwit.peer.protocol.job_account import JobAccount
 
 REPORT_INTERVAL_S: Final = 0.1
 """Between two reports of progress, at least."""
@@ -63,6 +64,7 @@ class ProgressReporter:
         self._name_of = name_of
         self._places = itertools.count(1)
         self._progress: dict[int, StepProgress] = {}
+        self._over: list[StepRun] = []
 
     def reached(self, span: Span, now: float) -> None:
         """Report the statement at a place of the script, if it is another one than before."""
@@ -135,13 +137,24 @@ class ProgressReporter:
     def over(self, step: StepRun) -> None:
         """Stop reporting a step."""
         if self._progress.pop(step.number, None) is not None:
+            self._over.append(step)
             self.done += step.done
             self.total += step.total
             self.failed += step.failed
             self.done_by.update({self._name_of(peer): count for peer, count in step.done_by.items()})
 
+    @property
+    def counted(self) -> JobAccount:
+        """Items of all Grid steps that are over."""
+        return JobAccount(self.done, self.total, dict(self.done_by), failed=self.failed)
+
+    def take_spent(self) -> list[object]:
+        """Take items and results out of the steps that are over; explanations do without them."""
+        over, self._over = self._over, []
+        return [values for step in over for values in step.take_values()]
+
     def release(self) -> None:
-        """Drop items and results of the steps that are kept for explanations."""
+        """Drop the notes on items of the steps that are kept for explanations."""
         for step in self.explanations.values():
             step.release()
 

@@ -10,6 +10,7 @@ import msgspec
 
 from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.lang.fault_messages import fault_message
+from meshwit.lang.value_sizes import NO_SIZE, ValueSize, size_of
 from meshwit.outcome import TaskFault
 from meshwit.peer.protocol.tasks import TaskResults
 
@@ -20,6 +21,7 @@ class ReportedResults(msgspec.Struct, frozen=True):
     Attributes:
         faults: by item number.
         unfit: the report could not be read, and its items count as failed.
+        size: of the values, if they were `measured`.
     """
 
     numbers: Sequence[int]
@@ -27,10 +29,16 @@ class ReportedResults(msgspec.Struct, frozen=True):
     seconds: Sequence[float]
     faults: dict[int, TaskFault]
     unfit: bool
+    size: ValueSize = NO_SIZE
 
 
 def read_results(
-    report: TaskResults, buffers: Sequence[Buffer], codec: Codec, faults: Mapping[int, TaskFault]
+    report: TaskResults,
+    buffers: Sequence[Buffer],
+    codec: Codec,
+    faults: Mapping[int, TaskFault],
+    *,
+    measured: bool = False,
 ) -> ReportedResults:
     """Read a report whose item numbers are checked; `faults` replace its own, for results that are of no use here."""
     numbers = report.items.numbers
@@ -45,7 +53,7 @@ def read_results(
         none = array.array("f", bytes(4 * len(numbers)))
         return ReportedResults(numbers, [None] * len(numbers), none, dict.fromkeys(numbers, unreadable), True)
     found = dict(faults) or {number: _fault_of(report, number) for number in report.failures}
-    return ReportedResults(numbers, values, seconds, found, bool(faults))
+    return ReportedResults(numbers, values, seconds, found, bool(faults), size_of([values]) if measured else NO_SIZE)
 
 
 def _fault_of(report: TaskResults, number: int) -> TaskFault:

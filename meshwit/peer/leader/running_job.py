@@ -33,6 +33,9 @@ class JobRecorder(Protocol):
         """A future that ends when all that is recorded outlives this peer, or cannot."""
         ...
 
+    def backlog(self, running: RunningJob) -> asyncio.Future[None] | None:
+        """If the disk is far behind the job, a future that ends when it has caught up."""
+
     def nothing_new(self, running: RunningJob, report: WorkerReport) -> None:
         """Handle a report that brought nothing to record."""
 

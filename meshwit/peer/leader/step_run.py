@@ -18,6 +18,7 @@ from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.control import Failure
 from meshwit.lang.tree import Span
+from meshwit.lang.value_sizes import NO_SIZE
 from meshwit.lang.value_text import short_text
 from meshwit.lang.wishes import Path
 from meshwit.outcome import TaskFault
@@ -107,6 +108,7 @@ class StepRun:
         self._retries = Retries(settings)
         self._attribution = FaultAttribution()
         noted = LENGTHS_ITEMS_MAX if works is None and complete and not single else 0
+        self.size = NO_SIZE  # of the results that workers have reported
         self._took: list[tuple[PeerId, float] | None] = [None] * len(items) if len(items) <= noted else []
         for item, value in (results or {}).items():
             self._settle(item, value)
@@ -126,10 +128,17 @@ class StepRun:
             self._retries.forget(number)
             self._attribution.forget(number)
 
-    def release(self) -> None:
-        """Drop all items, values and captured values of a step that has ended."""
+    def take_values(self) -> list[object]:
+        """Take the items, values and captured values out of a step that has ended."""
         self._total = self.total
-        self.items, self.values, self.captured, self._took = [], [], [], []
+        taken: list[object] = [self.items, self.values, self.captured]
+        self.items, self.values, self.captured = [], [], []
+        return taken
+
+    def release(self) -> None:
+        """Drop them, and the notes on each item."""
+        self.take_values()
+        self._took = []
         self._retries.clear()
         self._attribution.clear()
 
@@ -146,7 +155,7 @@ class StepRun:
     @property
     def ended(self) -> bool:
         """True if every item has its outcome, or one has failed for good."""
-        return self.fault is not None or self.done == len(self.items)
+        return self.fault is not None or self.done == self.total
 
     def slots_of(self, granted: int) -> int:
         """Slots that this step may use, of those that a peer granted."""

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from meshwit.ids import PeerId
 from meshwit.lang import program as ir
-from meshwit.lang.wishes import Path, StepWish
+from meshwit.lang.wishes import Path, SleepWish, StepWish
 from meshwit.long_lists import picked
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.journal import Answer, Journal
@@ -40,6 +40,7 @@ class WishAnswers:
     def record(self, path: Path, answer: Answer, *, concludes: bool = False) -> None:
         """Record the answer to a wish; with `concludes` it is that of a Grid step whose results are recorded."""
         self.journal.record(path, answer)
+        self.journal.used(path)
         self._recovered.forget(path)
         self._effects.answered(path, answer, concludes=concludes)
 
@@ -59,6 +60,18 @@ class WishAnswers:
     def may_be_wished(self, path: Path) -> bool:
         """True if the script may still make the wish: it is neither withdrawn, nor open, nor answered."""
         return not (path in self._withdrawn or self._effects.waits(path) or self.journal.settled(path))
+
+    def end_of_wait(self, wish: SleepWish, at: float) -> float:
+        """The end of a wait, in seconds after the start of the job; it is recorded. It counts from the end of the wait
+        before, not from when that was noticed, so that every leader reckons the same end."""
+        since = None if wish.since is None else self.journal.until(wish.since)
+        latest = max(at, (at if since is None else since) + wish.duration_ms / 1000)
+        until = self.journal.until(wish.path)
+        if until is None:
+            until = latest
+            self.journal.sleep(wish.path, until)
+            self._effects.slept(wish.path, until)
+        return min(latest, until)
 
     # --- Grid steps --------------------------------------------------------------------------------------------
 

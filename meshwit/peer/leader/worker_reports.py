@@ -12,6 +12,7 @@ from meshwit.ids import PeerId
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.blob_origins import BlobOrigins
 from meshwit.peer.leader.effects import Effect, WorkerReport
+from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.long_values import LONG_BYTES
 from meshwit.peer.leader.reported_results import ReportedResults, read_results
 from meshwit.peer.leader.running_job import RunningJob
@@ -156,7 +157,7 @@ class WorkerReports:
         """Take results that take long to read, on a thread. What the peer says of the step meanwhile comes after
         them."""
         try:
-            read = await asyncio.to_thread(read_results, report, buffers, self._codec, {})
+            read = await asyncio.to_thread(self._read, report, buffers, {})
         finally:
             behind = self._behind.pop((peer, report.step))
         self._take_read(peer, report, buffers, read)
@@ -167,7 +168,12 @@ class WorkerReports:
         self, peer: PeerId, report: TaskResults, buffers: Sequence[Buffer], faults: Mapping[int, TaskFault]
     ) -> None:
         if report.step in self._steps and report.items.sane:
-            self._take_read(peer, report, buffers, read_results(report, buffers, self._codec, faults))
+            self._take_read(peer, report, buffers, self._read(report, buffers, faults))
+
+    def _read(self, report: TaskResults, buffers: Sequence[Buffer], faults: Mapping[int, TaskFault]) -> ReportedResults:
+        job = self._steps.get(report.step)
+        is_script = job is not None and isinstance(job.leader, JobLeader)  # a stream hands its results on
+        return read_results(report, buffers, self._codec, faults, measured=is_script)
 
     def _take_read(self, peer: PeerId, report: TaskResults, buffers: Sequence[Buffer], read: ReportedResults) -> None:
         job = self._steps.get(report.step)
@@ -176,7 +182,7 @@ class WorkerReports:
         outputs = {item: rest for item, text in report.outputs.items() if (rest := text[report.told.get(item, 0) :])}
         effects = job.leader.results(
             report.step, peer, read.numbers, read.values, read.seconds, read.faults, outputs, report.worker,
-            self._loop.time(),
+            self._loop.time(), read.size,
         )  # fmt: skip
         received = WorkerReport(peer, report, buffers, read.unfit, read.values)
         recorded = self._perform(job, effects, received)

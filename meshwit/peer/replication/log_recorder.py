@@ -1,7 +1,7 @@
 """Records the jobs that this peer leads: collects records, writes them to disk, and reports durable ones. Shell.
 
-A leader waits for the disk only before a task that must not run twice, or that changes files. All else that needs
-durable records is done once they are.
+A leader waits for the disk only before a task that must not run twice, or that changes files, and if the disk is far
+behind. All else that needs durable records is done once they are.
 """
 
 from __future__ import annotations
@@ -22,10 +22,12 @@ from meshwit.peer.leader.effects import RecordEffect, RecordIntent, WorkerReport
 from meshwit.peer.protocol.replication import LogId
 from meshwit.peer.replication.durable_reports import DurableReports
 from meshwit.peer.replication.job_store import StoreError
-from meshwit.peer.replication.record_builder import RecordBuilder, record_size
+from meshwit.peer.replication.record_builder import RECENT_BYTES_MAX, RecordBuilder, record_size
 from meshwit.peer.replication.records import Body, JobSpec, LogRecord
 from meshwit.peer.replication.store_thread import StoreThread
 
+BACKLOG_BYTES_MAX: Final = 8 * RECENT_BYTES_MAX
+"""Records in memory beyond which new steps wait: a loop can read files faster than the disk takes their records."""
 FREED_MAX: Final = 8
 """Records that are freed at once when their job has ended."""
 CONFIRMED_MAX: Final = 64
@@ -137,6 +139,12 @@ class LogRecorder:
         else:
             log.waiting.append((log.writer.count, future))
         return future
+
+    def backlog(self, job: str) -> asyncio.Future[None] | None:
+        """If the disk is far behind the job, a future that ends when it has caught up."""
+        log = self.logs.get(job)
+        is_behind = log is not None and not self._closed and log.writer.recent_bytes > BACKLOG_BYTES_MAX
+        return self._disk.start(lambda: None) if is_behind else None
 
     def add(self, job: str, bodies: Sequence[Body]) -> None:
         """Add complete records, and write them at once."""

@@ -74,7 +74,7 @@ class RecordBuilder:
     Attributes:
         log: its id.
         count: number of closed records.
-        recent: the latest closed records, from number `recent_first` on.
+        recent: the latest closed records, from number `recent_first` on; they take `recent_bytes`.
         reports: step, peer and number of each `TaskResults` in a closed record, by the record's number.
         intents: effects that wait until their closed record is durable, by the record's number.
         timeline, events: give what the leader's timeline and event log noted since the last call.
@@ -94,7 +94,7 @@ class RecordBuilder:
         self._chunks: dict[Path, int] = {}
         self._reports: dict[int, list[tuple[int, PeerId, int]]] = {}
         self._intents: dict[int, RecordIntent] = {}
-        self._recent_bytes = 0
+        self.recent_bytes = 0
 
     @property
     def waiting(self) -> int:
@@ -138,17 +138,17 @@ class RecordBuilder:
         self._open, self._chunks, self._reports, self._intents = [], {}, {}, {}
         self.count += len(records)
         self.recent.extend(records)
-        self._recent_bytes += sum(map(record_size, records))
+        self.recent_bytes += sum(map(record_size, records))
         return records
 
     def stored(self, upto: int) -> list[LogRecord]:
         """Drop the oldest records from memory beyond the limits, and return them; the first `upto` are on disk."""
         dropped = []
         while self.recent_first < min(upto, self.count) and (
-            self._recent_bytes > RECENT_BYTES_MAX or len(self.recent) > RECENT_MAX
+            self.recent_bytes > RECENT_BYTES_MAX or len(self.recent) > RECENT_MAX
         ):
             dropped.append(self.recent.popleft())
-            self._recent_bytes -= record_size(dropped[-1])
+            self.recent_bytes -= record_size(dropped[-1])
             self.recent_first += 1
         return dropped
 

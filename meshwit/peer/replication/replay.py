@@ -6,7 +6,9 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, TypeVar
 
 import msgspec
+import psutil
 
+from meshwit.bench.memory import job_memory_bytes
 from meshwit.codec import Buffer, Codec
 from meshwit.ids import PeerId
 from meshwit.lang.wishes import Path
@@ -139,13 +141,18 @@ def _is_cancelled(store: JobStorage, job: str, log: LogId, count: int) -> bool:
 
 
 def records_of(store: JobStorage, job: str, log: LogId, first: int, stop: int) -> Iterator[LogRecord]:
-    """Read a range of a log; for use within `undamaged`."""
+    """Read a range of a log; for use within `undamaged`. Raises StoreError before its reader runs out of memory."""
     while first < stop:
         records = store.read(job, log, first, stop, READ_BYTES_MAX)
         if not records:
             raise _DamageFound
         yield from records
         first += len(records)
+        if first < stop and psutil.Process().memory_info().rss > job_memory_bytes():
+            raise StoreError(
+                f"the recorded values of the job {job} do not fit into {job_memory_bytes() / 2**30:.1f} GiB of memory: "
+                "use a device with more, or split the job"
+            )
 
 
 def _add_to_journal(journal: Journal, record: LogRecord, codec: Codec) -> None:

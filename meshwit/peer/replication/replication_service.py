@@ -176,6 +176,10 @@ class ReplicationService:
         """A future that ends when all records of a job so far are durable, or cannot be made so."""
         return self._recorder.secured(job)
 
+    def backlog(self, job: str) -> asyncio.Future[None] | None:
+        """If the disk is far behind the job, a future that ends when it has caught up."""
+        return self._recorder.backlog(job)
+
     def follow_news(self, job: str, timeline: Callable[[], bytes], events: Callable[[], list[bytes]]) -> None:
         """Record what a job's leader notes for people."""
         if (log := self._recorder.logs.get(job)) is not None:

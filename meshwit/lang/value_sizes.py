@@ -1,0 +1,86 @@
+"""Sizes of values, as the limits of a job count them: collections and texts in items, arrays in bytes."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection
+from typing import Any, Final, NamedTuple
+
+from meshwit.lang.limits import JobLimits
+from meshwit.long_lists import PART_ITEMS, are_numbers, parts_of
+
+CHARACTERS_PER_ITEM: Final = 16
+"""An item of a collection takes about 36 bytes, a character 1 to 4."""
+_SMALL = frozenset((int, float, bool, type(None)))
+_NO_ARRAYS = _SMALL | {str}
+
+
+class ValueSize(NamedTuple):
+    """The size of some values."""
+
+    items: int = 0
+    array_bytes: int = 0
+
+    def plus(self, other: ValueSize) -> ValueSize:
+        """The size of both."""
+        return ValueSize(self.items + other.items, self.array_bytes + other.array_bytes)
+
+    def refusal(self, limits: JobLimits) -> str:
+        """The reason why a job may not hold so much; empty if it may."""
+        if self.items > limits.items_held:
+            limit = f"{limits.items_held:,} values"
+        elif self.array_bytes > limits.array_bytes:
+            limit = f"{limits.array_bytes / 2**30:.1f} GiB of matrices and bytes"
+        else:
+            return ""
+        advice = "keep less in variables, or let activities put it into files"
+        return f"the job holds more than {limit} at its leader: {advice}"
+
+
+NO_SIZE: Final = ValueSize()
+
+
+def own_bytes(value: Any) -> int:
+    """The bytes of an array; 0 for other values."""
+    size = len(value) if type(value) is bytes else getattr(value, "nbytes", 0)
+    return size if type(size) is int else 0
+
+
+def own_items(value: Any) -> int:
+    """The items of a collection or text, without those that they contain."""
+    kind = type(value)
+    if kind is str:
+        return len(value) // CHARACTERS_PER_ITEM
+    return len(value) if kind is list or kind is tuple or kind is dict else 0
+
+
+def size_of(values: Any) -> ValueSize:
+    """The size of all values with what they contain, each counted once."""
+    total = array_bytes = 0
+    seen: defaultdict[int, set[int]] = defaultdict(set)  # by region of memory: one set would grow and go in one go
+    pending = [values]
+    while pending:
+        for value in pending.pop():
+            size = own_items(value)
+            length = 0 if size or type(value) in _NO_ARRAYS else own_bytes(value)
+            if not (size or length) or id(value) in (near := seen[id(value) >> 20]):
+                continue
+            near.add(id(value))
+            total += size
+            array_bytes += length
+            parts = value.values() if type(value) is dict else value
+            if size and type(value) is not str and not _holds_little(parts):
+                pending.append(parts)
+    while seen:
+        seen.popitem()
+    return ValueSize(total, array_bytes)
+
+
+def _holds_little(values: Collection[Any]) -> bool:
+    """True if a collection contains numbers, or short texts: nothing larger than itself."""
+    if type(values) is list and len(values) > PART_ITEMS:
+        return all(map(_holds_little, parts_of(values)))
+    if are_numbers(values):
+        return True
+    types = set(map(type, values))
+    return types <= _SMALL or (types == {str} and sum(map(len, values)) <= CHARACTERS_PER_ITEM * len(values))
