@@ -61,14 +61,6 @@ def types_in(values: Sequence[Any]) -> set[type]:
     return {kind for part in parts_of(values) for kind in set(map(type, part))}
 
 
-def are_numbers(values: Iterable[Any]) -> bool:
-    """True for values that add up to an int or a float; that takes a fifth of the time of a look at their types."""
-    try:
-        return type(next(iter(values), None)) in (int, float, bool) and type(sum(values)) in (int, float)
-    except (TypeError, ValueError, ArithmeticError):
-        return False
-
-
 def listed(array: Any) -> list[Any]:
     """As `tolist` of numpy."""
     rows = max(1, PART_ITEMS * len(array) // max(1, array.size))

@@ -72,7 +72,7 @@ class HeldValues:
         self._statement = statement
         self._bound += size
         self._bytes_bound += array_bytes
-        if size > _KEPT_ITEMS and type(value) is not str:
+        if size > _KEPT_ITEMS and (type(value) is list or size > own_items(value)):
             self._keep(value)
         if size > self.largest:
             self.largest = size

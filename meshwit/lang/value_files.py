@@ -11,7 +11,7 @@ import msgspec
 
 from meshwit.blob import Blob
 from meshwit.lang.value_text import NESTING_MAX
-from meshwit.long_lists import PART_ITEMS, are_numbers, parts_of, types_in
+from meshwit.long_lists import PART_ITEMS, parts_of, types_in
 
 
 class Place(NamedTuple):
@@ -52,7 +52,7 @@ def are_plain(values: Sequence[Any]) -> bool:
     """True if their types show that none of the values is or holds a file."""
     if len(values) <= PART_ITEMS:
         return types_in(values) <= _PLAIN
-    return all(are_numbers(part) or are_plain(part) for part in parts_of(values))
+    return all(map(are_plain, parts_of(values)))
 
 
 def _parts(value: Any) -> Iterable[tuple[int | str, Any]]:

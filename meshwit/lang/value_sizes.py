@@ -7,7 +7,7 @@ from collections.abc import Collection
 from typing import Any, Final, NamedTuple
 
 from meshwit.lang.limits import JobLimits
-from meshwit.long_lists import PART_ITEMS, are_numbers, parts_of
+from meshwit.long_lists import PART_ITEMS, parts_of
 
 CHARACTERS_PER_ITEM: Final = 16
 """An item of a collection takes about 36 bytes, a character 1 to 4."""
@@ -24,6 +24,10 @@ class ValueSize(NamedTuple):
     def plus(self, other: ValueSize) -> ValueSize:
         """The size of both."""
         return ValueSize(self.items + other.items, self.array_bytes + other.array_bytes)
+
+    def minus(self, other: ValueSize) -> ValueSize:
+        """The size without some of the values."""
+        return ValueSize(self.items - other.items, self.array_bytes - other.array_bytes)
 
     def refusal(self, limits: JobLimits) -> str:
         """The reason why a job may not hold so much; empty if it may."""
@@ -80,7 +84,5 @@ def _holds_little(values: Collection[Any]) -> bool:
     """True if a collection contains numbers, or short texts: nothing larger than itself."""
     if type(values) is list and len(values) > PART_ITEMS:
         return all(map(_holds_little, parts_of(values)))
-    if are_numbers(values):
-        return True
     types = set(map(type, values))
     return types <= _SMALL or (types == {str} and sum(map(len, values)) <= CHARACTERS_PER_ITEM * len(values))

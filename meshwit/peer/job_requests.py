@@ -48,6 +48,7 @@ from meshwit.peer.protocol.stream_needs import StreamNeeds
 from meshwit.peer.protocol.timeline import TimelineView, TimelineWindow
 from meshwit.peer.rates.item_durations import ActivityDurations
 from meshwit.peer.remote_jobs.followed_job import FollowedJob
+from meshwit.peer.remote_jobs.local_jobs import OutcomeTooLargeError
 from meshwit.peer.replication.job_store import StoreError
 from meshwit.peer.replication.safety import Safety
 from meshwit.peer.sched.rate_model import ObservedPace
@@ -273,6 +274,8 @@ class JobRequests:
             return None
         try:
             return await self.known_jobs.stored_outcome(job)
+        except OutcomeTooLargeError:
+            raise
         except PeerError:
             return None
 

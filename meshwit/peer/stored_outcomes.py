@@ -22,8 +22,10 @@ from meshwit.peer.leader.step_settings import StepSettings
 from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.software import unlike
+from meshwit.peer.remote_jobs.local_jobs import OutcomeTooLargeError
 from meshwit.peer.replication.job_store import StoreError
 from meshwit.peer.replication.records import JobSpec
+from meshwit.peer.replication.replay import RecordsTooLargeError
 from meshwit.peer.replication.replication_service import ReplicationService
 
 SLOW_S: Final = 1.0
@@ -89,6 +91,8 @@ class StoredOutcomes:
                 raise LookupError("some of its records are missing here")
             program = await self._compiled(spec)
             arguments = self._codec.decode(spec.arguments.header, buffers)
+        except RecordsTooLargeError as reason:
+            raise OutcomeTooLargeError(str(reason)) from None
         except (StoreError, LookupError, CodecError, ScriptError) as reason:
             raise PeerError(f"the outcome of the job {job} is not available on this device: {reason}") from None
         texts = argument_texts(program.jobs[spec.name].parameters, arguments)

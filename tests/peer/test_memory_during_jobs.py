@@ -7,13 +7,17 @@ import threading
 import tracemalloc
 from functools import partial
 
+import numpy as np
 import pytest
 
 from meshwit import events
 from meshwit.lang.limits import JobLimits
+from meshwit.lang.value_sizes import size_of
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import PeerError
+from meshwit.peer.job_requests import JobRequests
 from meshwit.peer.leader import leader_service
+from meshwit.peer.mesh.roster import Roster
 from meshwit.peer.replication import log_recorder, replay
 from tests.peer.worker.small_engines import Watched, small_mesh, until
 
@@ -99,11 +103,49 @@ def test_records_that_do_not_fit_into_memory_are_refused_and_stay(tmp_path, monk
         for fits in (False, True):
             async with small_mesh(1, tmp_path, kept=True) as mesh:
                 monkeypatch.setattr(replay, "job_memory_bytes", partial(int, 2**40 if fits else 1))
-                reading = mesh.engines[0].replicated.outcome(job.job.id)
+                reading = JobRequests(mesh.engines[0], Roster(), tmp_path).attach(job.job.id, lambda _: None)
                 if fits:
-                    assert (await reading)[1].returned == [3_000_000]
+                    assert (await (await reading).outcome()).returned == [3_000_000]
                 else:
                     with pytest.raises(PeerError, match="do not fit into"):
                         await reading
 
     asyncio.run(main())
+
+
+def test_a_takeover_of_such_records_fails_the_job(tmp_path, monkeypatch):
+    monkeypatch.setattr(replay, "READ_BYTES_MAX", 500_000)
+    monkeypatch.setattr(replay, "job_memory_bytes", lambda: 1)
+
+    async def main():
+        async with small_mesh(2, tmp_path, kept=True) as mesh:
+            one, other = mesh.engines
+            one.replicated.replication.rank([other.me])
+            job = Watched(one, TEXTS.replace("Return(n);", "Pause(600000);"))
+            await until(lambda: any(isinstance(each, events.Waited) for each in job.seen), "the loop is over")
+            await one.replicated.secured(job.job)
+            mesh.cut(one, other)
+            await until(lambda: other.replicated.replication.is_over(job.job.id), "the standby has ended it")
+            monkeypatch.undo()
+            _, outcome = await other.replicated.outcome(job.job.id)
+            assert "do not fit into" in outcome.error.message
+
+    asyncio.run(main())
+
+
+def test_partial_results_of_failed_steps_count(tmp_path, monkeypatch):
+    monkeypatch.setattr(leader_service, "JobLimits", partial(JobLimits, items_held=100_000))
+    body = "Loop(40) {{ Try {{ Array:r = Grid.ForEach(x in [1, 2, 3, 4, {}]) => Lab.Text(1 / x, 100000); }} }}"
+    assert ran(body.format(5), tmp_path)[0].state is JobState.COMPLETED
+    assert "more than 100,000 values" in ran(body.format(0), tmp_path)[0].error.message
+
+
+def test_a_row_does_not_keep_its_matrix(tmp_path):
+    outcome, _ = ran(MATRIX + "Return(m, m[3], Matrix.GetRow(m, 3), Matrix.GetColumn(m, 3));", tmp_path)
+    matrix, *parts = outcome.returned
+    assert [np.shares_memory(matrix, part) for part in parts] == [False] * 3
+
+
+def test_arrays_are_measured_without_adding_them():
+    column = np.zeros((1_000_000, 1))
+    assert size_of([(1, column, column.T.copy())]) == (3, 16_000_000)

@@ -59,6 +59,8 @@ class Leader(abc.ABC):
         self.paused = False
         self.trace: list[str] = []
         self.stepped_down = False
+        self._unanswered = NO_SIZE
+        """Of the results that no script has got: those of running steps, and partial ones of failed steps."""
         self._peer = peer
         self.timeline: Timeline | None = None
         self._started = 0.0
@@ -153,6 +155,7 @@ class Leader(abc.ABC):
         recorded = step.record(peer, numbers, values, seconds, faults, now)
         if len(recorded.fresh) + len(faults) == len(numbers):  # else some are second results, which are dropped
             step.size = step.size.plus(size)
+            self._unanswered = self._unanswered.plus(size)
         if self.timeline is not None:
             useful = numbers if recorded.fresh is numbers else {*recorded.fresh, *recorded.retried, *recorded.final}
             self.timeline.ran((name, worker), step.activity, numbers, seconds, useful, faults, at)

@@ -431,14 +431,15 @@ class JobLeader(Leader):
     # --- steps -------------------------------------------------------------------------------------------------
 
     def _answer_step(self, ended: StepAnswer) -> None:
+        self._unanswered = self._unanswered.minus(ended.size)
         self._answer(ended.path, ended.answer, concludes=ended.concludes)
 
     def _recorded(
         self, step: StepRun, recorded: StepOutcomes, faults: dict[int, TaskFault], peer: PeerId, now: float
     ) -> None:
         self._steps.recorded(step, recorded, faults, peer, self._name_of(peer), now)
-        if not step.ended and (refusal := step.size.refusal(self._limits)):  # the script counts them only at the end
-            self.journal.drop_items(step.path)
+        if (step.fault or not step.ended) and (refusal := self._unanswered.refusal(self._limits)):
+            self.journal.drop_unfinished()
             self.failure = Failure(refusal, step.span)
             self._end(JobState.FAILED, events.JobFailed(at=self.elapsed(now), failure=self.failure))
 

@@ -14,6 +14,7 @@ import msgspec
 
 from meshwit.ids import PeerId
 from meshwit.lang.control import Failure
+from meshwit.lang.value_sizes import NO_SIZE, ValueSize
 from meshwit.lang.wishes import CallWish, Path, StepWish
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.dispatcher import Dispatcher
@@ -36,6 +37,7 @@ class StepAnswer(msgspec.Struct, frozen=True):
     path: Path
     answer: Answer
     concludes: bool = False
+    size: ValueSize = NO_SIZE
 
 
 class JobSteps:
@@ -178,7 +180,7 @@ class JobSteps:
         else:
             answer = Answer(step.values[0] if step.single else step.values)
         self.close(step, cancel=step.fault is not None)
-        return StepAnswer(step.path, answer, concludes=not step.single)
+        return StepAnswer(step.path, answer, concludes=not step.single, size=NO_SIZE if step.fault else step.size)
 
     def refused(self, number: int, peer: PeerId, reason: str, now: float) -> StepAnswer | None:
         """Take a step from a worker that refuses it; return the step's failure if no other can run it."""

@@ -60,10 +60,14 @@ class Journal:
     def record(self, path: Path, answer: Answer) -> None:
         """Record the answer to a wish; the first one stands. The single results of an answered step are dropped."""
         if path not in self._spent and self._answers.setdefault(path, answer).failure is None:
-            self.drop_items(path)
+            self._drop_items(path)
 
-    def drop_items(self, path: Path) -> None:
-        """Drop the single results of a Grid step."""
+    def drop_unfinished(self) -> None:
+        """Drop the results of all Grid steps that have not ended well."""
+        for path in list(self._items):
+            self._drop_items(path)
+
+    def _drop_items(self, path: Path) -> None:
         if path in self._items:
             self._dropped += [self._items.pop(path), self._latest.pop(path, None)]
 

@@ -21,7 +21,7 @@ from meshwit.peer.protocol.event_encoding import decode_event
 from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.remote_jobs import EVENTS_MAX, JobEvents, JobOutcome, UnwatchJob, WatchAccepted, WatchJob
 from meshwit.peer.remote_jobs.job_queries import JobQueries
-from meshwit.peer.remote_jobs.local_jobs import LocalJobs
+from meshwit.peer.remote_jobs.local_jobs import LocalJobs, OutcomeTooLargeError
 from meshwit.peer.remote_jobs.outcome_messages import FilesMissingError, OutcomeReader
 
 LOST_S: Final = 60.0
@@ -87,6 +87,7 @@ class FollowedJob:
         self._outcome: asyncio.Future[Outcome] = self._loop.create_future()
         self._refused: set[PeerId] = set()
         self._fetches_failed = 0
+        self._last_refusal = ""
         self._accepted = False
         self._following: asyncio.Task[None] | None = self._loop.create_task(self._follow())
 
@@ -185,7 +186,8 @@ class FollowedJob:
             case JobOutcome(why=""):
                 self.script = _script_of(message)
                 self._spawn(self._take_outcome(peer, message, buffers))
-            case JobOutcome():
+            case JobOutcome(why=why):
+                self._last_refusal = f"; another one said: {why[:400]}"
                 self._refuse(peer)
 
     def _tell_new(self, event: events.JobEvent) -> None:
@@ -275,6 +277,9 @@ class FollowedJob:
             return False
         try:
             script, outcome = await self._local.stored_outcome(self.id)
+        except OutcomeTooLargeError as reason:
+            self._give_up(reason)
+            return True
         except PeerError:
             return False
         self.set_outcome(script, outcome)
@@ -326,10 +331,10 @@ class FollowedJob:
         if not self._found.done():
             self._found.set_result(None)
 
-    def _give_up(self) -> None:
-        lost = PeerError(
+    def _give_up(self, reason: PeerError | None = None) -> None:
+        lost = reason or PeerError(
             "nobody in the mesh leads this job any more, or has its outcome",
-            "a device that was switched off may have it: meshwit jobs, meshwit resume",
+            "a device that was switched off may have it: meshwit jobs, meshwit resume" + self._last_refusal,
         )
         for future in (self._found, self._outcome):
             if not future.done():

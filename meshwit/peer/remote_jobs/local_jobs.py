@@ -7,11 +7,15 @@ from typing import Protocol
 from meshwit.events import JobEvent
 from meshwit.ids import PeerId
 from meshwit.outcome import Outcome
-from meshwit.peer.control.api import JobView
+from meshwit.peer.control.api import JobView, PeerError
 from meshwit.peer.control.job_results import ResultView
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.timeline import TimelineView, TimelineWindow
+
+
+class OutcomeTooLargeError(PeerError):
+    """An outcome is stored here, but cannot be read within the memory; asking again does not help."""
 
 
 class LocalPictures(Protocol):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import traceback
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, TypeVar
 
@@ -39,6 +40,10 @@ view."""
 
 
 _T = TypeVar("_T")
+
+
+class RecordsTooLargeError(StoreError):
+    """The records of a job do not fit into the memory of this device."""
 
 
 class _DamageFound(Exception):  # noqa: N818  it is no error: reading begins again
@@ -89,6 +94,9 @@ def undamaged(job: str, read: Callable[[], _T]) -> _T:
             return read()
         except _DamageFound:
             continue
+        except RecordsTooLargeError as reason:
+            traceback.clear_frames(reason.__traceback__)  # they hold all that was read
+            raise
     raise StoreError(f"the stored records of the job {job} are too damaged to be read")
 
 
@@ -149,7 +157,7 @@ def records_of(store: JobStorage, job: str, log: LogId, first: int, stop: int) -
         yield from records
         first += len(records)
         if first < stop and psutil.Process().memory_info().rss > job_memory_bytes():
-            raise StoreError(
+            raise RecordsTooLargeError(
                 f"the recorded values of the job {job} do not fit into {job_memory_bytes() / 2**30:.1f} GiB of memory: "
                 "use a device with more, or split the job"
             )

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.ids import PeerId
+from meshwit.lang.control import Failure
 from meshwit.outcome import JobState
 from meshwit.peer.leader.effects import RecordEffect, RecordIntent, WorkerReport
 from meshwit.peer.leader.resume_plan import ResumePlan
@@ -107,7 +108,7 @@ class ReplicationService:
             self.core, self._incoming, self.stored_jobs, self.remembered, self._perform, say, handler.paused_apart
         )
         self._takeovers = TakeoverService(
-            codec, self._disk, self._recorder, self.stored_jobs, handler, linked, self._spawn, self.give_up
+            codec, self._disk, self._recorder, self.stored_jobs, handler, linked, self._spawn, self.give_up, self._fail
         )  # fmt: skip
         self._timer = WakeUpTimer(self.core, self._perform, wall)
         self._expire_timer: asyncio.TimerHandle | None = None
@@ -378,6 +379,9 @@ class ReplicationService:
         """End a cancelled job unread."""
         if self.term(job) == term:
             self.ended(job, EndRecord(JobState.CANCELLED, self._wall()))
+
+    def _fail(self, job: str, reason: str) -> None:
+        self.ended(job, EndRecord(JobState.FAILED, self._wall(), Failure(reason)))
 
     async def _learn(self, job: str) -> None:
         """Hand other leaders' records of a job to its leader here."""

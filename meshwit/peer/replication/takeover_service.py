@@ -19,6 +19,7 @@ from meshwit.peer.replication.job_store import StoreError
 from meshwit.peer.replication.log_recorder import LeaderLog, LogRecorder
 from meshwit.peer.replication.record_builder import RecordBuilder
 from meshwit.peer.replication.records import StartRecord
+from meshwit.peer.replication.replay import RecordsTooLargeError
 from meshwit.peer.replication.store_thread import StoreThread
 from meshwit.peer.replication.stored_jobs import StoredJobs
 from meshwit.peer.replication.takeover_handler import TakenOverJob, TakeoverHandler
@@ -49,6 +50,7 @@ class TakeoverService:
         linked: peers that may hold something of a job.
         spawn: runs a coroutine beside.
         give_up: called with a job that cannot be led here, so that another standby leads it.
+        fail: ends a job unread, with a reason.
     """
 
     def __init__(
@@ -61,6 +63,7 @@ class TakeoverService:
         linked: Callable[[], Iterable[PeerId]],
         spawn: Callable[[Coroutine[Any, Any, None]], object],
         give_up: Callable[[str], None],
+        fail: Callable[[str, str], None],
     ) -> None:
         self._codec = codec
         self._disk = disk
@@ -70,6 +73,7 @@ class TakeoverService:
         self._linked = linked
         self._spawn = spawn
         self._give_up = give_up
+        self._fail = fail
         self._pending: dict[str, PendingTakeover] = {}
 
     def __len__(self) -> int:
@@ -97,6 +101,11 @@ class TakeoverService:
             log.spec, log.arguments = await self._stored.specification(job)
             replay = await self._stored.replay(job)
             await self._handler.prepare(log.spec)
+        except RecordsTooLargeError as reason:  # given up, standbys would pass it to and fro
+            if self._pending.get(job) is pending:
+                del self._pending[job]
+                self._fail(job, str(reason))
+            return
         except (StoreError, LookupError, CodecError) as reason:
             self._disk.problem(reason)
             if self._pending.get(job) is pending:

@@ -213,7 +213,7 @@ class Matrices(Controller):
     def GetRow(self, matrix: AnyMatrix, index: int) -> AnyVector:
         """One row of a matrix, counted from 0."""
         _check_range(matrix, 0, index, 1)
-        return matrix.row(index) if isinstance(matrix, SparseMatrix) else matrix[index]
+        return matrix.row(index) if isinstance(matrix, SparseMatrix) else matrix[index].copy()
 
     @activity
     @forms("Matrix, Int, Int -> VectorCollection", "MatrixSparse, Int, Int -> VectorSparseCollection")
@@ -232,7 +232,7 @@ class Matrices(Controller):
     def GetColumn(self, matrix: AnyMatrix, index: int) -> AnyVector:
         """One column of a matrix, counted from 0."""
         _check_range(matrix, 1, index, 1)
-        return matrix.column(index) if isinstance(matrix, SparseMatrix) else matrix[:, index]
+        return matrix.column(index) if isinstance(matrix, SparseMatrix) else matrix[:, index].copy()
 
     @activity
     @forms("Matrix, Int, Int -> VectorCollection", "MatrixSparse, Int, Int -> VectorSparseCollection")

@@ -84,7 +84,7 @@ class _MatrixType(_Numeric):
         return convert.is_floats(value, 2)
 
     def item(self, value: Any, index: int) -> object:
-        return value[_checked(index, len(value), "row")]
+        return value[_checked(index, len(value), "row")].copy()  # a view would keep the whole matrix
 
     def items(self, value: Any) -> Iterable[object]:
         return list(value)
