@@ -21,8 +21,8 @@ PART_ITEMS: Final = 2_500
 _TABLE_KEYS: Final = 250_000
 _TABLES: Final = 101
 """A prime, so that round numbers spread too."""
-_NUMBERS: Final = frozenset({type(None), bool, int, float})
-_PLAIN: Final = _NUMBERS | {str}
+SMALL_TYPES: Final = frozenset({type(None), bool, int, float})
+PLAIN_TYPES: Final = SMALL_TYPES | {str}
 
 
 def parts_of(values: Sequence[T], count: int = PART_ITEMS) -> Iterator[Sequence[T]]:
@@ -97,10 +97,10 @@ def free_in_parts(values: list[Any]) -> None:
         del pending[-1][-PART_ITEMS:]
         if not pending[-1]:
             pending.pop()
-        if _NUMBERS.issuperset(map(type, part)):
+        if SMALL_TYPES.issuperset(map(type, part)):
             continue
         while part:
-            if type(part[-1]) in _PLAIN or _references(part) > _ALONE:
+            if type(part[-1]) in PLAIN_TYPES or _references(part) > _ALONE:
                 part.pop()
             elif len(inner := _contents(part.pop())) > PART_ITEMS:
                 pending.append(inner)

@@ -26,12 +26,12 @@ from meshwit.lang.tree import Span
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, OBJECT, ScriptType, describe
 from meshwit.lang.value_text import text_of
 from meshwit.lang.wishes import failed_at
+from meshwit.long_lists import PLAIN_TYPES
 
 Plain = Callable[[Frame], Any]
 PART_ITEMS = 640_000
 """Items of a collection that are copied at once, in some milliseconds. The parts count as many steps as the whole: this
 is a multiple of `ITEMS_PER_STEP`."""
-_NUMBERS = frozenset((bool, int, float))
 _LONG_TEXT = 64
 """Shorter texts are not counted against the limit of what a job holds: there cannot be enough of them."""
 NULL_HAS_NO_VALUE = (
@@ -142,7 +142,7 @@ class ExpressionCompiler:
             meter.weigh(right, span)
             result = function(left, right)
             kind = type(result)
-            if len(result) >= _LONG_TEXT if kind is str else kind not in _NUMBERS:
+            if kind not in PLAIN_TYPES or (kind is str and len(result) >= _LONG_TEXT):
                 meter.made(result, span)
             return result
 

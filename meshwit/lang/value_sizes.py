@@ -7,12 +7,10 @@ from collections.abc import Collection
 from typing import Any, Final, NamedTuple
 
 from meshwit.lang.limits import JobLimits
-from meshwit.long_lists import PART_ITEMS, parts_of
+from meshwit.long_lists import PART_ITEMS, PLAIN_TYPES, SMALL_TYPES, parts_of
 
 CHARACTERS_PER_ITEM: Final = 16
 """An item of a collection takes about 36 bytes, a character 1 to 4."""
-_SMALL = frozenset((int, float, bool, type(None)))
-_NO_ARRAYS = _SMALL | {str}
 
 
 class ValueSize(NamedTuple):
@@ -66,7 +64,7 @@ def size_of(values: Any) -> ValueSize:
     while pending:
         for value in pending.pop():
             size = own_items(value)
-            length = 0 if size or type(value) in _NO_ARRAYS else own_bytes(value)
+            length = 0 if size or type(value) in PLAIN_TYPES else own_bytes(value)
             if not (size or length) or id(value) in (near := seen[id(value) >> 20]):
                 continue
             near.add(id(value))
@@ -85,4 +83,4 @@ def _holds_little(values: Collection[Any]) -> bool:
     if type(values) is list and len(values) > PART_ITEMS:
         return all(map(_holds_little, parts_of(values)))
     types = set(map(type, values))
-    return types <= _SMALL or (types == {str} and sum(map(len, values)) <= CHARACTERS_PER_ITEM * len(values))
+    return types <= SMALL_TYPES or (types == {str} and sum(map(len, values)) <= CHARACTERS_PER_ITEM * len(values))

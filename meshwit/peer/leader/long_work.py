@@ -47,15 +47,12 @@ class LongWork:
     def free(self, values: list[object]) -> None:
         """Let go of values; long ones on a thread, in parts."""
         if values and is_long(values):
-            self._spawn(self._free(values))
+            self._spawn(asyncio.to_thread(free_in_parts, values))
 
     def release(self, values: list[object]) -> None:
         """Free values in parts, once nothing else refers to them."""
         if values:
             self._spawn(gradual_release.release(values))
-
-    async def _free(self, values: list[object]) -> None:
-        await asyncio.to_thread(free_in_parts, values)
 
     async def _advance(
         self, job: RunningJob, script: ScriptRunner, done: Callable[[RunningJob, list[Request]], object]
