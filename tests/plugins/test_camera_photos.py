@@ -303,6 +303,27 @@ def test_a_credit_that_a_collage_loses_is_told(desk, capsys):
     assert 'lacks the credit "(c) A"' in capsys.readouterr().out
 
 
+@pytest.mark.parametrize(("kind", "is_told"), [("trainedAlgorithmicMedia", True), ("digitalCapture", False)])
+def test_a_mark_of_generated_content_that_a_pair_loses_is_told(desk, capsys, kind, is_told):
+    xmp = (
+        '<x:xmpmeta xmlns:x="adobe:ns:meta/"><RDF xmlns="http://www.w3.org/1999/02/22-rdf-syntax-ns#">'
+        '<Description xmlns:e="http://iptc.org/std/Iptc4xmpExt/2008-02-29/" '
+        f'e:DigitalSourceType="http://cv.iptc.org/newscodes/digitalsourcetype/{kind}"/></RDF></x:xmpmeta>'
+    )
+    marked = photo(desk, xmp=xmp.encode())
+    desk("Image.Join", [marked, marked], 1)
+    assert kind not in capsys.readouterr().out
+    desk("Image.Join", [with_credit(desk, "(c) A"), marked], 1)
+    assert (f'lacks the mark of generated content "{kind}"' in capsys.readouterr().out) is is_told
+
+
+@pytest.mark.parametrize("kind", ["JPEG", "TIFF"])
+def test_a_file_for_print_names_its_colors_without_the_time_of_day(desk, kind):
+    with desk("Image.Convert", photo(desk), kind).open() as file, Pillow.open(file) as made:
+        profile = ImageCms.ImageCmsProfile(io.BytesIO(made.info["icc_profile"])).profile
+        assert "sRGB" in profile.profile_description and int.from_bytes(made.info["icc_profile"][24:26]) == 2000
+
+
 def test_terms_of_use_that_a_pair_loses_are_told(desk, capsys):
     xmp = (
         '<x:xmpmeta xmlns:x="adobe:ns:meta/"><RDF xmlns="http://www.w3.org/1999/02/22-rdf-syntax-ns#">'

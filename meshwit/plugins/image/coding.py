@@ -33,7 +33,7 @@ from meshwit.plugins.image.metadata import (
     orientation_of,
     tiff_tags,
 )
-from meshwit.plugins.image.profiles import in_ordinary_colors, in_srgb, profile_of
+from meshwit.plugins.image.profiles import in_ordinary_colors, in_srgb, profile_of, srgb_profile
 from meshwit.plugins.image.tiff_planes import with_its_planes
 
 if TYPE_CHECKING:
@@ -65,6 +65,8 @@ MEDIA_TYPES = {
 PIXELS_MAX = 178_956_970
 """Pillow's own limit against decompression bombs: half a gigabyte of RGB."""
 _WITH_EXIF = ("PNG", "JPEG", "WEBP", "TIFF")
+_FOR_PRINT = ("JPEG", "TIFF")
+"""Without a profile, programs for layout and print take their own colour space; browsers take sRGB."""
 QUALITY = {"JPEG": 90, "WEBP": 90}
 _FULL_COLOR_FROM = 95
 _STRETCH_UNSEEN = 0.02
@@ -385,6 +387,8 @@ def encode_image(image: Picture | DeepImage, kind: str, quality: int | None = No
         options["compress_level"] = 1 if fast else 6
     if kind in _WITH_EXIF:
         options |= _metadata_options(kind, image.info)
+    if kind in _FOR_PRINT and image.mode != "L":
+        options["icc_profile"] = srgb_profile()
     if kind in ("JPEG", "BMP"):
         if image.mode == "RGBA" and any(image.getchannel("A").histogram()[:240]):
             print(f"a {kind} has no transparent pixels, so these become white: PNG and WEBP keep them")

@@ -100,6 +100,7 @@ class Images(Controller):
     Fields of IPTC become XMP, unless XMP has no such field, or the photo's XMP has it already.
     Sizes, parts and quarter turns of a photo of 16 bits per channel keep these and its colour profile, as PNG and TIFF.
     All other results have 8 bits in sRGB; a note tells of lost bits, and of CMYK, Adobe RGB, Display P3 and ProPhoto.
+    A JPEG or TIFF in colour has the profile of sRGB embedded.
     Of a RAW file only the preview is read.
     """
 

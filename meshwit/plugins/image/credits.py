@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from meshwit.plugins.image.keywords import credits_in_xmp, terms_in_xmp, texts_in_xmp
+from meshwit.plugins.image.keywords import credits_in_xmp, generated_in_xmp, terms_in_xmp, texts_in_xmp
 from meshwit.plugins.image.metadata import (
     common_info,
     credits_in_exif,
@@ -41,9 +41,15 @@ def _credits_by_kind(info: PictureInfo) -> dict[str, str]:
     return {kind: " ".join((of_xmp[kind] or text).split()) for kind, text in of_exif.items()}
 
 
+def _notices(info: PictureInfo) -> dict[str, list[str]]:
+    """The texts that a publisher may have to pass on, by their kind."""
+    xmp = info.get("xmp", b"")
+    return {"credit": _credits(info), "terms": terms_in_xmp(xmp), "mark of generated content": generated_in_xmp(xmp)}
+
+
 def has_credit(info: PictureInfo) -> bool:
-    """True if a picture names its copyright, author or terms of use."""
-    return bool(credit_of(info) or terms_in_xmp(info.get("xmp", b"")))
+    """True if a picture names its copyright, author or terms of use, or is marked as generated."""
+    return any(_notices(info).values())
 
 
 def _printed_dots(info: PictureInfo) -> float:
@@ -83,10 +89,10 @@ def overlaid_info(ground: Picture, front: Picture, front_area: float) -> dict[An
 
 
 def tell_of_lost_credit(parts: Sequence[PictureInfo], result: PictureInfo, why: str) -> None:
-    """Prints the credits and terms of use of the parts that their result lacks."""
-    for what, texts_of in (("credit", _credits), ("terms", lambda info: terms_in_xmp(info.get("xmp", b"")))):
-        kept = ("", *texts_of(result))
-        if lost := [*dict.fromkeys(f'"{text[:80]}"' for part in parts for text in texts_of(part) if text not in kept)]:
+    """Prints the credits, terms of use and marks of the parts that their result lacks."""
+    given = [*map(_notices, parts)]
+    for what, kept in _notices(result).items():
+        if lost := [*dict.fromkeys(f'"{text[:80]}"' for part in given for text in part[what] if text not in kept)]:
             named = ", ".join(lost[:_NAMED_MAX] + ["…"] * (len(lost) > _NAMED_MAX))
             print(f"the metadata of the result lacks the {what} {named}: {why}")
 

@@ -230,6 +230,13 @@ def terms_in_xmp(packet: bytes) -> list[str]:
     return [*filter(None, (" ".join(_words(fields[name])) for name in _TERMS if name in fields))]
 
 
+def generated_in_xmp(packet: bytes) -> list[str]:
+    """The digital source type of IPTC, if it says that a program has made the picture or parts of it."""
+    field = dict(_fields(_parsed(packet))).get(f"{{{_KEPT['Iptc4xmpExt']}}}DigitalSourceType")
+    kinds = [] if field is None else [each.rpartition("/")[2] for each in (*_words(field), *field.attrib.values())]
+    return [kind for kind in kinds if kind.casefold().endswith(("algorithmicmedia", "synthetic"))]
+
+
 def passing_fields(image: Any) -> list[str]:
     """The names of fields that people fill in, and that `lasting_xmp` has no place for."""
     try:

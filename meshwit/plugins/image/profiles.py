@@ -26,6 +26,8 @@ _ADOBE_RGB: Final = {
 _ADOBE_GAMMA: Final = 563
 """In 256ths."""
 _HEAD_BYTES: Final = 128
+_DATE_AT: Final = 24
+_SYSTEM: Final = slice(40, 44)
 _PRINT_SPACES: Final = ("Adobe RGB", "ProPhoto", "ROMM", "eciRGB", "Display P3")
 
 
@@ -53,7 +55,7 @@ def in_ordinary_colors(pixels: Image.Image, image: Image.Image) -> Image.Image:
 
 def in_srgb(image: Image.Image, profile: bytes | None) -> Image.Image:
     """The pixels, which have the colours of this profile, in sRGB."""
-    if profile is None:
+    if profile is None or profile == srgb_profile():
         return image
     try:
         source = ImageCms.ImageCmsProfile(io.BytesIO(profile))
@@ -64,6 +66,15 @@ def in_srgb(image: Image.Image, profile: bytes | None) -> Image.Image:
     except (ImageCms.PyCMSError, OSError):
         return image  # the image is usable even with a damaged profile
     return image if found is None else found.convert("L") if image.mode == "L" else found
+
+
+@cache
+def srgb_profile() -> bytes:
+    """The ICC profile of sRGB, with a fixed date: the same pixels give the same file."""
+    made = bytearray(ImageCms.ImageCmsProfile(ImageCms.createProfile("sRGB")).tobytes())
+    struct.pack_into(">6H", made, _DATE_AT, 2000, 1, 1, 0, 0, 0)
+    made[_SYSTEM] = bytes(4)
+    return bytes(made)
 
 
 @cache
