@@ -62,9 +62,9 @@ def size_of(values: Any) -> ValueSize:
     seen: defaultdict[int, set[int]] = defaultdict(set)  # by region of memory: one set would grow and go in one go
     pending = [values]
     while pending:
-        for value in pending.pop():
-            size = own_items(value)
-            length = 0 if size or type(value) in PLAIN_TYPES else own_bytes(value)
+        for each in pending.pop():
+            size = own_items(each)
+            value, length = (each, 0) if size or type(each) in PLAIN_TYPES else _owner_of(each)
             if not (size or length) or id(value) in (near := seen[id(value) >> 20]):
                 continue
             near.add(id(value))
@@ -76,6 +76,13 @@ def size_of(values: Any) -> ValueSize:
     while seen:
         seen.popitem()
     return ValueSize(total, array_bytes)
+
+
+def _owner_of(value: Any) -> tuple[Any, int]:
+    """The array that a view keeps in memory, else the value itself; with its bytes."""
+    length = own_bytes(value)
+    base = getattr(value, "base", None) if length else None
+    return (base, own_bytes(base)) if type(base) is type(value) else (value, length)
 
 
 def _holds_little(values: Collection[Any]) -> bool:

@@ -149,3 +149,10 @@ def test_a_row_does_not_keep_its_matrix(tmp_path):
 def test_arrays_are_measured_without_adding_them():
     column = np.zeros((1_000_000, 1))
     assert size_of([(1, column, column.T.copy())]) == (3, 16_000_000)
+
+
+def test_long_rows_are_not_copied_and_count_as_their_matrix(tmp_path):
+    outcome, _ = ran("Matrix:m = Matrix(5, 20000, Random.Numbers(100000)); Return(m, m[1], m[2]);", tmp_path)
+    matrix, *rows = outcome.returned
+    assert np.shares_memory(matrix, rows[0])
+    assert size_of(rows) == size_of([matrix, *rows]) == (0, 800_000)

@@ -19,6 +19,9 @@ from meshwit.plugins.matrices.sparse import SparseMatrix, SparseVector
 _NUMBERS = ("Byte", "SByte", "Short", "UShort", "Int", "UInt", "Long", "ULong", "Float", "Double")
 _SHOWN = 6
 
+_COPIED_ROW_MAX = 8192
+"""A view keeps its whole matrix; a copy of a longer row would make `m[i][j]` slow."""
+
 
 class _Numeric(ScriptType):
     """The common part of the four types; `convert_from` accepts all values that can be converted."""
@@ -84,7 +87,8 @@ class _MatrixType(_Numeric):
         return convert.is_floats(value, 2)
 
     def item(self, value: Any, index: int) -> object:
-        return value[_checked(index, len(value), "row")].copy()  # a view would keep the whole matrix
+        row = value[_checked(index, len(value), "row")]
+        return row.copy() if len(row) <= _COPIED_ROW_MAX else row
 
     def items(self, value: Any) -> Iterable[object]:
         return list(value)
