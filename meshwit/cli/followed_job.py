@@ -23,10 +23,10 @@ from meshwit.cli.run_job import FinishedJob, check_names
 from meshwit.cli.run_report import print_report
 from meshwit.cli.terminal import harmless
 from meshwit.cli.watching import SinceThen, watcher
+from meshwit.client.job_folders import folder_here
 from meshwit.lang.checker import compile_script
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.program import Block, CheckedJob, Program
-from meshwit.older_files import JobFolder
 from meshwit.outcome import Outcome
 from meshwit.peer.control.api import JobView
 from meshwit.peer.control.client import ControlClient
@@ -81,7 +81,7 @@ def _followed(
             handle = attach_by_peer(client, view.id, options.only, watching, home)
             stack.callback(handle.close)
             script = read_script(handle.script or JobScript("", view.file, view.name))
-            folder = _folder_here(view, handle.script, client)
+            folder = folder_here(view, handle.script, client)
             if resumed and not options.quiet:
                 watching.say(_kept(view, script.program))
             if script.job is not None:
@@ -96,13 +96,6 @@ def _followed(
     since_s = time.monotonic() - began if resumed or view.state in UNFINISHED else 0.0
     finished = FinishedJob(outcome, results, view.elapsed_s + since_s, view.id, watching)
     return print_report(finished, script.program, job, options, folder)
-
-
-def _folder_here(job: JobView, script: JobScript | None, peer: ControlClient) -> JobFolder | None:
-    """The folder of a job that was submitted on this device. Raises PeerError."""
-    if script is None or not script.folder or not any(one.me and one.name == job.submitter for one in peer.peers()):
-        return None
-    return JobFolder(Path(script.folder), job.started)
 
 
 def _kept(view: JobView, program: Program) -> str:

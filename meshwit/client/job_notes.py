@@ -51,13 +51,14 @@ class JobNotes:
                 _log.warning("%s%s%s: %s", event.activity or "a job", item, peer, harmless(event.text.rstrip()))
         elif isinstance(event, events.Completed | events.JobFailed | events.Cancelled):
             error = event.failure if isinstance(event, events.JobFailed) else None
-            is_whole = isinstance(event, events.Completed)
-            older = older_files(self._folder, self._incidents.filled) if self._folder and is_whole else []
-            for line in (
-                *self._incidents.lines(),
-                *older_lines(older, more=""),
-                *self._incidents.missing(error, more=""),
-            ):
+            for line in (*self._incidents.lines(), *self._incidents.missing(error, more="")):
                 _log.warning("%s", line)
             if self._printed > PRINTED_MAX:
                 _log.warning("%d more notes of activities are not shown", self._printed - PRINTED_MAX)
+            if isinstance(event, events.Completed) and self._folder:
+                self.tell_of_older_files(self._folder)
+
+    def tell_of_older_files(self, folder: JobFolder) -> None:
+        """Log the files of earlier runs that lie among those of the completed job."""
+        for line in older_lines(older_files(folder, self._incidents.filled), more=""):
+            _log.warning("%s", line)

@@ -22,10 +22,12 @@ import anyio.to_thread
 
 from meshwit import events
 from meshwit.client import session, submitted_jobs
+from meshwit.client.job_folders import folder_here
 from meshwit.client.job_notes import JobNotes
 from meshwit.events import JobEvent
 from meshwit.lang.program import Program
-from meshwit.outcome import Outcome
+from meshwit.older_files import JobFolder
+from meshwit.outcome import JobState, Outcome
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control import job_submission
 from meshwit.peer.control.api import PeerError
@@ -33,6 +35,7 @@ from meshwit.peer.control.client import ControlClient, first_peer
 from meshwit.peer.control.job_names import doubt_of, jobs_for, jobs_meant
 from meshwit.peer.control.views import JobView, PeerView
 from meshwit.peer.control.watched_job import RunningPeers, WatchedJob
+from meshwit.peer.protocol.job_script import JobScript
 from meshwit.plugins.discovery import installed
 from meshwit.shown_texts import harmless
 
@@ -49,6 +52,7 @@ class MeshJob:
         follow: begins to follow it, with a function for its events.
         is_told: its notes and incidents are logged.
         root: its folder, in which files of earlier runs are looked for.
+        find_folder: finds that folder by its script, for a job that was submitted earlier.
 
     Attributes:
         id: unique in the mesh; `meshwit attach` and `meshwit.attach` find the job by it.
@@ -60,13 +64,15 @@ class MeshJob:
         *,
         is_told: bool = True,
         root: Path | None = None,
+        find_folder: Callable[[JobScript | None], JobFolder | None] = lambda _: None,
     ) -> None:
         self._changed = threading.Condition()
         self._events: deque[JobEvent] = deque(maxlen=EVENTS_MAX)
         self._count = 0
         self._outcome: Outcome | PeerError | None = None
-        self._notes = JobNotes(root) if is_told else lambda _: None
+        self._notes = JobNotes(root) if is_told else None
         self._job = follow(self._tell)
+        self._folder = find_folder(self._job.script)
         self.id: str = self._job.id
         threading.Thread(target=self._follow, name="meshwit job", daemon=True).start()
 
@@ -160,7 +166,8 @@ class MeshJob:
     # --- inside --------------------------------------------------------------------------------------------------
 
     def _tell(self, event: JobEvent) -> None:
-        self._notes(event)
+        if self._notes:
+            self._notes(event)
         with self._changed:
             self._events.append(event)
             self._count += 1
@@ -171,6 +178,8 @@ class MeshJob:
             outcome: Outcome | PeerError | None = self._job.wait()
         except PeerError as reason:
             outcome = reason
+        if self._notes and self._folder and isinstance(outcome, Outcome) and outcome.state is JobState.COMPLETED:
+            self._notes.tell_of_older_files(self._folder)
         with self._changed:
             self._outcome = outcome
             self._changed.notify_all()
@@ -219,7 +228,8 @@ def attach(job: str) -> MeshJob:
         onlooker = job_submission.Onlooker(RunningPeers(), _log.warning, tell)
         return job_submission.attach(peer, meant.id, codec, onlooker, after=0)
 
-    return MeshJob(follow, is_told=not meant.program)  # a program shows its own lines
+    is_told = not meant.program  # a program shows its own lines
+    return MeshJob(follow, is_told=is_told, find_folder=lambda script: folder_here(meant, script, peer))
 
 
 def job_meant(job: str, peer: ControlClient) -> JobView:

@@ -296,5 +296,8 @@ def test_later_reports_name_files_of_earlier_runs_but_not_of_later_ones(device, 
     id = device.tell("run", "series.wit", "--n", "2", "--detach").strip()
     assert json.loads(device.tell("result", id, "--wait", "--json"))["older_files"] == ["out/2.txt"]
     assert "out/2.txt" in device.run("attach", id).stderr
+    program = [sys.executable, "-c", f"import meshwit; meshwit.attach('{id}').result()"]
+    asked = device.host.popen(program, env=device.environment, stderr=subprocess.PIPE)
+    assert b"out/2.txt" in asked.communicate(timeout=60)[1]
     device.tell("run", "series.wit", "--n", "4")
     assert json.loads(device.tell("result", id, "--json"))["older_files"] == []
