@@ -164,6 +164,11 @@ class CallStreams:
         return self._peer is None
 
     @property
+    def is_used(self) -> bool:
+        """True once calls may have left."""
+        return bool(self._streams)
+
+    @property
     def broken(self) -> str:
         """Reason why no call can run any more; may be empty."""
         return self._broken

@@ -28,11 +28,13 @@ from meshwit.client.call_groups import CallGroup
 from meshwit.client.call_streams import NO_FUNCTION as NO_FUNCTION
 from meshwit.client.call_streams import NO_PICKLE as NO_PICKLE
 from meshwit.client.call_streams import Call, CallSeries, CallStreams
+from meshwit.client.cleared_caches import may_clear_caches, tell_of_kept_caches
 from meshwit.client.import_names import import_name as import_name
 from meshwit.client.map_runs import AHEAD_MAX as AHEAD_MAX
 from meshwit.client.map_runs import CHUNK as CHUNK
 from meshwit.client.map_runs import CHUNK_MAX as CHUNK_MAX
 from meshwit.client.map_runs import MapRun
+from meshwit.client.program_state import settings_version
 from meshwit.client.progress_line import ProgressLine
 from meshwit.peer.exec.grouped_calls import FlatCalls
 from meshwit.peer.protocol.stream_needs import StreamNeeds
@@ -155,7 +157,7 @@ class Executor(FuturesExecutor):
             RuntimeError: after `shutdown`.
             BrokenExecutor: the initializer has failed.
         """
-        return self._submit(CallSeries(fn, self._needs), [(args, kwargs)])[0]
+        return self._submit(self._series_of(fn), [(args, kwargs)])[0]
 
     def map(
         self,
@@ -179,7 +181,7 @@ class Executor(FuturesExecutor):
             progress: show how many calls have ended, and the time left, in terminals and notebooks.
         """
         sizes = [len(each) for each in iterables if isinstance(each, Sized)]
-        series = CallSeries(fn, self._needs)
+        series = self._series_of(fn)
 
         def submit(calls: FlatCalls, first: int, may_change: bool) -> list[Future[Any]]:
             series.copies = may_change
@@ -222,8 +224,11 @@ class Executor(FuturesExecutor):
         return self._streams.slots
 
     def _with_warm_caches(self) -> Executor:
-        """This executor as one of those that programs make unawares: `functools.cache` outlasts it."""
-        self._streams.id = ""
+        """This executor as one of those that programs make unawares: `functools.cache` outlasts it, unless the program
+        may have cleared one."""
+        settings_version()  # reads the modules that are new
+        if not may_clear_caches():
+            self._streams.id = ""
         return self
 
     def submit_pickled(self, call: bytes, buffers: list[memoryview]) -> Future[Any]:
@@ -231,6 +236,11 @@ class Executor(FuturesExecutor):
         return self._streams.call_pickled(call, buffers, self._needs)
 
     # --- inside --------------------------------------------------------------------------------------------------
+
+    def _series_of(self, function: Function) -> CallSeries:
+        if self._streams.is_used:
+            tell_of_kept_caches(function)
+        return CallSeries(function, self._needs)
 
     def _submit(self, series: CallSeries, calls: list[Call], places: Sequence[int] = ()) -> list[Future[Any]]:
         if isinstance(series.function, str):

@@ -88,6 +88,8 @@ class ModuleSettings:
         self._found: tuple[object, object] = {}, {}
         self._packed = PackedSettings()
         self._look: _Look | None = None
+        self.clears_caches = False
+        """True once a module beside the program has been read that names `cache_clear`."""
 
     def look_anew(self) -> None:
         """Pickle large values again at the next call: they may have been changed in place."""
@@ -219,7 +221,8 @@ class ModuleSettings:
             computed = self._derived.read(name, module, text, found) if is_beside else ()
             classes = sorted({each.partition(".")[0] for each in (*found, *computed) if "." in each})
             if is_beside:
-                self._files.loaded(name, text, os.path.dirname(str(module.__file__)))
+                self._files.loaded(name, module, text)
+                self.clears_caches |= b"cache_clear" in text
             else:
                 found = {each: origin for each, origin in found.items() if not isinstance(origin, ValueOrigin)}
             known = self._texts[name] = _ModuleText(module.__spec__, found, classes, is_beside)
@@ -229,7 +232,7 @@ class ModuleSettings:
     def _read_program(self) -> bool:
         """Note the names that the main file assigns to, or new cells of a notebook. True if there was more text."""
         main = vars(sys.modules["__main__"])
-        cells = main.get("_ih") or [_main_text()]
+        cells = main.get("_ih") or [main_text()]
         if len(cells) == self._cells:
             return False
         self._cells = len(cells)
@@ -328,7 +331,8 @@ def _read(file: str | None) -> bytes:
 
 
 @cache
-def _main_text() -> bytes:
+def main_text() -> bytes:
+    """The text of the program's main file or of `python -c`; empty if there is none."""
     if sys.argv[:1] == ["-c"] and len(sys.orig_argv) > len(sys.argv):
         return os.fsencode(sys.orig_argv[-len(sys.argv)])
     return _read(getattr(sys.modules["__main__"], "__file__", None))

@@ -8,15 +8,14 @@ import logging
 import sys
 from collections import deque
 from collections.abc import Iterator
-from functools import cache
+from functools import partial
 from itertools import islice, pairwise
-from types import FunctionType, ModuleType
+from types import FunctionType, MethodType
 from typing import Final
 
 from meshwit.plugins.used_names import nested_code
 
 _EXAMINED_MAX: Final = 200
-_CACHED: Final = type(cache(int))
 _ASSIGNING: Final = "__setitem__"
 _ARRAYS: Final = ("ndarray", "DataFrame", "Series")
 _ADDING: Final = ("append", "extend", "add", "update", _ASSIGNING)
@@ -40,14 +39,10 @@ def _is_collection(value: object) -> bool:
     return isinstance(value, list | set | dict | deque) if is_plain else type(value).__name__ in _ARRAYS
 
 
-def tell_of_kept_caches(function: FunctionType) -> None:
-    """Warn of a function with a cache in a program that clears one: the caches of worker processes stay."""
-    for each in reached_from(function) if is_named_by_program("cache_clear") else ():
-        for _, value, member in outer_uses(each):
-            used = vars(value).get(str(member)) if type(value) is ModuleType else value
-            if type(used) is _CACHED:
-                _log.warning("`cache_clear()` does not reach the tasks of %s: use a new Executor", function.__name__)
-                return
+def unbound(function: object) -> tuple[object, object]:
+    """A callable without the arguments of a `partial`, and also without the object of a method."""
+    method = function.func if type(function) is partial else function
+    return method, method.__func__ if type(method) is MethodType else method
 
 
 def reached_from(function: FunctionType) -> list[FunctionType]:

@@ -11,10 +11,10 @@ from collections import OrderedDict
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from types import CodeType, FunctionType, MethodType, ModuleType
+from types import CodeType, FunctionType, ModuleType
 from typing import Any, Final, Generic, TypeVar
 
-from meshwit.client.outer_variables import tell_of_kept_caches, tell_of_lost_additions
+from meshwit.client.outer_variables import tell_of_lost_additions, unbound
 from meshwit.client.program_state import is_own_file
 from meshwit.client.shared_randomness import tell_of_randomness
 from meshwit.plugins.fresh_callables import FIXED
@@ -53,8 +53,7 @@ class PackedFunctions(Generic[P]):
 
 def tell_of_shared_state(function: object) -> None:
     """Warn once for each function that counts on state which all its calls share."""
-    method = function.func if type(function) is partial else function
-    plain = method.__func__ if type(method) is MethodType else method
+    method, plain = unbound(function)
     if type(plain) is FunctionType and plain.__code__ not in _seen:
         _seen.add(plain.__code__)
         bound = function if type(function) is partial else partial(plain)
@@ -62,7 +61,6 @@ def tell_of_shared_state(function: object) -> None:
             tell_of_randomness(plain, bound, getattr(method, "__self__", None))
             if is_own_file(plain.__code__.co_filename):
                 tell_of_lost_additions(plain)
-                tell_of_kept_caches(plain)
 
 
 def _same(one: object, other: object) -> bool:

@@ -19,11 +19,18 @@ READINGS = [
     "with open('rate.json') as file:\n    RATE = json.load(file)",
     "FILE = pathlib.Path('rate.json')\nTEXT = FILE.read_text()\nRATE = int(TEXT)",
     "def rate(): return int(pathlib.Path('rate.json').read_bytes())\nRATE = rate()",
+    "import os\nRATE = json.load(open(os.environ['TARIFF']))",
+    "import places\nRATE = json.load(open(places.FILES['tariff']))",
+    "from places import FILE\nRATE = int(FILE.read_text())",
+    "KIND = 'rate'\nRATE = json.load(open(f'{KIND}.json'))",
+    "RATE = sum(int(each.read_text()) for each in pathlib.Path().glob('r*.json'))",
 ]
 
 
 @pytest.mark.parametrize("reading", READINGS)
-def test_a_file_that_changes_counts_from_a_reload_on(tmp_path, reading):
+def test_a_file_that_changes_counts_from_a_reload_on(tmp_path, monkeypatch, reading):
+    monkeypatch.setenv("TARIFF", "rate.json")
+    (tmp_path / "places.py").write_text("import pathlib\nFILE = pathlib.Path('rate.json')\nFILES = {'tariff': FILE}")
     (tmp_path / "rate.json").write_text("2")
     (tmp_path / "later.json").write_text("2")
     reading += "\nLATER = 'later.json'\ndef later(): return open(LATER).read()"

@@ -126,14 +126,6 @@ def test_a_list_that_tasks_only_add_to_is_told(caplog):
     assert "adds to a copy of `refused`" in caplog.text
 
 
-def test_a_cache_that_the_program_clears_is_told(caplog):
-    program = "import functools\nrate = functools.cache(float)\ntell(lambda {0}: rate({0}))\n"
-    exec(program.format("one"), {"__name__": "__main__", "tell": tell_of_shared_state})
-    assert not caplog.text
-    exec(program.format("other") + "rate.cache_clear()", {"__name__": "__main__", "tell": tell_of_shared_state})
-    assert "`cache_clear()` does not reach" in caplog.text
-
-
 def test_a_dict_that_tasks_only_assign_into_is_told(caplog):
     known, totals = {}, {}
 
