@@ -54,6 +54,7 @@ def local_work(options: argparse.Namespace) -> list[Verdict]:
         (folder / "files").mkdir()
         for number in range(FILES):
             (folder / "files" / str(number)).write_bytes(b"%d," % number * (FILE_BYTES // len(b"%d," % number)))
+        os.sync()  # else the system writes this gigabyte during the first runs
         return [
             *_grown(folder, f"hashes of {FILE_BYTES // 1000} kB files", HASHES, FILES, FILES_PER_S, options.rounds),
             *_grown(folder, "values in a result", LIST, VALUES, VALUES_PER_S, options.rounds),
