@@ -397,6 +397,8 @@ class ReplicatedJobs:
     def record(self, running: RunningJob, effect: RecordEffect, report: WorkerReport | None) -> None:
         """Record what became known, with the worker's report that brought it."""
         self.replication.record(running.id, effect, report)
+        if reason := self.replication.overflow(running.id):
+            self._loop.call_soon(self._leader_service.fail, running, reason)
 
     def secured(self, running: RunningJob) -> asyncio.Future[None]:
         """A future that ends when all that is recorded outlives this peer, or cannot."""

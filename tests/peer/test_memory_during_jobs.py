@@ -18,7 +18,7 @@ from meshwit.peer.control.api import PeerError
 from meshwit.peer.job_requests import JobRequests
 from meshwit.peer.leader import leader_service
 from meshwit.peer.mesh.roster import Roster
-from meshwit.peer.replication import log_recorder, replay
+from meshwit.peer.replication import job_store, log_recorder, replay
 from tests.peer.worker.small_engines import Watched, small_mesh, until
 
 MATRIX = "Matrix:m = Matrix(100, 100, Random.Numbers(10000));"
@@ -91,6 +91,19 @@ def test_a_job_waits_for_a_disk_that_is_far_behind(tmp_path, monkeypatch):
             assert (await job.ends()).returned == [3_000_000]
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize(("pages", "memory", "fails"), [(100, 10**6, True), (100, 10**9, False), (None, 10**6, False)])
+def test_a_full_disk_ends_a_job_before_it_fills_the_memory(tmp_path, monkeypatch, pages, memory, fails):
+    monkeypatch.setattr(job_store, "JobStore", partial(job_store.JobStore, pages_max=pages))
+    monkeypatch.setattr(log_recorder, "job_memory_bytes", lambda: memory)
+
+    async def main():
+        async with small_mesh(1, tmp_path, kept=True) as mesh:
+            return await Watched(mesh.engines[0], TEXTS.replace("30", "100000") if fails else TEXTS).ends()
+
+    outcome = asyncio.run(main())
+    assert "is full" in outcome.error.message if fails else outcome.returned == [3_000_000]
 
 
 def test_records_that_do_not_fit_into_memory_are_refused_and_stay(tmp_path, monkeypatch):

@@ -209,6 +209,16 @@ class Leader(abc.ABC):
             self._end(JobState.CANCELLED, events.Cancelled(at=self.elapsed(now)))
         return self._take_effects()
 
+    def fail(self, reason: str, now: float) -> list[Effect]:
+        """End now as `cancel` does, since the device cannot go on."""
+        if self.leads:
+            self._end_with(Failure(reason), now)
+        return self._take_effects()
+
+    def _end_with(self, failure: Failure, now: float) -> None:
+        self.failure = failure
+        self._end(JobState.FAILED, events.JobFailed(at=self.elapsed(now), failure=failure))
+
     @property
     def leads(self) -> bool:
         """True while the job runs and this leader has not stepped down."""

@@ -385,9 +385,8 @@ class JobLeader(Leader):
         for event in self._remarks.at_end(at):
             self._tell(event)
         if self._interpreter.state is InterpreterState.FAILED:
-            self.failure = self._interpreter.failure
-            assert self.failure is not None
-            self._end(JobState.FAILED, events.JobFailed(at=at, failure=self.failure))
+            assert self._interpreter.failure is not None
+            self._end_with(self._interpreter.failure, now)
             return
         if self._interpreter.returned:
             self._tell(events.Returned(at=at, values=tuple(short_text(value) for value in self._interpreter.returned)))
@@ -440,8 +439,7 @@ class JobLeader(Leader):
         self._steps.recorded(step, recorded, faults, peer, self._name_of(peer), now)
         if (step.fault or not step.ended) and (refusal := self._unanswered.refusal(self._limits)):
             self.journal.drop_unfinished()
-            self.failure = Failure(refusal, step.span)
-            self._end(JobState.FAILED, events.JobFailed(at=self.elapsed(now), failure=self.failure))
+            self._end_with(Failure(refusal, step.span), now)
 
     def _give_up(self, step: StepRun, faults: dict[int, TaskFault]) -> None:
         self._steps.give_up(step, faults)

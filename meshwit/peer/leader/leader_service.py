@@ -241,6 +241,10 @@ class LeaderService:
         """End a job and kill its tasks on all peers."""
         self.perform(job, job.leader.cancel(self._loop.time()))
 
+    def fail(self, job: RunningJob, reason: str) -> None:
+        """End a job that this device cannot lead on."""
+        self.perform(job, job.leader.fail(reason, self._loop.time()))
+
     def outcome(self, job: RunningJob) -> Outcome:
         """Outcome of a job."""
         return outcome_of(job.leader)

@@ -284,8 +284,7 @@ class StreamLeader(Leader):
             self._step.forget(number for number, _ in outcomes)
 
     def _fail(self, message: str, now: float) -> None:
-        self.failure = Failure(message, _NOWHERE, self._step.activity, peer=self._peer)
-        self._end(JobState.FAILED, events.JobFailed(at=now - self._started, failure=self.failure))
+        self._end_with(Failure(message, _NOWHERE, self._step.activity, peer=self._peer), now)
 
     def _end(self, state: JobState, event: events.JobEvent) -> None:
         self.state = state

@@ -14,6 +14,8 @@ from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import Final, Protocol
 
+from meshwit.bench.memory import job_memory_bytes
+from meshwit.blob import size_text
 from meshwit.codec import Buffer
 from meshwit.ids import PeerId
 from meshwit.long_lists import free_in_parts
@@ -28,6 +30,8 @@ from meshwit.peer.replication.store_thread import StoreThread
 
 BACKLOG_BYTES_MAX: Final = 8 * RECENT_BYTES_MAX
 """Records in memory beyond which new steps wait: a loop can read files faster than the disk takes their records."""
+_SMALL_SHARE: Final = 0.01
+"""Jobs with less of the memory for refused records go on when others have filled it."""
 FREED_MAX: Final = 8
 """Records that are freed at once when their job has ended."""
 CONFIRMED_MAX: Final = 64
@@ -66,6 +70,7 @@ class LeaderLog:
     Attributes:
         timer: closes the new records.
         retry: writes the records again that the disk did not take.
+        is_refused: the disk did not take the latest records.
         stored: count of records on disk.
         durable: count of those that the standbys have too.
         waiting: futures that end when so many records are durable, or the disk does not take them.
@@ -81,6 +86,7 @@ class LeaderLog:
         self.durable_reports = DurableReports()
         self.timer: asyncio.TimerHandle | None = None
         self.stored = 0
+        self.is_refused = False
         self.retry: asyncio.TimerHandle | None = None
         self.durable = 0
         self.waiting: deque[tuple[int, asyncio.Future[None]]] = deque()
@@ -99,6 +105,7 @@ class LogRecorder:
         self._disk = disk
         self._listener = listener
         self._loop = asyncio.get_running_loop()
+        self._refused_bytes_max = job_memory_bytes() // 3
         self._closed = False
 
     def close(self) -> None:
@@ -145,6 +152,19 @@ class LogRecorder:
         log = self.logs.get(job)
         is_behind = log is not None and not self._closed and log.writer.recent_bytes > BACKLOG_BYTES_MAX
         return self._disk.start(lambda: None) if is_behind else None
+
+    def overflow(self, job: str) -> str:
+        """The reason why a job must end, if records that the disk does not take fill the memory; else empty."""
+        log = self.logs.get(job)
+        if log is None or not log.is_refused or log.writer.recent_bytes <= _SMALL_SHARE * self._refused_bytes_max:
+            return ""
+        waiting = sum(each.writer.recent_bytes for each in self.logs.values())  # those of ended jobs wait too
+        if waiting <= self._refused_bytes_max:
+            return ""
+        return (
+            f"the disk of the job's leader is full or broken, and {size_text(waiting)} of results wait "
+            "for it in memory: see `meshwit doctor` there"
+        )
 
     def add(self, job: str, bodies: Sequence[Body]) -> None:
         """Add complete records, and write them at once."""
@@ -223,6 +243,7 @@ class LogRecorder:
         try:
             store = self._disk.store
         except StoreError:
+            log.is_refused = True
             self._loop.call_soon(self._listener.unwritable, job)
             log.durable = log.writer.count  # there is no disk to wait for
             return
@@ -244,6 +265,7 @@ class LogRecorder:
         problem = None if writing.cancelled() else writing.exception()
         if self._closed or writing.cancelled() or self.logs.get(job) is not log:
             return
+        log.is_refused = problem is not None
         if problem is not None:
             log.release()
             self._listener.unwritable(job)

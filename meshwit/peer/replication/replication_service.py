@@ -181,6 +181,10 @@ class ReplicationService:
         """If the disk is far behind the job, a future that ends when it has caught up."""
         return self._recorder.backlog(job)
 
+    def overflow(self, job: str) -> str:
+        """See `LogRecorder.overflow`."""
+        return self._recorder.overflow(job)
+
     def follow_news(self, job: str, timeline: Callable[[], bytes], events: Callable[[], list[bytes]]) -> None:
         """Record what a job's leader notes for people."""
         if (log := self._recorder.logs.get(job)) is not None:
