@@ -74,8 +74,8 @@ class ExpressionCompiler:
         self.warnings = warnings
         self.meter = meter
 
-    def compile(self, node: ir.Expression) -> Code:
-        """The code of an expression."""
+    def compile(self, node: ir.Expression, *, is_borrowed: bool = False) -> Code:
+        """The code of an expression; `is_borrowed` if only a part of its value is wanted."""
         self.warnings.meant_whole(node)
         match node:
             case ir.Constant(value=value):
@@ -112,18 +112,19 @@ class ExpressionCompiler:
                 return self._logic(node)
             case ir.MemberOf():
                 get = node.get or self._dynamic_member(node.name)
-                return self.combine([node.target], lambda value: get(_not_null(value)), node.span)
+                target = self.compile(node.target, is_borrowed=True)
+                return self.combine([target], lambda value: get(_not_null(value)), node.span)
             case ir.ItemAt():
-                return self.combine([node.target, node.index], self._item_of(node.target_type), node.span)
+                return self._item_at(node, is_borrowed=is_borrowed)
             case ir.MakeArray():
                 return self.combine(node.items, self.counted(lambda *items: list(items), node.type, (0, 0)), (0, 0))
         raise AssertionError(f"{type(node).__name__} cannot be evaluated")
 
     def combine(
-        self, parts: Sequence[ir.Expression], function: Callable[..., Any], span: Span, activity: str = ""
+        self, parts: Sequence[ir.Expression | Code], function: Callable[..., Any], span: Span, activity: str = ""
     ) -> Code:
         """Code that evaluates the parts in order and passes them to a function, whose errors fail the script."""
-        codes = [self.compile(part) for part in parts]
+        codes = [part if isinstance(part, Code) else self.compile(part) for part in parts]
         if any(code.waits for code in codes):
             return Code(_combined_waiting(codes, function, span, activity), waits=True)
         return Code(_combined([code.run for code in codes], function, span, activity))
@@ -252,8 +253,8 @@ class ExpressionCompiler:
 
         return get
 
-    def _item_of(self, type: str) -> Callable[[Any, int], Any]:
-        offer = self.offer
+    def _item_at(self, node: ir.ItemAt, *, is_borrowed: bool) -> Code:
+        offer, type = self.offer, node.target_type
         declared = offer.types[type]
 
         def item(value: Any, index: int) -> Any:
@@ -266,13 +267,13 @@ class ExpressionCompiler:
                 last = "; the last item is `xs[xs.Count - 1]`" if index == -1 else ""
                 raise ValueError(f"an index counts from 0, it is {describe(index)}{last}")
             try:
-                return kind.item(_not_null(value), index)
+                return (kind.borrowed_item if is_borrowed else kind.item)(_not_null(value), index)
             except IndexError:
                 size = len(value)
                 there = f"there are {size} items, 0 to {size - 1}" if size else "there are no items"
                 raise ValueError(f"index {index} is outside: {there}") from None
 
-        return item
+        return self.combine([self.compile(node.target, is_borrowed=True), node.index], item, node.span)
 
     def text(self, value: Any, span: Span) -> str:
         """The text of a value in the form of its script type, as far as the value reveals its type."""

@@ -113,6 +113,10 @@ class ScriptType:
         """The item `value[index]`. Raises IndexError."""
         return value[index]
 
+    def borrowed_item(self, value: Any, index: Any) -> object:
+        """As `item`, for one that is dropped at once, as the row in `m[i][j]`: it may share memory with the value."""
+        return self.item(value, index)
+
     def items(self, value: Any) -> Iterable[object]:
         """The items that `ForEach` goes through."""
         return value  # type: ignore[no-any-return]

@@ -164,8 +164,20 @@ def test_arrays_are_measured_without_adding_them():
     assert size_of([(1, column, column.T.copy())]) == (3, 16_000_000)
 
 
-def test_long_rows_are_not_copied_and_count_as_their_matrix(tmp_path):
-    outcome, _ = ran("Matrix:m = Matrix(5, 20000, Random.Numbers(100000)); Return(m, m[1], m[2]);", tmp_path)
-    matrix, *rows = outcome.returned
-    assert np.shares_memory(matrix, rows[0])
-    assert size_of(rows) == size_of([matrix, *rows]) == (0, 800_000)
+def test_views_count_as_their_matrix():
+    matrix = np.zeros((5, 20_000))
+    assert size_of([matrix[1], matrix[2]]) == size_of([matrix, matrix[1]]) == (0, 800_000)
+
+
+def test_a_number_of_a_matrix_is_read_without_a_copy_of_its_row(tmp_path):
+    def peak(returned):
+        tracemalloc.start()
+        try:
+            outcome, _ = ran(f"Matrix:m = Matrix(1, 4000000); Return({returned});", tmp_path)
+            assert outcome.returned == [4_000_000]
+            return tracemalloc.get_traced_memory()[1]
+        finally:
+            tracemalloc.stop()
+
+    plain = min(peak("m.Columns") for _ in range(2))
+    assert peak("m[0][7] + m[0].Length") < plain + 16_000_000

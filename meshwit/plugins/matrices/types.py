@@ -19,9 +19,6 @@ from meshwit.plugins.matrices.sparse import SparseMatrix, SparseVector
 _NUMBERS = ("Byte", "SByte", "Short", "UShort", "Int", "UInt", "Long", "ULong", "Float", "Double")
 _SHOWN = 6
 
-_COPIED_ROW_MAX = 8192
-"""A view keeps its whole matrix; a copy of a longer row would make `m[i][j]` slow."""
-
 
 class _Numeric(ScriptType):
     """The common part of the four types; `convert_from` accepts all values that can be converted."""
@@ -87,8 +84,10 @@ class _MatrixType(_Numeric):
         return convert.is_floats(value, 2)
 
     def item(self, value: Any, index: int) -> object:
-        row = value[_checked(index, len(value), "row")]
-        return row.copy() if len(row) <= _COPIED_ROW_MAX else row
+        return self.borrowed_item(value, index).copy()  # a view would keep the whole matrix
+
+    def borrowed_item(self, value: Any, index: int) -> Any:
+        return value[_checked(index, len(value), "row")]
 
     def items(self, value: Any) -> Iterable[object]:
         return list(value)
