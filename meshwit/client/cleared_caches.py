@@ -5,14 +5,18 @@ The call leaves no trace in a cache that only tasks have filled, so it is found 
 
 from __future__ import annotations
 
+import ast
 import logging
 import sys
 import weakref
+from collections import defaultdict
 from contextlib import suppress
 from functools import cache, lru_cache
+from itertools import chain
 from types import FunctionType, ModuleType
 from typing import Final
 
+from meshwit.client.module_names import parsed
 from meshwit.client.module_settings import SETTINGS, main_text
 from meshwit.client.outer_variables import is_named_by_program, outer_uses, reached_from, unbound
 from meshwit.client.program_state import is_own_file
@@ -24,8 +28,8 @@ _log = logging.getLogger("meshwit")
 
 
 def may_clear_caches() -> bool:
-    """True if the main file, a cell so far, or a module beside the program names `cache_clear`."""
-    return SETTINGS.clears_caches or _is_in_main(len(_cells())) or is_named_by_program(_NAME)
+    """True if the main file or a cell so far uses `cache_clear`, also by way of the modules beside the program."""
+    return _is_reached(len(_cells()), len(SETTINGS.sources)) or is_named_by_program(_NAME)
 
 
 def _cells() -> list[str]:
@@ -33,8 +37,31 @@ def _cells() -> list[str]:
 
 
 @lru_cache(1)
-def _is_in_main(cells: int) -> bool:
-    return any(_NAME in cell for cell in _cells()) if cells else _NAME.encode() in main_text()
+def _is_reached(cells: int, modules: int) -> bool:
+    main = [cell.encode(errors="replace") for cell in _cells()[:cells]] or [main_text()]
+    sources = SETTINGS.sources[:modules]
+    if not any(_NAME.encode() in text for text in (*main, *sources)):
+        return False
+    pending = {name for text in main for _, names in _uses(text) for name in names}
+    by_definition: defaultdict[str, set[str]] = defaultdict(set)
+    for defined, names in chain.from_iterable(map(_uses, sources)):
+        (by_definition[defined] if defined else pending).update(names)
+    while pending and _NAME not in pending:
+        pending = {used for name in pending for used in by_definition.pop(name, ())}
+    return bool(pending)
+
+
+@cache
+def _uses(text: bytes) -> list[tuple[str, set[str]]]:
+    """For each outer statement: the function or class that it defines, if any, and the names in it."""
+    return [(getattr(line, "name", ""), {*map(_name_in, ast.walk(line))}) for line in parsed(text).body]
+
+
+def _name_in(node: ast.AST) -> str:
+    match node:
+        case ast.Name(name) | ast.Attribute(_, name) | ast.alias(name):
+            return name
+    return ""
 
 
 def tell_of_kept_caches(function: object) -> None:
@@ -54,8 +81,10 @@ def tell_of_kept_caches(function: object) -> None:
 def _uses_cache(function: object) -> bool:
     if type(function) is not FunctionType or not is_own_file(function.__code__.co_filename):
         return type(function) is _CACHED
-    return any(
+    reached = reached_from(function)
+    is_cleared_in_task = any(_NAME in each.__code__.co_names for each in reached)
+    return not is_cleared_in_task and any(
         type(vars(value).get(str(member)) if type(value) is ModuleType else value) is _CACHED
-        for each in reached_from(function)
+        for each in reached
         for _, value, member in outer_uses(each)
     )

@@ -88,13 +88,14 @@ class ModuleSettings:
         self._found: tuple[object, object] = {}, {}
         self._packed = PackedSettings()
         self._look: _Look | None = None
-        self.clears_caches = False
-        """True once a module beside the program has been read that names `cache_clear`."""
+        self.sources: tuple[bytes, ...] = ()
+        """The texts of the modules beside the program that were read so far."""
 
     def look_anew(self) -> None:
         """Pickle large values again at the next call: they may have been changed in place."""
         with self._lock:
             self._kept.clear()
+            self._files.look_anew()
 
     def current(self, modules: Mapping[str, ModuleType]) -> PackedSettings:
         """The settings in the program's own modules, which are given by name: by the same mapping while they last."""
@@ -222,7 +223,7 @@ class ModuleSettings:
             classes = sorted({each.partition(".")[0] for each in (*found, *computed) if "." in each})
             if is_beside:
                 self._files.loaded(name, module, text)
-                self.clears_caches |= b"cache_clear" in text
+                self.sources += (text,) if text not in self.sources else ()
             else:
                 found = {each: origin for each, origin in found.items() if not isinstance(origin, ValueOrigin)}
             known = self._texts[name] = _ModuleText(module.__spec__, found, classes, is_beside)

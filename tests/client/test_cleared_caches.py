@@ -58,3 +58,10 @@ def test_an_executor_that_goes_on_warns_once(run, function, between, told):
     call = f"pool.submit(tariff.{function}, 1).result()"
     done = run("pool = meshwit.Executor(here=True)", call, between, call, call)
     assert done.stderr.count(f"`cache_clear()` does not reach the tasks of {function}") == told
+
+
+@pytest.mark.parametrize("function", ["price", "fresh"])
+def test_no_warning_for_a_comment_an_unused_function_or_a_task_that_clears(run, function):
+    call = f"pool.submit(tariff.{function}, 1).result()"
+    more = "def fresh(count): return rate.cache_clear() or price(count)"
+    assert "cache_clear" not in run(f"# {CLEAR}\npool = meshwit.Executor(here=True)", call, call, more=more).stderr

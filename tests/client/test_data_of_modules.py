@@ -2,8 +2,12 @@
 
 import subprocess
 import sys
+from pathlib import Path
+from types import ModuleType
 
 import pytest
+
+from meshwit.client.import_readings import files_read_by
 
 PROGRAM = """
 import importlib, pathlib, meshwit, tariff
@@ -39,3 +43,26 @@ def test_a_file_that_changes_counts_from_a_reload_on(tmp_path, monkeypatch, read
     done = subprocess.run([sys.executable, "main.py"], cwd=tmp_path, capture_output=True, text=True, timeout=120)
     assert done.stdout == "{2}\n{7}\n", done.stderr
     assert done.stderr.count("rate.json has changed") == 1 and "later.json" not in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("reading", "found"),
+    [
+        ("[each.read_text() for each in (HERE / 'data').iterdir()]", ["in.csv"]),
+        ("[each.read_text() for each in (HERE / 'data').glob('*.csv')]", ["in.csv"]),
+        ("[Path(each).read_text() for each in glob.glob(os.path.join(HERE, 'data', '*.csv'))]", ["in.csv"]),
+        ("[Path('data', each).read_text() for each in os.listdir('data')]", ["in.csv"]),
+        ("Path('data/in.csv').read_text().startswith('*')", ["in.csv"]),
+        ("open('out.csv', 'a').close()", []),
+    ],
+)
+def test_results_beside_a_module_are_not_its_data(tmp_path, monkeypatch, reading, found):
+    monkeypatch.chdir(tmp_path)
+    Path("data").mkdir()
+    for name in ("data/in.csv", "out.csv", "tariff.py"):
+        Path(name).touch()
+    text = f"import glob, os\nfrom pathlib import Path\nHERE = Path(__file__).resolve().parent\nDATA = {reading}"
+    module = ModuleType("tariff")
+    module.__file__ = str(tmp_path / "tariff.py")
+    exec(text, vars(module))
+    assert [Path(each).name for each in files_read_by(module, text.encode())] == found
