@@ -1,8 +1,8 @@
 """Longest wait for a peer while it leads a large job: `python -m benchmarks.loop_holds`.
 
 Two peers run on this device: one leads, the other works and stands by. The leader's control API is asked every 5 ms,
-from the start of a job until its outcome has arrived. The slowest answer of all rounds is the longest wait. The loop
-was held for that time, less the time in which it had no core; see `standstills`. On busy cores, a wait for one
+from the start of a job until all its values have arrived. The slowest answer of all rounds is the longest wait. The
+loop was held for that time, less the time in which it had no core; see `standstills`. On busy cores, a wait for one
 can hide a hold, so both figures are printed. After the last round the idle peer is asked until it has cleared up.
 
 The leader's memory counts in the first round: it holds the values of a job for some seconds after its end.
@@ -178,7 +178,7 @@ def _rounds(folder: Path, count: int) -> list[WatchedRun]:
         peers.up("leader")
         [(_, leader)] = runtime_file.running(peers.home)
         peers.up("standby")
-        runs = [_watched(leader, partial(peers.command, "run", "work.wit", "--quiet")) for _ in range(count)]
+        runs = [_watched(leader, partial(peers.command, "run", "work.wit", "--json")) for _ in range(count)]
         return [*runs, _watched(leader, partial(time.sleep, AFTER_S))]
     finally:
         peers.command("down", "--all")

@@ -78,7 +78,7 @@ def _followed(
             watching = Incidents(SinceThen(shown, view.elapsed_s))
             watching.doubt = doubt
             check_kept(view)
-            handle = attach_by_peer(client, view.id, options.only, watching, home)
+            handle = attach_by_peer(client, view.id, options, watching, home)
             stack.callback(handle.close)
             script = read_script(handle.script or JobScript("", view.file, view.name))
             folder = folder_here(view, handle.script, client)

@@ -20,6 +20,7 @@ import msgspec
 
 from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.in_process_peer import ensure_peer, to_stderr
+from meshwit.cli.result_options import ResultOptions
 from meshwit.cli.run_options import RunOptions
 from meshwit.cli.sources import ScriptSource
 from meshwit.cli.terminal import harmless
@@ -130,6 +131,7 @@ def start_unchecked(
         job_messages.Submit, text=source.text, filename=source.name, job=options.job, arguments=(), codec=codec,
         roots=options.roots, time_limit_s=options.time_limit_s, memory_max_bytes=options.memory_limit_bytes,
         keep_s=options.keep_s, standbys=options.standbys, unchecked=True, on_end=options.on_end,
+        brief=not options.as_json,
     )  # fmt: skip
     try:
         started = _started(client, asked, codec, watching)
@@ -162,11 +164,12 @@ def plan_by_peer(
 
 
 def attach_by_peer(
-    client: ControlClient, job: str, only: tuple[str, ...], watching: Watcher, home: Path | None = None
+    client: ControlClient, job: str, options: ResultOptions, watching: Watcher, home: Path | None = None
 ) -> WatchedJob:
     """Follow a job of the mesh, by its id, through a peer, with all events that are kept. Raises PeerError."""
     codec = compiling.installed_registry().codec(_shared_blobs().wire_type())
-    return job_submission.attach(client, job, codec, _onlooker(watching, home), list(only) or None, after=0)
+    onlooker, only = _onlooker(watching, home), list(options.only) or None
+    return job_submission.attach(client, job, codec, onlooker, only, after=0, brief=not options.as_json)
 
 
 def _onlooker(watching: Watcher, home: Path | None = None) -> job_submission.Onlooker:
@@ -212,7 +215,7 @@ def _asked(
         submission = job_submission.submission(
             program, job.name, arguments, codec, roots=options.roots, time_limit_s=options.time_limit_s,
             memory_max_bytes=options.memory_limit_bytes, keep_s=options.keep_s, standbys=options.standbys,
-            only=list(options.only) or None, on_end=options.on_end,
+            only=list(options.only) or None, on_end=options.on_end, brief=not options.as_json,
         )  # fmt: skip
         return ask(client, submission, codec)
     except control_client.NoAnswerError:

@@ -301,3 +301,20 @@ def test_later_reports_name_files_of_earlier_runs_but_not_of_later_ones(device, 
     assert b"out/2.txt" in asked.communicate(timeout=60)[1]
     device.tell("run", "series.wit", "--n", "4")
     assert json.loads(device.tell("result", id, "--json"))["older_files"] == []
+
+
+@pytest.mark.parametrize("end", ["", "Return(rows);", "Return(rows, pairs);", "Return(rows, late);"])
+def test_long_values_look_the_same_by_a_peer_and_are_whole_in_json_and_files(device, tmp_path, end):
+    (tmp_path / "work" / "long.wit").write_text(f"""Job:Main() {{
+        IntCollection:numbers = Int.Range(0, 3000);
+        Array:rows = [numbers, numbers, numbers];
+        TupleCollection:pairs = Zip(rows, rows);
+        StringCollection:blanks = ForEach(n in numbers) => " ";
+        Array:late = [numbers, Image.Color(2, 2, "#000000")];
+        {end}
+    }}""")
+    shown = device.tell("run", "long.wit")
+    assert (tmp_path / "work" / "late" / "0001.png").exists()
+    assert shown == device.tell("result", "Main") == device.tell("run", "long.wit", "--here")
+    for command in (["run", "long.wit"], ["result", "Main"]):
+        assert json.loads(device.tell(*command, "--json"))["variables"]["rows"] == [[*range(3000)]] * 3

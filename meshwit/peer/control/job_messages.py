@@ -77,6 +77,7 @@ class Submit(Asked, frozen=True, kw_only=True, tag="submit"):
         on_end: what the peer does at the end, see `job_ends`.
         surroundings: of the command, for the job's activities on this device.
         takes_fragments: the client knows `Fragment`.
+        brief: the beginnings of long values will do, see `brief_outcomes`.
     """
 
     keep_s: float = 86400.0
@@ -86,16 +87,18 @@ class Submit(Asked, frozen=True, kw_only=True, tag="submit"):
     on_end: str = ""
     surroundings: Surroundings | None = None
     takes_fragments: bool = False
+    brief: bool = False
 
 
 class Attach(msgspec.Struct, frozen=True, kw_only=True, tag="attach"):
     """Requests the events of this job of the mesh, by its full id: from now on, or `after` the one with a number.
-    `only` and `takes_fragments` as for `Submit`. First message."""
+    `only`, `takes_fragments` and `brief` as for `Submit`. First message."""
 
     job: str
     only: list[str] | None = None
     after: int | None = None
     takes_fragments: bool = False
+    brief: bool = False
 
 
 class Plan(Asked, frozen=True, kw_only=True, tag="plan"):

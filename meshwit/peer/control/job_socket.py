@@ -20,7 +20,9 @@ import msgspec
 from meshwit.codec import CodecError
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.long_messages import PART_WEIGHT, weight
+from meshwit.outcome import Outcome
 from meshwit.peer.control.api import JobRun, JobsApi, PeerError, Submission
+from meshwit.peer.control.brief_outcomes import brief
 from meshwit.peer.control.guard import Receive, Scope, Send
 from meshwit.peer.control.job_messages import (
     Accepted,
@@ -96,14 +98,12 @@ class _Wrong(Exception):  # noqa: N818  it is an answer
 
 
 class _Telling(NamedTuple):
-    """A job that is reported to a client, with its script if the client needs it, and the names of the wanted
-    results."""
+    """A job that is reported to a client, with its script if the client needs it, and the client's request."""
 
     job: JobRun
     outbox: JobOutbox
     script: JobScript | None
-    only: list[str] | None
-    takes_fragments: bool
+    asked: Submit | Attach
 
 
 class JobSocket:
@@ -170,7 +170,7 @@ class JobSocket:
         assert isinstance(asked, Submit | Attach)
         script = job.script if isinstance(asked, Attach) else None
         async with self._followed(job, outbox, receive) as reading:
-            await self._tell(_Telling(job, outbox, script, asked.only, asked.takes_fragments), send, reading)
+            await self._tell(_Telling(job, outbox, script, asked), send, reading)
 
     async def _job(self, asked: Asked | Attach, outbox: JobOutbox) -> JobRun | Planned:
         """Start the requested job, or attach to it. Raises the errors of the peer."""
@@ -249,7 +249,7 @@ class JobSocket:
 
         async def tell(message: bytes) -> None:
             nonlocal turn_ends
-            for each in fragments(message) if report.takes_fragments else [message]:
+            for each in fragments(message) if report.asked.takes_fragments else [message]:
                 await self._send(send, each)
                 if time.monotonic() > turn_ends:  # sending to a quick reader never waits
                     await asyncio.sleep(0)
@@ -263,7 +263,7 @@ class JobSocket:
         try:
             while (message := await report.outbox.next()) is not None:
                 await tell(message)
-            messages = outcome_messages(wanted(await ending, report.only), self.jobs.codec)
+            messages = self._outcome_messages(await ending, report.asked)
             while (piece := await asyncio.to_thread(_next, messages)) is not None:
                 await tell(piece)
         except PeerError as reason:
@@ -276,6 +276,10 @@ class JobSocket:
         finally:
             ending.cancel()
             await asyncio.gather(ending, return_exceptions=True)
+
+    def _outcome_messages(self, outcome: Outcome, asked: Submit | Attach) -> Iterator[bytes]:
+        outcome = wanted(outcome, asked.only)
+        yield from outcome_messages(brief(outcome) if asked.brief else outcome, self.jobs.codec)
 
     async def _send(self, send: Send, message: bytes) -> None:
         """Send a message. Raises TimeoutError if the client does not take it."""

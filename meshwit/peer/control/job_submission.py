@@ -51,7 +51,7 @@ def submission(program: Program, job: str, arguments: Sequence[object], codec: C
 def start(client: ControlClient, asked: Submit, codec: Codec, onlooker: Onlooker) -> WatchedJob:
     """Submit the job to that peer and follow it wherever it goes. Raises what `start_job` raises."""
     started = job_client.start_job(client, asked, codec, onlooker.on_event, onlooker.on_not_done)
-    return _followed(started, asked.only, codec, onlooker)
+    return _followed(started, asked, codec, onlooker)
 
 
 def leave(client: ControlClient, asked: Submit, codec: Codec) -> str:
@@ -72,25 +72,28 @@ def attach(
     onlooker: Onlooker,
     only: list[str] | None = None,
     after: int | None = None,
+    *,
+    brief: bool = False,
 ) -> WatchedJob:
     """Follow a job of the mesh by its id, through that peer first. Raises what `attach_job` raises.
 
     Args:
-        after: see `Attach`.
+        after, brief: see `Attach`.
     """
-    return _followed(_attached(client, Attach(job=job, only=only, after=after), codec, onlooker), only, codec, onlooker)
+    asked = Attach(job=job, only=only, after=after, brief=brief)
+    return _followed(_attached(client, asked, codec, onlooker), asked, codec, onlooker)
 
 
 def _attached(client: ControlClient, asked: Attach, codec: Codec, onlooker: Onlooker) -> job_client.RemoteJob:
     return job_client.attach_job(client, asked, codec, onlooker.on_event, onlooker.on_not_done)
 
 
-def _followed(job: job_client.RemoteJob, only: list[str] | None, codec: Codec, onlooker: Onlooker) -> WatchedJob:
+def _followed(job: job_client.RemoteJob, first: Submit | Attach, codec: Codec, onlooker: Onlooker) -> WatchedJob:
     latest = job
 
     def again(client: ControlClient) -> job_client.RemoteJob:
         nonlocal latest
-        asked = Attach(job=job.id, only=only, after=latest.last_event or None)
+        asked = Attach(job=job.id, only=first.only, after=latest.last_event or None, brief=first.brief)
         latest = _attached(client, asked, codec, onlooker)
         return latest
 

@@ -1,0 +1,50 @@
+"""Outcomes for a client that prints one line for each value: the rest of a long collection is not worth sending."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import msgspec
+
+from meshwit.lang.value_files import places
+from meshwit.lang.value_text import NESTING_MAX
+from meshwit.long_lists import PART_ITEMS
+from meshwit.outcome import Outcome
+
+ITEMS_KEPT: Final = 1000
+"""Of one value, at all depths together; their text is longer than any line."""
+
+
+def brief(outcome: Outcome) -> Outcome:
+    """The outcome with the beginnings of its values. Values with files stay whole, as do partial results."""
+    returned = outcome.returned
+    return msgspec.structs.replace(
+        outcome,
+        variables={name: _shortened(value) for name, value in outcome.variables.items()},
+        returned=[_shortened(returned[0])] if len(returned) == 1 else _shortened(returned),
+    )
+
+
+def _shortened(value: Any) -> Any:
+    """The outermost collection keeps its length, which is shown: NULL stands for its later items."""
+    if type(value) not in (list, tuple) or next(places(value), None) is not None:
+        return value
+    items, _ = _first_items(value, ITEMS_KEPT, 1)
+    while len(items) < len(value):  # in parts, so that other threads run
+        items += [None] * min(PART_ITEMS, len(value) - len(items))
+    return items if type(value) is list else tuple(items)
+
+
+def _first_items(values: list[Any] | tuple[Any, ...], room: int, depth: int) -> tuple[list[Any], int]:
+    """So many items in the order of their text, and the room that is left."""
+    items: list[Any] = []
+    for value in values:
+        if not room:
+            break
+        room -= 1
+        if type(value) in (list, tuple) and depth < NESTING_MAX:
+            inner, room = _first_items(value, room, depth + 1)
+            items.append(type(value)(inner))
+        else:
+            items.append(value)
+    return items, room

@@ -1,0 +1,12 @@
+"""A client that prints one line for each value is not sent millions of items."""
+
+from meshwit.outcome import JobState, Outcome
+from meshwit.peer.control.brief_outcomes import brief
+
+
+def test_only_the_beginning_and_the_length_are_left():
+    rows = [[*range(100_000)]] * 30
+    made = brief(Outcome(JobState.FAILED, {"rows": rows, "few": [(1, 2)]}, [rows], [], None, {"step": {0: rows}}))
+    assert made.variables == {"rows": [[*range(999)], *[None] * 29], "few": [(1, 2)]}
+    assert made.returned == [made.variables["rows"]]
+    assert made.partial == {"step": {0: rows}}
