@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import ast
 import logging
-import sys
 import weakref
 from collections import defaultdict
 from contextlib import suppress
@@ -16,8 +15,8 @@ from itertools import chain
 from types import FunctionType, ModuleType
 from typing import Final
 
-from meshwit.client.module_names import parsed
-from meshwit.client.module_settings import SETTINGS, main_text
+from meshwit.client.module_names import name_of, parsed
+from meshwit.client.module_settings import SETTINGS, main_texts
 from meshwit.client.outer_variables import is_named_by_program, outer_uses, reached_from, unbound
 from meshwit.client.program_state import is_own_file
 
@@ -29,16 +28,12 @@ _log = logging.getLogger("meshwit")
 
 def may_clear_caches() -> bool:
     """True if the main file or a cell so far uses `cache_clear`, also by way of the modules beside the program."""
-    return _is_reached(len(_cells()), len(SETTINGS.sources)) or is_named_by_program(_NAME)
-
-
-def _cells() -> list[str]:
-    return vars(sys.modules["__main__"]).get("_ih") or []
+    return _is_reached(len(main_texts()), len(SETTINGS.sources)) or is_named_by_program(_NAME)
 
 
 @lru_cache(1)
 def _is_reached(cells: int, modules: int) -> bool:
-    main = [cell.encode(errors="replace") for cell in _cells()[:cells]] or [main_text()]
+    main = [text.encode(errors="replace") if isinstance(text, str) else text for text in main_texts()[:cells]]
     sources = SETTINGS.sources[:modules]
     if not any(_NAME.encode() in text for text in (*main, *sources)):
         return False
@@ -54,14 +49,7 @@ def _is_reached(cells: int, modules: int) -> bool:
 @cache
 def _uses(text: bytes) -> list[tuple[str, set[str]]]:
     """For each outer statement: the function or class that it defines, if any, and the names in it."""
-    return [(getattr(line, "name", ""), {*map(_name_in, ast.walk(line))}) for line in parsed(text).body]
-
-
-def _name_in(node: ast.AST) -> str:
-    match node:
-        case ast.Name(name) | ast.Attribute(_, name) | ast.alias(name):
-            return name
-    return ""
+    return [(getattr(line, "name", ""), {*map(name_of, ast.walk(line))}) for line in parsed(text).body]
 
 
 def tell_of_kept_caches(function: object) -> None:

@@ -18,7 +18,7 @@ from pathlib import PurePath
 from types import ModuleType
 from typing import Final
 
-from meshwit.client.module_names import parsed
+from meshwit.client.module_names import name_of, parsed
 
 FILES_MAX: Final = 200
 _READING: Final = re.compile(r"open|read|read_\w+|load|load_workbook|loadtxt|genfromtxt|fetchall|fetchone")
@@ -43,7 +43,7 @@ def _listed(call: ast.Call, module: ModuleType) -> Iterator[str]:
     """The paths that a call gives if it lists a folder."""
     owner = _path_of(call.func.value, module) if isinstance(call.func, ast.Attribute) else None
     given = _path_of(call.args[0], module) if call.args else None
-    match _name_of(call):
+    match name_of(call.func):
         case "iterdir" | "listdir" | "scandir" if folder := owner or given:
             yield from glob.iglob(os.path.join(glob.escape(folder), "*"))
         case "glob" | "rglob" if owner and given:
@@ -74,11 +74,11 @@ def _value_of(node: ast.AST, module: ModuleType) -> object:
             found = _value_of(owner, module)
             entries = os.environ if found is os.environ else found if type(found) is dict else {}
             return entries.get(_path_of(key, module) or "")
-        case ast.Call(_, [key, *_]) if _name_of(node) == "getenv":
+        case ast.Call(_, [key, *_]) if name_of(node.func) == "getenv":
             return os.getenv(_path_of(key, module) or "")
         case ast.Call(ast.Attribute(owner, "resolve"), []) | ast.Call(ast.Attribute(_, "abspath"), [owner]):
             return _path_of(owner, module)
-        case ast.Call(_, parts) if _name_of(node) in ("Path", "join"):
+        case ast.Call(_, parts) if name_of(node.func) in ("Path", "join"):
             return _joined(parts, module)
         case ast.BinOp(left, ast.Div(), right):
             return _joined([left, right], module)
@@ -120,15 +120,11 @@ def _names(node: ast.AST, use: type[ast.expr_context] = ast.Load) -> set[str]:
     return {each.id for each in ast.walk(node) if isinstance(each, ast.Name) and isinstance(each.ctx, use)}
 
 
-def _name_of(call: ast.Call) -> str:
-    return getattr(call.func, "attr", "") or getattr(call.func, "id", "")
-
-
 def _reads(line: ast.stmt) -> bool:
     calls = (each for each in ast.walk(line) if isinstance(each, ast.Call))
-    return any(_READING.fullmatch(_name_of(each)) and not _opens_to_write(each) for each in calls)
+    return any(_READING.fullmatch(name_of(each.func)) and not _opens_to_write(each) for each in calls)
 
 
 def _opens_to_write(call: ast.Call) -> bool:
-    given = (*call.args, *(each.value for each in call.keywords)) if _name_of(call) == "open" else ()
+    given = (*call.args, *(each.value for each in call.keywords)) if name_of(call.func) == "open" else ()
     return any(isinstance(each, ast.Constant) and _WRITING.fullmatch(str(each.value)) for each in given)

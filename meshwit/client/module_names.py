@@ -191,6 +191,14 @@ def parsed(text: str | bytes) -> ast.Module:
         return ast.Module([], [])
 
 
+def name_of(node: ast.AST) -> str:
+    """The name of a variable, an attribute or an import; empty for other nodes."""
+    match node:
+        case ast.Name(name) | ast.Attribute(_, name) | ast.alias(name):
+            return name
+    return ""
+
+
 def _literal(node: ast.expr) -> Any:
     try:
         return ast.literal_eval(node)

@@ -232,8 +232,7 @@ class ModuleSettings:
 
     def _read_program(self) -> bool:
         """Note the names that the main file assigns to, or new cells of a notebook. True if there was more text."""
-        main = vars(sys.modules["__main__"])
-        cells = main.get("_ih") or [main_text()]
+        cells = main_texts()
         if len(cells) == self._cells:
             return False
         self._cells = len(cells)
@@ -331,8 +330,13 @@ def _read(file: str | None) -> bytes:
     return b""
 
 
+def main_texts() -> list[str | bytes]:
+    """The cells of a notebook so far, or the one text of another program."""
+    return vars(sys.modules["__main__"]).get("_ih") or [_main_text()]
+
+
 @cache
-def main_text() -> bytes:
+def _main_text() -> bytes:
     """The text of the program's main file or of `python -c`; empty if there is none."""
     if sys.argv[:1] == ["-c"] and len(sys.orig_argv) > len(sys.argv):
         return os.fsencode(sys.orig_argv[-len(sys.argv)])
