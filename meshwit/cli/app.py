@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import gc
 import importlib
+import io
 import os
 import signal
 import sys
@@ -184,6 +185,7 @@ def main() -> None:
     """Run the command line on `sys.argv` and leave the process with its exit code."""
     gc.set_threshold(OBJECTS_PER_COLLECTION)
     _open_closed_streams()
+    _buffer_output()
     for stream in (sys.stdout, sys.stderr):
         if hasattr(stream, "reconfigure"):
             stream.reconfigure(errors="backslashreplace")
@@ -222,6 +224,13 @@ def _open_closed_streams() -> None:
     for name in ("stdin", "stdout", "stderr"):  # in the order of their descriptors, which the new files take
         if getattr(sys, name) is None:
             setattr(sys, name, open(os.devnull, "r" if name == "stdin" else "w"))  # noqa: SIM115
+
+
+def _buffer_output() -> None:
+    """With `PYTHONUNBUFFERED`, Python drops the rest of a write that Ctrl-Z or a full disk has cut short."""
+    if isinstance(getattr(sys.stdout, "buffer", None), io.FileIO):
+        encoding = sys.stdout.encoding
+        sys.stdout = open(sys.stdout.fileno(), "w", buffering=1, encoding=encoding, closefd=False)  # noqa: SIM115
 
 
 def report(error: CommandError) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import shutil
+import signal
 import subprocess
 import sys
 
@@ -158,3 +159,15 @@ def test_an_output_that_takes_nothing_is_no_bug(tmp_path, redirection, code, tol
     assert told in done.stderr
     assert "bug" not in done.stderr
     assert ("the disk that it goes to is full: free some space" in done.stderr) == ("full" in redirection)
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="there is no Ctrl-Z")
+def test_unbuffered_output_is_whole_after_a_suspension(tmp_path):
+    (tmp_path / "job.wit").write_text("Job:A() { Return(Int.Range(0, 200000)); }")
+    command = [sys.executable, "-u", "-m", "meshwit", "run", "job.wit", "--json"]
+    with subprocess.Popen(command, cwd=tmp_path, env=environment(), stdout=subprocess.PIPE) as process:
+        begun = process.stdout.read(1)
+        process.send_signal(signal.SIGSTOP)
+        os.waitpid(process.pid, os.WUNTRACED)
+        process.send_signal(signal.SIGCONT)
+        assert json.loads(begun + process.stdout.read())["returned"] == [list(range(200_000))]
