@@ -53,7 +53,8 @@ def jobs(
     width = shutil.get_terminal_size().columns if is_terminal(sys.stdout) else None
     print("\n".join(job_lines(views, width)))
     if older:
-        print(f"and {older:,} that ended earlier: `meshwit jobs JOB` lists those of a name or id", file=sys.stderr)
+        which = "whose id begins so" if like else "of a name or id"
+        print(f"and {older:,} that ended earlier: `meshwit jobs JOB` lists those {which}", file=sys.stderr)
 
 
 def job_lines(views: Sequence[JobView], width: int | None = None) -> list[str]:

@@ -35,7 +35,7 @@ from meshwit.peer.control.typed_jobs import CheckedScript, TypedJob, TypedScript
 from meshwit.peer.earlier_runs import expected_line, last_run
 from meshwit.peer.engine import JobEngine, PeerSettings
 from meshwit.peer.job_peers import JobPeers
-from meshwit.peer.known_jobs import HELD, INTERRUPTED, merged
+from meshwit.peer.known_jobs import HELD, INTERRUPTED
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.plan_preview import intended_shares, plan_lines
 from meshwit.peer.leader.running_job import OnOutcomes
@@ -243,10 +243,7 @@ class JobRequests:
     async def jobs(self, like: str = "") -> list[JobView]:
         """Jobs of the whole mesh, the newest first."""
         remote = await self._remote_jobs.jobs(like)
-        own = self.known_jobs.views(like)
-        listed = {view.id for view in own}  # a job that was resumed is remembered with its earlier end
-        past = [view for view in await self.known_jobs.past_views(like) if view.id not in listed]
-        return merged(own, [*(view for _, view in remote), *past])
+        return await self.known_jobs.listed(like, [view for _, view in remote])
 
     async def attach(self, job: str, on_event: Callable[[JobEvent], None], after: int | None = None) -> FollowedJob:
         """Follow a job of the mesh."""

@@ -98,13 +98,29 @@ class KnownJobs:
             views[last] = msgspec.structs.replace(views[last], older=len(older))
         return [view for at, view in enumerate(views) if at not in older]
 
-    async def past_views(self, like: str) -> list[JobView]:
-        """Views of jobs that ended long ago: whose id begins so, or whose name it is."""
+    async def listed(self, like: str, others: list[JobView]) -> list[JobView]:
+        """The `views` with those of other peers, and for `like` with jobs that ended long ago."""
+        like = like.strip()
+        own = self.views(like)
+        found, count = await self._past(like)
+        ids = {view.id for view in own}  # a job that was resumed is remembered with its earlier end
+        past = [view for view in found if view.id not in ids]
+        views = merged(own, [*others, *past])
+        unlisted = count - (len(found) if like else VIEWS_MAX)
+        older = max([0, unlisted, *(view.older - len(past) for view in (*own, *others))])
+        last = next((view for view in reversed(views) if view.state not in UNFINISHED), None)
+        return [msgspec.structs.replace(view, older=older if view is last else 0) for view in views]
+
+    async def _past(self, like: str) -> tuple[list[JobView], int]:
+        """Views of the latest remembered jobs whose id begins so or whose name it is, and the number of all such."""
         with contextlib.suppress(LookupError):
-            if like and self._replicated is not None:
-                found = await self._replicated.replication.remembered.ask(lambda past: past.search(like.strip()))
-                return [_recorded_view(each.spec, each.account, each.state.value, each.ended_at) for each in found]
-        return []
+            if self._replicated is not None:
+                remembered = self._replicated.replication.remembered
+                if not like:  # the plain list does not wait for the disk
+                    return [], remembered.past.total if remembered.past else 0
+                found, count = await remembered.ask(lambda past: (past.search(like), past.count(like)))
+                return [_recorded_view(one.spec, one.account, one.state.value, one.ended_at) for one in found], count
+        return [], 0
 
     def running(self, job: str) -> RunningJob | None:
         """A job that this peer leads, or that has ended here and whose values are still in memory."""

@@ -19,7 +19,7 @@ from meshwit.peer.engine import JobEngine, PeerSettings
 from meshwit.peer.known_jobs import merged
 from meshwit.peer.protocol.replication import LeaderNotice, Term
 from meshwit.peer.replicated_jobs import ReplicatedJobs
-from meshwit.peer.replication import stored_jobs
+from meshwit.peer.replication import past_jobs, stored_jobs
 from meshwit.peer.replication.failover_states import FailoverState
 from meshwit.peer.replication.settings import GRACE_S
 from tests.peer.worker.small_engines import Watched, registry, small_mesh, until
@@ -356,6 +356,24 @@ def test_what_has_not_ended_is_listed_however_much_has_ended_since(run, tmp_path
         assert [view.id for view in named] == [ended[0].job.id], "who is asked for by name is found all the same"
         (tmp_path / "gate").touch()
         await long.ends()
+
+    run("1.0.0", main)
+
+
+@pytest.mark.parametrize(("like", "shown", "older"), [("", 2, 7), ("often", 4, 2), ("seldom", 3, 0), ("never", 0, 0)])
+def test_listed_and_older_jobs_add_up(run, monkeypatch, like, shown, older):
+    monkeypatch.setattr(known_jobs, "VIEWS_MAX", 2)
+    monkeypatch.setattr(past_jobs, "LISTED_MAX", 4)
+
+    async def main(engine: JobEngine, kept: ReplicatedJobs) -> None:
+        past = kept.replication.remembered.past
+        for name in ["Often"] * 6 + ["Seldom"] * 3:
+            job = Watched(engine, f"Job:{name}() {{ Return(1); }}")
+            await job.ends()
+            await until(lambda job=job: job.job.id in [each.spec.id for each in past.listed], "it is remembered")
+        views = await engine.services.known_jobs.listed(like, [])
+        assert (len(views), sum(view.older for view in views)) == (shown, older)
+        assert past.total == 9
 
     run("1.0.0", main)
 

@@ -69,6 +69,8 @@ class PastJobs:
     def __init__(self, folder: Path, bytes_max: int = BYTES_MAX) -> None:
         self._listed: dict[str, PastJob] = {}
         self._lock = threading.Lock()
+        self.total = 0
+        """Number of all jobs in the file, from any thread."""
         self._bytes = 0
         self._look_at = 0.0
         self._path = folder / FILE
@@ -111,7 +113,9 @@ class PastJobs:
         try:
             listed = listed or past.listed
             row = (spec.id, end.ended_at, spec.name.casefold(), _encode(listed), _encode(past))
+            is_new = self._db.execute("SELECT 1 FROM jobs WHERE id = ?", (spec.id,)).fetchone() is None
             self._db.execute("INSERT OR REPLACE INTO jobs VALUES (?, ?, ?, ?, ?)", row)
+            self.total += is_new
             with self._lock:
                 self._listed.pop(spec.id, None)
                 self._listed[spec.id] = listed
@@ -133,6 +137,14 @@ class PastJobs:
                     for (listed,) in self._db.execute(query, (f"{like}*", like.casefold(), LISTED_MAX))
                 ]
         return []
+
+    def count(self, like: str) -> int:
+        """The number of all such jobs."""
+        query = "SELECT COUNT(*) FROM jobs WHERE id GLOB ? OR name = ?"
+        with contextlib.suppress(sqlite3.Error):
+            if self._db is not None and _ID.fullmatch(like):
+                return int(self._db.execute(query, (f"{like}*", like.casefold())).fetchone()[0])
+        return 0
 
     def find(self, job: str) -> PastJob:
         """All that is remembered of a job. Raises LookupError."""
@@ -199,4 +211,4 @@ class PastJobs:
             size -= length
             with self._lock:
                 self._listed.pop(job, None)
-        self._bytes, self._look_at = size, now + 86_400
+        self.total, self._bytes, self._look_at = len(rows), size, now + 86_400
