@@ -46,10 +46,20 @@ def _listed(call: ast.Call, module: ModuleType) -> Iterator[str]:
     match name_of(call.func):
         case "iterdir" | "listdir" | "scandir" if folder := owner or given:
             yield from glob.iglob(os.path.join(glob.escape(folder), "*"))
-        case "glob" | "rglob" if owner and given:
-            yield from glob.iglob(os.path.join(glob.escape(owner), given))
+        case "glob" | "rglob" as name if owner and given:
+            yield from _matching(os.path.join(glob.escape(owner), "**" if name == "rglob" else "", given))
         case "glob" | "iglob" if given and _value_of(call.func, module) in (glob.glob, glob.iglob):
-            yield from glob.iglob(given)
+            yield from _matching(given)
+
+
+def _matching(pattern: str) -> Iterator[str]:
+    """The paths of a pattern; `**` stands for at most `FILES_MAX` folders."""
+    top, *rest = re.split(r"\*\*[/\\]", pattern, maxsplit=1)
+    found = glob.iglob(top or ".")
+    if not rest:
+        return found
+    folders = islice((folder for each in found for folder, _, _ in os.walk(each)), FILES_MAX)
+    return (path for folder in folders for path in glob.iglob(os.path.join(glob.escape(folder), *rest)))
 
 
 def _path_of(node: ast.AST, module: ModuleType) -> str | None:

@@ -17,6 +17,7 @@ from joblib._parallel_backends import FallbackToBackend
 from joblib.parallel import AutoBatchingMixin, ParallelBackendBase, SequentialBackend
 
 from meshwit.client import session
+from meshwit.client.cleared_caches import may_clear_caches
 from meshwit.client.executor import Executor
 from meshwit.client.function_calls import dumps_with_files
 from meshwit.client.program_state import in_task
@@ -86,6 +87,12 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
             self._tasks_max = tasks_max
         self._started()
         return self.effective_n_jobs(n_jobs)
+
+    def start_call(self) -> None:
+        """Begin a call; a `with Parallel()` block makes several, and may clear caches between them."""
+        if self._executor is not None and self._executor._streams.is_used and may_clear_caches():
+            self.terminate()
+        self._started()
 
     def submit(self, func: Callable[[], Any], callback: Callable[[Any], Any] | None = None) -> Future[Any]:
         """Run a batch; `callback` gets the future when the batch has ended."""

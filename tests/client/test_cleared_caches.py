@@ -49,6 +49,12 @@ def test_the_next_calls_compute_anew(run, calls):
     assert done.stdout == "{2}\n{7}\n" and "cache_clear" not in done.stderr
 
 
+def test_each_call_in_a_parallel_block_computes_anew(run):
+    block = 'with joblib.parallel_config("meshwit", here=True), joblib.Parallel(2) as parallel:'
+    calls = "print({*parallel(joblib.delayed(tariff.price)(1) for _ in range(40))})"
+    assert run("meshwit.register_joblib()", "\n    ".join((block, calls, CHANGE, CLEAR, calls))).stdout == "{2}\n{7}\n"
+
+
 def test_a_module_may_clear_its_cache(run):
     assert run(MAP, CHANGE, "tariff.renew()", MAP, more="def renew(): rate.cache_clear()").stdout == "{2}\n{7}\n"
 

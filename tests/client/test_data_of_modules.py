@@ -53,6 +53,8 @@ def test_a_file_that_changes_counts_from_a_reload_on(tmp_path, monkeypatch, read
         ("[Path(each).read_text() for each in glob.glob(os.path.join(HERE, 'data', '*.csv'))]", ["in.csv"]),
         ("[Path('data', each).read_text() for each in os.listdir('data')]", ["in.csv"]),
         ("Path('data/in.csv').read_text().startswith('*')", ["in.csv"]),
+        ("[each.read_text() for each in HERE.rglob('i*.csv')]", ["in.csv"]),
+        ("[Path(each).read_text() for each in glob.glob('**/*.csv', recursive=True)]", ["out.csv", "in.csv"]),
         ("open('out.csv', 'a').close()", []),
     ],
 )
