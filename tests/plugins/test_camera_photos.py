@@ -395,3 +395,10 @@ def test_texts_have_one_baseline_and_no_boxes_for_breaks(desk, one, other):
     ground = desk("Image.Color", 200, 100, "#000000")
     written = (load_image(desk("Image.Text", ground, text, corner="BottomLeft")) for text in (one, other))
     assert len({each.crop((0, 0, 45, 100)).tobytes() for each in written}) == 1
+
+
+@pytest.mark.parametrize(("description", "stays"), [('{"shape": [8, 16, 3]}', False), ("Shape of a leaf", True)])
+def test_a_resized_tiff_does_not_describe_its_old_shape(desk, description, stays):
+    Pillow.new("RGB", (16, 8)).save(desk.root / "scan.tif", description=description)
+    desk("Image.Save", desk("Image.Resize", desk("Files.Read", "scan.tif"), 4), "small.tif")
+    assert (description.encode() in (desk.root / "small.tif").read_bytes()) == stays

@@ -31,7 +31,10 @@ _EXIF, _GPS = 0x8769, 0x8825
 _DESCRIBING = frozenset([0x010E, 0x010F, 0x0110, 0x011A, 0x011B, 0x0128, 0x0131, 0x0132, 0x013B, 0x013C, 0x4746, 0x4749,
                          0x8298, *range(0x9C9B, 0x9CA0)])  # fmt: skip
 """Description, camera, resolution, software, date, artist, host, rating, copyright, and the texts of Windows."""
-_PNG_TEXTS = {"Description": 0x010E, "Author": 0x013B, "Copyright": 0x8298}
+_DESCRIPTION = 0x010E
+_LAYOUT = re.compile(r'\{"shape": \[[\d, ]*\](, "axes": "\w*")?\}')
+"""A description by which tifffile arranges the pixels of one file."""
+_PNG_TEXTS = {"Description": _DESCRIPTION, "Author": 0x013B, "Copyright": 0x8298}
 _MAKER_NOTE, _COLOR_SPACE, _WIDTH, _HEIGHT, _INTEROPERABILITY = 0x927C, 0xA001, 0xA002, 0xA003, 0xA005
 _SRGB, _UNCALIBRATED, _INDEX, _ADOBE_RGB = 1, 0xFFFF, 1, "R03"
 _ACROSS, _DOWN, _UNIT, _INCH = 0x011A, 0x011B, 0x0128, 2
@@ -59,6 +62,8 @@ def lasting_exif(image: Image.Image) -> bytes:
         found = image.getexif()
         lasting = Image.Exif()
         lasting.update(_writable({tag: found[tag] for tag in _DESCRIBING & set(found)}))
+        if _LAYOUT.match(str(found.get(_DESCRIPTION))):
+            lasting.pop(_DESCRIPTION, None)
         texts = {tag: image.info.get(name) for name, tag in _PNG_TEXTS.items() if tag not in lasting}
         lasting.update({tag: text.encode() for tag, text in texts.items() if isinstance(text, str) and text})
         dots = image.info.get("dpi", (0, 0))
