@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from decimal import Decimal
@@ -21,12 +22,13 @@ class Place(NamedTuple):
     at: tuple[int | str, ...]
 
 
-def places(value: Any) -> Iterator[Place]:
-    """All blobs in a value: in lists, tuples, dictionaries and records, at most `NESTING_MAX` levels deep."""
-    return _places(value, (), {})
+def places(value: Any, items_max: int = sys.maxsize) -> Iterator[Place]:
+    """All blobs in a value: in lists, tuples, dictionaries and records, at most `NESTING_MAX` levels deep. Only the
+    first `items_max` items of each list are searched."""
+    return _places(value, (), {}, items_max)
 
 
-def _places(value: Any, at: tuple[int | str, ...], empty: dict[int, Any]) -> Iterator[Place]:
+def _places(value: Any, at: tuple[int | str, ...], empty: dict[int, Any], items_max: int) -> Iterator[Place]:
     """`empty` holds the parts found to contain no blob, so that `a = [a, a]`, sixty times, is walked through once."""
     if isinstance(value, Blob):
         yield Place(value, at)
@@ -34,10 +36,10 @@ def _places(value: Any, at: tuple[int | str, ...], empty: dict[int, Any]) -> Ite
     if len(at) >= NESTING_MAX or id(value) in empty:
         return
     found = nested = False
-    for key, part in _parts(value):
+    for key, part in _parts(value[:items_max] if type(value) is list and len(value) > items_max else value):
         if type(part) not in _PLAIN:
             nested = True
-            for place in _places(part, (*at, key), empty):
+            for place in _places(part, (*at, key), empty, items_max):
                 found = True
                 yield place
     if nested and not found:

@@ -18,10 +18,13 @@ ITEMS_KEPT: Final = 1000
 def brief(outcome: Outcome) -> Outcome:
     """The outcome with the beginnings of its values. Values with files stay whole, as do partial results."""
     returned = outcome.returned
+    shown = returned[0] if len(returned) == 1 else returned
+    values = {id(value): value for value in (shown, *outcome.variables.values())}  # a variable may be returned
+    short = {key: _shortened(value) for key, value in values.items()}
     return msgspec.structs.replace(
         outcome,
-        variables={name: _shortened(value) for name, value in outcome.variables.items()},
-        returned=[_shortened(returned[0])] if len(returned) == 1 else _shortened(returned),
+        variables={name: short[id(value)] for name, value in outcome.variables.items()},
+        returned=[short[id(shown)]] if len(returned) == 1 else short[id(shown)],
     )
 
 

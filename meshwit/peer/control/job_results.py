@@ -111,7 +111,7 @@ def result_views(outcome: Outcome, *, only_files: bool = False) -> list[ResultVi
 
 def _begins_with_files(value: object) -> bool:
     """A search through all rows of a long table would hold up the sending of that table."""
-    return next(places(value[:PART_ITEMS] if type(value) is list else value), None) is not None
+    return next(places(value, items_max=PART_ITEMS), None) is not None
 
 
 async def job_timeline(jobs: JobsApi, job: str, window: TimelineWindow) -> TimelineView:
