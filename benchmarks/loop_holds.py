@@ -5,6 +5,7 @@ from the start of a job until all its values have arrived. The slowest answer of
 loop was held for that time, less the time in which it had no core; see `standstills`. On busy cores, a wait for one
 can hide a hold, so both figures are printed. After the last round the idle peer is asked until it has cleared up.
 
+Rounds ask in turn for whole values, by `--json`, and for their beginnings.
 The leader's memory counts in the first round: it holds the values of a job for some seconds after its end.
 """
 
@@ -18,6 +19,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from itertools import cycle, islice
 from pathlib import Path
 from typing import NamedTuple
 
@@ -178,7 +180,8 @@ def _rounds(folder: Path, count: int) -> list[WatchedRun]:
         peers.up("leader")
         [(_, leader)] = runtime_file.running(peers.home)
         peers.up("standby")
-        runs = [_watched(leader, partial(peers.command, "run", "work.wit", "--json")) for _ in range(count)]
+        forms = islice(cycle([["--json"], []]), count)
+        runs = [_watched(leader, partial(peers.unread, "run", "work.wit", *flags)) for flags in forms]
         return [*runs, _watched(leader, partial(time.sleep, AFTER_S))]
     finally:
         peers.command("down", "--all")

@@ -47,16 +47,24 @@ class Peers:
 
     def command(self, *words: str, **environment: str) -> str:
         """Run a command of meshwit; returns its output. Raises RuntimeError if it fails."""
-        done = subprocess.run(
-            [sys.executable, "-m", "meshwit", *words], env=self.environment | environment, stdin=subprocess.DEVNULL,
-            capture_output=True, text=True,
-        )  # fmt: skip
-        if done.returncode:
-            raise RuntimeError(f"meshwit {words[0]} ended with {done.returncode}: {(done.stdout + done.stderr)[-300:]}")
-        return done.stdout
+        return self._run(words, environment, subprocess.PIPE)
+
+    def unread(self, *words: str) -> None:
+        """As `command`, for an output so large that reading it would disturb a measurement."""
+        self._run(words, {}, subprocess.DEVNULL)
 
     def up(self, name: str, **environment: str) -> dict[str, Any]:
         """Start a peer with one slot; returns the JSON of `meshwit up`, with its `pid` and its `log`."""
         output = self.command("up", "--background", "--json", "--name", name, "--slots", "1", **environment)
         peer: dict[str, Any] = json.loads(output.splitlines()[-1])
         return peer
+
+    def _run(self, words: tuple[str, ...], environment: dict[str, str], stdout: int) -> str:
+        done = subprocess.run(
+            [sys.executable, "-m", "meshwit", *words], env=self.environment | environment, stdin=subprocess.DEVNULL,
+            stdout=stdout, stderr=subprocess.PIPE, text=True,
+        )  # fmt: skip
+        output = done.stdout or ""
+        if done.returncode:
+            raise RuntimeError(f"meshwit {words[0]} ended with {done.returncode}: {(output + done.stderr)[-300:]}")
+        return output
