@@ -9,7 +9,7 @@ All other values become their text.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sized
+from collections.abc import Callable, Sequence, Sized
 from typing import Any
 
 import msgspec
@@ -53,13 +53,15 @@ class _Maker:
                 return self.blob(value)
             case list() | tuple():
                 self._count(value, depth)
-                return [self.made(item, depth + 1) for item in value]
+                return list(value) if _stay(value) else [self.made(item, depth + 1) for item in value]
             case dict():
                 self._count(value, depth)
                 return {str(key): self.made(item, depth + 1) for key, item in value.items()}
             case msgspec.Struct() if type(value).__str__ is msgspec.Struct.__str__:
                 self._count(value.__struct_fields__, depth)
                 return {name: self.made(getattr(value, name), depth + 1) for name in value.__struct_fields__}
+        if hasattr(value, "nonzeros_by_place"):
+            return self.made(value.nonzeros_by_place(), depth)
         if hasattr(value, "dtype") and hasattr(value, "shape"):
             return self._array(value, depth)
         return text_of(value)
@@ -86,6 +88,14 @@ class _Maker:
             "columns": triplets.col.tolist(),
             "values": self.made(triplets.data.tolist(), depth + 1),
         }
+
+
+def _stay(values: Sequence[Any]) -> bool:
+    """True if a quick look shows that all are JSON values as they are."""
+    kinds = set(map(type, values))
+    if kinds == {int}:
+        return max(map(int.bit_length, values)) <= INT_BITS_MAX
+    return math.isfinite(sum(values)) if kinds == {float} else kinds == {str}
 
 
 def _not_finite(value: float) -> str:

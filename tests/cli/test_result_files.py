@@ -258,3 +258,8 @@ def test_a_folder_of_the_users_own_gets_no_results(tmp_path, monkeypatch):
     assert write_result("photos", images, tmp_path).folder == own.parent
     own.write_text("added to results")
     assert write_result("photos", images, tmp_path).folder == own.parent
+
+
+def test_one_number_in_a_collection_that_json_lacks_becomes_a_text():
+    assert json_value([[1.5, -np.inf], (1e308, 1e308)], str) == [[1.5, "-Infinity"], [1e308, 1e308]]
+    assert [type(each) for each in json_value([1, -(10**9000)], str)] == [int, str]

@@ -11,7 +11,7 @@ import msgspec
 
 from meshwit.blob import Blob
 from meshwit.lang.types import describe
-from meshwit.lang.value_text import text_of
+from meshwit.lang.whole_arrays import data_or_text
 from meshwit.plugins.annotations import Array, Bool, Entry, Int, Object, Script, String, StringCollection
 from meshwit.plugins.controller import Controller, activity
 from meshwit.plugins.variables.maps import names_in
@@ -105,7 +105,7 @@ def _written(value: Any) -> object:
         return msgspec.structs.asdict(value)
     if isinstance(value, decimal.Decimal) and decimal.Decimal(repr(float(value))) == value:
         return float(value)
-    return value.tolist() if hasattr(value, "tolist") else text_of(value)
+    return value.tolist() if hasattr(value, "tolist") else data_or_text(value)
 
 
 def _refuse_constant(name: str) -> NoReturn:

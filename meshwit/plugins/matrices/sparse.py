@@ -96,6 +96,10 @@ class SparseVector:
         at = int(np.searchsorted(self.indices, index))
         return float(self.values[at]) if at < len(self.indices) and self.indices[at] == index else 0.0
 
+    def nonzeros_by_place(self) -> dict[str, Any]:
+        """The vector as JSON has it."""
+        return {"shape": [self.length], "indices": self.indices, "values": self.values}
+
     def as_row(self) -> Any:
         """The vector as scipy's `csr_array` of one row, which shares the arrays: only for reading."""
         ends = np.array([0, len(self.indices)], self.indices.dtype)
@@ -222,6 +226,11 @@ class SparseMatrix:
         at = np.flatnonzero(self.indices == index)
         row_of = np.searchsorted(self.indptr, at, side="right") - 1
         return SparseVector(self.rows, row_of.astype(index_type(self.rows)), self.data[at])
+
+    def nonzeros_by_place(self) -> dict[str, Any]:
+        """The matrix as JSON has it."""
+        rows = np.repeat(np.arange(self.rows), np.diff(self.indptr))
+        return {"shape": list(self.shape), "rows": rows, "columns": self.indices, "values": self.data}
 
     def transposed(self) -> SparseMatrix:
         """The matrix with rows and columns exchanged."""

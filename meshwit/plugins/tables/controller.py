@@ -12,7 +12,7 @@ from meshwit.blob import size_text
 from meshwit.lang.map_names import known_name
 from meshwit.lang.offer import Gives
 from meshwit.lang.types import describe
-from meshwit.lang.value_text import text_of
+from meshwit.lang.whole_arrays import data_or_text
 from meshwit.lazy import lazy_module
 from meshwit.plugins.annotations import Bool, Int, Script, String, StringCollection
 from meshwit.plugins.context import Context
@@ -195,4 +195,4 @@ def _objects(text: str, what: str) -> list[dict[str, Any]]:
 
 
 def _json(value: Any, indent: int | None = None) -> str:
-    return json.dumps(value, ensure_ascii=False, indent=indent, default=text_of)
+    return json.dumps(value, ensure_ascii=False, indent=indent, default=data_or_text)

@@ -17,6 +17,7 @@ from typing import Any
 from meshwit.blob import size_text
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, STRING_CHARS_MAX, describe
 from meshwit.lang.value_text import text_of
+from meshwit.lang.whole_arrays import whole_text
 from meshwit.long_lists import emptied
 from meshwit.long_texts import (
     find,
@@ -100,8 +101,11 @@ class Text(Controller):
     @activity(inline=True)
     def Join(self, separator: String, values: Array) -> String:
         """The texts of the values in order, with the separator between them."""
-        texts = [text_of(value) for value in values]
-        _check_size(sum(len(text) for text in texts) + len(separator) * max(0, len(texts) - 1))
+        texts, size = [], -len(separator)
+        for value in values:
+            texts.append(value if type(value) is str else whole_text(value))
+            size += len(texts[-1]) + len(separator)
+            _check_size(size)
         with emptied(texts):
             return joined_texts(separator, texts)
 

@@ -1,0 +1,33 @@
+"""Vectors and matrices with all their numbers, for files and JSON. Their usual text is rounded or cut."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from meshwit.lang.value_text import TEXT_CHARS_MAX, text_of
+from meshwit.long_lists import listed
+
+
+def is_array(value: object) -> bool:
+    """True for an array of numpy, and for a sparse one of scripts."""
+    return hasattr(value, "nonzeros_by_place") or (hasattr(value, "tolist") and getattr(value, "ndim", 0) > 0)
+
+
+def data_or_text(value: Any) -> object:
+    """A `default` for `json.dumps`: lists for an array, a map for a sparse one, the text of any other value."""
+    if not is_array(value):
+        return text_of(value)
+    return listed(value) if hasattr(value, "tolist") else value.nonzeros_by_place()
+
+
+def whole_text(value: object) -> str:
+    """As `text_of`, with all numbers of arrays."""
+    return text_of(value, _array_text)
+
+
+def _array_text(value: Any) -> str:
+    if not is_array(value):
+        return text_of(value)
+    if getattr(value, "size", 0) > TEXT_CHARS_MAX // len("0, "):
+        raise ValueError(f"{value.size:,} numbers are too many for the text of one value: write its rows one by one")
+    return whole_text(data_or_text(value))

@@ -1,0 +1,52 @@
+"""Vectors and matrices keep all numbers and digits in tables, JSON and joined texts."""
+
+import json
+
+import numpy as np
+import pytest
+from calling import Desk
+
+from meshwit.cli.json_values import json_value
+from meshwit.plugins.collections.maps import Json
+from meshwit.plugins.matrices import Matrices
+from meshwit.plugins.matrices.sparse import SparseMatrix, SparseVector
+from meshwit.plugins.tables import Tables
+from meshwit.plugins.text.controller import Text
+
+NUMBERS = [number / 7 for number in range(1, 1201)]
+FEW, PLACES = NUMBERS[:20], list(range(20))
+ARRAYS = {
+    "vector": (np.array(NUMBERS), NUMBERS),
+    "matrix": (np.array([FEW, FEW]), [FEW, FEW]),
+    "vector in a list": ([np.array(NUMBERS)], [NUMBERS]),
+    "sparse vector": (SparseVector.from_dense(np.array([*FEW, 0])), {"shape": [21], "indices": PLACES, "values": FEW}),
+    "sparse matrix": (
+        SparseMatrix.from_dense(np.array([[0] * 20, FEW])),
+        {"shape": [2, 20], "rows": [1] * 20, "columns": PLACES, "values": FEW},
+    ),
+}
+each_array = pytest.mark.parametrize(("array", "data"), ARRAYS.values(), ids=ARRAYS)
+
+
+@pytest.fixture
+def desk(tmp_path):
+    return Desk(tmp_path, Tables(), Text(), Json(), Matrices())
+
+
+@each_array
+@pytest.mark.parametrize("kind", ["csv", "xlsx", "json", "jsonl"])
+def test_a_cell_holds_all_numbers(desk, array, data, kind):
+    desk("Table.Write", f"fits.{kind}", [{"Name": "first", "Weights": array}])
+    [row] = desk("Table.Read", f"fits.{kind}")
+    assert (row["Weights"] if "json" in kind else json.loads(row["Weights"])) == data
+
+
+@each_array
+def test_json_and_joined_texts_hold_all_numbers(desk, array, data):
+    assert json.loads(desk("Json.Text", array)) == json_value(array, str) == data
+    assert [json.loads(line) for line in desk("Text.Join", "\n", [array, array]).splitlines()] == [data, data]
+
+
+def test_a_matrix_that_fits_in_no_text_is_refused(desk):
+    with pytest.raises(ValueError, match="9,000,000 numbers are too many"):
+        desk("Text.Join", "", [np.zeros((3000, 3000))])
