@@ -1073,3 +1073,17 @@ def test_a_first_value_below_a_limit_is_no_name_of_a_column(desk, capsys):
 def test_times_that_a_workbook_holds_as_texts_are_told(desk, capsys):
     desk("Table.Write", "scans.xlsx", desk("Table.Parse", "Ref,At\nA,2026-12-22T09:30:00Z\n"))
     assert "times with an offset" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("text", "values"),
+    [
+        ('y\n""\n5.2\n\n""\r\n6.1\n', [None, 5.2, None, 6.1]),
+        ('x,y\n1,5.2\n""\n2,6.1\n', [5.2, 6.1]),
+        ("x,y\n0,5.25\n1,.\n2,5.3\n", [5.25, None, 5.3]),
+        ("# x y\n1.5e+00 2.0e+00\n3.0e+00 -4.0e-01\n", [2.0, -0.4]),
+    ],
+    ids=["gaps in one column", "empty row", "dot of SAS", "savetxt"],
+)
+def test_tables_of_statistics_programs(text, values):
+    assert [row["y"] for row in read_text(text, "y.csv", Spelling())] == values

@@ -38,12 +38,20 @@ def is_aligned(text: str) -> bool:
 
 def with_tabs(text: str, what: str) -> str:
     """A text whose columns are aligned with blanks, with tabs between them; any other one unchanged."""
+    text = _without_mark(text)
     if (title := _TITLE.match(text, 0, _EXAMINED_CHARS)) and is_aligned(text):
         count = title[0].count("\n")
         names, _, below = text[title.end() :].partition("\n")
         if not has_values(_GAP.split(names.strip())) and has_values(below[:_EXAMINED_CHARS].split()):
             return title[0] + _with_tabs("\n" * count + text[title.end() :], what).split("\n", count)[-1]
     return _with_tabs(text, what)
+
+
+def _without_mark(text: str) -> str:
+    """The text without the `# ` that `numpy.savetxt` puts before the names."""
+    names, first = (line.split() for line in f"{text[:_EXAMINED_CHARS]}\n".split("\n", 2)[:2])
+    is_marked = text.startswith("# ") and len(names) - 1 == len(first) > 1 and all(map(_NUMBER.fullmatch, first))
+    return " " + text[1:] if is_marked else text
 
 
 def _with_tabs(text: str, what: str) -> str:

@@ -33,8 +33,11 @@ class Row(NamedTuple):
     cells: list[Any]
 
 
-def named_rows(rows: Sequence[Row], what: str, spelling: Spelling, *, header: bool) -> list[dict[str, Any]]:
-    """Rows by the names of their columns. Empty rows and titles above the names are passed over. Raises ValueError."""
+def named_rows(
+    rows: Sequence[Row], what: str, spelling: Spelling, *, header: bool, gaps: Sequence[int] = ()
+) -> list[dict[str, Any]]:
+    """Rows by the names of their columns. Empty rows and titles above the names are passed over, but for the lines
+    in `gaps`. Raises ValueError."""
     filled = [Row(line, _trimmed(cells)) for line, cells in rows if any(cell is not None for cell in cells)]
     if not filled:
         print(f"{what} is empty: it has neither names of columns nor rows")
@@ -76,6 +79,8 @@ def named_rows(rows: Sequence[Row], what: str, spelling: Spelling, *, header: bo
             f"{what}, line {wide.line}: {len(wide.cells)} values for {len(names)} columns: "
             f"is a quotation mark missing, as around a text or number with a comma?{skip}"
         )
+    if gaps:
+        body = sorted([*body, *(Row(line, []) for line in gaps if line > filled[first].line or not header)])
     lines = [line for line, _ in body]
     padded = [cells + [None] * (len(names) - len(cells)) for _, cells in body]
     read = [Column(name, cells, lines, what) for name, cells in zip(names, zip(*padded, strict=True), strict=False)]

@@ -66,7 +66,16 @@ def read_text(text: str, what: str, spelling: Spelling, *, header: bool = True, 
         rows = list(_rows(lines, separator, what, skipped))
         _tell_of_quoted_rows(rows, separator, what)
         _tell_of_uneven_rows(rows, what, is_open=not lines.endswith(("\n", "\r")))
-        return named_rows(rows, what, spelling._replace(plain=separator in ",\t"), header=header)
+        gaps = _written_gaps(rows, lines, skipped)
+        return named_rows(rows, what, spelling._replace(plain=separator in ",\t"), header=header, gaps=gaps)
+
+
+def _written_gaps(rows: Sequence[Row], text: str, skipped: int) -> list[int]:
+    """The lines with `""` in a table of one column: so writers of CSV tell a missing value from an empty line."""
+    if '""' not in text or any(len(row.cells) > 1 for row in rows):
+        return []
+    lines = io.StringIO(text, newline="").readlines()
+    return [row.line for row in rows if lines[row.line - skipped - 1].strip() == '""']
 
 
 def _without_zeros(text: str, what: str) -> str:
