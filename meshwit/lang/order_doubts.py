@@ -31,7 +31,7 @@ _FRACTION: Final = lazy_pattern(r"-?\d{1,15}\.(\d{1,15})")
 _AMONG_WORDS: Final = lazy_pattern(r"([^\W\d]\D{0,40} )?(\d{1,15})(?:[.,](\d{1,15}))?([^\d.,].{0,80})?")
 _MEASURE: Final = lazy_pattern(r"[\d.,]{1,20} ?([mck]?[gml]|t|lbs?|oz|m?s|min|h|[kmgt]b|[km]?wh?)", re.IGNORECASE)
 _FRACTIONS_MAX: Final = 20
-_WORD: Final = lazy_pattern(r"(?!(?:n/?a|n\.[ad]\.|nan|null|none)$)[^\W\d]\D{0,40}", re.IGNORECASE)
+_WORD: Final = lazy_pattern(r"(?!(?:[-\u2013?\s]*|#?n/?a|n\.[ad]\.|nan|null|none)$)\D{1,41}", re.IGNORECASE)
 _ORDERED_MAX: Final = 1000
 """Texts of one place in a script that are examined for their order."""
 
@@ -107,7 +107,7 @@ class TextOrder:
         self._units: set[str] = set()
         self._swapped: tuple[str, str] | None = None
         self._are_versions = False
-        self._before = ""
+        self._before = self._negative = self._word = ""
 
     def __call__(self, value: Any, *_: Any) -> Doubt:
         """The doubt that this value raises."""
@@ -134,7 +134,19 @@ class TextOrder:
         if (value[:1] == "-" or "." in value.partition(":")[0]) and span_in(value) is not None:  # a sign, or days
             return f"the text {shown(value)} is put in order by its first number", "put `TimeSpan(…)` around it"
         of_times = _unlike_times(before, value) or _out_of_time(before, value)
-        return of_times or self._as_versions(value) or self._within_words(value) or self._unlike_units(value)
+        of_numbers = (self._as_versions, self._without_sign, self._within_words, self._unlike_units)
+        return of_times or next(filter(None, (doubt(value) for doubt in of_numbers)), None)
+
+    def _without_sign(self, text: str) -> Doubt:
+        """Beside a word, `-1.5` comes before `-10.2`."""
+        if _WORD.fullmatch(text):
+            self._word = text
+        elif text[:1] == "-" and _FRACTION.fullmatch(text):
+            self._negative = text
+        if not (self._word and self._negative):
+            return None
+        message = f"beside {shown(self._word)}, the text {shown(self._negative)} is put in order by its digits"
+        return message, "leave the words out, and write `=> Double(…)`"
 
     def _unlike_units(self, text: str) -> Doubt:
         """Why `900 g` is more than `2 kg`."""
