@@ -120,9 +120,11 @@ def _rows_of(frame: Any) -> Any:
 
 def _converted(kind: ScriptType, value: Any, blobs: BlobSource) -> Any:
     is_list = isinstance(kind, CollectionType) or kind.name == "Array"
-    if type(value).__module__ == "numpy" and value.ndim == 1 and is_list:
+    module, takes_column = type(value).__module__, is_list or kind.name == "Vector"
+    is_masked = module.startswith("numpy.ma")  # its masked values become None
+    if ((module == "numpy" and is_list) or (is_masked and takes_column)) and value.ndim == 1:
         value = _in_microseconds(value).tolist()
-    elif type(value).__module__.startswith("pandas") and getattr(value, "ndim", 0) == 1 and is_list:
+    elif module.startswith("pandas") and getattr(value, "ndim", 0) == 1 and takes_column:
         value = value.tolist()
     elif type(value).__name__ == "DataFrame" and type(value).__module__.startswith("pandas"):
         value = _rows_of(value) if kind.name == "MapCollection" else value

@@ -6,6 +6,7 @@ import numpy as np
 import pytest
 from calling import Desk
 
+import meshwit
 from meshwit.cli.json_values import json_value
 from meshwit.plugins.collections.maps import Json
 from meshwit.plugins.matrices import Matrices
@@ -50,3 +51,9 @@ def test_json_and_joined_texts_hold_all_numbers(desk, array, data):
 def test_a_matrix_that_fits_in_no_text_is_refused(desk):
     with pytest.raises(ValueError, match="9,000,000 numbers are too many"):
         desk("Text.Join", "", [np.zeros((3000, 3000))])
+
+
+def test_columns_of_pandas_and_masked_arrays_are_arguments():
+    script = "Job:Main(Vector:v, Array:xs) { Return(Vector.Sum(v), xs); }"
+    column, masked = pytest.importorskip("pandas").Series([1.5, 2]), np.ma.masked_equal([1.0, -99], -99)
+    assert meshwit.run(script, column, masked, here=True).returned == [3.5, [1.0, None]]
