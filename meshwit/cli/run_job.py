@@ -129,7 +129,8 @@ def run_unchecked(source: ScriptSource, options: RunOptions) -> tuple[FinishedJo
 def _watched(options: RunOptions) -> Iterator[tuple[Incidents, Interrupts]]:
     """A block in which a job is shown, can be interrupted, and errors of its peer are those of the command."""
     with watcher(options) as shown, Interrupts() as interrupts, peer_errors_reported():
-        yield Incidents(shown, names_left_out=options.watch and not options.as_json), interrupts
+        watches, reads = options.watch and not options.as_json, not (options.quiet or options.as_json)
+        yield Incidents(shown, names_left_out=watches, names_earlier_runs=reads), interrupts
 
 
 def leave_job(program: Program, job: CheckedJob, options: RunOptions) -> str:

@@ -9,7 +9,7 @@ import tempfile
 import warnings
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from meshwit.blob import Blob, BlobSource
 from meshwit.lazy import lazy_module
@@ -18,6 +18,13 @@ if TYPE_CHECKING:
     from meshwit.plugins.programs import one_run
 else:
     one_run = lazy_module("meshwit.plugins.programs.one_run")
+
+
+class RunStart(NamedTuple):
+    """Tells runs of one script apart: `script` names file and job, `at_ms` counts from 1970."""
+
+    script: str
+    at_ms: int
 
 
 class Context:
@@ -34,6 +41,7 @@ class Context:
         led_on: true if the job was interrupted: its latest calls may have been made before, and run again.
         for_program: true if a Python program made the call; it gets exceptions as they were.
         cores: that the task may use; 0 if nobody said.
+        start: of the job, if this device leads it and its script is a file.
     """
 
     def __init__(
@@ -48,6 +56,7 @@ class Context:
         led_on: bool = False,
         for_program: bool = False,
         cores: int = 0,
+        start: RunStart | None = None,
         progress: Callable[[float], None] = lambda fraction: None,
     ) -> None:
         self.blobs = blobs
@@ -58,6 +67,7 @@ class Context:
         self.led_on = led_on
         self.for_program = for_program
         self.cores = cores
+        self.start = start
         self._progress = progress
         self._warned = False
         self._cache = scratch

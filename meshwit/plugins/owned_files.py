@@ -125,14 +125,21 @@ def save(context: Context, path: str, content: Blob | bytes, spare: Spare = lamb
     """Writes a blob or bytes to a file, see `write_file`, and prints if that replaces the work of a person.
 
     A picture or film that was changed since a script wrote it gets another name first. Texts and tables do not: scripts
-    update these, and a second one in a folder would be counted twice.
+    update these, and a second one in a folder would be counted twice. Likewise only a picture or film stays if a later
+    run of the script has written it.
     """
     file = inside(context, path)
-    saved, checksum = SavedFile(file), checksum_of(content)
+    saved, checksum = SavedFile(file, context.start), checksum_of(content)
     replaced = saved.before(checksum)
+    if replaced is Replaced.LATER:
+        stays = _is_picture_or_film(file)
+        print(f'"{path}" is the result of a later run of this script, and {"stays" if stays else "is replaced"}')
+        if stays:
+            return shown_path(context, file)
+        replaced = Replaced.RESULT
     if replaced is not Replaced.NOTHING and spare(file, replaced):
         replaced = Replaced.NOTHING
-    elif replaced is Replaced.CHANGED and media_type_of(file.name).startswith(("image/", "video/")):
+    elif replaced is Replaced.CHANGED and _is_picture_or_film(file):
         print(f'"{path}" was changed since a script wrote it: it is kept as "{set_aside(file).name}"')
         replaced = Replaced.NOTHING
     shown = _write(context, path, content)
@@ -142,6 +149,10 @@ def save(context: Context, path: str, content: Blob | bytes, spare: Spare = lamb
     elif replaced is Replaced.UNKNOWN:
         print(f'"{path}" was there already, and is replaced')
     return shown
+
+
+def _is_picture_or_film(file: Path) -> bool:
+    return media_type_of(file.name).startswith(("image/", "video/"))
 
 
 def spare_camera_file(file: Path, path: str, kind: str, *, is_other: bool, keeps: bool) -> None:

@@ -1,7 +1,8 @@
 """Remembers the content of files that scripts wrote, to tell a script's old result from the work of a person.
 
 The record is spread over small files by the hash of a path. Each write of a script appends an entry to one of them,
-which several processes can do at once; the last entry of a path counts.
+which several processes can do at once; the last entry of a path counts. A second entry, by the hash of path and script,
+has the start of the run in the place of the size.
 """
 
 from __future__ import annotations
@@ -12,12 +13,14 @@ import hashlib
 import io
 import os
 import struct
+import time
 import zlib
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final, TypeAlias
 
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
+from meshwit.plugins.context import RunStart
 
 if TYPE_CHECKING:
     import platformdirs
@@ -30,7 +33,7 @@ _ENTRY: Final = struct.Struct("<16sqI")
 """The hash of a path, and a checksum."""
 _FORGOTTEN: Final = -1, 0
 _KEPT_MAX: Final = 1000
-"""Files in each of the 256 parts of the record; the oldest are forgotten."""
+"""Entries in each of the 256 parts of the record; the oldest are forgotten."""
 _CHECKED_BYTES: Final = 64 << 20
 _READ_BYTES: Final = 1 << 20
 
@@ -40,6 +43,7 @@ class Replaced(enum.Enum):
 
     NOTHING = "none, or one with the new content"
     RESULT = "an earlier result as it was"
+    LATER = "the result of a run of the same script that began after this one"
     CHANGED = "an earlier result that was changed since"
     UNKNOWN = "one that no script is known to have written"
 
@@ -47,9 +51,11 @@ class Replaced(enum.Enum):
 class SavedFile:
     """A file in the record. A cache that cannot be read or written is no reason to fail."""
 
-    def __init__(self, file: Path) -> None:
+    def __init__(self, file: Path, start: RunStart | None = None) -> None:
         self._file = file
-        self._key = hashlib.blake2b(os.fsencode(file), digest_size=16).digest()
+        self._start = start
+        self._key = _key_of(str(file))
+        self._run_key = _key_of(f"{file}\0{start.script}") if start else b""
         cache = Path(platformdirs.user_cache_dir("meshwit", appauthor=False))
         self._part = cache / "saved-files" / self._key[:1].hex()
 
@@ -64,7 +70,11 @@ class SavedFile:
             return Replaced.UNKNOWN
         if there == new:
             return Replaced.NOTHING
-        known = self._read().get(self._key, _FORGOTTEN)
+        entries = self._read()
+        known, (began_ms, crc) = entries.get(self._key, _FORGOTTEN), entries.get(self._run_key, _FORGOTTEN)
+        # A start in the future tells only that the clock was set back.
+        if self._start and crc == there[1] and self._start.at_ms < began_ms <= 1000 * time.time():
+            return Replaced.LATER
         return Replaced.RESULT if there == known else Replaced.UNKNOWN if known == _FORGOTTEN else Replaced.CHANGED
 
     def forget(self) -> None:
@@ -77,7 +87,8 @@ class SavedFile:
         try:
             self._part.parent.mkdir(parents=True, exist_ok=True)
             with self._part.open("ab") as part:
-                part.write(_ENTRY.pack(self._key, *content))
+                run = _ENTRY.pack(self._run_key, self._start.at_ms, content[1]) if self._start else b""
+                part.write(_ENTRY.pack(self._key, *content) + run)
                 size = part.tell()
             if size > 2 * _KEPT_MAX * _ENTRY.size or size % _ENTRY.size:
                 kept = list(self._read().items())[-_KEPT_MAX:]
@@ -94,6 +105,10 @@ class SavedFile:
                 known.pop(key, None)
                 known[key] = size, crc
         return known
+
+
+def _key_of(name: str) -> bytes:
+    return hashlib.blake2b(os.fsencode(name), digest_size=16).digest()
 
 
 def checksum_of(content: Blob | bytes) -> _Checksum:

@@ -240,6 +240,34 @@ def test_a_paused_run_of_the_same_file_is_named_whatever_its_parameters(device, 
     assert not json.loads(device.tell("run", "wait.wit", "--ms", "1", "--json"))["earlier_runs"]
     device.tell("pause", old)
     assert json.loads(device.tell("run", "wait.wit", "--ms", "1", "--json"))["earlier_runs"] == [old]
+    assert device.run("run", "wait.wit", "--ms", "1").stderr.count(f"meshwit cancel {old}") == 2
+
+
+PAINTS = """Job:Main(Color:color, Bool:waits = false)
+{
+    Loop(1200) { If(waits) { Pause(100); Bool:goes = Files.Exists("go"); waits = !goes; } }
+    Image.Save(Image.Color(4, 4, color), "web.png");
+}"""
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_an_earlier_run_that_ends_last_leaves_the_picture_of_a_later_one(device, tmp_path, restarts):
+    work = tmp_path / "work"
+    (work / "paint.wit").write_text(PAINTS)
+    old = device.tell("run", "paint.wit", "--color", "#ff0000", "--waits", "true", "--detach").strip()
+    if restarts:
+        device.tell("down")
+    device.tell("run", "./paint.wit", "--color", "#0000ff", *["--here"] * restarts)
+    (work / "go").touch()
+    try:
+        if restarts:
+            device.tell("up", "--background")
+        wait_for(lambda: "completed" in device.tell("jobs", old), "the earlier run has ended")
+        assert "a later run of this script, and stays" in device.run("result", old).stderr
+    finally:
+        device.tell("down")
+    with Image.open(work / "web.png") as picture:
+        assert picture.getpixel((0, 0))[:3] == (0, 0, 255)
 
 
 def test_an_end_without_its_standby_is_told_as_open(tmp_path):

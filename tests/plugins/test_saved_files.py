@@ -6,6 +6,7 @@ import pytest
 from calling import Desk
 from PIL import Image as Pillow
 
+from meshwit.plugins.context import RunStart
 from meshwit.plugins.files import Files
 from meshwit.plugins.image.controller import Images
 from meshwit.plugins.saved_files import Replaced, SavedFile, checksum_of
@@ -128,3 +129,18 @@ def test_a_panorama_stays_one_or_is_told(desk, capsys):
     assert b'GPano:ProjectionType="equirectangular"' in photo.read() and not capsys.readouterr().out
     desk("Image.Crop", photo, 0, 0, 4, 4)
     assert "360° panorama" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("first", "stays"),
+    [(("web", 6), True), (("web", 5), False), (("web", 4), False), (("other", 6), False), (("web", 2**60), False)],
+    ids=["later", "same", "earlier", "other script", "clock set back"],
+)
+def test_only_a_later_run_of_the_same_script_keeps_its_picture(desk, capsys, first, stays):
+    for start, width in ((first, 1), (("web", 5), 2)):
+        desk.context.start = RunStart(*start)
+        desk("Image.Save", desk("Image.Color", width, 1, "#000000"), "a.png")
+        desk("Files.WriteText", "a.txt", str(width))
+    assert desk("Image.Width", desk("Image.Open", "a.png")) == (1 if stays else 2)
+    assert (desk.root / "a.txt").read_text() == "2"
+    assert capsys.readouterr().out.count("a later run") == 2 * stays

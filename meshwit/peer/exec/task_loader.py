@@ -30,7 +30,7 @@ from meshwit.peer.exec.progress_page import tell_progress
 from meshwit.peer.exec.task_threads import THREADS
 from meshwit.peer.exec.unpacked_modules import ABOVE, MODULES, unpacked
 from meshwit.plugins.by_value import FUNCTIONS
-from meshwit.plugins.context import Context, leave_scratch
+from meshwit.plugins.context import Context, RunStart, leave_scratch
 from meshwit.plugins.controller import Controller
 from meshwit.plugins.package_versions import difference, loaded_packages
 from meshwit.plugins.packages import ControllerPackage, change_among, compatible, package_of
@@ -201,12 +201,14 @@ class Workshop(Codec):
         led_on: bool = False,
         for_program: bool = False,
         cores: int = 0,
+        start: tuple[str, int] | None = None,
     ) -> Context:
         """The context for a step whose activities may use these folders and functions."""
         folders = [Path(root) for root in roots]
         return Context(
             self._blobs, folders, self._scratch, functions=functions, pickles=pickles, own=own,
             led_on=led_on, for_program=for_program, cores=cores, progress=tell_progress,
+            start=RunStart(*start) if start else None,
         )  # fmt: skip
 
     def function_of(self, activity: str, form: int, context: Context | None = None) -> Callable[..., Any]:
@@ -307,6 +309,7 @@ def load(program: Mapping[str, Any]) -> Callable[[Any], Any]:
             led_on=program.get("led_on", False),
             for_program=calling is not None or program.get("for_program", False),
             cores=program.get("cores", 0),
+            start=program.get("start"),
         )
     function_of = partial(_workshop.function_of, context=context)
     function = load_task(program["task"], program["captured"], _workshop.registry.offer, function_of, print)

@@ -104,6 +104,12 @@ class RunningJob:
         self._turn_due = False
 
     @property
+    def run_start(self) -> tuple[str, int] | None:
+        """Its `RunStart`; None unless its script is a file."""
+        file = Path(self.leader.program.filename).name if isinstance(self.leader, JobLeader) else ""
+        return (f"{file!a} {self.name}", int(1000 * self.started)) if file.lower().endswith(".wit") else None
+
+    @property
     def is_replicated(self) -> bool:
         """True if the job outlives its leader, so that its outcome can be read after its values are dropped."""
         return self.epoch > 0

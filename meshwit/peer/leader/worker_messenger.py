@@ -151,6 +151,7 @@ class WorkerMessenger:
             path=effect.path, epoch=job.epoch, rank=job.rank, since=effect.since, adopted=effect.adopted,
             software=encoded.software, calling=calling,
             cores=settings.cores, memory_bytes=settings.memory_bytes, failed_before=effect.path in job.failed_before,
+            start=job.run_start if own else None,
         )  # fmt: skip
         if not own and not encoded.stored:
             self._share(encoded)

@@ -75,6 +75,7 @@ class OpenStep(msgspec.Struct, frozen=True, array_like=True, tag=1):
             like; `ALL_CORES` for all that the worker gives.
         memory_bytes: that each task needs; 0 if nobody said.
         failed_before: the job was resumed after this call had failed, so it has not done its work yet.
+        start: the `RunStart` of the job, for a peer's own jobs only.
     """
 
     step: int
@@ -101,6 +102,7 @@ class OpenStep(msgspec.Struct, frozen=True, array_like=True, tag=1):
     cores: int = 0
     memory_bytes: int = 0
     failed_before: bool = False
+    start: tuple[str, int] | None = None
 
     @property
     def needed(self) -> list[BlobRef]:

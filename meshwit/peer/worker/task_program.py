@@ -124,6 +124,7 @@ class TaskPrograms:
             "pickles": any_function or self._pickles,
             "own": own or same_person,
             "for_program": opened.any_function,
+            "start": opened.start if own else None,
             "led_on": opened.epoch > 1 and not opened.failed_before,
         }
 
