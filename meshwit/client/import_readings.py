@@ -58,7 +58,9 @@ def _matching(pattern: str) -> Iterator[str]:
     found = glob.iglob(top or ".")
     if not rest:
         return found
-    folders = islice((folder for each in found for folder, _, _ in os.walk(each)), FILES_MAX)
+    folders = [*islice(found, FILES_MAX)]
+    for folder in folders:  # grows meanwhile, so that the upper folders come first
+        folders.extend(islice(glob.iglob(os.path.join(glob.escape(folder), "*", "")), FILES_MAX - len(folders)))
     return (path for folder in folders for path in glob.iglob(os.path.join(glob.escape(folder), *rest)))
 
 

@@ -24,6 +24,12 @@ def argument_texts(parameters: Sequence[JobParameter], arguments: Sequence[Any])
     return found
 
 
+def all_argument_texts(arguments: Sequence[Any]) -> list[str] | None:
+    """A text for each value, by which runs differ; None if one is cut."""
+    texts = [short_text([value], TEXT_CHARS_MAX) for value in arguments]
+    return None if any(mark in text for text in texts for mark in ("…", "...", "<blob ")) else texts
+
+
 def _is_default(parameter: JobParameter, value: Any) -> bool:
     """True for a plain value that equals the default; arrays compare element by element, and are always told."""
     is_plain = isinstance(value, int | float | str) and type(value) is type(parameter.default)

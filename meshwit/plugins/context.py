@@ -21,7 +21,7 @@ else:
 
 
 class RunStart(NamedTuple):
-    """Tells runs of one script apart: `script` names file and job, `at_ms` counts from 1970."""
+    """Tells runs of one script apart: `script` names file, job and arguments, `at_ms` counts from 1970."""
 
     script: str
     at_ms: int
@@ -41,7 +41,7 @@ class Context:
         led_on: true if the job was interrupted: its latest calls may have been made before, and run again.
         for_program: true if a Python program made the call; it gets exceptions as they were.
         cores: that the task may use; 0 if nobody said.
-        start: of the job, if this device leads it and its script is a file.
+        start: of the job, if this device leads it and can tell its repetitions.
     """
 
     def __init__(

@@ -243,31 +243,46 @@ def test_a_paused_run_of_the_same_file_is_named_whatever_its_parameters(device, 
     assert device.run("run", "wait.wit", "--ms", "1").stderr.count(f"meshwit cancel {old}") == 2
 
 
-PAINTS = """Job:Main(Color:color, Bool:waits = false)
+PAINTS = """Job:Main(Int:height)
 {
+    Int:width = Files.ReadText("width.txt").Length;
+    Bool:waits = width == 1;
+    Files.WriteText("begun", "");
     Loop(1200) { If(waits) { Pause(100); Bool:goes = Files.Exists("go"); waits = !goes; } }
-    Image.Save(Image.Color(4, 4, color), "web.png");
+    Image.Save(Image.Color(width, height, "#000000"), "web.png");
 }"""
 
 
-@pytest.mark.parametrize("restarts", [False, True])
-def test_an_earlier_run_that_ends_last_leaves_the_picture_of_a_later_one(device, tmp_path, restarts):
+@pytest.mark.parametrize(
+    ("later", "restarts", "stays"),
+    [
+        ("./paint.wit --height 1", False, True),
+        ("paint.wit --height 1 --here", True, True),
+        ("paint.wit --height 2", False, False),
+        ("other/paint.wit --height 1", False, False),
+    ],
+)
+def test_an_earlier_run_that_ends_last_leaves_the_picture_of_its_repetition(device, tmp_path, later, restarts, stays):
     work = tmp_path / "work"
-    (work / "paint.wit").write_text(PAINTS)
-    old = device.tell("run", "paint.wit", "--color", "#ff0000", "--waits", "true", "--detach").strip()
+    (work / "other").mkdir()
+    for name, text in {"paint.wit": PAINTS, "other/paint.wit": PAINTS, "width.txt": "x"}.items():
+        (work / name).write_text(text)
+    old = device.tell("run", "paint.wit", "--height", "1", "--detach").strip()
+    wait_for((work / "begun").exists, "it has read its input")
     if restarts:
         device.tell("down")
-    device.tell("run", "./paint.wit", "--color", "#0000ff", *["--here"] * restarts)
+    (work / "width.txt").write_text("xx")
+    device.tell("run", *later.split())
     (work / "go").touch()
     try:
         if restarts:
             device.tell("up", "--background")
         wait_for(lambda: "completed" in device.tell("jobs", old), "the earlier run has ended")
-        assert "a later run of this script, and stays" in device.run("result", old).stderr
+        assert ("a later run of this script, and stays" in device.run("result", old).stderr) == stays
     finally:
         device.tell("down")
     with Image.open(work / "web.png") as picture:
-        assert picture.getpixel((0, 0))[:3] == (0, 0, 255)
+        assert picture.width == (2 if stays else 1)
 
 
 def test_an_end_without_its_standby_is_told_as_open(tmp_path):

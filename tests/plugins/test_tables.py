@@ -1080,10 +1080,10 @@ def test_times_that_a_workbook_holds_as_texts_are_told(desk, capsys):
     [
         ('y\n""\n5.2\n\n""\r\n6.1\n', [None, 5.2, None, 6.1]),
         ('x,y\n1,5.2\n""\n2,6.1\n', [5.2, 6.1]),
-        ("x,y\n0,5.25\n1,.\n2,5.3\n", [5.25, None, 5.3]),
+        ("#   y    z\n1        20\n2   31   40\n3   32   41\n", [None, 31, 32]),
         ("# x y\n1.5e+00 2.0e+00\n3.0e+00 -4.0e-01\n", [2.0, -0.4]),
     ],
-    ids=["gaps in one column", "empty row", "dot of SAS", "savetxt"],
+    ids=["gaps in one column", "empty row", "column named #", "savetxt"],
 )
 def test_tables_of_statistics_programs(text, values):
     assert [row["y"] for row in read_text(text, "y.csv", Spelling())] == values

@@ -48,6 +48,11 @@ def test_json_and_joined_texts_hold_all_numbers(desk, array, data):
     assert [json.loads(line) for line in desk("Text.Join", "\n", [array, array]).splitlines()] == [data, data]
 
 
+def test_a_json_table_has_null_for_numbers_that_json_lacks(desk):
+    desk("Table.Write", "fits.json", [{"Weights": np.array([1, np.nan])}])
+    assert json.loads((desk.root / "fits.json").read_text()) == [{"Weights": [1, None]}]
+
+
 def test_a_matrix_that_fits_in_no_text_is_refused(desk):
     with pytest.raises(ValueError, match="9,000,000 numbers are too many"):
         desk("Text.Join", "", [np.zeros((3000, 3000))])

@@ -13,7 +13,7 @@ from typing import Any
 from meshwit import events
 from meshwit.ids import PeerId
 from meshwit.lang import program as ir
-from meshwit.lang.argument_texts import argument_texts
+from meshwit.lang.argument_texts import all_argument_texts, argument_texts
 from meshwit.lang.control import Failure
 from meshwit.lang.diagnostics import Diagnostic
 from meshwit.lang.interpreter import Interpreter, InterpreterState
@@ -87,6 +87,7 @@ class JobLeader(Leader):
         super().__init__(workers=workers, peer=peer, owners=owners, replicated=replicated)
         self.program = program
         self.parameters = argument_texts(program.jobs[job].parameters, arguments)
+        self.all_arguments = all_argument_texts(arguments)
         self.timeline = Timeline()
         self.questions: list[Question] = []
         self._interpreter = Interpreter(program, job, arguments, limits=limits)

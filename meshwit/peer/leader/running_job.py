@@ -105,9 +105,13 @@ class RunningJob:
 
     @property
     def run_start(self) -> tuple[str, int] | None:
-        """Its `RunStart`; None unless its script is a file."""
-        file = Path(self.leader.program.filename).name if isinstance(self.leader, JobLeader) else ""
-        return (f"{file!a} {self.name}", int(1000 * self.started)) if file.lower().endswith(".wit") else None
+        """Its `RunStart`; None unless its script is a file, and the texts of its arguments are whole."""
+        if not isinstance(self.leader, JobLeader):
+            return None
+        file, arguments = Path(*self.roots[:1], self.leader.program.filename), self.leader.all_arguments
+        if file.suffix.lower() != ".wit" or arguments is None:
+            return None
+        return ascii((str(file), self.name, arguments)), int(1000 * self.started)
 
     @property
     def is_replicated(self) -> bool:

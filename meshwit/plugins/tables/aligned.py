@@ -17,6 +17,7 @@ _BETWEEN_WORDS = re.compile(r"(?<=\S) +(?=\S)")
 _BETWEEN_CELLS = re.compile(r"[^\s,] {2,}+[^\s,]")
 _TITLE = re.compile(r"(?:(?!.*\S  +\S).*\n){1,12} *\r?\n(?=.*\S  +\S)")
 """Lines without columns, and an empty one."""
+_MARKED = re.compile(r"# (\S++(?: \S++)*+)\r?\n(\S++(?: \S++)*+)\r?\n")
 _CSV_NAMES = re.compile(r"\D, ?\D")
 _EXAMINED_CHARS = 20_000
 
@@ -49,9 +50,10 @@ def with_tabs(text: str, what: str) -> str:
 
 def _without_mark(text: str) -> str:
     """The text without the `# ` that `numpy.savetxt` puts before the names."""
-    names, first = (line.split() for line in f"{text[:_EXAMINED_CHARS]}\n".split("\n", 2)[:2])
-    is_marked = text.startswith("# ") and len(names) - 1 == len(first) > 1 and all(map(_NUMBER.fullmatch, first))
-    return " " + text[1:] if is_marked else text
+    found = _MARKED.match(text, 0, _EXAMINED_CHARS)
+    names, first = (each.split() for each in (found.groups() if found else ("", "")))
+    is_marked = len(names) == len(first) > 1 and all(map(_NUMBER.fullmatch, first)) and not has_values(names)
+    return text.removeprefix("# ") if is_marked else text
 
 
 def _with_tabs(text: str, what: str) -> str:

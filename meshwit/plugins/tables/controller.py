@@ -12,14 +12,13 @@ from meshwit.blob import size_text
 from meshwit.lang.map_names import known_name
 from meshwit.lang.offer import Gives
 from meshwit.lang.types import describe
-from meshwit.lang.whole_arrays import data_or_text
 from meshwit.lazy import lazy_module
 from meshwit.plugins.annotations import Bool, Int, Script, String, StringCollection
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
 from meshwit.plugins.owned_files import existing_file, inside, save
 from meshwit.plugins.tables.joining import joined_rows
-from meshwit.plugins.tables.writing import cells_of, columns_of, named_alike, table_text, without_nan
+from meshwit.plugins.tables.writing import cells_of, columns_of, json_cell, named_alike, table_text, without_nan
 from meshwit.plugins.text import TEXT_BYTES_MAX, decode_text
 
 if TYPE_CHECKING:
@@ -195,4 +194,4 @@ def _objects(text: str, what: str) -> list[dict[str, Any]]:
 
 
 def _json(value: Any, indent: int | None = None) -> str:
-    return json.dumps(value, ensure_ascii=False, indent=indent, default=data_or_text)
+    return json.dumps(value, ensure_ascii=False, indent=indent, default=json_cell)

@@ -52,6 +52,15 @@ def without_nan(rows: list[Any]) -> list[Any]:
     ]
 
 
+def json_cell(value: object) -> object:
+    """A `default` for `json.dumps`; NaN in arrays becomes NULL too."""
+
+    def cleared(part: object) -> object:
+        return [*map(cleared, part)] if type(part) is list else None if _is_nan(part) else part
+
+    return cleared(data_or_text(value))
+
+
 def _is_nan(value: object) -> bool:
     return type(value) is float and math.isnan(value)
 
