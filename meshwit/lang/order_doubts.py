@@ -26,6 +26,14 @@ _DATE: Final = lazy_pattern(r"\d\d?([./-])\d\d?\1\d{4}(?: \d.{3,11})?")
 _DAY_OF_YEAR: Final = lazy_pattern(r"[0-3]\d\.[01]\d\.")
 _GROUPED: Final = lazy_pattern(r"\D{0,4}\d{1,3}(?:(?:[,' ]\d{3})+\.|(?:[. ]\d{3})+,)\d\d\D{0,4}|-?\d+,\d+")
 _GROUPED_MEASURE: Final = lazy_pattern(r"[1-9]\d{0,2}(?:[.,' ]\d{3})+(?:[.,]\d+)? ?[^\W\d]{1,6}")
+_WEEKDAY: Final = lazy_pattern(
+    r"(?:(?:mon|tue|wed|thu|fri|sat|sun)(?:[a-z]{0,3}day)?|mo|di|mi|do|fr|sa|so)\.?,? "
+    rf"(?:\d{{1,4}}[./-]\d\d?\b|\d\d?\.? (?:{MONTH_NAMES})|(?:{MONTH_NAMES}) \d).{{0,30}}",
+    re.IGNORECASE,
+)
+_MISREAD: Final = lazy_pattern(r"[A-Z]{3} -[\d.,']{1,20}|\u2212[\d.,]{1,20}|\d{0,15} ?[¼½¾⅓⅔]")
+"""Numbers with a sign or a fraction that the order of texts does not know."""
+_NUMBERED: Final = lazy_pattern(r"([^\W\d]{1,20} ?)(\d{1,15})")
 _MOMENT: Final = lazy_pattern(r"\d{4}[-/]\d\d[-/]\d\d(?:[ T]\d\d:\d\d(?::\d\d)?(\.\d+)?(Z|[+-][\d:]{2,5})?)?")
 _FRACTION: Final = lazy_pattern(r"-?\d{1,15}\.(\d{1,15})")
 _AMONG_WORDS: Final = lazy_pattern(r"([^\W\d]\D{0,40} )?(\d{1,15})(?:[.,](\d{1,15}))?([^\d.,].{0,80})?")
@@ -56,6 +64,9 @@ def by_letters(_: Any, left: Any, right: Any) -> Doubt:
             return None
         kind = "Double"
         one, other = [float(first[1])], [float(second[1])]
+    elif (first := _NUMBERED.fullmatch(left)) and (second := _NUMBERED.fullmatch(right)) and first[1] == second[1]:
+        kind = ""
+        one, other = [float(first[2])], [float(second[2])]
     elif _MOMENT.fullmatch(left) and _MOMENT.fullmatch(right):
         kind = "DateTimeOffset" if re.search(r":.*[Z+-]", f"{left}\n{right}") else "DateTime"
         one, other = _seconds(left, right)
@@ -64,6 +75,8 @@ def by_letters(_: Any, left: Any, right: Any) -> Doubt:
     if one == other or (one < other) == (left < right):
         return None
     message = f"texts are compared letter by letter: {shown(min(left, right))} is less than {shown(max(left, right))}"
+    if not kind:
+        return message, "compare the numbers in them"
     return message, f"compare them as `{kind}(…)`{', which reads 9:58 as hours and minutes' * (kind == 'TimeSpan')}"
 
 
@@ -127,6 +140,10 @@ class TextOrder:
                 f"months such as {shown(value)} are put in order by their letters",
                 "read them by `DateTime.Parse(…)`",
             )
+        if before != value and _WEEKDAY.fullmatch(value) and _WEEKDAY.fullmatch(before):
+            return f"the text {shown(value)} is put in order by the name of its day", "make a date of it first"
+        if _MISREAD.fullmatch(value):
+            return f"the text {shown(value)} is not put in order by its value", "make a number of it first"
         if _are_of_two_years(before, value):
             return f"the text {shown(value)} is put in order by its first number", "put the year first"
         if _GROUPED.fullmatch(value) or _GROUPED_MEASURE.fullmatch(value):

@@ -19,7 +19,7 @@ from meshwit.long_lists import types_in
 
 Doubt: TypeAlias = tuple[str, str] | None
 """A message and its help; None if all is well."""
-_NUMBER: Final = re.compile(r"-?\d{1,15}([.,]\d{1,15})?")
+_NUMBER: Final = re.compile(r"[-+]?\d{1,15}([.,]\d{1,15})?")
 _PRICE: Final = re.compile(r"-?[\d.,]{1,20} [^\W\d]{1,3}|[A-Z]{3} -?[\d.,]{1,20}")
 _DAY: Final = re.compile(r"\d{4}[-/]\d\d[-/]\d\d")
 _ANSWERS: Final = frozenset({"yes", "no", "y", "n", "x", "ja", "nein", "oui", "non"})

@@ -1082,8 +1082,9 @@ def test_times_that_a_workbook_holds_as_texts_are_told(desk, capsys):
         ('x,y\n1,5.2\n""\n2,6.1\n', [5.2, 6.1]),
         ("#   y    z\n1        20\n2   31   40\n3   32   41\n", [None, 31, 32]),
         ("# x y\n1.5e+00 2.0e+00\n3.0e+00 -4.0e-01\n", [2.0, -0.4]),
+        ("x,y\na,+12\nb,\u22123\n", [12, -3]),
     ],
-    ids=["gaps in one column", "empty row", "column named #", "savetxt"],
+    ids=["gaps in one column", "empty row", "column named #", "savetxt", "typographic minus"],
 )
 def test_tables_of_statistics_programs(text, values):
     assert [row["y"] for row in read_text(text, "y.csv", Spelling())] == values

@@ -20,7 +20,7 @@ def _number_pattern(point: str, group: str) -> re.Pattern[str]:
 
 
 NUMBERS: Final = {".": _number_pattern(".", ","), ",": _number_pattern(",", ".")}
-_MEASURED = re.compile(r"-\d|\+?\d+[.,eE][+-]?\d")
+_MEASURED = re.compile(r"[-\u2212]\d|\+?\d+[.,eE][+-]?\d")
 """Negative numbers and fractions: beside them a plus is a sign, not the beginning of a telephone number."""
 _SIGNED_FRACTION = re.compile(r"[-+]\d+[.,]\d")
 """Beside `-02.5` leading zeros fill a width; else they belong to a key."""
