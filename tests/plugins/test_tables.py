@@ -1088,3 +1088,8 @@ def test_times_that_a_workbook_holds_as_texts_are_told(desk, capsys):
 )
 def test_tables_of_statistics_programs(text, values):
     assert [row["y"] for row in read_text(text, "y.csv", Spelling())] == values
+
+
+def test_a_padded_number_of_an_inventory_is_told(capsys):
+    read_text("Inv,N\n1987.010,1\n1990.005,2\n", "inventory.csv", Spelling())
+    assert '"1987.010" is read as 1987.01' in capsys.readouterr().out

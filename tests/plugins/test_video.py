@@ -362,13 +362,15 @@ def test_sound_behind_the_last_image_is_told(desk, tmp_path, capsys, sound, is_t
     assert ("1.0 s of sound after its last image" in capsys.readouterr().err) is is_told
 
 
-@pytest.mark.parametrize(("sound", "is_told"), [(0.8, True), (3.0, False)])
-def test_a_sound_that_ends_long_before_the_images_is_told(desk, tmp_path, capsys, sound, is_told):
+@pytest.mark.parametrize(("sound", "is_short", "is_cut"), [(0.8, 1, 0), (3.0, 0, 0), (3.4, 0, 0), (7.0, 0, 1)])
+def test_a_sound_of_another_length_than_the_images_is_told(desk, tmp_path, capsys, sound, is_short, is_cut):
     film_of_others(tmp_path / "film.mp4", count=80)
     film_of_others(tmp_path / "music.mp4", sound=sound)
     film, music = (desk.blobs.put_file(tmp_path / name) for name in ("film.mp4", "music.mp4"))
     desk("Video.AddSound", desk("Video.FromBlob", film), music)
-    assert ("of the 3.2 s of the video: the rest is silent" in capsys.readouterr().err) is is_told
+    told = capsys.readouterr().err
+    assert told.count("of the 3.2 s of the video: the rest is silent") == is_short
+    assert told.count("is cut off with the video, after 3.2 s") == is_cut
 
 
 def test_a_film_whose_pace_shows_in_its_times_alone_keeps_its_length(desk, tmp_path):

@@ -16,6 +16,7 @@ _DAY = re.compile(r"(?:[1-9]|[12]\d|3[01])\.(?:0[1-9]|1[0-2])")
 """A day with its month."""
 _ENTRY = re.compile(r"(?:1[6-9]|20)\d\d\.\d+|\d{3}(?:\.\d{3,6})?")
 """A number of an inventory, or of a library's shelves."""
+_PADDED_ENTRY = re.compile(r"(?:1[6-9]|20)\d\d\.\d{3,4}")
 _ADDRESS = re.compile(r"[12]?\d\d(?:\.(?:1\d\d|2[0-5]\d)){3}")
 _LIMIT = re.compile(r"[<>]=? ?\d")
 _SHORTENED = re.compile(r"\d[.,]\d{4,5}E\+1[1-9]")
@@ -61,6 +62,7 @@ def _addresses(numbers: dict[str, Any]) -> list[str]:
 def _with_last_zeros(numbers: dict[str, Any]) -> list[str]:
     """Days, months and entries of an inventory that would lose the zero at their end."""
     are_entries = all(map(_ENTRY.fullmatch, numbers)) and len({len(text.partition(".")[2]) for text in numbers}) > 1
+    are_entries |= all(map(_PADDED_ENTRY.fullmatch, numbers))
     are_days = len(numbers) > 2 and all(map(_DAY.fullmatch, numbers)) and max(numbers.values()) > _MONTHS + 1
     if are_entries or are_days or all(map(_MONTH.fullmatch, numbers)):
         return [text for text in numbers if "." in text and text.endswith("0")]

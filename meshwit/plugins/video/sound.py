@@ -184,6 +184,8 @@ def add_sound(film: Path, sound: Blob, path: Path) -> None:
             if end - (heard := Fraction(track.end, RATE)) > _SHORT_S_MIN:
                 lasts = f"{float(heard):.1f} of the {float(end):.1f} s of the video"
                 print(f"{label_of(sound)} lasts for {lasts}: the rest is silent", file=sys.stderr)
+            elif any(at > end + _SHORT_S_MIN for at, _ in parts):
+                print(f"{label_of(sound)} is cut off with the video, after {float(end):.1f} s", file=sys.stderr)
             track.finish_part(end)
             track.close()
     except av.FFmpegError as reason:
