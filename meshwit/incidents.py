@@ -58,6 +58,8 @@ class JobIncidents:
         self.skipped: list[Failure] = []
         self.skipped_count = 0
         self._epoch = 0
+        self._told: dict[object, Counter[int]] = {}
+        """How often each leader, by its epoch, has told of a skipped item."""
         self.retried: dict[str, tuple[int, str]] = {}
         self.retried_items: dict[str, list[Failure]] = {}
         self.left_out: dict[tuple[str, str], str] = {}
@@ -81,8 +83,8 @@ class JobIncidents:
                 self.retried[failure.peer] = count + 1, failure.message
                 if count < RETRIED_MAX:
                     self.retried_items.setdefault(failure.peer, []).append(failure)
-            case events.ItemFailed(repeated=True) if event.epoch > self._epoch > 0:
-                pass  # known from the leader before
+            case events.ItemFailed() if self._was_told(event):
+                pass
             case events.ItemFailed(failure=failure):
                 self.skipped_count += 1
                 if len(self.skipped) < KEPT_MAX:
@@ -106,6 +108,17 @@ class JobIncidents:
                 self.earlier_runs.append(job)
             case events.PeersLeftOut(activity=activity, peers=peers):
                 self.left_out |= {(name, activity): reason for name, reason in peers.items()}
+
+    def _was_told(self, event: events.ItemFailed) -> bool:
+        """Counts a skipped item; True if it is known from a leader before. The next one passes the script again."""
+        failure = event.failure
+        key = failure.span, failure.item, failure.item_text, failure.message
+        counts = self._told.get(key, Counter())
+        most = max(counts.values(), default=0)
+        counts[event.epoch] += 1
+        if len(self._told) < KEPT_MAX:
+            self._told[key] = counts
+        return counts[event.epoch] <= most or (event.repeated and event.epoch > self._epoch > 0)
 
     def missing(self, error: Failure | None, more: str = ": --json names them") -> Iterator[str]:
         """For people, what the results lack, but for the `error` that ended the job; `more` follows a cut list."""

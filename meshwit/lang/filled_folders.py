@@ -20,12 +20,13 @@ _Level: TypeAlias = tuple[str, int]
 
 
 class FilledFolders:
-    """Counts the files that a script writes. Folders that it reads, or copies to, hold more on purpose."""
+    """Counts the files that a script writes. Folders that it reads first, or copies to, hold more on purpose."""
 
     def __init__(self) -> None:
         self._calls = 0
         self._written: defaultdict[_Level, set[str]] = defaultdict(set)
         self._mixed: defaultdict[_Level, set[str]] = defaultdict(set)
+        self._filled: set[str] = set()
         self._patterns: dict[tuple[_Level, int, str], list[str]] = {}
         """The parts of a pattern for folders, by level, place in the script, and pattern for names."""
 
@@ -35,15 +36,22 @@ class FilledFolders:
         if self._calls > NOTED_MAX:
             self._patterns.clear()
             return
-        for access, path in (*uses, *((FileAccess.LOOK, each) for each in targets_of(wish))):
+        counted = [(how, path) for how, path in uses if how is FileAccess.WRITE or not self._is_result(path)]
+        for access, path in (*counted, *((FileAccess.LOOK, each) for each in targets_of(wish))):
             *folders, name = path.split("/")
             level = _level_of(folders)
             if access is not FileAccess.WRITE:
                 self._mixed[level].add("/".join(folders) or name)
             elif (at := written_path(wish.call)) is not None:
                 self._written[level].add(path)
+                self._filled.add("/".join(folders))
                 if "*" not in path and not isinstance(node := wish.call.arguments[at], ir.Constant):
                     self._widen(level, wish.call.site, node, folders, name)
+
+    def _is_result(self, path: str) -> bool:
+        """True in a folder that was written to before, as by a script that makes a sheet of its own pictures."""
+        folder = posixpath.dirname(path)
+        return bool(folder) and folder in self._filled
 
     def _widen(self, level: _Level, site: int, node: ir.Expression, folders: list[str], name: str) -> None:
         """Let the pattern of a call match one more path. The job's own folder holds all sorts of files: there, names

@@ -211,3 +211,17 @@ def test_retried_items_and_devices_that_lack_something_are_named():
 
 def test_a_peer_that_counts_files_by_folder_is_understood():
     assert incidents(events.FoldersFilled(at=0, counts={"web": {".jpg": 2, "": 1}})).filled == {"web/*.jpg": 2}
+
+
+def test_an_item_that_each_leader_skips_counts_once_for_each_round_of_its_loop():
+    told = [msgspec.structs.replace(failed(1), number=(epoch << 32) + 1) for epoch in (1, 2, 2, 3)]
+    assert [incidents(*told[:count]).skipped_count for count in (1, 2, 3, 4)] == [1, 1, 2, 2]
+
+
+def test_older_files_are_told_if_the_script_reads_its_results(cli, script):
+    text = """Job:Main(Int:count) {
+        ForEach(x in Int.Range(0, count)) => Files.WriteText("web/" + x + ".txt", "");
+        Return(ForEach(path in Files.Glob("web/*.txt")) => Files.ReadText(path));
+    }"""
+    run = "run", script(text), "--here", "--root", ".", "--json", "--count"
+    assert [json.loads(cli(*run, count).stdout)["older_files"] for count in "32"] == [[], ["web/2.txt"]]

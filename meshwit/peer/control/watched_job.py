@@ -163,6 +163,7 @@ class WatchedJob:
         now = time.monotonic()
         if now >= search.until:
             hint = f"it may continue elsewhere. To follow it again: meshwit up, then meshwit attach {self.id}"
+            hint += f"; if it is interrupted and its devices stay off: meshwit resume {self.id}"
             raise PeerGoneError(f"the job was not found again: {search.why.message}", hint)
         if now < search.next:
             return False
