@@ -31,11 +31,13 @@ class Retracer(Interpreter):
 
     Attributes:
         skipped: the items that it ran itself and skipped, by their number.
+        is_stopped: set by another thread, it ends the requests.
     """
 
     def __init__(self, program: ir.Program, job: str, arguments: Sequence[Any]) -> None:
         super().__init__(program, job, arguments)
         self.skipped: list[tuple[int, Trail]] = []
+        self.is_stopped = False
         self._wishes: dict[Strand, list[Path]] = {}
         self._uncaught: dict[Strand | None, list[Trail]] = {}
         self._failing: list[tuple[Strand, Failed]] = []
@@ -44,6 +46,8 @@ class Retracer(Interpreter):
     def requests(self) -> Iterator[Request]:
         """All requests of the script; the caller may `answer` each wish before it takes the next."""
         while self.state is InterpreterState.RUNNING and (self.ready or self._start_more() or self._end_failing()):
+            if self.is_stopped:
+                return
             yield from self.advance()
 
     @property

@@ -3,33 +3,38 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import stat
 import time
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final
 
-from meshwit.codec import Codec, CodecError
+from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.lang import program as ir
+from meshwit.lang.diagnostics import Diagnostic
 from meshwit.lang.job_analysis import names_used
 from meshwit.lang.retracing import Retracer
 from meshwit.outcome import JobState
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.leader.recovered_work import KeptWork
-from meshwit.peer.leader.resume_plan import JobFiles, ResumePlan, plan_resume
+from meshwit.peer.leader.resume_plan import JobFiles, ResumePlan, outdated_inputs, plan_resume
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.tasks import span
 from meshwit.peer.replication.job_store import StoreError
 from meshwit.peer.replication.records import DecisionRecord, JobSpec
 from meshwit.peer.replication.replay import Replay
 from meshwit.peer.replication.replication_service import ReplicationService
-from meshwit.peer.replication.takeover_handler import CannotLeadError
+from meshwit.peer.replication.takeover_handler import CannotLeadError, TakenOverJob
 from meshwit.plugins import file_patterns
 from meshwit.plugins.context import Context
 
 REPEATED_NAMED_MAX: Final = 3
+LOOK_S: Final = 2.0
+"""An interrupted job waits at most so long for the look at its inputs."""
+_log = logging.getLogger(__name__)
 
 
 class JobResumer:
@@ -76,26 +81,49 @@ class JobResumer:
         planned_for, kept = self._kept.pop(job, (None, KeptWork()))
         return kept if planned_for == term else KeptWork()
 
+    async def outdated(self, taken: TakenOverJob, program: ir.Program) -> list[Diagnostic]:
+        """Warnings of files that have changed since an interrupted job of this device read them."""
+        spec, folder = taken.spec, next(iter(taken.roots), "")
+        if spec.submitter != self._replication.me or not await asyncio.to_thread(_has_files, program, spec.name):
+            return []
+        script = await asyncio.to_thread(self._retracer, program, spec, taken.arguments)
+        look = partial(outdated_inputs, script, taken.replay.journal, _files(folder, spec, time.time()))
+        try:
+            return await asyncio.wait_for(asyncio.to_thread(look), LOOK_S)
+        except Exception as reason:  # the job must go on
+            _log.warning("the inputs of the job %s were not compared: %r", spec.id, reason)
+            return []
+        finally:
+            script.is_stopped = True
+
+    def _retracer(self, program: ir.Program, spec: JobSpec, buffers: Sequence[Buffer]) -> Retracer:
+        return Retracer(program, spec.name, self._codec.decode(spec.arguments.header, buffers))
+
     async def _plan(self, job: str, items: Collection[int] | None) -> ResumePlan:
         spec, buffers, replay = await self._replication.replay(job)
         if replay.end is None or replay.end.state not in (JobState.FAILED, JobState.COMPLETED):
             raise LookupError("it has ended")
         folder = next(iter(await self._replication.stored_jobs.roots(job)), "")
         program = await self._compiled(spec)
-        used = names_used(program, spec.name)
-        has_files = any(each.local and each.name in used for each in program.offer.activities.values())
-        if has_files and spec.submitter != self._replication.me:
+        if spec.submitter != self._replication.me and _has_files(program, spec.name):
             raise PeerError(f"the job works on files of {spec.submitter_name}", f"there: meshwit resume {job}")
         return await asyncio.to_thread(
             plan_resume,
-            lambda: Retracer(program, spec.name, self._codec.decode(spec.arguments.header, buffers)),
+            partial(self._retracer, program, spec, buffers),
             replay.journal,
-            JobFiles(
-                folder, partial(_changed_at, folder), spec.started_at, replay.end.ended_at, partial(_matching, folder)
-            ),
+            _files(folder, spec, replay.end.ended_at),
             has_failed=replay.end.state is JobState.FAILED,
             items=items,
         )
+
+
+def _has_files(program: ir.Program, job: str) -> bool:
+    used = names_used(program, job)
+    return any(each.local and each.name in used for each in program.offer.activities.values())
+
+
+def _files(folder: str, spec: JobSpec, ended_at: float) -> JobFiles:
+    return JobFiles(folder, partial(_changed_at, folder), spec.started_at, ended_at, partial(_matching, folder))
 
 
 def _changed_at(folder: str, name: str) -> float:

@@ -33,6 +33,7 @@ from meshwit.peer.leader.explanations import account_of
 from meshwit.peer.leader.job_feed import OnEvent
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.leader_service import LeaderService, new_id
+from meshwit.peer.leader.recovered_work import KeptWork
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.replication import Term
@@ -256,9 +257,9 @@ class ReplicatedJobs:
         leader.keep(kept)
         running.failed_before = kept.failed
         self._learn(running, leader, taken.replay)
-        self._spawn(self._run(running, taken))
+        self._spawn(self._run(running, taken, is_planned=bool(kept.failed or kept.answers or kept.results)))
 
-    async def _run(self, running: RunningJob, taken: TakenOverJob) -> None:
+    async def _run(self, running: RunningJob, taken: TakenOverJob, *, is_planned: bool) -> None:
         """Start a job that was taken over, after a wait for the blobs that workers hold: results that are being fetched
         must not be computed again."""
         began = self._loop.time()
@@ -266,6 +267,9 @@ class ReplicatedJobs:
         fetching = [task for task in fetches if task is not None]
         if fetching:
             await asyncio.wait(fetching, timeout=FETCH_S)
+        assert isinstance(running.leader, JobLeader)
+        if not is_planned:  # the plan of a resume has such warnings
+            running.leader.keep(KeptWork(warnings=await self._resumer.outdated(taken, running.leader.program)))
         if self._jobs.get(running.id) is not running:
             return  # another peer leads it by now
         self._update_workers(running)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import subprocess
 import sys
 import time
@@ -283,6 +284,36 @@ def test_an_earlier_run_that_ends_last_leaves_the_picture_of_its_repetition(devi
         device.tell("down")
     with Image.open(work / "web.png") as picture:
         assert picture.width == (2 if stays else 1)
+
+
+GATHERS = """Job:Main()
+{
+    StringCollection:texts = ForEach(path in Files.Glob("*.txt")) => Files.ReadText(path);
+    Files.Copy("a.txt", "copy.txt");
+    Files.WriteText("b.txt", "own");
+    Pause(1000);
+    Files.WriteText("begun", "");
+    Bool:waits = true;
+    Loop(1200) { If(waits) { Pause(100); Bool:goes = Files.Exists("go"); waits = !goes; } }
+}"""
+
+
+@pytest.mark.parametrize("edited", [[], ["a.txt", "new.txt"]])
+def test_an_interrupted_job_names_the_inputs_that_others_have_changed(device, tmp_path, edited):
+    work = tmp_path / "work"
+    for name, text in {"gather.wit": GATHERS, "a.txt": "old", "b.txt": "old"}.items():
+        (work / name).write_text(text)
+    job = device.tell("run", "gather.wit", "--detach").strip()
+    wait_for((work / "begun").exists, "it has read its inputs")
+    device.tell("down")
+    for name in ("go", *edited):
+        (work / name).write_text("new")
+    device.tell("up", "--background")
+    try:
+        wait_for(lambda: "completed" in device.tell("jobs", job), "it has gone on")
+        assert {*re.findall(r'"(\w+\.txt)"[^"]* since', device.run("result", job).stderr)} == {*edited}
+    finally:
+        device.tell("down")
 
 
 def test_an_end_without_its_standby_is_told_as_open(tmp_path):

@@ -62,7 +62,7 @@ class KeptWork(msgspec.Struct, frozen=True):
     warnings: list[Diagnostic] = []
     failed: set[Path] = set()
 
-    def __contains__(self, path: Path) -> bool:
+    def __contains__(self, path: object) -> bool:
         return path in self.answers or path in self.results
 
 

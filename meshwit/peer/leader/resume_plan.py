@@ -6,14 +6,14 @@ withheld: the wishes that it still makes do not rest on them, and keep their ans
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Container, Iterator, Sequence
 from functools import cached_property
 from typing import Final, NamedTuple
 
 import msgspec
 
 from meshwit.lang.diagnostics import Diagnostic, Severity
-from meshwit.lang.file_uses import FileAccess, FileUse, changed_inputs, file_uses
+from meshwit.lang.file_uses import FileAccess, FileUse, changed_inputs, file_uses, targets_of
 from meshwit.lang.retracing import Retracer, Trail
 from meshwit.lang.tree import Span
 from meshwit.lang.wishes import CallWish, Path, SleepWish, StepWish, Wish
@@ -66,6 +66,7 @@ class _EndedRun:
     Attributes:
         failures: the message of each wish that failed.
         given_up: the skipped items of Grid steps that ran on workers.
+        answered: all wishes with an answer.
     """
 
     def __init__(self, script: Retracer, journal: Journal, files: JobFiles) -> None:
@@ -73,17 +74,23 @@ class _EndedRun:
         self.failures: dict[Path, str] = {}
         self.given_up: dict[Path, list[int]] = {}
         self._uses: dict[Path, list[FileUse]] = {}
+        self.answered: set[Path] = set()
+        self._targets: set[str] = set()
         self._calls: set[Path] = set()
         self._spans: dict[Path, Span] = {}
         self._lists: list[tuple[CallWish, list[str]]] = []
         self._once: dict[Path, list[str]] = {}
         for wish in script.requests():
+            if isinstance(wish, CallWish):  # also without an answer: it may have been under way
+                written = (file for how, file in file_uses(wish, files.folder) if how not in _READING)
+                self._targets.update(written, targets_of(wish))
             if isinstance(wish, Wish) and (answer := journal.answer_to(wish)) is not None:
                 self._note(wish, answer, journal)
                 script.answer(wish.path, answer.value, answer.failure)
 
     def _note(self, wish: Wish, answer: Answer, journal: Journal) -> None:
         path = wish.path
+        self.answered.add(path)
         if answer.failure is not None:
             self.failures[path] = answer.failure.message
         if not isinstance(wish, SleepWish) and (once := [each.name for each in activities_of(wish) if each.once]):
@@ -106,13 +113,15 @@ class _EndedRun:
 
     @cached_property
     def _own(self) -> set[str]:
-        return {file for uses in self._uses.values() for access, file in uses if access not in _READING}
+        return self._targets | {file for uses in self._uses.values() for how, file in uses if how not in _READING}
+
+    def _is_changed(self, file: str) -> bool:
+        _, changed_at, began_at, ended_at, _ = self._files
+        return changed_at(file) > (ended_at if file in self._own else began_at)
 
     def _changed_reads(self, path: Path) -> list[str]:
         """The files that a wish read and somebody else than the job has changed."""
-        _, changed_at, began_at, ended_at, _ = self._files
-        read = (file for access, file in self._uses[path] if access in _READING)
-        return [file for file in read if changed_at(file) > (ended_at if file in self._own else began_at)]
+        return [file for access, file in self._uses[path] if access in _READING and self._is_changed(file)]
 
     def causes(self, trails: Sequence[Trail]) -> Iterator[Path]:
         """The failed wishes that failures came from: all attempts, but none that the script has coped with."""
@@ -125,7 +134,7 @@ class _EndedRun:
         """The calls before failures that read a file which was changed since."""
         return set(filter(self._changed_reads, self._calls & {path for trail in trails for path in trail.wishes}))
 
-    def outdated(self, kept: KeptWork) -> Iterator[Diagnostic]:
+    def outdated(self, kept: Container[Path]) -> Iterator[Diagnostic]:
         """A warning for each place of the script whose kept work has read files that were changed since."""
         read: dict[Span, dict[str, None]] = {}
         for path in filter(kept.__contains__, self._uses):
@@ -148,7 +157,7 @@ class _EndedRun:
         now = {*self._files.matching(wish.arguments[0])}
         if gone := {*found} - now - self._own:
             yield f'"{min(gone)}" is gone since it was listed here, and still counts'
-        if new := [file for file in now - {*found} if self._files.changed_at(file) > self._files.ended_at]:
+        if new := [file for file in now - {*found} if self._is_changed(file)]:
             yield f'"{min(new)}" has come since the files were listed here, and does not count'
 
     def repeated(self, kept: KeptWork, skipped: Collection[Path]) -> list[str]:
@@ -156,6 +165,12 @@ class _EndedRun:
         once = (name for path, names in self._once.items() if path not in kept or path in skipped for name in names)
         files = changed_inputs(use for path, uses in self._uses.items() if path not in kept for use in uses)
         return [*files, *dict.fromkeys(once)]
+
+
+def outdated_inputs(script: Retracer, journal: Journal, files: JobFiles) -> list[Diagnostic]:
+    """Warnings of files that have changed since an interrupted job read or listed them."""
+    run = _EndedRun(script, journal, files)
+    return [] if script.is_stopped else [*run.outdated(run.answered)]
 
 
 def plan_resume(
