@@ -16,6 +16,7 @@ import msgspec
 
 from meshwit.blob import Blob
 from meshwit.lang.value_text import INT_BITS_MAX, NESTING_MAX, text_of
+from meshwit.long_lists import types_in
 
 ELEMENTS_MAX = 1_000_000
 VALUES_MAX = 50_000_000
@@ -92,7 +93,7 @@ class _Maker:
 
 def _stay(values: Sequence[Any]) -> bool:
     """True if a quick look shows that all are JSON values as they are."""
-    kinds = set(map(type, values))
+    kinds = types_in(values)
     if kinds == {int}:
         return max(map(int.bit_length, values)) <= INT_BITS_MAX
     return math.isfinite(sum(values)) if kinds == {float} else kinds == {str}

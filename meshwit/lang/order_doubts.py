@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from meshwit.lang.time_texts import MONTH_NAMES, moment_of, reading_in, span_in
 from meshwit.lang.value_doubts import PLACES_MAX, Doubt, shown
+from meshwit.lang.value_text import MISSING_TEXTS
 from meshwit.lazy import lazy_pattern
 
 ORDERING: Final = ("Transform.Sort", "Transform.Min", "Transform.Max")
@@ -39,7 +40,7 @@ _FRACTION: Final = lazy_pattern(r"-?\d{1,15}\.(\d{1,15})")
 _AMONG_WORDS: Final = lazy_pattern(r"([^\W\d]\D{0,40} )?(\d{1,15})(?:[.,](\d{1,15}))?([^\d.,].{0,80})?")
 _MEASURE: Final = lazy_pattern(r"[\d.,]{1,20} ?([mck]?[gml]|t|lbs?|oz|m?s|min|h|[kmgt]b|[km]?wh?)", re.IGNORECASE)
 _FRACTIONS_MAX: Final = 20
-_WORD: Final = lazy_pattern(r"(?!(?:[-\u2013?\s]*|#?n/?a|n\.[ad]\.|nan|null|none)$)\D{1,41}", re.IGNORECASE)
+_WORD: Final = lazy_pattern(rf"(?!(?:{MISSING_TEXTS})$)\D{{1,41}}", re.IGNORECASE)
 _ORDERED_MAX: Final = 1000
 """Texts of one place in a script that are examined for their order."""
 

@@ -17,6 +17,8 @@ TEXT_CHARS_MAX = 4 * 1024 * 1024
 NESTING_MAX = 100
 INT_BITS_MAX = 13_000
 """Python neither writes nor reads much longer numbers."""
+MISSING_TEXTS = r"[-\u2013?\s]*|#?n/?a|n\.[ad]\.|nan|null|none"
+"""Pattern of texts, in any letter case, that stand for no value among numbers that are put in order."""
 
 
 _NO_MORE = object()

@@ -8,14 +8,14 @@ from meshwit.lang.value_text import TEXT_CHARS_MAX, text_of
 from meshwit.long_lists import listed
 
 
-def is_array(value: object) -> bool:
+def is_dense_or_sparse(value: object) -> bool:
     """True for an array of numpy, and for a sparse one of scripts."""
     return hasattr(value, "nonzeros_by_place") or (hasattr(value, "tolist") and getattr(value, "ndim", 0) > 0)
 
 
 def data_or_text(value: Any) -> object:
     """A `default` for `json.dumps`: lists for an array, a map for a sparse one, the text of any other value."""
-    if not is_array(value):
+    if not is_dense_or_sparse(value):
         return text_of(value)
     return listed(value) if hasattr(value, "tolist") else value.nonzeros_by_place()
 
@@ -26,7 +26,7 @@ def whole_text(value: object) -> str:
 
 
 def _array_text(value: Any) -> str:
-    if not is_array(value):
+    if not is_dense_or_sparse(value):
         return text_of(value)
     if getattr(value, "size", 0) > TEXT_CHARS_MAX // len("0, "):
         raise ValueError(f"{value.size:,} numbers are too many for the text of one value: write its rows one by one")

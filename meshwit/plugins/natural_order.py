@@ -7,10 +7,11 @@ from collections.abc import Callable, Iterable
 from decimal import Decimal
 from typing import Any, Final
 
+from meshwit.lang.value_text import MISSING_TEXTS
 from meshwit.lazy import lazy_pattern
 
 _PARTS: Final = lazy_pattern(r"([^0-9]*)([0-9]*)")
-_MISSING: Final = lazy_pattern(r"[-\u2013?\s]*|#?n/?a|n\.[ad]\.|nan|null|none", re.IGNORECASE)
+_MISSING: Final = lazy_pattern(MISSING_TEXTS, re.IGNORECASE)
 _WHOLE: Final = lazy_pattern(r"-[0-9]+")
 _LIMIT: Final = "(?:[<>≤≥] ?)?"
 _NUMBER: Final = lazy_pattern(_LIMIT + r"-?[0-9]+(?:\.(?P<fraction>[0-9]+))?(?P<unit>)")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable
+from functools import cached_property
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -103,7 +104,7 @@ class RunningJob:
         self._timer: asyncio.TimerHandle | None = None
         self._turn_due = False
 
-    @property
+    @cached_property
     def run_start(self) -> tuple[str, int] | None:
         """Its `RunStart`; None unless its script is a file, and the texts of its arguments are whole."""
         if not isinstance(self.leader, JobLeader):

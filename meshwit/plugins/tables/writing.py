@@ -16,7 +16,7 @@ from typing import Any
 from meshwit.blob import Blob
 from meshwit.lang.map_names import bare_name
 from meshwit.lang.value_text import text_of
-from meshwit.lang.whole_arrays import data_or_text, is_array
+from meshwit.lang.whole_arrays import data_or_text, is_dense_or_sparse
 
 _COMPUTED = re.compile(r"'*[=+\-@\t\r]")
 """Spreadsheets compute texts that begin so. A quotation mark before them keeps them as they are."""
@@ -87,7 +87,7 @@ def cell_text(value: Any, *, clock: bool = False) -> str:
     """The text of a value in a cell; a day has its midnight with `clock` only. Raises ValueError for a file."""
     if isinstance(value, Blob):
         raise ValueError("a file has no place in a table: write its path, its hash or its text")
-    if isinstance(value, list | tuple | dict) or is_array(value):
+    if isinstance(value, list | tuple | dict) or is_dense_or_sparse(value):
         return json.dumps(value, ensure_ascii=False, default=data_or_text)
     if is_day(value) and not clock:
         return str(value.date().isoformat())
