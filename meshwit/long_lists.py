@@ -19,6 +19,8 @@ T = TypeVar("T")
 PART_ITEMS: Final = 2_500
 """Items of one part: rows of a table take up to 5 ms to be encoded or sorted."""
 _TABLE_KEYS: Final = 250_000
+_FREED_KEYS: Final = 1000
+"""Keys that are freed at once. They lie far apart in memory, and one turn of the loop may wait for ten such parts."""
 _TABLES: Final = 101
 """A prime, so that round numbers spread too."""
 SMALL_TYPES: Final = frozenset({type(None), bool, int, float})
@@ -76,7 +78,9 @@ def hash_tables(keys_max: int) -> Iterator[Callable[[Hashable], dict[Any, Any]]]
     tables: list[dict[Any, Any]] = [{} for _ in range(1 if keys_max <= _TABLE_KEYS else _TABLES)]
     yield (lambda _: tables[0]) if len(tables) == 1 else (lambda key: tables[hash(key) % _TABLES])
     while tables:
-        tables.pop()
+        table = tables.pop()
+        for _ in range(len(table) - _FREED_KEYS):
+            table.popitem()
 
 
 def take_unused(values: list[Any]) -> list[Any]:

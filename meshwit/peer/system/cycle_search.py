@@ -32,13 +32,14 @@ class CycleSearch:
     def __init__(self) -> None:
         self._process: psutil.Process | None = None
         self._usual: tuple[int, int, int] | None = None
-        self.has_excluded = False
-        self._bytes = self._clean_bytes = 0
+        self._has_excluded = False
+        self._bytes = self._clean_bytes = self._idle_bytes = 0
         self._clean_at = 0.0
 
     def take_over(self) -> None:
         """Exclude what is loaded, whose search takes a tenth of a second, and from now on long scripts as well."""
         self._process = psutil.Process()
+        self._idle_bytes = self.size()
         gc.freeze()
         after_many[:] = [self._exclude]
 
@@ -62,10 +63,18 @@ class CycleSearch:
         is_long = after_many_jobs or time.monotonic() > self._clean_at + OVERDUE_S
         return is_long and self.size() > 2 * self._clean_bytes
 
+    def search_excluded(self) -> None:
+        """Search all objects if the idle process has doubled. That stops it for a tenth of a second, and the cycles of
+        most jobs are a few hundred small objects."""
+        if self._has_excluded and self.size() > 2 * self._idle_bytes:
+            self.search_all()
+            self._idle_bytes = self.size()
+        self._idle_bytes = min(self._idle_bytes, self.size())
+
     def search_all(self) -> None:
         """Search the excluded objects too; those that are still in use stay excluded."""
-        if self.has_excluded:
-            self.has_excluded = self._usual is not None  # those of running jobs are excluded again
+        if self._has_excluded:
+            self._has_excluded = self._usual is not None  # those of running jobs are excluded again
             gc.unfreeze()
             gc.collect()
             gc.freeze()
@@ -84,7 +93,7 @@ class CycleSearch:
                 self._exclude()
 
     def _exclude(self) -> None:
-        self.has_excluded = True
+        self._has_excluded = True
         gc.freeze()
 
     def size(self) -> int:

@@ -131,5 +131,4 @@ class MemoryTrimmer:
             self._soon()
         else:
             CYCLES.restore()
-            if CYCLES.has_excluded:  # all others were searched just now
-                CYCLES.search_all()
+            CYCLES.search_excluded()  # all others were searched just now

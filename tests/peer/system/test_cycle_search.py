@@ -33,11 +33,20 @@ asyncio.run(main())
 CASES = {
     "cycles of a long script go when the peer is idle": """
 with without_collecting():
-    ring = weakref.ref(Ring([] for _ in range(2 * MANY_OBJECTS)))
+    ring = weakref.ref(Ring([b"x" * 200_000_000, *([] for _ in range(2 * MANY_OBJECTS))]))
 gc.collect()
 assert ring() is not None
 busy = False
 await until(lambda: ring() is None and gc.get_threshold() == usual)
+""",
+    "an idle peer that has hardly grown does not search what it has loaded": """
+with without_collecting():
+    rows = [[] for _ in range(2 * MANY_OBJECTS)]
+excluded = []
+gc.callbacks.append(lambda *_: excluded.append(gc.get_freeze_count()))
+busy = False
+await until(lambda: gc.get_threshold() == usual)
+assert min(excluded) > len(rows)
 """,
     "no search visits large values": """
 visits = []
@@ -65,7 +74,7 @@ cycle_search.OVERDUE_S = 0
 await until(lambda: ring() is None)
 """,
     "large cycles go after many jobs, and those in use then go later": """
-ring, used = weakref.ref(Ring([b"x" * 200_000_000])), Ring()
+ring, used = weakref.ref(Ring([b"x" * 200_000_000])), Ring([b"y" * 200_000_000])
 rows = [[] for _ in range(2 * MANY_OBJECTS)]
 for job in range(memory_release.JOBS_WHILE_BUSY):
     trimmer.job_began(str(job))
