@@ -143,6 +143,12 @@ class FoldersFilled(Event, frozen=True, tag="filled"):
     patterns: dict[str, int] = {}
 
 
+class FilesRead(Event, frozen=True, tag="read"):
+    """The first files that the script read and did not write, each with the time of its last read, counted as `at`."""
+
+    files: dict[str, float]
+
+
 class EarlierRunFound(Event, frozen=True, tag="earlier-run"):
     """An interrupted, held or paused job of the same script has not ended: it may write the same files."""
 
@@ -269,6 +275,7 @@ JobEvent: TypeAlias = (
     | WarningFound
     | FilesRewritten
     | FoldersFilled
+    | FilesRead
     | EarlierRunFound
     | Printed
     | ItemFailed

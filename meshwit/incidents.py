@@ -47,6 +47,7 @@ class JobIncidents:
         retried_items: the first of these failures, by peer.
         rewritten: how often the script wrote the same file, by path; `rewritten_count` is the number of all.
         filled: the number of files that it wrote, by a pattern of their paths.
+        read: the inputs of the script; None without any.
         earlier_runs: ids of interrupted, held or paused jobs of the same script that had not ended.
         warnings: what the values of the run showed, by place in the script.
         doubt: why this may not be the latest run or outcome; empty if it is.
@@ -66,6 +67,7 @@ class JobIncidents:
         self.rewritten: dict[str, int] = {}
         self.rewritten_count = 0
         self.filled: dict[str, int] = {}
+        self.read: events.FilesRead | None = None
         self.earlier_runs: list[str] = []
         self.notes: list[events.Printed] = []
         self.notes_count = 0
@@ -104,6 +106,8 @@ class JobIncidents:
                     for ending, count in counts[folder].items()
                     if ending
                 }
+            case events.FilesRead():
+                self.read = event
             case events.EarlierRunFound(job=job):
                 self.earlier_runs.append(job)
             case events.PeersLeftOut(activity=activity, peers=peers):

@@ -54,6 +54,11 @@ def older_lines(paths: Sequence[str], more: str = ": --json names them") -> Iter
     """The same for people."""
     if paths:
         yield f"the results lie beside {count_text(len(paths), 'file')} that this run has not written:"
-        yield from (f"  {one_line(path, 200)}" for path in paths[:SHOWN_MAX])
+        yield from path_lines(paths, more)
+
+
+def path_lines(paths: Sequence[str], more: str) -> Iterator[str]:
+    """The first paths; `more` follows a cut list."""
+    yield from (f"  {one_line(path, 200)}" for path in paths[:SHOWN_MAX])
     if len(paths) > SHOWN_MAX:
         yield f"  and {len(paths) - SHOWN_MAX:,} more{more}"

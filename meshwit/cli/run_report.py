@@ -15,6 +15,7 @@ from meshwit.cli.result_options import ShownOptions
 from meshwit.cli.results import notes, results_json, text_lines
 from meshwit.cli.run_job import FinishedJob
 from meshwit.cli.terminal import duration_text, harmless, painted, wants_color
+from meshwit.edited_inputs import edited_inputs, edited_lines
 from meshwit.lang.diagnostic_output import render, to_json
 from meshwit.lang.diagnostics import Diagnostic, Severity
 from meshwit.lang.program import CheckedJob, Program
@@ -45,9 +46,10 @@ def print_report(
     outcome, incidents = finished.outcome, finished.incidents
     is_whole = outcome.state is JobState.COMPLETED
     older = older_files(folder, incidents.filled) if folder and incidents and is_whole else []
+    edited = edited_inputs(folder, incidents.read) if folder and incidents and is_whole else []
     is_cut = False
     if options.as_json:
-        record = outcome_json(finished, program, job) | {"older_files": older}
+        record = outcome_json(finished, program, job) | {"older_files": older, "edited_inputs": edited}
         print(json.dumps({"event": "outcome", **record} if options.watch else record, allow_nan=False))
     else:
         lines = list(text_lines(finished.results))
@@ -76,7 +78,7 @@ def print_report(
         for note in notes(finished.results):
             print(note, file=sys.stderr)
         if incidents is not None:
-            for line in (*incidents.lines(), *older_lines(older)):
+            for line in (*incidents.lines(), *older_lines(older), *edited_lines(edited)):
                 print(line, file=sys.stderr)
         print(_ending(outcome, finished.elapsed_s), file=sys.stderr)
     code = _EXIT_CODES[outcome.state]

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from meshwit import events
+from meshwit.edited_inputs import edited_inputs, edited_lines
 from meshwit.incidents import JobIncidents
 from meshwit.lang.lines import LineIndex
 from meshwit.lang.program import Program
@@ -56,9 +57,10 @@ class JobNotes:
             if self._printed > PRINTED_MAX:
                 _log.warning("%d more notes of activities are not shown", self._printed - PRINTED_MAX)
             if isinstance(event, events.Completed) and self._folder:
-                self.tell_of_older_files(self._folder)
+                self.tell_of_files(self._folder)
 
-    def tell_of_older_files(self, folder: JobFolder) -> None:
-        """Log the files of earlier runs that lie among those of the completed job."""
-        for line in older_lines(older_files(folder, self._incidents.filled), more=""):
+    def tell_of_files(self, folder: JobFolder) -> None:
+        """Log the files of earlier runs that lie among those of the completed job, and its edited inputs."""
+        older, edited = older_files(folder, self._incidents.filled), edited_inputs(folder, self._incidents.read)
+        for line in (*older_lines(older, more=""), *edited_lines(edited, more="")):
             _log.warning("%s", line)

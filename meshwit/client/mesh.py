@@ -179,7 +179,7 @@ class MeshJob:
         except PeerError as reason:
             outcome = reason
         if self._notes and self._folder and isinstance(outcome, Outcome) and outcome.state is JobState.COMPLETED:
-            self._notes.tell_of_older_files(self._folder)
+            self._notes.tell_of_files(self._folder)
         with self._changed:
             self._outcome = outcome
             self._changed.notify_all()

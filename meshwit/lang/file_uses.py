@@ -31,6 +31,9 @@ class FileAccess(enum.Enum):
 FileUse: TypeAlias = tuple[FileAccess, str]
 NOTED_MAX: Final = 100_000
 """Written files that are remembered for one job."""
+_INPUT_BYTES_MAX: Final = 32 * 1024
+"""About 1,000 inputs. More would push notes out of the events that are stored with an ended job."""
+_TIME_BYTES: Final = 10
 _PATTERNS_MAX: Final = 16
 _WRITTEN_MAX: Final = 1000
 _WILDCARDS: Final = {"**/": "(?:.*/)?", "**": ".*", "*": "[^/]*", "?": "[^/]"}
@@ -129,6 +132,28 @@ class RewrittenFiles:
     def found(self) -> dict[str, int]:
         """The files that were written more than once, and how often."""
         return {path: count for path, count in self._written.items() if count > 1}
+
+
+class InputFiles:
+    """Notes when a script read its inputs, so that later edits can be found. `read` has the times by path."""
+
+    def __init__(self) -> None:
+        self.read: dict[str, float] = {}
+        self._own: set[str] = set()
+        self._room = _INPUT_BYTES_MAX
+
+    def called(self, wish: CallWish, uses: Sequence[FileUse], at: float) -> None:
+        """Note a call, with its `file_uses`."""
+        for access, path in (*uses, *((FileAccess.WRITE, each) for each in targets_of(wish))):
+            if access in (FileAccess.WRITE, FileAccess.REMOVE):
+                self.read.pop(path, None)
+                if len(self._own) < NOTED_MAX:
+                    self._own.add(path)
+            elif wish.call.activity.name in _READ_WHOLE and path not in self._own:
+                if path not in self.read:
+                    self._room -= len(path.encode(errors="replace")) + _TIME_BYTES
+                if path in self.read or self._room >= 0:
+                    self.read[path] = at
 
 
 class EditsInPlace:

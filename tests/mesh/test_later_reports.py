@@ -363,6 +363,27 @@ def test_the_log_of_a_resumed_job_has_the_time_of_day(device, tmp_path):
     assert last in [f"{each} the job is completed" for each in times]
 
 
+def test_reports_name_inputs_that_were_edited_after_their_read(device, tmp_path):
+    work = tmp_path / "work"
+    (work / "edit.wit").write_text("""Job:Main() {
+        String:all = Files.ReadText("prices.txt") + Files.ReadText("same.txt") + Files.ReadText("log.txt");
+        Delay(1500) { Files.WriteText("log.txt", "read"); }
+        While(!Files.Exists("late.txt")) { Delay(50) { } }
+        Delay(3000) { all = Files.ReadText("late.txt") + Files.ReadText("log.txt"); }
+    }""")
+    for name in ("prices", "same", "log"):
+        (work / f"{name}.txt").write_text("")
+    id = device.tell("run", "edit.wit", "--detach").strip()
+    deadline = time.monotonic() + 60
+    while not (work / "log.txt").read_text():
+        assert time.monotonic() < deadline
+        time.sleep(0.05)
+    for name in ("prices", "late", "log"):
+        (work / f"{name}.txt").write_text("new")
+    assert json.loads(device.tell("result", id, "--wait", "--json"))["edited_inputs"] == ["prices.txt"]
+    assert "may be out of date:\n  prices.txt\n" in device.run("attach", id).stderr
+
+
 def test_later_reports_name_files_of_earlier_runs_but_not_of_later_ones(device, tmp_path):
     script = 'Job:Main(Int:n) { ForEach(i in Int.Range(0, n)) { Files.WriteText("out/" + i + ".txt", ""); } }'
     (tmp_path / "work" / "series.wit").write_text(script)

@@ -339,7 +339,7 @@ class JobLeader(Leader):
                 self._withdraw(path)
             case CallWish() | StepWish() | SleepWish():
                 if isinstance(request, CallWish):
-                    self._remarks.called(request)
+                    self._remarks.called(request, self.elapsed(now))
                 self._reporter.reached(request.span, now)
                 answer = self.journal.answer_to(request)
                 if answer is None:

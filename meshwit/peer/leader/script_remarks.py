@@ -8,7 +8,7 @@ from typing import Final
 
 from meshwit import events
 from meshwit.lang.diagnostics import Diagnostic
-from meshwit.lang.file_uses import EditsInPlace, OutputsAmongInputs, RewrittenFiles, file_uses
+from meshwit.lang.file_uses import EditsInPlace, InputFiles, OutputsAmongInputs, RewrittenFiles, file_uses
 from meshwit.lang.filled_folders import FilledFolders
 from meshwit.lang.job_analysis import nodes_of
 from meshwit.lang.program import Program
@@ -28,22 +28,26 @@ class ScriptRemarks:
         self._outputs = OutputsAmongInputs()
         self._edits = EditsInPlace()
         self._folders = FilledFolders()
+        self._inputs = InputFiles()
 
     def warning(self, found: Diagnostic, at: float) -> events.WarningFound:
         """The event for a warning."""
         line = self._program.line_of(found.span)
         return events.WarningFound(found.code, found.message, found.help, line, found.span, at=at)
 
-    def called(self, wish: CallWish) -> None:
+    def called(self, wish: CallWish, at: float) -> None:
         """Note a call."""
         if wish.call.activity.local:  # others touch no files
             uses = file_uses(wish)
             for watcher in (self._rewritten, self._outputs, self._edits, self._folders):
                 watcher.called(wish, uses)
+            self._inputs.called(wish, uses, at)
 
     def at_end(self, at: float) -> Iterator[events.JobEvent]:
         """The events that only all calls together show."""
         yield from (self.warning(each, at) for each in (*self._edits.found(), *self._outputs.found(self._edits.edited)))
+        if self._inputs.read:
+            yield events.FilesRead(at=at, files=self._inputs.read)
         if files := self._rewritten.found():
             yield events.FilesRewritten(at=at, files=dict(islice(files.items(), NAMED_MAX)), count=len(files))
         if len(self._program.text) <= _SEARCHED_CHARS_MAX:
