@@ -11,6 +11,8 @@ from itertools import islice
 from pathlib import PurePath
 from typing import Final, TypeAlias
 
+import msgspec
+
 from meshwit.lang import program as ir
 from meshwit.lang.diagnostics import Diagnostic, Severity
 from meshwit.lang.file_claims import written_path
@@ -31,8 +33,9 @@ class FileAccess(enum.Enum):
 FileUse: TypeAlias = tuple[FileAccess, str]
 NOTED_MAX: Final = 100_000
 """Written files that are remembered for one job."""
-_INPUT_BYTES_MAX: Final = 32 * 1024
-"""About 1,000 inputs. More would push notes out of the events that are stored with an ended job."""
+_INPUTS_MAX: Final = 1000
+_INPUT_BYTES_MAX: Final = 32 * _INPUTS_MAX
+"""More would push notes out of the events that are stored with an ended job."""
 _TIME_BYTES: Final = 10
 _PATTERNS_MAX: Final = 16
 _WRITTEN_MAX: Final = 1000
@@ -144,12 +147,21 @@ class InputFiles:
 
     def called(self, wish: CallWish, uses: Sequence[FileUse], at: float) -> None:
         """Note a call, with its `file_uses`."""
-        for access, path in (*uses, *((FileAccess.WRITE, each) for each in targets_of(wish))):
+        targets = ((FileAccess.WRITE, each) for each in targets_of(wish))
+        self._note([*uses, *targets], at, reads=wish.call.activity.name in _READ_WHOLE)
+
+    def stepped(self, wish: StepWish, at: float) -> None:
+        """Note a Grid step; its start counts for all its reads."""
+        if self._room > 0 and any(each.activity.name in _READ_WHOLE for each in activities_in(wish.task)):
+            self._note(file_uses(msgspec.structs.replace(wish, items=wish.items[:_INPUTS_MAX])), at, reads=True)
+
+    def _note(self, uses: Sequence[FileUse], at: float, *, reads: bool) -> None:
+        for access, path in uses:
             if access in (FileAccess.WRITE, FileAccess.REMOVE):
                 self.read.pop(path, None)
                 if len(self._own) < NOTED_MAX:
                     self._own.add(path)
-            elif wish.call.activity.name in _READ_WHOLE and path not in self._own:
+            elif reads and path not in self._own:
                 if path not in self.read:
                     self._room -= len(path.encode(errors="replace")) + _TIME_BYTES
                 if path in self.read or self._room >= 0:

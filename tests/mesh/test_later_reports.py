@@ -367,20 +367,21 @@ def test_reports_name_inputs_that_were_edited_after_their_read(device, tmp_path)
     work = tmp_path / "work"
     (work / "edit.wit").write_text("""Job:Main() {
         String:all = Files.ReadText("prices.txt") + Files.ReadText("same.txt") + Files.ReadText("log.txt");
+        Array:texts = Grid.ForEach(path in ["same.txt", "item.txt"]) => Files.ReadText(path);
         Delay(1500) { Files.WriteText("log.txt", "read"); }
         While(!Files.Exists("late.txt")) { Delay(50) { } }
         Delay(3000) { all = Files.ReadText("late.txt") + Files.ReadText("log.txt"); }
     }""")
-    for name in ("prices", "same", "log"):
+    for name in ("prices", "item", "same", "log"):
         (work / f"{name}.txt").write_text("")
     id = device.tell("run", "edit.wit", "--detach").strip()
     deadline = time.monotonic() + 60
     while not (work / "log.txt").read_text():
         assert time.monotonic() < deadline
         time.sleep(0.05)
-    for name in ("prices", "late", "log"):
+    for name in ("prices", "item", "late", "log"):
         (work / f"{name}.txt").write_text("new")
-    assert json.loads(device.tell("result", id, "--wait", "--json"))["edited_inputs"] == ["prices.txt"]
+    assert json.loads(device.tell("result", id, "--wait", "--json"))["edited_inputs"] == ["prices.txt", "item.txt"]
     assert "may be out of date:\n  prices.txt\n" in device.run("attach", id).stderr
 
 

@@ -338,7 +338,7 @@ class JobLeader(Leader):
             case Withdrawal(path=path):
                 self._withdraw(path)
             case CallWish() | StepWish() | SleepWish():
-                if isinstance(request, CallWish):
+                if not isinstance(request, SleepWish):
                     self._remarks.called(request, self.elapsed(now))
                 self._reporter.reached(request.span, now)
                 answer = self.journal.answer_to(request)

@@ -12,7 +12,7 @@ from meshwit.lang.file_uses import EditsInPlace, InputFiles, OutputsAmongInputs,
 from meshwit.lang.filled_folders import FilledFolders
 from meshwit.lang.job_analysis import nodes_of
 from meshwit.lang.program import Program
-from meshwit.lang.wishes import CallWish
+from meshwit.lang.wishes import CallWish, StepWish
 
 NAMED_MAX: Final = 100
 _SEARCHED_CHARS_MAX: Final = 20_000
@@ -35,9 +35,11 @@ class ScriptRemarks:
         line = self._program.line_of(found.span)
         return events.WarningFound(found.code, found.message, found.help, line, found.span, at=at)
 
-    def called(self, wish: CallWish, at: float) -> None:
-        """Note a call."""
-        if wish.call.activity.local:  # others touch no files
+    def called(self, wish: CallWish | StepWish, at: float) -> None:
+        """Note a call or a step."""
+        if isinstance(wish, StepWish):
+            self._inputs.stepped(wish, at)
+        elif wish.call.activity.local:  # others touch no files
             uses = file_uses(wish)
             for watcher in (self._rewritten, self._outputs, self._edits, self._folders):
                 watcher.called(wish, uses)
