@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import datetime
 import re
-from collections.abc import Sequence
-from typing import Any, Final
+from collections.abc import Callable, Sequence
+from typing import Any, Final, NamedTuple
 
 from meshwit.lang.time_texts import MONTH_NAMES, moment_of, reading_in, span_in
 from meshwit.lang.value_doubts import PLACES_MAX, Doubt, shown
@@ -108,6 +108,51 @@ def _seconds(*texts: str) -> list[list[float]]:
     return [[(each if are_zoned else each.replace(tzinfo=datetime.UTC)).timestamp()] for each in moments]
 
 
+class _Misordered(NamedTuple):
+    """A spelling whose order is not that of its meaning. `applies` gets the text before, and the text."""
+
+    applies: Callable[[str, str], object]
+    message: str
+    help: str
+
+
+def _is_another_date(before: str, text: str) -> bool:
+    return before not in ("", text) and any(each.fullmatch(text) for each in (_DATE, _DAY_OF_YEAR, _HALF_DAY))
+
+
+def _has_sign_or_days(_: str, text: str) -> bool:
+    return (text[:1] == "-" or "." in text.partition(":")[0]) and span_in(text) is not None
+
+
+_BY_FIRST: Final = "the text {} is put in order by its first number"
+_MISORDERED: Final = (
+    _Misordered(_is_another_date, _BY_FIRST, "read it by `DateTime.Parse(…)`"),
+    _Misordered(
+        lambda before, text: _MONTH.fullmatch(text) and _MONTH.fullmatch(before) and before[:-2] != text[:-2],
+        "months such as {} are put in order by their letters",
+        "read them by `DateTime.Parse(…)`",
+    ),
+    _Misordered(
+        lambda before, text: before != text and _WEEKDAY.fullmatch(text) and _WEEKDAY.fullmatch(before),
+        "the text {} is put in order by the name of its day",
+        "make a date of it first",
+    ),
+    _Misordered(
+        lambda _, text: _MISREAD.fullmatch(text),
+        "the text {} is not put in order by its value",
+        "make a number of it first",
+    ),
+    _Misordered(_are_of_two_years, _BY_FIRST, "put the year first"),
+    _Misordered(
+        lambda _, text: _GROUPED.fullmatch(text) or _GROUPED_MEASURE.fullmatch(text),
+        "the text {} is put in order by its groups of digits",
+        "make a number of it first",
+    ),
+    _Misordered(_has_sign_or_days, _BY_FIRST, "put `TimeSpan(…)` around it"),
+)
+"""The first that applies is told. No general rule can stand in: names of files have digits and marks too."""
+
+
 class TextOrder:
     """Sees the values that are put in order, one by one, and says why texts among them come in another one than their
     meaning. Each place of a tuple is watched by itself."""
@@ -134,23 +179,9 @@ class TextOrder:
         if type(value) is not str:
             return None
         before, self._before = self._before, value
-        if before not in ("", value) and any(each.fullmatch(value) for each in (_DATE, _DAY_OF_YEAR, _HALF_DAY)):
-            return f"the text {shown(value)} is put in order by its first number", "read it by `DateTime.Parse(…)`"
-        if _MONTH.fullmatch(value) and _MONTH.fullmatch(before) and before[:-2] != value[:-2]:
-            return (
-                f"months such as {shown(value)} are put in order by their letters",
-                "read them by `DateTime.Parse(…)`",
-            )
-        if before != value and _WEEKDAY.fullmatch(value) and _WEEKDAY.fullmatch(before):
-            return f"the text {shown(value)} is put in order by the name of its day", "make a date of it first"
-        if _MISREAD.fullmatch(value):
-            return f"the text {shown(value)} is not put in order by its value", "make a number of it first"
-        if _are_of_two_years(before, value):
-            return f"the text {shown(value)} is put in order by its first number", "put the year first"
-        if _GROUPED.fullmatch(value) or _GROUPED_MEASURE.fullmatch(value):
-            return f"the text {shown(value)} is put in order by its groups of digits", "make a number of it first"
-        if (value[:1] == "-" or "." in value.partition(":")[0]) and span_in(value) is not None:  # a sign, or days
-            return f"the text {shown(value)} is put in order by its first number", "put `TimeSpan(…)` around it"
+        for kind in _MISORDERED:
+            if kind.applies(before, value):
+                return kind.message.format(shown(value)), kind.help
         of_times = _unlike_times(before, value) or _out_of_time(before, value)
         of_numbers = (self._as_versions, self._without_sign, self._within_words, self._unlike_units)
         return of_times or next(filter(None, (doubt(value) for doubt in of_numbers)), None)
