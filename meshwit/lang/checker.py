@@ -44,7 +44,7 @@ def compile_script(text: str, offer: Offer, filename: str = "script.wit") -> ir.
         raise ScriptError(found, text, filename)
     for call, reason in led_calls(program):
         message = f"`{call.job}` runs on the device that leads, and only its single calls spread: it has `{reason}`"
-        help = "leave that to the caller: give the job what it needs as parameters, and take what it returns"
+        help = f"the result is the same; to spread the job as a whole, move `{reason}` before or behind `Grid.ForEach`"
         program.warnings.append(Diagnostic("WIT906", message, call.span, help=help, severity=Severity.WARNING))
     return program
 

@@ -113,8 +113,8 @@ class Leader(abc.ABC):
             item, name = None if step.single else lines.item, self._name_of(peer)
             self._tell(
                 events.Printed(
-                    at=self.elapsed(now), activity=step.activity, item=item, worker=lines.worker, text=lines.text,
-                    peer=name, early=True,
+                    at=self.elapsed(now), activity=step.activity, item=item, worker=lines.worker,
+                    text=step.with_file_names(lines.text, lines.item), peer=name, early=True,
                 )
             )  # fmt: skip
         return self._take_effects()
@@ -144,8 +144,8 @@ class Leader(abc.ABC):
             return []
         name = self._name_of(peer)
         at = self.elapsed(now)
-        for item, text in outputs.items():
-            printed_by = None if step.single else item
+        for item, output in outputs.items():
+            printed_by, text = None if step.single else item, step.with_file_names(output, item)
             self._tell(
                 events.Printed(at=at, activity=step.activity, item=printed_by, worker=worker, text=text, peer=name)
             )

@@ -57,6 +57,7 @@ class ProgressReporter:
         self.explanations: dict[int, StepRun] = {}
         self.done = self.total = self.failed = 0
         self.done_by: Counter[str] = Counter()
+        self._calls_by: Counter[str] = Counter()
         self._program = program
         self._line = 0
         self._tell = tell
@@ -136,17 +137,20 @@ class ProgressReporter:
 
     def over(self, step: StepRun) -> None:
         """Stop reporting a step."""
-        if self._progress.pop(step.number, None) is not None:
+        done_by = {self._name_of(peer): count for peer, count in step.done_by.items()}
+        if step.single:
+            self._calls_by.update(done_by)
+        elif self._progress.pop(step.number, None) is not None:
             self._over.append(step)
             self.done += step.done
             self.total += step.total
             self.failed += step.failed
-            self.done_by.update({self._name_of(peer): count for peer, count in step.done_by.items()})
+            self.done_by.update(done_by)
 
     @property
     def counted(self) -> JobAccount:
-        """Items of all Grid steps that are over."""
-        return JobAccount(self.done, self.total, dict(self.done_by), failed=self.failed)
+        """Items of all Grid steps that are over; without any, the peers have their single calls."""
+        return JobAccount(self.done, self.total, dict(self.done_by or self._calls_by), failed=self.failed)
 
     def take_spent(self) -> list[object]:
         """Take items and results out of the steps that are over; explanations do without them."""

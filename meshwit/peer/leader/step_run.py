@@ -37,6 +37,8 @@ LENGTHS_ITEMS_MAX: Final = 5_000
 """Steps with more items, or with estimates, do not note how long each item took; the others do, for the next run."""
 SCHEDULING: Final = SchedulerConfig(beats=True, silence_min_s=1.0)
 """Peers send heartbeats four times a second; a hiccup of a second costs less than a peer wrongly taken for frozen."""
+_NAMED_AMONG: Final = 10_000
+"""Values of a task among which the blobs of a message are looked for."""
 
 
 class StepRun:
@@ -342,7 +344,7 @@ class StepRun:
     def failure(self, number: int, fault: TaskFault, peer: str) -> Failure:
         """Build the failure of an item, with all that is known of it."""
         return Failure(
-            self._with_file_names(fault.message, number),
+            self.with_file_names(fault.message, number),
             fault.span if fault.span != (0, 0) else self.span,
             self.activity,
             None if self.single else number,
@@ -354,14 +356,18 @@ class StepRun:
             fault.called_in,
         )
 
-    def _with_file_names(self, message: str, number: int) -> str:
+    def with_file_names(self, message: str, number: int) -> str:
         """The message of a worker, which may be a device that does not know the names of the user's files."""
         if "<blob " not in message:
             return message
-        for value in (self.items[number], *self.captured):
-            for part in value if isinstance(value, (list, tuple)) else (value,):
-                if isinstance(part, Blob) and str(part) in message:
-                    message = message.replace(str(part), part.label)
+        pending = [*self.captured, *self.items[number : number + 1]]
+        for _ in range(_NAMED_AMONG):
+            if not pending or "<blob " not in message:
+                break
+            if isinstance(part := pending.pop(), list | tuple):
+                pending += part[:_NAMED_AMONG][::-1]
+            elif isinstance(part, Blob) and part.hash[:10] in message:
+                message = message.replace(str(part), part.label)
         return message
 
     def check(self) -> None:

@@ -172,7 +172,7 @@ def test_a_failure_names_the_users_file(tmp_path):
     """The worker that failed may know the blob only by its hash."""
     (tmp_path / "menu.txt").write_text("soup")
     menu = BlobStore(tmp_path / "blobs").put_file(tmp_path / "menu.txt", "text/plain", "menu.txt")
-    for items, captured in (([menu], []), ([("x", menu)], []), ([1], [menu])):
+    for items, captured in (([menu], []), ([("x", menu)], []), ([("x", [menu])], []), ([1], [menu])):
         one = step(1)
         one.items, one.captured = items, captured
         failure = one.failure(0, TaskFault("raised", f"{menu!r} is cold"), "b")

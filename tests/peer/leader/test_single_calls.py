@@ -1,0 +1,23 @@
+"""Single calls on other devices are reported with the device and with the user's file."""
+
+from __future__ import annotations
+
+from meshwit import events
+from meshwit.peer.blobs.store import BlobStore
+from tests.peer.leader.leading import LedJob, grid
+
+
+def test_calls_count_for_their_device_unless_the_job_has_items():
+    calls = "Int:x4 = Lab.Double(Lab.Double(1));"
+    assert LedJob(calls, workers={"attic": 1}).works().leader.counted.done_by == {"attic": 2}
+    assert LedJob(calls + grid(5), workers={"attic": 1}).works().leader.counted.done_by == {"attic": 5}
+
+
+def test_a_note_names_the_file_that_its_device_knows_by_a_hash(tmp_path):
+    (tmp_path / "clip.avi").write_text("frames")
+    clip = BlobStore(tmp_path / "blobs").put_file(tmp_path / "clip.avi", name="cards/clip.avi")
+    job = LedJob("Int:x = Lab.Double(Lab.Double(1));", workers={"attic": 1})
+    job.value = lambda _step, _number: clip
+    job.ends(0, at="attic")
+    job.ends(0, at="attic", step=2, printed={0: f"{clip} is cut short"})
+    assert [each.text for each in job.told_of(events.Printed)] == ["cards/clip.avi is cut short"]
