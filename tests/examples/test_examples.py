@@ -58,8 +58,9 @@ def test_photos_are_copied_by_the_date_of_the_camera(tmp_path: Path) -> None:
     assert run_example("photos_by_date", tmp_path, "--root", str(photos))["returned"] == [[]]
     copies = sorted(each.relative_to(photos / "by date").as_posix() for each in photos.glob("by date/**/*.jpg"))
     assert copies == ["2001/09/c.jpg", "2024/05/a.jpg", "2025/01/b.jpg"]
+    (photos / "d" / "a.jpg").write_bytes((photos / "a.jpg").read_bytes() + b"other")
     again = run_example("photos_by_date", tmp_path, "--root", str(photos))
-    assert again["returned"] == [["a.jpg", "b.jpg", "d/c.jpg"]]
+    assert again["returned"] == [["d/a.jpg"]]
 
 
 def test_the_sparse_product_is_that_of_scipy(tmp_path: Path) -> None:
