@@ -502,6 +502,8 @@ def test_texts_among_the_dates_and_numbers_of_a_spreadsheet_are_read_and_told(de
         ("a\tb\n1.250\tx\n980\ty\n", "", [1.25, 980], '`decimal: ","` makes thousands'),
         ("a\tb\n1.250\tx\n980.000\ty\n", "", [1.25, 980], ""),
         ("a\n4000.1\n4000.10\n", "", [4000.1, 4000.1], '"4000.10" is read as 4000.1'),
+        ("a\n7e1\n7e2\n", "", [70, 700], '"7e1" is read as 70'),
+        ("a,b\n1.5,x\n--,x\n---,x\n\u2014,x\n2,x\n", "", [1.5, None, None, None, 2], ""),
         ("a\n1001\n12E3\n", "", [1001, 12000], '"12E3" is read as 12000'),
         ("a\n1\n10\n0.0\n0.00\n2.50\n", "", [1, 10, 0, 0, 2.5], ""),
         ("a;b\n12,13;x\n7;y\n101,110;z\n", "", [12.13, 7, 101.11], '"101,110" is read as 101.11'),

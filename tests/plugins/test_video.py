@@ -470,6 +470,14 @@ def test_a_part_of_a_film_has_its_own_images_and_sound(desk, tmp_path, name, cap
         desk("Video.Trim", film, 7.0)
 
 
+@pytest.mark.parametrize("lost", [0, 1001])
+def test_a_transport_stream_that_ends_within_a_packet_is_told(desk, tmp_path, capsys, lost):
+    film_of_others(tmp_path / "a.ts", fps=10, count=60)
+    whole = (tmp_path / "a.ts").read_bytes()
+    desk("Video.Probe", desk("Video.FromBlob", desk.blobs.put(whole[: len(whole) - lost])))
+    assert ("is cut short" in capsys.readouterr().err) == bool(lost)
+
+
 def test_a_part_of_a_slide_show_keeps_its_last_slide(desk, tmp_path):
     slides = [desk("Image.Color", 64, 64, f"#{50 * at:02x}0000") for at in range(5)]
     film = desk("Video.Compose", slides, 1 / 3)

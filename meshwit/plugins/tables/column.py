@@ -29,7 +29,7 @@ _BARE_POINT = re.compile(r"^([-+]?)(?=[.,]\d)")
 _NO_CENTS = re.compile(r"(?<=\d[.,])[-\u2013\u2014]{1,2}$")
 """The dash of a round price: `60,-`."""
 _PLUS = re.compile(r"^\+(?=\d)")
-NOTHING = re.compile(r"-|\u2013|n/a|na|nan|null|none|#n/[a-z]!?|#nv|#[¡¿]?\w+(?:/0)?[!?]", re.IGNORECASE)
+NOTHING = re.compile(r"-{1,4}|[\u2013\u2014]|n/a|na|nan|null|none|#n/[a-z]!?|#nv|#[¡¿]?\w+(?:/0)?[!?]", re.IGNORECASE)
 """Texts that say, among numbers or dates, that there is none; also errors of spreadsheets, in their languages."""
 
 

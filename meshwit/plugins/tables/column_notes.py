@@ -52,7 +52,7 @@ def tell_of_keys(column: Column, numbers: dict[str, Any], given: Spelling, point
 
 
 def _with_letters(numbers: dict[str, Any]) -> list[str]:
-    return [text for text in numbers if "E" in text] if all(map(str.isalnum, numbers)) else []
+    return [text for text in numbers if "E" in text.upper()] if all(map(str.isalnum, numbers)) else []
 
 
 def _addresses(numbers: dict[str, Any]) -> list[str]:

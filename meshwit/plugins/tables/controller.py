@@ -65,7 +65,7 @@ class Tables(Controller):
         called `Column1` and so on. Years of two digits are those from 1970 to 2069. `5%` is 0.05, and `€10` is 10:
         `texts` keeps the sign in a text file, to tell currencies apart. Hidden rows and rows of totals count as any
         other, and texts of a spreadsheet that look like numbers are numbers. A column with words among its numbers is
-        one of texts, as are times such as `37:30` in a text file, and dates in JSON. Among numbers or dates, `-`,
+        one of texts, as are times such as `37:30` in a text file, and dates in JSON. Among numbers or dates, `-`, `--`,
         `n/a`, `NA`, `NaN`, `null` and `none` are empty cells. Numbers with a fraction are Doubles: `Decimal(row.Net)`
         is exact. `skip: 3` leaves out the first three lines, where a title is not found out. Dates are written as
         `2025-12-31`, `31.12.2025`, `12/31/2025`, `31 Dec 2025` or `Dec 31, 2025`, with a time or without.

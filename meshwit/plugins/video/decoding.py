@@ -32,6 +32,8 @@ else:
 
 READABLE = "mov,matroska,avi,mpegts,mpeg,ogg,flv,mxf,dv,asf"
 """FFmpeg's names of the formats that are read."""
+_PACKET_BYTES = (188, 192, 204)
+"""Of transport streams, which state no length."""
 _MEDIA_TYPES = {
     "mov": "video/mp4",
     "avi": "video/x-msvideo",
@@ -183,6 +185,8 @@ def frame_times(source: Blob) -> FrameTimes:
         told = float(stream.frames * stream.time_base) if kind == "avi" else (container.duration or 0) / av.time_base
     if shown and told - end > _LENGTH_OFF_S + end / len(shown):
         print(f"{label_of(source)} is cut short: it ends after {end:.1f} of its {told:.1f} s", file=sys.stderr)
+    elif kind == "mpegts" and all(source.size % size for size in _PACKET_BYTES):
+        print(f"{label_of(source)} is cut short: it ends within a packet, after {len(shown):,} frames", file=sys.stderr)
     if blank:
         print(f"{label_of(source)} is damaged: {blank:,} of its {len(shown):,} frames hold only zeros", file=sys.stderr)
     if not shown:
