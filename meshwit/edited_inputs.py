@@ -16,11 +16,10 @@ def edited_inputs(folder: JobFolder, read: FilesRead | None) -> list[str]:
     if read is None:
         return []
     now = time.time()
-    began = min(folder.began, now - read.at)
     found = []
     for path, at in read.files.items():
         with suppress(OSError, ValueError):
-            if began + at < (folder.root / path).stat().st_mtime <= now:
+            if read.began + at < (folder.root / path).stat().st_mtime <= now:
                 found.append(path)
     return found
 

@@ -144,9 +144,15 @@ class FoldersFilled(Event, frozen=True, tag="filled"):
 
 
 class FilesRead(Event, frozen=True, tag="read"):
-    """The first files that the script read and did not write, each with the time of its last read, counted as `at`."""
+    """The first files that the script read under this leader, and did not write.
+
+    Attributes:
+        files: the time of the last read of each, counted as `at`.
+        began: seconds since 1970 from which these count; later than the start of a job that was resumed.
+    """
 
     files: dict[str, float]
+    began: float = 0.0
 
 
 class EarlierRunFound(Event, frozen=True, tag="earlier-run"):

@@ -26,7 +26,7 @@ class FilledFolders:
         self._calls = 0
         self._written: defaultdict[_Level, set[str]] = defaultdict(set)
         self._mixed: defaultdict[_Level, set[str]] = defaultdict(set)
-        self._filled: set[str] = set()
+        self._filled: set[tuple[str, str]] = set()
         self._patterns: dict[tuple[_Level, int, str], list[str]] = {}
         """The parts of a pattern for folders, by level, place in the script, and pattern for names."""
 
@@ -44,14 +44,13 @@ class FilledFolders:
                 self._mixed[level].add("/".join(folders) or name)
             elif (at := written_path(wish.call)) is not None:
                 self._written[level].add(path)
-                self._filled.add("/".join(folders))
                 if "*" not in path and not isinstance(node := wish.call.arguments[at], ir.Constant):
+                    self._filled.add(_series_of(path))
                     self._widen(level, wish.call.site, node, folders, name)
 
     def _is_result(self, path: str) -> bool:
-        """True in a folder that was written to before, as by a script that makes a sheet of its own pictures."""
-        folder = posixpath.dirname(path)
-        return bool(folder) and folder in self._filled
+        """True in a series that was written before, as by a script that makes a sheet of its own pictures."""
+        return "/" in path and _series_of(path) in self._filled
 
     def _widen(self, level: _Level, site: int, node: ir.Expression, folders: list[str], name: str) -> None:
         """Let the pattern of a call match one more path. The job's own folder holds all sorts of files: there, names
@@ -87,6 +86,10 @@ class FilledFolders:
                 pattern = "/".join([*folders, name])
                 counts[pattern] = _matches(pattern, self._written[level])
         return counts
+
+
+def _series_of(path: str) -> tuple[str, str]:
+    return posixpath.dirname(path), posixpath.splitext(path)[1]
 
 
 def _level_of(folders: Sequence[str]) -> _Level:

@@ -218,6 +218,16 @@ def test_an_item_that_each_leader_skips_counts_once_for_each_round_of_its_loop()
     assert [incidents(*told[:count]).skipped_count for count in (1, 2, 3, 4)] == [1, 1, 2, 2]
 
 
+def test_inputs_beside_a_log_are_no_older_results(cli, script):
+    make = 'Job:Main() { ForEach(x in [1, 2]) => Files.WriteText("p/" + x + ".txt", ""); }'
+    edit = """Job:Main() {
+        Files.WriteText("p/log.txt", "");
+        ForEach(path in ["p/1.txt"]) { Files.WriteText(path, Files.ReadText(path) + "!"); }
+    }"""
+    for text in (make, edit):
+        assert json.loads(cli("run", script(text), "--here", "--root", ".", "--json").stdout)["older_files"] == []
+
+
 def test_older_files_are_told_if_the_script_reads_its_results(cli, script):
     text = """Job:Main(Int:count) {
         ForEach(x in Int.Range(0, count)) => Files.WriteText("web/" + x + ".txt", "");

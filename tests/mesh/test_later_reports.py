@@ -357,7 +357,7 @@ def test_the_log_of_a_resumed_job_has_the_time_of_day(device, tmp_path):
     time.sleep(3)
     (tmp_path / "work" / "late.txt").write_text("there")
     before = int(time.time())
-    device.tell("resume", "Main")
+    assert json.loads(device.tell("resume", "Main", "--json"))["edited_inputs"] == []
     times = [time.strftime("%H:%M:%S", time.localtime(each)) for each in range(before, int(time.time()) + 2)]
     last = device.tell("logs", "Main").splitlines()[-1]
     assert last in [f"{each} the job is completed" for each in times]

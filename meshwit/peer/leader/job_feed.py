@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Callable, Iterable
+
+import msgspec
 
 from meshwit import events
 from meshwit.peer.leader.event_log import EventLog
@@ -57,6 +60,8 @@ class JobFeed:
         """Hand an event to the watchers. One that raises is removed: its fault is not the job's."""
         if self.recorded.repeats(event):
             return
+        if isinstance(event, events.FilesRead):  # the leader has no clock of the day
+            event = msgspec.structs.replace(event, began=time.time() - event.at)
         event = self.log.add(event, epoch)
         if epoch:  # else the job has no records
             self.recorded.add(event)

@@ -142,12 +142,11 @@ class _EndedRun:
         for span, named in read.items():
             if changed := list(named):
                 more = f" (and {len(changed) - 1} more)" if len(changed) > 1 else ""
-                message = f'"{changed[0]}"{more} has changed since it was read here, and counts as it was'
+                message = f'"{changed[0]}"{more} has changed since the job began, and counts as it was read here'
                 help = "to read it again, run the script anew"
                 yield Diagnostic("WIT906", message, span, help=help, severity=Severity.WARNING)
-        others = {
-            wish.span: each for wish, found in self._lists if wish.path in kept for each in self._other(wish, found)
-        }
+        latest = {(wish.span, wish.arguments[0]): (wish, found) for wish, found in self._lists if wish.path in kept}
+        others = {wish.span: each for wish, found in latest.values() for each in self._other(wish, found)}
         for span, message in others.items():
             help = "to list the files again, run the script anew"
             yield Diagnostic("WIT906", message, span, help=help, severity=Severity.WARNING)

@@ -7,6 +7,7 @@ peer sends it.
 
 from __future__ import annotations
 
+from collections import ChainMap
 from collections.abc import Iterable, Sequence, Set
 from typing import Any, Final
 
@@ -21,6 +22,7 @@ from meshwit.lang.tree import Span
 from meshwit.lang.value_sizes import NO_SIZE
 from meshwit.lang.value_text import short_text
 from meshwit.lang.wishes import Path
+from meshwit.lazy import lazy_pattern
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.fault_attribution import FaultAttribution
 from meshwit.peer.leader.retries import Retries
@@ -37,6 +39,7 @@ LENGTHS_ITEMS_MAX: Final = 5_000
 """Steps with more items, or with estimates, do not note how long each item took; the others do, for the next run."""
 SCHEDULING: Final = SchedulerConfig(beats=True, silence_min_s=1.0)
 """Peers send heartbeats four times a second; a hiccup of a second costs less than a peer wrongly taken for frozen."""
+_BLOB: Final = lazy_pattern(r"<blob [^<>]*>")
 _NAMED_AMONG: Final = 10_000
 """Values of a task among which the blobs of a message are looked for."""
 
@@ -85,6 +88,7 @@ class StepRun:
         self.task = task
         self.captured = captured
         self.items = items
+        self._captured_blobs: dict[str, Blob] | None = None
         self.settings = settings
         self.activity = activity
         self.span = span
@@ -135,6 +139,7 @@ class StepRun:
         self._total = self.total
         taken: list[object] = [self.items, self.values, self.captured]
         self.items, self.values, self.captured = [], [], []
+        self._captured_blobs = None
         return taken
 
     def release(self) -> None:
@@ -360,21 +365,24 @@ class StepRun:
         """The message of a worker, which may be a device that does not know the names of the user's files."""
         if "<blob " not in message:
             return message
-        pending = [*self.captured, *self.items[number : number + 1]]
-        for _ in range(_NAMED_AMONG):
-            if not pending or "<blob " not in message:
-                break
-            if isinstance(part := pending.pop(), list | tuple):
-                pending += part[:_NAMED_AMONG][::-1]
-            elif isinstance(part, Blob) and part.hash[:10] in message:
-                message = message.replace(str(part), part.label)
-        return message
+        if self._captured_blobs is None:
+            self._captured_blobs = _blobs_by_text(self.captured)
+        blobs = ChainMap(_blobs_by_text(self.items[number : number + 1]), self._captured_blobs)
+        return _BLOB.sub(lambda found: blobs[found[0]].label if found[0] in blobs else found[0], message)
 
     def check(self) -> None:
         """Assert that items are settled once and the scheduler's ledger is consistent."""
         assert self.done == sum(self._settled), (self.done, sum(self._settled))
         assert self.failed <= self.done
         self.scheduler.check()
+
+
+def _blobs_by_text(values: Sequence[object]) -> dict[str, Blob]:
+    found = [*values]
+    for each in found:  # it grows
+        if isinstance(each, list | tuple):
+            found += each[: max(0, _NAMED_AMONG - len(found))]
+    return {str(each): each for each in found if isinstance(each, Blob)}
 
 
 class StepOutcomes(msgspec.Struct, frozen=True):
