@@ -174,7 +174,8 @@ class MemberContact:
         lately = self._wall() - LATELY_S
         seen = {peer for peer, entry in self.book.peers.items() if entry.chain and entry.heard_at > lately}
         alive = {member.id for member in self.gossip_service.gossip.alive()}
-        return 2 * (len(alive) + 1) >= len(seen | alive) + 1
+        missing = {peer for peer in seen - alive if not self._is_expelled(peer)}
+        return len(alive) + 1 >= len(missing)
 
     def clocks(self) -> dict[str, float]:
         """What each other member that is alive told last of its clock, by name."""
