@@ -16,7 +16,7 @@ from meshwit.cli.in_process_peer import in_process_peer
 from meshwit.cli.incidents import Incidents
 from meshwit.cli.interrupts import Interrupts, watch
 from meshwit.cli.job_names import find_job, ways_back
-from meshwit.cli.result_options import ResultOptions
+from meshwit.cli.result_options import ResultOptions, result_flags
 from meshwit.cli.results import collect
 from meshwit.cli.run_by_peer import attach_by_peer, peer_errors_reported
 from meshwit.cli.run_job import FinishedJob, check_names
@@ -130,7 +130,7 @@ def _unread(name: str, outcome: Outcome) -> CheckedJob:
 def _left(view: JobView, options: ResultOptions) -> ExitCode:
     if options.as_json:
         print(json.dumps({"state": "followed no more", "id": view.id}))
-    lines = [f"{view.name} continues", *ways_back(view.id, options.out)]
+    lines = [f"{view.name} continues", *ways_back(view.id, result_flags(options))]
     print("\n  ".join(lines), file=sys.stderr)
     return ExitCode.CANCELLED
 

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import shlex
 import sys
 from collections.abc import Sequence
-from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import msgspec
@@ -84,12 +82,10 @@ def _fit(job: JobView) -> JobView:
     )
 
 
-def ways_back(job: str, out: Path = Path()) -> list[str]:
-    """The commands for a job that continues while nobody follows it; `out` is the folder for its files."""
-    quoted = subprocess.list2cmdline if sys.platform == "win32" else shlex.join
-    folder = "" if out == Path() else f" --out {quoted([str(out)])}"
+def ways_back(job: str, flags: str) -> list[str]:
+    """The commands for a job that continues while nobody follows it; see `result_flags`."""
     return [
-        f"follow it:        meshwit attach {job}{folder}",
-        f"wait for results: meshwit result {job} --wait{folder}",
+        f"follow it:        meshwit attach {job}{flags}",
+        f"wait for results: meshwit result {job} --wait{flags}",
         f"cancel it:        meshwit cancel {job}",
     ]

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import shlex
+import subprocess
+import sys
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, NamedTuple, Protocol
 
@@ -34,6 +38,10 @@ class ShownOptions(Protocol):
     def out(self) -> Path:
         """Folder for results that are files."""
 
+    @property
+    def only(self) -> Sequence[str]:
+        """The results that are asked for; empty for all."""
+
 
 class ResultOptions(NamedTuple):
     """Options of a command that follows a job submitted earlier, and prints its results."""
@@ -50,3 +58,11 @@ def checked(options: ResultOptions) -> ResultOptions:
     if options.watch and options.quiet:
         raise CommandError("--watch and --quiet exclude each other")
     return options
+
+
+def result_flags(options: ShownOptions) -> str:
+    """`--out` and `--only` for the end of a suggested command, so that it writes what this one would."""
+    words = [] if options.out == Path() else ["--out", str(options.out)]
+    words += [word for name in options.only for word in ("--only", name)]
+    quoted = subprocess.list2cmdline if sys.platform == "win32" else shlex.join
+    return f" {quoted(words)}" if words else ""

@@ -21,6 +21,7 @@ from meshwit.cli.in_process_peer import in_process_peer
 from meshwit.cli.job_names import ways_back
 from meshwit.cli.parameters import PREFIX, list_parameters, split_arguments
 from meshwit.cli.print_diagnostics import show
+from meshwit.cli.result_options import result_flags
 from meshwit.cli.run_by_peer import explained_by_peers
 from meshwit.cli.run_job import leave_job, pick_job, plan_job, run_job, run_unchecked
 from meshwit.cli.run_options import RunOptions, checked_roots, parse_duration, parse_size
@@ -229,7 +230,7 @@ def _print_left(job: str, options: RunOptions) -> None:
     """Print the id of a detached job: on stdout the id alone."""
     print(json.dumps({"state": "running", "id": job}) if options.as_json else job)
     if not options.quiet:
-        print("\n".join(ways_back(job, options.out)), file=sys.stderr)
+        print("\n".join(ways_back(job, result_flags(options))), file=sys.stderr)
 
 
 def _refuse(error: ScriptError, source: ScriptSource, options: RunOptions) -> None:

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import json
-import shlex
 import sys
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 from meshwit.cli.exit_codes import ExitCode
 from meshwit.cli.result_folders import remember_out
-from meshwit.cli.result_options import ShownOptions
+from meshwit.cli.result_options import ShownOptions, result_flags
 from meshwit.cli.results import notes, results_json, text_lines
 from meshwit.cli.run_job import FinishedJob
 from meshwit.cli.terminal import duration_text, harmless, painted, wants_color
@@ -70,8 +68,8 @@ def print_report(
         for line in incidents.missing(None if outcome.error is None else outcome.error.failure):
             print(line, file=sys.stderr)
         if incidents.skipped_count and finished.job_id and outcome.state is JobState.COMPLETED:
-            out = "" if options.out == Path() else f" --out {shlex.quote(str(options.out))}"
-            print(f"  compute skipped items again: meshwit resume {finished.job_id}{out}", file=sys.stderr)
+            flags = result_flags(options)
+            print(f"  compute skipped items again: meshwit resume {finished.job_id}{flags}", file=sys.stderr)
     if not options.quiet:
         if is_cut:
             print("long results are cut at …; --json prints all of them", file=sys.stderr)

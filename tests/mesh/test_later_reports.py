@@ -100,9 +100,9 @@ def test_a_resumed_job_tells_that_its_list_of_files_is_old(device, tmp_path, cha
     assert told in resumed.stderr if told else "listed" not in resumed.stderr
 
 
-def test_the_hint_to_resume_names_the_folder_for_results(device, tmp_path):
+def test_the_hint_to_resume_names_the_results_and_their_folder(device, tmp_path):
     (tmp_path / "work" / "skips.wit").write_text(SKIPS)
-    assert " --out web\n" in device.run("run", "skips.wit", "--out", "web").stderr
+    assert " --out web --only texts\n" in device.run("run", "skips.wit", "--out", "web", "--only", "texts").stderr
 
 
 @pytest.mark.parametrize(
