@@ -35,7 +35,7 @@ from meshwit.peer.control import runtime_file
 ROWS = 200_000
 LONGEST_MS = 50
 LARGEST_MB = 1600
-AFTER_S = 35
+AFTER_S = 45
 """A peer has cleared up so long after its last job."""
 STEP = """Job:Main()
 {{

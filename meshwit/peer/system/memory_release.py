@@ -22,8 +22,8 @@ from meshwit.peer.system.cycle_search import CYCLES
 
 TRIM_S: Final = 5.0
 TRIMS: Final = 6
-"""Free memory is given back every `TRIM_S` while jobs begin, and so often after the last one: what jobs took is freed a
-while after their ends, on a busy device a long while. Each time takes some milliseconds."""
+"""Free memory is given back every `TRIM_S` while jobs begin, and so often after the last has ended: what jobs took is
+freed a while after their ends, on a busy device a long while. Each time takes some milliseconds."""
 GROWN_BYTES: Final = 32 * 1024 * 1024
 TRIMMED_WHILE_BUSY_BYTES: Final = 256 * 1024 * 1024
 """A larger process waits until it is idle: all its threads would stand still for up to 60 ms."""
@@ -127,6 +127,8 @@ class MemoryTrimmer:
         if self._left > 0 and not (is_busy and CYCLES.size() > TRIMMED_WHILE_BUSY_BYTES):
             asyncio.get_running_loop().run_in_executor(None, trim)
             self._left -= 1
+        if was_busy and not self._was_busy:  # a long job has used up its trims before it frees anything
+            self._left = TRIMS
         if self._left > 0 or is_busy:
             self._soon()
         else:

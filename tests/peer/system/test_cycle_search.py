@@ -48,6 +48,21 @@ busy = False
 await until(lambda: gc.get_threshold() == usual)
 assert min(excluded) > len(rows)
 """,
+    "values that go soon after a long job are no reason to search all": """
+with without_collecting():
+    rows = [[] for _ in range(2 * MANY_OBJECTS)]
+await asyncio.sleep(0.5)
+values, excluded = [b"x" * 200_000_000], []
+def searched(phase, search):
+    if phase == "start" and search["generation"] == 2:
+        excluded.append(gc.get_freeze_count())
+        if len(excluded) == 3:
+            values.clear()
+gc.callbacks.append(searched)
+busy = False
+await until(lambda: gc.get_threshold() == usual)
+assert not values and min(excluded) > len(rows)
+""",
     "no search visits large values": """
 visits = []
 def count(phase, search):
