@@ -28,6 +28,7 @@ Job:Main(Int:count)
 {
     StringCollection:texts = Grid.ForEach(x in Int.Range(0, count)) => Lab.Text(x, 10);
     StringCollection:again = Grid.ForEach(x in Int.Range(0, count)) => Lab.Text(x, 20);
+    Trace("twice");
     Return(again.Count);
 }
 """
@@ -106,7 +107,8 @@ def test_a_job_that_is_over_leaves_its_name_and_who_has_it(tmp_path: Path, monke
                 assert len(kept.core.jobs) == len(kept.stored_jobs._ended_at) == len(jobs)
             for job in jobs[:3]:
                 script, outcome = await other.replicated.outcome(job.job.id)
-                assert (script.text, outcome.returned) == (STEPS, [40])
+                assert (script.text, outcome.returned, outcome.trace) == (STEPS, [40], ["twice"])
+                await until(lambda job=job: not job.job.leader.trace, "its leader has dropped the trace")
 
     asyncio.run(main())
 

@@ -276,6 +276,7 @@ class JobLeader(Leader):
         self._interpreter.release()
         self._reporter.release()
         self._answers.journal = Journal()
+        self.trace = []
 
     def check(self) -> None:
         """Assert the invariants; simulations do so after every event."""
