@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import msgspec
 
@@ -13,14 +13,8 @@ from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.peer_names import shown
 from meshwit.cli.terminal import one_line
 from meshwit.lang.suggestions import did_you_mean
-from meshwit.lazy import lazy_module
 from meshwit.peer.control.api import JobView
 from meshwit.peer.control.job_names import Lists, doubt_of, is_later, jobs_for, jobs_meant, out_of_reach
-
-if TYPE_CHECKING:
-    import subprocess
-else:
-    subprocess = lazy_module("subprocess")
 
 JobName = Annotated[str, Argument(metavar="JOB", help="Id of the job, the start of its id, or its name.")]
 

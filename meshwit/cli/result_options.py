@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import shlex
-import subprocess
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Annotated, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Annotated, NamedTuple, Protocol
 
 from meshwit.cli.command_line import Option
 from meshwit.cli.exit_codes import CommandError
+from meshwit.lazy import lazy_module
+
+if TYPE_CHECKING:
+    import subprocess
+else:
+    subprocess = lazy_module("subprocess")
 
 Out = Annotated[Path, Option(metavar="FOLDER", help="Folder for results that are files.")]
 Only = Annotated[list[str] | None, Option(metavar="NAME", help="Only this result; can be repeated.")]
