@@ -17,8 +17,10 @@ from typing import Any, Final, TypeVar
 
 MODULES: Final = (
     "meshwit",
+    "meshwit.aio",
     "meshwit.bench.requirements",
     "meshwit.client",
+    "meshwit.control",
     "meshwit.executor",
     "meshwit.joblib_backend",
     "meshwit.lang.control",
@@ -35,6 +37,7 @@ MODULES: Final = (
     "meshwit.plugins.variables",
     "meshwit.plugins.video",
     "meshwit.streams",
+    "meshwit.testing",
 )
 PROTOCOL_METHODS: Final = (
     "__call__", "__contains__", "__enter__", "__exit__", "__getitem__", "__iter__", "__len__",
