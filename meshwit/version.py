@@ -1,3 +1,6 @@
-"""The version of meshwit, defined here only."""
+"""The version of meshwit. The build reads it from here.
 
-__version__ = "0.1.0"
+Released peers share work only with 0.1.x (see `plugins.packages.compatible`), so only the last number may rise.
+"""
+
+__version__ = "0.1.1"
