@@ -18,6 +18,7 @@ import weakref
 from collections import ChainMap
 from collections.abc import Callable
 from functools import cache, lru_cache, singledispatch
+from operator import methodcaller
 from types import CodeType, FunctionType
 from typing import Any, Final, cast
 
@@ -182,4 +183,7 @@ def _cached(function: Callable[..., Any], parameters: dict[str, Any]) -> Any:
 
 
 def _reduced_code(code: CodeType) -> tuple[Any, ...]:
-    return marshal.loads, (marshal.dumps(code, _WITHOUT_REFERENCES),)
+    try:
+        return marshal.loads, (marshal.dumps(code, _WITHOUT_REFERENCES),)
+    except ValueError:  # constants that this format lacks, such as slices since Python 3.14, are left to pickle
+        return methodcaller("replace", co_consts=code.co_consts), (code.replace(co_consts=()),)
