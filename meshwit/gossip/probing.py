@@ -4,6 +4,9 @@ A probe is a ping by datagram. If there is no answer in time, `indirect` other m
 it is also pinged over its link; if it answers none of these the probe has failed. Helpers without an answer report that
 (nack): if no helper reports anything, this peer itself is probably the slow one (Lifeguard, section IV).
 
+A ping can reach the wrong member, because separate networks use the same private addresses. So only the target's ack
+answers a ping. Requests to helpers have a sequence number of their own, since the wrong member may also be a helper.
+
 Sources: SWIM (Das, Gupta, Motivala 2002), Lifeguard (Dadgar, Phillips, Currey 2018).
 """
 
@@ -32,7 +35,7 @@ ROUND_TRIP_WEIGHT: Final = 0.125
 class PendingProbe:
     """One probe in progress."""
 
-    __slots__ = ("asked", "nacks", "over_link", "seq", "started_at", "target", "timeout_s")
+    __slots__ = ("asked", "nacks", "over_link", "request_seq", "seq", "started_at", "target", "timeout_s")
 
     def __init__(self, seq: int, target: KnownMember, started_at: float, timeout_s: float, over_link: bool) -> None:
         self.seq = seq
@@ -40,6 +43,7 @@ class PendingProbe:
         self.started_at = started_at
         self.timeout_s = timeout_s
         self.over_link = over_link
+        self.request_seq: int | None = None
         self.asked = 0
         self.nacks = 0
 
@@ -47,9 +51,10 @@ class PendingProbe:
 class Relay:
     """A ping sent on behalf of another peer."""
 
-    __slots__ = ("asker", "asker_seq")
+    __slots__ = ("asker", "asker_seq", "target")
 
-    def __init__(self, asker: PeerId, asker_seq: int) -> None:
+    def __init__(self, asker: PeerId, asker_seq: int, target: PeerId) -> None:
+        self.target = target
         self.asker = asker
         self.asker_seq = asker_seq
 
@@ -67,6 +72,7 @@ class Prober:
         self.record_store = record_store
         self.probes: dict[int, PendingProbe] = {}
         self.by_target: dict[PeerId, PendingProbe] = {}
+        self.by_request: dict[int, PendingProbe] = {}
         self.relays: dict[int, Relay] = {}
         self._seq = state.rng.getrandbits(24)
 
@@ -98,8 +104,10 @@ class Prober:
             return
         state, member = self.state, probe.target
         rest_s = max(state.period_s() * state.patience - probe.timeout_s, probe.timeout_s * 1.5)
+        probe.request_seq = self._next_seq()
+        self.by_request[probe.request_seq] = probe
         for helper in state.table.present.draw(state.rng, state.config.indirect, but=member.id):
-            self.outbox.request_ping(helper, seq, member.raw, rest_s * 0.6)
+            self.outbox.request_ping(helper, probe.request_seq, member.raw, rest_s * 0.6)
             probe.asked += 1
         claim = self.claim_on(member)
         digests = self.record_store.digests_for(member)
@@ -121,6 +129,8 @@ class Prober:
 
     def _forget(self, probe: PendingProbe) -> None:
         self.probes.pop(probe.seq, None)
+        if probe.request_seq is not None:
+            self.by_request.pop(probe.request_seq, None)
         if self.by_target.get(probe.target.id) is probe:
             del self.by_target[probe.target.id]
 
@@ -135,6 +145,7 @@ class Prober:
         targets = [each.target for each in self.probes.values()]
         self.probes.clear()
         self.by_target.clear()
+        self.by_request.clear()
         self.relays.clear()
         for member in targets:
             if member.present:
@@ -144,14 +155,15 @@ class Prober:
 
     def acked(self, seq: int, sender: PeerId, now: float, reliable: bool) -> None:
         """Handles an answer, from the target or from a helper."""
-        relay = self.relays.pop(seq, None)
-        if relay is not None:
+        relay = self.relays.get(seq)
+        if relay is not None and sender == relay.target:
+            del self.relays[seq]
             asker = self.state.table.members.get(relay.asker)
             by_link = asker is not None and loses_datagrams(asker)
             self.outbox.ack(relay.asker, relay.asker_seq, by_link, [], [], [], 0)
             return
-        probe = self.probes.get(seq)
-        if probe is None:
+        probe = self.probes.get(seq) or self.by_request.get(seq)
+        if probe is None or (seq == probe.seq and sender != probe.target.id):
             return
         member = probe.target
         self._forget(probe)
@@ -173,7 +185,7 @@ class Prober:
 
     def nacked(self, seq: int) -> None:
         """Handles the report of a helper that the target did not answer it."""
-        probe = self.probes.get(seq)
+        probe = self.by_request.get(seq)
         if probe is not None:
             probe.nacks += 1
 
@@ -185,7 +197,7 @@ class Prober:
             self.state.send(asker, Nack(message.seq), reliable=False)
             return
         seq = self._next_seq()
-        self.relays[seq] = Relay(asker, message.seq)
+        self.relays[seq] = Relay(asker, message.seq, target.id)
         self.outbox.ping(target, seq, self.record_store.digests_for(target), loses_datagrams(target))
         within_s = min(message.within_ms / 1000, self.state.config.ping_timeout_max_s * 4)
         self.state.timers.at(now + within_s, Due.RELAY, seq)

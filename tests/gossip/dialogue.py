@@ -64,6 +64,7 @@ class Dialogue:
         self.done: list[str] = []
         self.effects: list[Effect] = []
         self.pings: dict[str, int] = {}
+        self.requests: dict[str, int] = {}
         self.hear(self.anna.start(0.0, b"member anna"))
 
     def hear(self, effects: list[Effect]) -> None:
@@ -135,9 +136,9 @@ class Dialogue:
             case ["ack"]:
                 return Ack(self.pings[name])
             case ["ack", "for", target]:
-                return Ack(self.pings[target])
+                return Ack(self.requests[target])
             case ["nack", "for", target]:
-                return Nack(self.pings[target])
+                return Nack(self.requests[target])
             case ["ping", target, "for", "me"]:
                 return PingReq(78, id_bytes(self.ids[target]), 200)
             case ["claim", *claim]:
@@ -176,6 +177,8 @@ class Dialogue:
                 to = f"to {self.name(peer)}{' by link' if reliable else ''}:"
                 if isinstance(message, Ping):
                     self.pings[self.name(peer)] = message.seq
+                elif isinstance(message, PingReq):
+                    self.requests[self.name(id_of(message.target))] = message.seq
                 return [f"{to} {part}" for part in self.parts(message)]
             case MemberDied(peer, why):
                 return [f"MemberDied {self.name(peer)} {why.name.lower()}"]

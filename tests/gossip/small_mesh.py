@@ -62,6 +62,7 @@ class Mesh:
         self.frozen: dict[PeerId, list[Callable[[], None]]] = {}
         self.cut: Callable[[PeerId, PeerId], bool] = lambda a, b: False
         self.no_datagrams: Callable[[PeerId, PeerId], bool] = lambda a, b: False
+        self.receiver: Callable[[PeerId, PeerId], PeerId] = lambda sender, addressee: addressee
         self.told: list[tuple[float, PeerId, Effect]] = []
         self.bytes: Counter[PeerId] = Counter()
         self.messages: Counter[str] = Counter()
@@ -173,6 +174,7 @@ class Mesh:
     def datagram(self, me: PeerId, peer: PeerId, raw: bytes) -> None:
         self.bytes[me] += len(raw) + DATAGRAM_OVERHEAD
         self.messages["datagram"] += 1
+        peer = self.receiver(me, peer)
         if self.cut(me, peer) or self.no_datagrams(me, peer) or self.rng.random() < self.loss:
             return
         self.bytes[peer] += len(raw) + DATAGRAM_OVERHEAD

@@ -49,6 +49,19 @@ def test_a_pulled_cable_is_known_within_2_s_median_and_5_s_p99():
     assert median(times) < 2.0 and max(times) < 5.0
 
 
+@pytest.mark.parametrize("seed", range(5))
+def test_a_member_with_the_same_private_address_does_not_keep_a_dead_one_alive(seed):
+    """p1 and p2 share a home. p3, in another home, has the address of p2, so p2 gets the pings that p1 sends to p3."""
+    mesh = Mesh(seed=seed).settled(4)
+    prober, neighbour, victim = (mesh.names[name] for name in ("p1", "p2", "p3"))
+    mesh.receiver = lambda sender, addressee: neighbour if (sender, addressee) == (prober, victim) else addressee
+    mesh.run(30.0)
+    assert mesh.deaths() == []
+    mesh.pull("p3")
+    mesh.run(10.0)
+    assert [mesh.state(victim, at) for at in mesh.cores if at != victim] == [MemberState.DEAD] * 3
+
+
 @pytest.mark.parametrize("loss", [0.05, 0.2])
 def test_loss_kills_nobody(loss):
     """A short run; the simulations cover a thousand hours."""
