@@ -8,6 +8,7 @@ machine's firewall does not meddle. All names carry the pid of the test's proces
 from __future__ import annotations
 
 import contextlib
+import ctypes
 import functools
 import itertools
 import os
@@ -108,6 +109,16 @@ class Host:
         if process.returncode:
             raise LabError(f"`{' '.join(args)}` failed: {err.strip() or process.returncode}")
         return str(out)
+
+    @contextlib.contextmanager
+    def entered(self) -> Iterator[None]:
+        """Within the block, sockets that this thread creates belong to this host."""
+        with open("/proc/thread-self/ns/net", "rb") as outer, open(f"/run/netns/{self.name}", "rb") as inner:
+            _enter(inner.fileno())
+            try:
+                yield
+            finally:
+                _enter(outer.fileno())
 
     def readdress(self, address: str) -> None:
         """Give this host another address instead of all that it has, as a router may; `address` stays the first one."""
@@ -314,6 +325,11 @@ def sweep() -> None:
     with contextlib.suppress(LabError):
         dead = [each for each in namespaces() if not psutil.pid_exists(int(each[2:].split("-")[0]))]
         remove(dead)
+
+
+def _enter(namespace: int) -> None:
+    if ctypes.CDLL(None, use_errno=True).setns(namespace, 0):  # `os.setns` needs Python 3.12
+        raise LabError(f"setns failed: {os.strerror(ctypes.get_errno())}")
 
 
 def _links(namespace: str) -> list[str]:

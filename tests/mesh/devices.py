@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import os
 import pty
 import re
@@ -21,6 +20,9 @@ import msgspec
 from meshwit.bench.fingerprint import hardware
 from meshwit.bench.score_cache import History
 from meshwit.bench.scores import Measured
+from meshwit.peer.control import runtime_file
+from meshwit.peer.control.api import PeerError
+from meshwit.peer.control.client import ControlClient
 from meshwit.peer.device.memory_transfer import VARIABLE
 from tests.netlab import Host, Netlab
 
@@ -117,12 +119,20 @@ class Device:
         assert done.returncode == 0, f"{arguments}: {done.stdout}{done.stderr}{self.said()}"
         return done.stdout
 
+    def get(self, route: str) -> list[dict[str, Any]]:
+        """A list from the control API of its peer; empty while none answers. Far cheaper to poll than a command."""
+        for folder, runtime in runtime_file.running(self.home):
+            with self.host.entered(), contextlib.suppress(PeerError):
+                return msgspec.to_builtins(getattr(ControlClient(folder, runtime), route)())
+        return []
+
     def peers(self) -> dict[str, dict[str, Any]]:
-        """What `meshwit peers` tells, by name; empty while no peer runs."""
-        done = self.run("peers", "--json")
-        if done.returncode:
-            return {}
-        return {each["name"]: each for each in json.loads(done.stdout)["peers"]}
+        """The peers that it knows, by name."""
+        return {each["name"]: each for each in self.get("peers")}
+
+    def job(self, job: str) -> dict[str, Any]:
+        """The job with this id; empty if it knows none."""
+        return next((each for each in self.get("jobs") if each["id"].startswith(job)), {})
 
     def alive(self) -> set[str]:
         """The names of the peers that it holds for alive."""
