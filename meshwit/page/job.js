@@ -56,6 +56,7 @@ export function job(redraw, shared, id) {
         redraw();
       },
       onEnd: () => redraw(),
+      onConnection: redraw,
     });
   }
 

@@ -4,7 +4,7 @@ import { devices } from './devices.js';
 import { draw, h } from './elements.js';
 import { job } from './job.js';
 import { jobs } from './jobs.js';
-import { ask, enter, every, follow, may } from './peer.js';
+import { ask, enter, every, follow, lostSince, may } from './peer.js';
 import { start } from './start.js';
 import { clockWithSeconds, now } from './texts.js';
 
@@ -12,8 +12,8 @@ const PLACES = { jobs, devices, start };
 const NAMES = { jobs: 'Jobs', devices: 'Devices', start: 'Start' };
 const REDRAW_MS = 120;
 
-/** What all places know: the mesh, and the time since which the peer does not answer. */
-const shared = { mesh: null, lostAt: 0, isClosed: '' };
+/** What all places know: the mesh, and why the page is closed. */
+const shared = { mesh: null, isClosed: '' };
 let current = null;
 let timer = 0;
 let drawnAt = 0;
@@ -61,18 +61,18 @@ function show() {
     ),
     connection(),
   );
-  document.body.classList.toggle('lost', shared.lostAt > 0);
+  document.body.classList.toggle('lost', lostSince() > 0);
   draw(document.getElementById('content'), shared.isClosed ? closed() : current?.draw());
 }
 
 function connection() {
   if (shared.isClosed) return null;
-  if (!shared.lostAt) return h('p.connection', null, h('span.dot'), 'live');
-  const hint = now() - shared.lostAt > 10 ? ' If the peer was restarted, open the page again: meshwit dashboard' : '';
+  if (!lostSince()) return h('p.connection', null, h('span.dot'), 'live');
+  const hint = now() - lostSince() > 10 ? ' If the peer was restarted, open the page again: meshwit dashboard' : '';
   return h(
     'p.connection.broken',
     { role: 'alert' },
-    `No answer since ${clockWithSeconds(shared.lostAt)}; trying again.${hint}`,
+    `No answer since ${clockWithSeconds(lostSince())}; trying again.${hint}`,
   );
 }
 
@@ -122,23 +122,8 @@ function begin() {
     every(5000, fetchMesh),
     follow('events', {
       onEvent: () => fetchMesh().catch(() => {}),
-      onLost: () => {
-        shared.lostAt ||= now();
-        redraw();
-      },
-      onBack: () => {
-        if (shared.lostAt) redraw();
-        shared.lostAt = 0;
-      },
-      onEnd: (reason) => {
-        if (reason?.status === 401) close('The peer has been restarted since it was opened.');
-        else {
-          shared.lostAt ||= now();
-          redraw();
-          return 'again';
-        }
-        return '';
-      },
+      onConnection: redraw,
+      onEnd: (reason) => (reason?.status === 401 ? close('The peer has been restarted since it was opened.') : 'again'),
     }),
   ];
   go();

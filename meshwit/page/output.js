@@ -26,7 +26,8 @@ export function output(redraw, job) {
         matches.tell(event);
         redraw();
       };
-      stopSearch = follow(`jobs/${encodeURIComponent(job)}/events`, { onEvent, onEnd: () => redraw(), search: words });
+      const options = { onEvent, onEnd: () => redraw(), onConnection: redraw, search: words };
+      stopSearch = follow(`jobs/${encodeURIComponent(job)}/events`, options);
     }
     redraw();
   }

@@ -1,5 +1,7 @@
 // The peer of this device: requests to its control API, its events, and the state of the connection.
 
+import { now } from './texts.js';
+
 const API = '../v1/';
 const TOKEN = 'token';
 const BEAT_S = 2;
@@ -56,14 +58,22 @@ async function request(address, body) {
   return answer;
 }
 
+/** For each followed stream that is broken, the time at which it broke. */
+const broken = new Map();
+
+/** The time since which a followed stream is broken; 0 if all are live. */
+export const lostSince = () => (broken.size ? Math.min(...broken.values()) : 0);
+
 /**
  * Follows a stream of events until `stop` is called or the stream has ended for good. A connection that is lost or
  * silent is opened again, and goes on after the last event. With `search` only output comes that contains these words.
+ * `onConnection` is called when the connection breaks, fails again or is back.
  */
-export function follow(name, { onEvent, onEnd = () => {}, onLost = () => {}, onBack = () => {}, search = '' }) {
+export function follow(name, { onEvent, onEnd = () => {}, onConnection, search = '' }) {
   let closing = new AbortController();
   let isStopped = false;
   let after = 0;
+  const stream = Symbol(name);
 
   async function read() {
     const url = `${API}${name}?${new URLSearchParams({ beat: BEAT_S, after, ...(search && { search }) })}`;
@@ -79,7 +89,7 @@ export function follow(name, { onEvent, onEnd = () => {}, onLost = () => {}, onB
         const { done, value } = await reader.read();
         if (done) return;
         clearTimeout(silence);
-        onBack();
+        if (broken.delete(stream)) onConnection();
         text += value;
         let first = 0;
         let began = performance.now();
@@ -107,17 +117,15 @@ export function follow(name, { onEvent, onEnd = () => {}, onLost = () => {}, onB
     while (!isStopped) {
       try {
         await read();
-        if (!isStopped && onEnd() !== 'again') return;
+        if (isStopped || onEnd() !== 'again') break;
       } catch (reason) {
-        if (isStopped) return;
-        if (reason instanceof Refused) {
-          onEnd(reason);
-          return;
-        }
-        onLost();
+        if (isStopped || (reason instanceof Refused && onEnd(reason) !== 'again')) break;
       }
+      if (!broken.has(stream)) broken.set(stream, now());
+      onConnection();
       await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
     }
+    if (broken.delete(stream)) onConnection();
   })();
 
   return () => {

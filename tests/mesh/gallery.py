@@ -55,7 +55,7 @@ class Gallery(Controller):
             raise ValueError("no paint for {EVIL}")
         while not may_pass(item, gate):
             time.sleep(0.02)
-        return numpy.full((90, 160, 3), 20 * item + 15, "uint8")
+        return numpy.full((90, 160, 3), (20 * item + 15) % 256, "uint8")
 '''
 PAINT = """
 Job:Paint(String:gate, Int:count)

@@ -185,6 +185,22 @@ def test_the_peer_searches_output_that_the_page_no_longer_holds(sites, browser, 
     assert is_harmless(page)
 
 
+def test_a_job_that_is_opened_late_shows_its_progress_and_a_broken_stream_is_not_live(sites, browser, tmp_path):
+    painting = Painting(sites[1], tmp_path / "job", 1200)
+    painting.allow(400)
+    wait_for(lambda: sites[1].job(painting.id).get("done") == 400, "400 images are done", sites[1])
+    page = open_page(browser, sites[1])
+    page.route("**/v1/jobs/*/events*", lambda route: route.abort())
+    page.evaluate("place => { location.hash = place }", f"#/jobs/{painting.id}")
+    expect(page.locator(".connection")).to_contain_text("No answer since", timeout=PATIENCE_MS)
+    page.unroute_all()
+    expect(page.locator(".connection")).to_have_text("live", timeout=PATIENCE_MS)
+    expect(page.locator("main")).to_contain_text("400 of 1,200 results", timeout=PATIENCE_MS)
+    expect(page.get_by_text("400 of 1,200")).to_have_count(2)  # the progress line and the results
+    page.close()
+    sites[1].tell("cancel", painting.id)
+
+
 def test_a_wait_says_why_and_until_when(sites, browser, tmp_path):
     script = tmp_path / "waits.wit"
     script.write_text('Job:Main() { Pause(600000, "the kiln cools down"); }')

@@ -1,7 +1,7 @@
 """Sends events to one client as Server-Sent Events (HTML standard).
 
-Between the peer and the client stand only a queue of `queue_max` events and the buffers of the socket. A client that
-reads more slowly than events come is disconnected. It can call again, and then sees the state of that moment.
+Events are taken from their source as fast as the client reads them, so a long history arrives whole. Each source limits
+its own backlog. A client that exceeds that limit, or stops reading, is disconnected; it can continue with `after`.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class EventStream:
 
     Args:
         subscribe: gives the events that a request is about, after that with a number. Raises PeerError.
-        queue_max: limit for events that wait for one client.
+        queue_max: events that are read ahead of the client.
         beat_s: seconds without an event after which a heartbeat is sent.
         send_timeout_s: seconds after which a client that takes nothing is disconnected.
         cut: closes the connection of a request at once, and drops unsent bytes.
@@ -107,12 +107,10 @@ class EventStream:
             part.cancel()
 
     async def _take(self, events: AsyncIterator[NumberedEvent], queue: asyncio.Queue[NumberedEvent]) -> bool:
-        """Fill the queue; returns False when it is full, True when the events end."""
+        """Fill the queue; returns True when the events end."""
         try:
             async for event in events:
-                if queue.full():
-                    return False
-                queue.put_nowait(event)
+                await queue.put(event)
             await queue.join()  # events before the end must still be sent
             return True
         finally:

@@ -34,7 +34,7 @@ class ControlLimits(msgspec.Struct, frozen=True, kw_only=True):
             arrived. Too low: a busy device refuses its owner.
         body_timeout_s: for the body after that.
         body_bytes_max: size of a body.
-        queue_max: events that wait for one slow reader.
+        queue_max: events that a stream reads ahead of its client.
         beat_s: interval of the heartbeats on an idle stream.
         send_timeout_s: a reader that takes nothing for this long is disconnected.
         close_timeout_s: time for running requests when the server closes.

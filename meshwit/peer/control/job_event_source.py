@@ -4,15 +4,50 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from typing import Final
 
 import msgspec
 
 from meshwit.events import ItemFailed, JobEvent, LanesChanged, Printed, Traced
 from meshwit.outcome import Outcome
 from meshwit.peer.control.api import JobRun, JobsApi
+from meshwit.peer.control.job_outbox import ReaderTooSlow
+from meshwit.peer.protocol.event_encoding import text_chars
+
+EVENT_BYTES: Final = 1024
+"""Estimated memory of an event without its text."""
 
 
-async def job_events(jobs: JobsApi, job: str, after: int | None, search: str = "") -> AsyncIterator[JobEvent]:
+class _Backlog:
+    """Events that wait for one reader. Once `bytes_max` are waiting, the next event ends the stream with an error."""
+
+    def __init__(self, bytes_max: int) -> None:
+        self._queue: asyncio.Queue[JobEvent | None] = asyncio.Queue()
+        self._room = bytes_max
+        self._overflowed = False
+
+    def put(self, event: JobEvent) -> None:
+        self._overflowed |= self._room <= 0
+        if not self._overflowed:
+            self._room -= EVENT_BYTES + text_chars(event)
+            self._queue.put_nowait(event)
+
+    def end(self) -> None:
+        if not self._overflowed:
+            self._queue.put_nowait(None)
+
+    async def get(self) -> JobEvent | None:
+        if self._overflowed and self._queue.empty():
+            raise ReaderTooSlow
+        event = await self._queue.get()
+        if event is not None:
+            self._room += EVENT_BYTES + text_chars(event)
+        return event
+
+
+async def job_events(
+    jobs: JobsApi, job: str, after: int | None, search: str, waiting_bytes_max: int
+) -> AsyncIterator[JobEvent]:
     """The events of a job of the mesh after the one with a number, by default all that its leader has kept.
 
     Those of worker processes are left out, since they mean something on the leader's device only. With `search` only
@@ -20,19 +55,20 @@ async def job_events(jobs: JobsApi, job: str, after: int | None, search: str = "
 
     Raises:
         PeerError: there is no such job.
+        ReaderTooSlow: from the iterator, if more than `waiting_bytes_max` waited for the reader.
     """
-    queue: asyncio.Queue[JobEvent | None] = asyncio.Queue()
+    backlog = _Backlog(waiting_bytes_max)
     words = search.casefold()
 
     def put(event: JobEvent) -> None:
         found = matching(event, words) if words else event
         if found is not None and not isinstance(found, LanesChanged):
-            queue.put_nowait(found)
+            backlog.put(found)
 
     run = await jobs.attach(job, put, after or 0)
     ending = asyncio.ensure_future(run.outcome())
-    ending.add_done_callback(lambda _: queue.put_nowait(None))
-    return _until_the_end(run, ending, queue)
+    ending.add_done_callback(lambda _: backlog.end())
+    return _until_the_end(run, ending, backlog)
 
 
 def matching(event: JobEvent, words: str) -> JobEvent | None:
@@ -51,11 +87,9 @@ def matching(event: JobEvent, words: str) -> JobEvent | None:
     return msgspec.structs.replace(event, text="\n".join(lines)) if lines else None
 
 
-async def _until_the_end(
-    run: JobRun, ending: asyncio.Future[Outcome], queue: asyncio.Queue[JobEvent | None]
-) -> AsyncIterator[JobEvent]:
+async def _until_the_end(run: JobRun, ending: asyncio.Future[Outcome], backlog: _Backlog) -> AsyncIterator[JobEvent]:
     try:
-        while (event := await queue.get()) is not None:
+        while (event := await backlog.get()) is not None:
             yield event
     finally:
         run.detach()

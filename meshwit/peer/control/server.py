@@ -254,7 +254,11 @@ class ControlServer:
                     "jobs/{job}/events",
                     job_events,
                     lambda request, after: job_events(
-                        jobs, request.path_params["job"], after, request.query_params.get("search", "")
+                        jobs,
+                        request.path_params["job"],
+                        after,
+                        request.query_params.get("search", ""),
+                        self.limits.waiting_bytes_max,
                     ),
                     {**QUERIES, "search": "string"},
                 ),

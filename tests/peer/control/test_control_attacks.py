@@ -305,7 +305,7 @@ def test_a_slow_reader_is_cut_off_and_costs_no_memory(tmp_path):
                 await asyncio.sleep(0.01)
             while peer.subscribers:  # it reads nothing at all, until it is cut off
                 peer.happen(MeshEvent(kind="joined", text="x" * 50_000))
-                await asyncio.sleep(0)
+                await asyncio.sleep(0.001)
 
     attacked(tmp_path, attack, QUICK)
 

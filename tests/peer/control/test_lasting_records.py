@@ -55,6 +55,14 @@ def test_events_and_timeline_outlive_the_peer(tmp_path: Path, monkeypatch: pytes
     assert traced == ["before"] and 0 in failed and sum(count for _, count in bars) >= 4
 
 
+def test_a_long_history_arrives_in_one_stream(tmp_path: Path) -> None:
+    script = 'Job:Main() { Int:n = 0; While(n < 1000) { Trace("" + n); n = n + 1; } }'
+    with ServedEngine(tmp_path, installed(), blobs=tmp_path / "blobs") as served:
+        job = served.client._post("start", {"text": script}, str)
+        served.client._get(f"jobs/{job}/results", dict, 60)
+        assert told(served.client, job)[0] == [str(number) for number in range(1000)]
+
+
 def test_a_job_is_remembered_when_its_results_are_gone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     settings = {"blobs": tmp_path / "blobs", "journal": tmp_path}
