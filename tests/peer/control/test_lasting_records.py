@@ -57,7 +57,7 @@ def test_events_and_timeline_outlive_the_peer(tmp_path: Path, monkeypatch: pytes
 
 def test_a_long_history_arrives_in_one_stream(tmp_path: Path) -> None:
     script = 'Job:Main() { Int:n = 0; While(n < 1000) { Trace("" + n); n = n + 1; } }'
-    with ServedEngine(tmp_path, installed(), blobs=tmp_path / "blobs") as served:
+    with ServedEngine(tmp_path, installed(), blobs=tmp_path / "blobs", journal=tmp_path) as served:
         job = served.client._post("start", {"text": script}, str)
         served.client._get(f"jobs/{job}/results", dict, 60)
         assert told(served.client, job)[0] == [str(number) for number in range(1000)]
