@@ -48,7 +48,7 @@ def _section(registry: Registry, reference_name: str, controller: Controller) ->
     yield f"## {cls.__name__}\n"
     yield _paragraphs(inspect.cleandoc(cls.__doc__ or ""))
     if cls.modules:
-        yield f"Needs the extra `{cls.extra}`: `pip install '{cls.distribution}[{cls.extra}]'`.\n"
+        yield f"Needs the [extra](install.md#extras) `{cls.extra}`.\n"
     kinds = [
         kind for kind in registry.offer.types.values() if registry.owners.get(f"type {kind.name}") == reference_name
     ]

@@ -9,6 +9,8 @@ from collections.abc import Callable
 from types import ModuleType
 from typing import Any, Final, TypeVar, cast
 
+from meshwit.extras import install_command
+
 T = TypeVar("T")
 
 _EXTRAS: Final = {"av": "media", "PIL": "media", "scipy": "matrices"}
@@ -36,7 +38,7 @@ def _imported(name: str) -> ModuleType:
         return importlib.import_module(name)
     except ModuleNotFoundError as reason:
         if reason.name in _EXTRAS:
-            reason.msg += f": pip install 'meshwit[{_EXTRAS[reason.name]}]'"
+            reason.msg += f": {install_command(_EXTRAS[reason.name])}"
         raise
 
 

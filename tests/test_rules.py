@@ -21,6 +21,7 @@ SHARED = {
     "meshwit.codec", "meshwit.blob", "meshwit.lazy", "meshwit.events", "meshwit.outcome", "meshwit.ids",
     "meshwit.long_lists", "meshwit.long_texts", "meshwit.long_messages", "meshwit.surroundings", "meshwit.shown_texts",
     "meshwit.records", "meshwit.version", "meshwit.text_encoding", "meshwit.written_files", "meshwit.whole_files",
+    "meshwit.extras",
 }  # fmt: skip
 """Names that every part may use."""
 FLOORS = {

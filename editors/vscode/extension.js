@@ -16,7 +16,7 @@ async function start() {
     await client.start();
   } catch (reason) {
     window.showErrorMessage(
-      `\`${command} lsp\` does not start: ${reason.message}. Run pip install 'meshwit[editor]', ` +
+      `\`${command} lsp\` does not start: ${reason.message}. Install meshwit with its extra "editor", ` +
         'and name the command in the setting meshwit.command',
     );
   }

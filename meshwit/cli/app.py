@@ -57,6 +57,7 @@ COMMANDS = {
     "fmt": CommandEntry("meshwit.cli.fmt", "Format scripts in the standard layout."),
     "lsp": CommandEntry("meshwit.cli.lsp", "Answer an editor about scripts; it starts this command itself."),
     "activities": CommandEntry("meshwit.cli.activities", "List the activities and types that scripts can use."),
+    "examples": CommandEntry("meshwit.cli.examples", "List the example scripts, or copy one."),
     "new": CommandEntry("meshwit.cli.new", "Create a package with a controller of your own."),
     "install": CommandEntry("meshwit.cli.install", "Put a package with controllers on all of your devices."),
     "up": CommandEntry("meshwit.cli.up", "Start a peer on this device: join a mesh, or create one."),

@@ -10,6 +10,7 @@ from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.compiling import installed_registry
 from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.run_by_peer import explained_by_peers
+from meshwit.extras import install_command
 from meshwit.lazy import is_installed, lazy_module
 
 if TYPE_CHECKING:
@@ -31,7 +32,7 @@ def lsp(
     An editor starts this command. `editors/` in the repository has what VS Code and Vim need.
     """
     if not is_installed("pygls"):
-        raise CommandError("editors need a package that is not installed", "pip install 'meshwit[editor]'")
+        raise CommandError("editors need a package that is not installed", install_command("editor"))
     answers = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)  # what a controller prints while it is imported is no answer
     sys.stdout = sys.stderr

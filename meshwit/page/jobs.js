@@ -96,7 +96,7 @@ const nothing = () =>
     null,
     h('h1', null, 'No job has run yet'),
     h('p', null, 'Start one on any device of the mesh. It appears here at once.'),
-    h('pre', null, 'meshwit run examples/film.wit\nmeshwit render shot.blend'),
+    h('pre', null, 'meshwit examples film\nmeshwit run film.wit\nmeshwit render shot.blend'),
   );
 
 /** True for a job that waits for an answer, and for one that failed lately and was not repaired by a later run. */

@@ -20,6 +20,7 @@ from typing import Any, ClassVar, TypeVar, overload
 
 import msgspec
 
+from meshwit.extras import EXTRAS, install_command
 from meshwit.lang.offer import Activity, Form, Gives, Operator, Parameter, Role, Shape
 from meshwit.lang.types import ScriptType
 from meshwit.lazy import is_installed
@@ -161,8 +162,9 @@ class Controller:
         """The command that installs missing modules, or empty."""
         if all(is_installed(module) for module in cls.modules):
             return ""
-        wanted = f"'{cls.distribution}[{cls.extra}]'" if cls.extra else " ".join(cls.modules)
-        return f"pip install {wanted}"
+        if cls.extra and cls.distribution != "meshwit":
+            return f"pip install '{cls.distribution}[{cls.extra}]'"
+        return install_command(cls.extra) if cls.extra in EXTRAS else f"pip install {' '.join(cls.modules)}"
 
     @classmethod
     def found_here(cls) -> Mapping[str, bool | int | str] | None:

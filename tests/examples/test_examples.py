@@ -27,13 +27,13 @@ def test_the_film_is_a_film(tmp_path: Path) -> None:
 def test_the_contact_sheet_shows_every_photo(tmp_path: Path) -> None:
     """Real photographs, one that is none among them: its place stays empty, the others are there."""
     image = pytest.importorskip("PIL.Image")
-    skimage = pytest.importorskip("skimage")
-    shipped = Path(skimage.__file__).parent / "data"
+    shipped = Path(pytest.importorskip("sklearn").__file__).parent / "datasets" / "images"
     photos = tmp_path / "photos"
     photos.mkdir()
-    names = ["astronaut.png", "chelsea.png", "coffee.png", "rocket.jpg"]
+    names = ["china.jpg", "china.png", "flower.jpg", "flower.png"]
     for name in names:
-        (photos / name).write_bytes((shipped / name).read_bytes())
+        with image.open((shipped / name).with_suffix(".jpg")) as photo:
+            photo.save(photos / name)
     (photos / "broken.jpg").write_bytes(b"no picture at all")
     outcome = run_example(
         "contact_sheet", tmp_path, "--root", str(photos), "--pattern", "*", "--columns", "3", "--cell", "64"

@@ -378,7 +378,7 @@ def _versions(observed: Observations) -> Iterator[Finding]:
         state="warn" if any(_line(each) != _line(observed.version) for each in others.values()) else "ok",
         what=f"version: {observed.version} here; {shown}{f' and {more} more differ' if more > 0 else ''}",
         why="they work together where they can",
-        do="where it is older: pip install -U meshwit",
+        do="update meshwit where it is older, from the source that it was installed from",
     )
 
 

@@ -126,7 +126,7 @@ def _note(one: KnownPeer, view: PeerView, own_version: str, own_controllers: Map
     if one.load is not None and one.load.resting and one.state in ("alive", "suspect"):
         notes.append(one.load.resting)
     if view.version and own_version and view.version != own_version:
-        notes.append(f"runs meshwit {view.version}: update with pip install -U meshwit")
+        notes.append(f"runs meshwit {view.version}")
     else:
         others = [
             f"{name} {version}"

@@ -165,7 +165,7 @@ def _content(letters: str) -> _Content:
     try:
         return _decoder.decode(body)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
-        raise ValueError("the invite was made by a newer meshwit: update this one, pip install -U meshwit") from None
+        raise ValueError("the invite was made by a newer meshwit: update meshwit on this device") from None
 
 
 def _check(raw: bytes) -> bytes:

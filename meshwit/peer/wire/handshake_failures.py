@@ -40,13 +40,13 @@ def refused_by_peer(refusal: Refusal, protocols: tuple[int, int]) -> HandshakeFa
 
 
 def version_failure(name: str, theirs: tuple[int, int], ours: tuple[int, int]) -> HandshakeFailed:
-    """The failure of two peers without a common version: it tells which device must be updated, and how."""
+    """The failure of two peers without a common version: it names the device that must be updated."""
     peer = f"peer `{printable(name)}`" if printable(name) else "the peer"
     this_one_is_older = theirs[0] > ours[1]
     return HandshakeFailed(
         "version",
         f"{peer} speaks {_range(theirs)}, this device {_range(ours)}",
-        f"update {'this device' if this_one_is_older else 'that device'}, `pip install -U meshwit`",
+        f"update meshwit on {'this device' if this_one_is_older else 'that device'}",
     )
 
 

@@ -25,6 +25,7 @@ from functools import cache, lru_cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from meshwit.extras import install_command
 from meshwit.lazy import lazy_module
 from meshwit.plugins.renderer import demo, scene_file
 from meshwit.plugins.renderer.tiles import Tile, assemble, checked_tile, tile_grid
@@ -136,7 +137,7 @@ def _mitsuba() -> Any:
         mi = importlib.import_module("mitsuba")
         drjit = importlib.import_module("drjit")
     except ImportError as error:
-        raise RuntimeError(f"mitsuba does not load ({error}): pip install 'meshwit[render]'") from error
+        raise RuntimeError(f"mitsuba does not load ({error}): {install_command('render')}") from error
     mi.set_variant(VARIANT)
     mi.set_log_level(mi.LogLevel.Error)
     drjit.set_thread_count(1)

@@ -11,6 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
+from meshwit.extras import install_command
 from meshwit.lazy import is_installed, lazy_module
 from meshwit.plugins.tables.column import Spelling
 from meshwit.plugins.tables.headings import Row, named_rows
@@ -44,7 +45,7 @@ _WIDTHS: Final = (8, 60)
 
 def _need(module: str) -> None:
     if not is_installed(module):
-        raise ValueError("spreadsheets need a library that is not installed here: pip install 'meshwit[tables]'")
+        raise ValueError(f"spreadsheets need a library that is not installed here: {install_command('tables')}")
 
 
 def read_sheet(

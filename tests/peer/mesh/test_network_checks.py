@@ -96,7 +96,7 @@ def test_a_device_that_is_well_has_nothing_to_do():
         ({"clock_s": 0.0}, "fail", "years behind", "set the clock"),
         ({"newest_file_s": CLOCK_MIN_S + 9000}, "warn", "went back by 133 minutes", "set the clock"),
         ({"macos": 15, "peers_alive": 1}, "warn", "local network: macOS 15", "Privacy & Security"),
-        ({"versions": {"den": "0.2.0"}}, "warn", "den has 0.2.0", "pip install -U meshwit"),
+        ({"versions": {"den": "0.2.0"}}, "warn", "den has 0.2.0", "update meshwit where it is older"),
     ],
 )
 def test_each_reason_is_named_with_what_to_do(fields, state, what, do):

@@ -107,7 +107,7 @@ def test_ranges_of_versions_meet_at_the_highest_common_one():
 
 @pytest.mark.parametrize(
     ("ours", "theirs", "hint"),
-    [((1, 1), (2, 3), "update this device, `pip install -U meshwit`"), ((2, 3), (1, 1), "update that device")],
+    [((1, 1), (2, 3), "update meshwit on this device"), ((2, 3), (1, 1), "update meshwit on that device")],
 )
 def test_no_common_version_is_said_with_what_mends_it(ours, theirs, hint):
     to_client, to_server = talk(client(protocols=ours), server(protocols=theirs, says=about(B, name="den")))
