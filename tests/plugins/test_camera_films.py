@@ -32,7 +32,8 @@ def clip(desk, tmp_path):
         images=(TOP,) * 25, name="a.mp4", codec="libx264", fps=25, first=0, turn=0, sounds=(), share=1, **settings
     ):
         path = tmp_path / name
-        with av.open(str(path), "w", options={"movflags": "+faststart"}) as container:
+        options = {"movflags": "+faststart"} if path.suffix in (".mp4", ".mov") else {}
+        with av.open(str(path), "w", options=options) as container:
             container.metadata["creation_time"] = settings.pop("taken", "2025-06-14T10:00:00Z")
             container.metadata.update(settings.pop("texts", {}))
             stream = container.add_stream(codec, rate=fps, width=64, height=48)
@@ -64,6 +65,15 @@ def pixels(desk, film, number=0):
 def test_each_joined_clip_is_upright(desk, clip):
     whole = desk("Video.Concatenate", [clip(), clip([TOP[::-1].copy()] * 25, turn=180)])
     assert [pixels(desk, whole, number)[5, 5, 0] > 200 for number in (0, 49)] == [True, True]
+
+
+def test_metadata_that_is_not_utf8_loses_only_its_invalid_bytes(desk, clip):
+    data = clip(texts={"artist": "Caf? Nord"}).read().replace(b"Caf? Nord", b"Caf\xe9 Nord")
+    video = desk("Video.FromBlob", desk.blobs.put(data))
+    assert pixels(desk, video)[5, 5, 0] > 200
+    for result in (desk("Video.Concatenate", [video, video]), desk("Video.AddSound", video, clip(sounds=[0.5]))):
+        with av.open(str(result.path)) as container:
+            assert container.metadata["artist"] == "Caf Nord"
 
 
 def test_trimmed_images_stay_away(desk, clip):

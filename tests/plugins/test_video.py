@@ -254,7 +254,8 @@ def film_of_others(path, codec="libx264", fps=25, count=40, options=None, start=
     """A film of numbered images; with `sound`, that many seconds of a tone of 440 Hz."""
     with av.open(str(path), "w") as container:
         stream = container.add_stream(codec, rate=fps)
-        stream.width, stream.height, stream.pix_fmt = 64, 48, "yuv420p"
+        context = stream.codec_context
+        context.width, context.height, context.pix_fmt = 64, 48, "yuv420p"
         stream.codec_context.gop_size = 12
         if codec.startswith("mpeg"):
             stream.codec_context.max_b_frames, stream.codec_context.bit_rate = 2, 2_000_000
@@ -308,7 +309,8 @@ def tone_at(video, seconds):
     with av.open(str(video.path)) as container:
         stream = container.streams.audio[0]
         parts = [(frame.time, frame.to_ndarray()[0]) for frame in container.decode(stream)]
-    rate, begin = stream.rate, round((seconds - parts[0][0]) * stream.rate)
+    rate = stream.codec_context.sample_rate
+    begin = round((seconds - parts[0][0]) * rate)
     heard = np.concatenate([part for _, part in parts])[begin : begin + rate // 20]
     strength = np.abs(np.fft.rfft(heard))
     return int(strength.argmax()) * 20 if strength.max() > len(heard) / 20 else 0

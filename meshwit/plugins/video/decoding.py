@@ -1,8 +1,6 @@
 """Decodes video files: their format, properties, and frames by number.
 
 Frames are numbered from 0 in the order of display. They are returned as `display` shows them.
-Only containers that hold their own data are read: a playlist could make FFmpeg open any file or address that its author
-wrote into it.
 """
 
 from __future__ import annotations
@@ -20,8 +18,9 @@ import msgspec
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import Picture, label_of
+from meshwit.plugins.video.containers import open_container
 from meshwit.plugins.video.display import Display, is_mirrored
-from meshwit.plugins.video.metadata import WITH_XMP, FilmMetadata
+from meshwit.plugins.video.metadata import FilmMetadata
 from meshwit.plugins.video.splices import packets
 from meshwit.plugins.video.types import VideoInfo
 
@@ -30,8 +29,6 @@ if TYPE_CHECKING:
 else:
     av = lazy_module("av")
 
-READABLE = "mov,matroska,avi,mpegts,mpeg,ogg,flv,mxf,dv,asf"
-"""FFmpeg's names of the formats that are read."""
 _PACKET_BYTES = (188, 192, 204)
 """Of transport streams, which state no length."""
 _MEDIA_TYPES = {
@@ -58,9 +55,8 @@ _HEAD, _SECTOR = 16, bytes(512)
 def opened_film(source: Blob | Path) -> Iterator[tuple[Any, Any]]:
     """Opens a container and its video track. Raises ValueError for bad data, also inside the `with` block."""
     path = source.path if isinstance(source, Blob) else source
-    options = {"format_whitelist": READABLE, "protocol_whitelist": "file", **WITH_XMP}
     try:
-        with av.open(str(path), "r", container_options=options, metadata_errors="ignore") as container:
+        with open_container(path) as container:
             if not container.streams.video:
                 raise ValueError(f"{label_of(source)} has no images: its tracks are {_tracks(container)}")
             yield container, container.streams.video[0]
@@ -74,6 +70,11 @@ def _is_gif(path: Path) -> bool:
     with contextlib.suppress(OSError), path.open("rb") as file:
         return file.read(4) == b"GIF8"
     return False
+
+
+def _codec_name(stream: Any) -> str:
+    """The name of a track's codec; empty if there is no decoder for it."""
+    return "" if stream.codec_context is None else str(stream.codec_context.codec.canonical_name)
 
 
 def _tracks(container: Any) -> str:
@@ -100,8 +101,9 @@ def first_frame(source: Blob | Path, container: Any, stream: Any) -> Any:
 
 def frame_rate(container: Any, stream: Any) -> Fraction | None:
     """Frames in a second. The header of an AVI counts empty places between frames too; DV has none."""
-    told = stream.guessed_rate if container.format.name in ("avi", "dv") else None
-    return told or stream.average_rate or stream.base_rate or None
+    guessed = stream.guessed_rate if container.format.name in ("avi", "dv") else None
+    rate = guessed or stream.average_rate or stream.base_rate
+    return Fraction(rate.numerator, rate.denominator) if rate else None
 
 
 def probe(source: Blob) -> VideoInfo:
@@ -114,7 +116,7 @@ def probe(source: Blob) -> VideoInfo:
     shown = times.shown
     fps = float(rate) if rate else 0.0
     duration = len(times) / fps if fps else 0.0
-    if all(time is not None for time, _ in shown) and time_base is not None:
+    if all(time is not None for time, _ in shown) and time_base:
         duration = float((shown[-1][0] + shown[-1][1] - shown[0][0]) * time_base)
     return VideoInfo(width, height, len(times), fps, duration, codec)
 
@@ -174,7 +176,7 @@ def frame_times(source: Blob) -> FrameTimes:
     with opened_film(source) as (container, stream):
         kind = str(container.format.name)
         end, blank = 0.0, 0
-        is_coded = stream.codec.canonical_name in _MP4_CODECS  # plain pixels may well be zeros
+        is_coded = _codec_name(stream) in _MP4_CODECS  # plain pixels may well be zeros
         for packet in packets(container):
             end = max(end, ((packet.pts or packet.dts or 0) + (packet.duration or 0)) * float(packet.time_base or 0))
             if packet.size and packet.stream_index == stream.index and not packet.is_discard:
@@ -257,9 +259,9 @@ def filmed_at(file: Path) -> datetime | None:
 def can_be_copied(source: Blob) -> bool:
     """True if the packets of a video show the same in a new MP4: none is missing, damaged or trimmed off."""
     with opened_film(source) as (container, stream):
-        if not str(container.format.name).startswith("mov") or stream.codec.canonical_name not in _MP4_CODECS:
+        if not str(container.format.name).startswith("mov") or _codec_name(stream) not in _MP4_CODECS:
             return False
-        codec, filled = stream.codec.canonical_name, (packet for packet in container.demux(stream) if packet.size)
+        codec, filled = _codec_name(stream), (packet for packet in container.demux(stream) if packet.size)
         whole = [not (packet.is_discard or packet.is_corrupt or _has_hole(packet, codec)) for packet in filled]
         return all(whole) and len(whole) >= int(stream.frames)
 

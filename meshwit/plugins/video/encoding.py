@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import Picture, checked_size, flattened, stretch_note
 from meshwit.plugins.image.credits import PictureInfo, has_credit, tell_of_lost_credit
+from meshwit.plugins.video.containers import open_container
 
 if TYPE_CHECKING:
     import av
@@ -149,11 +150,11 @@ def film_stream(
     if encoder is None:
         raise RuntimeError(f"this build of PyAV ({av.__version__}) has none of the encoders {', '.join(_ENCODERS)}")
     stream = container.add_stream(encoder, rate=fps)
-    stream.width, stream.height = size[0] + size[0] % 2, size[1] + size[1] % 2
-    if (stream.width, stream.height) != size:
-        print(f"a video has even sides: {size[0]} x {size[1]} pixels become {stream.width} x {stream.height}")
-    stream.pix_fmt = "yuv420p"
     context = stream.codec_context
+    context.width, context.height = size[0] + size[0] % 2, size[1] + size[1] % 2
+    if (context.width, context.height) != size:
+        print(f"a video has even sides: {size[0]} x {size[1]} pixels become {context.width} x {context.height}")
+    context.pix_fmt = "yuv420p"
     if time_base is not None:
         context.time_base = time_base
     context.thread_count = THREADS
@@ -207,7 +208,7 @@ def join_films(sources: list[Path], path: Path, metadata: dict[str, str]) -> Non
         out: Any = None
         offset = 0
         for source in sources:
-            with av.open(str(source)) as film:
+            with open_container(source) as film:
                 stream = film.streams.video[0]
                 if out is None:
                     out = target.add_stream_from_template(stream)

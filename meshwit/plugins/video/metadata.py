@@ -52,7 +52,8 @@ class FilmMetadata:
     """
 
     def __init__(self, container: Any) -> None:
-        told = {name.lower(): text for name, text in container.metadata.items()}
+        # Drop the escaped bytes of other encodings than UTF-8: neither EXIF nor a message can hold them.
+        told = {name.lower(): text.encode(errors="ignore").decode() for name, text in container.metadata.items()}
         fields = texts_in_xmp(told.get("xmp", "").encode())
         fields |= {name: [", ".join(fields.get(name, ()))] for name in ("subject", "creator")}
         fields["place"] = [_place_in(fields)]

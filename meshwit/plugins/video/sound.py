@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import label_of
-from meshwit.plugins.video.decoding import READABLE
+from meshwit.plugins.video.containers import READABLE, open_container
 from meshwit.plugins.video.encoding import MUXING
-from meshwit.plugins.video.metadata import WITH_XMP, FilmMetadata
+from meshwit.plugins.video.metadata import FilmMetadata
 from meshwit.plugins.video.splices import packets
 
 if TYPE_CHECKING:
@@ -155,10 +155,9 @@ class Resampler:
 
 def add_sound(film: Path, sound: Blob, path: Path) -> None:
     """Writes an MP4 with other sound, as long as its images; these are copied as they are. Raises ValueError."""
-    options = {"format_whitelist": READABLE, **WITH_XMP}
     try:
         with (
-            av.open(str(film), "r", container_options=options, metadata_errors="ignore") as images,
+            open_container(film) as images,
             av.open(str(path), "w", format="mp4", container_options=MUXING) as target,
             contextlib.closing(_sound_of(sound, Fraction(images.duration or 0, av.time_base) or None)) as parts,
         ):
@@ -261,9 +260,8 @@ def _samples(container: Any, track: int) -> Iterator[tuple[Fraction, Samples]]:
 
 @contextlib.contextmanager
 def _opened(source: Blob) -> Iterator[Any]:
-    options = {"format_whitelist": _SOUND_FILES, "protocol_whitelist": "file"}
     try:
-        with av.open(str(source.path), "r", container_options=options, metadata_errors="ignore") as container:
+        with open_container(source.path, _SOUND_FILES) as container:
             yield container
     except av.FFmpegError as reason:
         raise ValueError(f"{label_of(source)} has no sound that can be read: {reason.strerror}") from None
