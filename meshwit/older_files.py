@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -12,6 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from meshwit.incidents import SHOWN_MAX
 from meshwit.lazy import lazy_module, lazy_pattern
 from meshwit.shown_texts import count_text, one_line
+from meshwit.system import SYSTEM
 
 if TYPE_CHECKING:
     import glob
@@ -39,15 +39,12 @@ def older_files(folder: JobFolder, filled: Mapping[str, int]) -> list[str]:
             matches = glob.glob("*".join(map(glob.escape, pattern.split("*"))), root_dir=root)
             there = [path for path in matches if not _SET_ASIDE.search(path)]
             if len(there) > written:
-                made = {path: _made_ns(root / path) for path in there if not (root / path).is_dir()}
+                made = {
+                    path: SYSTEM.changed_at_ns((root / path).lstat()) for path in there if not (root / path).is_dir()
+                }
                 surplus = sorted(made, key=made.__getitem__, reverse=True)[written:]
                 found.update(path for path in surplus if made[path] < began * 1e9)
     return sorted(Path(path).as_posix() for path in found)
-
-
-def _made_ns(file: Path) -> int:
-    """A copy may bring any time of change along. Only Windows has no time that programs cannot set."""
-    return file.lstat().st_mtime_ns if os.name == "nt" else file.lstat().st_ctime_ns
 
 
 def older_lines(paths: Sequence[str], more: str = ": --json names them") -> Iterator[str]:

@@ -6,11 +6,11 @@ import json
 import os
 import re
 from collections.abc import Mapping
-from contextlib import suppress
-from pathlib import Path
 from typing import Final
 
 import msgspec
+
+from meshwit.system import SYSTEM
 
 _OF_THE_PEER: Final = ("MESHWIT_", "PYTHON")
 """Beginnings of variables by which a peer has found what it offers."""
@@ -53,17 +53,7 @@ class Surroundings(msgspec.Struct, frozen=True):
 
 def own_surroundings() -> Surroundings:
     """The surroundings of this process."""
-    return Surroundings({name: text for name, text in os.environ.items() if _can_be_set(name, text)}, own_umask())
-
-
-def own_umask() -> int:
-    """The mask of this process. Linux tells it; elsewhere it is a strict one for a moment."""
-    with suppress(OSError):
-        if found := re.search(rb"^Umask:\s+([0-7]+)$", Path("/proc/self/status").read_bytes(), re.MULTILINE):
-            return int(found[1], 8)
-    mask = os.umask(0o077)
-    os.umask(mask)
-    return mask
+    return Surroundings({name: text for name, text in os.environ.items() if _can_be_set(name, text)}, SYSTEM.umask())
 
 
 def _can_be_set(name: str, text: str) -> bool:

@@ -21,10 +21,12 @@ SHARED = {
     "meshwit.codec", "meshwit.blob", "meshwit.lazy", "meshwit.events", "meshwit.outcome", "meshwit.ids",
     "meshwit.long_lists", "meshwit.long_texts", "meshwit.long_messages", "meshwit.surroundings", "meshwit.shown_texts",
     "meshwit.records", "meshwit.version", "meshwit.text_encoding", "meshwit.written_files", "meshwit.whole_files",
+    "meshwit.system",
     "meshwit.extras",
 }  # fmt: skip
 """Names that every part may use."""
 FLOORS = {
+    "meshwit.system": {"meshwit.lazy"},
     "meshwit.lang": SHARED,
     "meshwit.bench": SHARED,
     "meshwit.gossip": SHARED,
@@ -200,7 +202,7 @@ def test_each_part_imports_only_what_lies_below_it(part):
 
 @pytest.mark.parametrize("name", sorted(SHARED))
 def test_the_shared_names_import_nothing_of_the_parts(name):
-    assert {other for other in imported(name) if other not in SHARED_MAY} == set()
+    assert {other for other in imported(name) if not any(inside(other, each) for each in SHARED_MAY)} == set()
 
 
 def test_what_the_shared_names_stand_on_stands_on_nothing():
@@ -235,6 +237,32 @@ def test_no_import_inside_a_function():
             if isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda):
                 inner = [node for node in ast.walk(function) if isinstance(node, ast.Import | ast.ImportFrom)]
                 wrong += [f"{name}:{node.lineno}" for node in inner]
+    assert wrong == []
+
+
+SYSTEM_MODULES = {"fcntl", "msvcrt", "pty", "resource", "termios", "tty", "winreg"}
+SYSTEM_NAMES = {"sys.platform", "os.name", "platform.system", "os.link", "os.killpg", "ctypes.windll"}
+SYSTEM_METHODS = {"hardlink_to", "create_time"}
+"""These fail on Android."""
+MAY_TEST_THE_SYSTEM = ("meshwit.system", "meshwit.plugins.blender.addon", "meshwit.plugins.blender.inside")
+"""Code that runs in Blender cannot import meshwit."""
+
+
+def is_system_specific(node: ast.AST) -> bool:
+    match node:
+        case ast.alias(name=name) | ast.ImportFrom(module=name):
+            return name in SYSTEM_MODULES
+        case ast.Attribute(value=value, attr=attr):
+            return attr in SYSTEM_METHODS or (isinstance(value, ast.Name) and f"{value.id}.{attr}" in SYSTEM_NAMES)
+        case ast.keyword(arg="creationflags" | "start_new_session"):
+            return True
+    return False
+
+
+def test_system_specific_code_is_in_one_package():
+    """Use `meshwit.system.SYSTEM`, and add to its interface what is missing."""
+    portable = [name for name in TREES if not any(inside(name, each) for each in MAY_TEST_THE_SYSTEM)]
+    wrong = [f"{name}:{node.lineno}" for name in portable for node in ast.walk(TREES[name]) if is_system_specific(node)]
     assert wrong == []
 
 

@@ -1,7 +1,7 @@
 """The capabilities of this device, by the names that requirement expressions use.
 
-    os           linux, macos or windows             gpu          true if NVML shows one
-    os.version   of the kernel; macOS: of macOS      gpu.count    number of GPUs
+    os           linux, macos, windows, android      gpu          true if NVML shows one
+    os.version   on Linux, that of the kernel        gpu.count    number of GPUs
     arch         x86_64, arm64 or the system's name  gpu.name     of the one with most memory
     cpu.cores    usable: quota, affinity             gpu.memory   bytes of that one
     memory       usable bytes: control groups        gpu.cuda     newest CUDA of the driver, "12.4"
@@ -15,18 +15,17 @@ affect `gpu`. The owner's own properties come in addition.
 from __future__ import annotations
 
 import platform
-import sys
 from collections.abc import Mapping
+from functools import cache
 from types import MappingProxyType
 
 from meshwit.bench.cores import usable_cores
-from meshwit.bench.gpu_interfaces import has_metal, has_opencl
 from meshwit.bench.memory import usable_memory_bytes
 from meshwit.bench.nvml import probe_gpus
 from meshwit.bench.requirements import is_name
+from meshwit.system import SYSTEM
+from meshwit.system.interface import can_load
 
-_OS_NAMES = {"linux": "linux", "win32": "windows", "darwin": "macos"}
-"""Names by `sys.platform`. Any other system keeps the name that Python gives it."""
 _MEASURED = ("os", "arch", "cpu", "memory", "gpu", "python", "hostname")
 _NO_PROPERTIES: Mapping[str, str] = MappingProxyType({})
 _ARCHITECTURES = {"amd64": "x86_64", "x64": "x86_64", "aarch64": "arm64"}
@@ -57,29 +56,26 @@ def checked_properties(properties: Mapping[str, str]) -> dict[str, str]:
 def _system() -> dict[str, object]:
     machine = platform.machine().lower()
     return {
-        "os": _OS_NAMES.get(sys.platform, sys.platform),
-        "os.version": _os_version(),
+        "os": SYSTEM.name,
+        "os.version": SYSTEM.version(),
         "arch": _ARCHITECTURES.get(machine, machine),
         "cpu.cores": usable_cores(),
         "memory": usable_memory_bytes(),
         "python": platform.python_version(),
-        "hostname": platform.node(),
+        "hostname": SYSTEM.host_name(),
     }
 
 
-def _os_version() -> str:
-    if sys.platform == "win32":
-        # Not platform.version(): since Python 3.12 that asks WMI, which is slow.
-        return ".".join(str(part) for part in sys.getwindowsversion().platform_version)
-    if sys.platform == "darwin":
-        return platform.mac_ver()[0]
-    return platform.release()
+@cache
+def has_opencl() -> bool:
+    """True if the OpenCL loader is installed. Its devices, perhaps only a CPU, are not listed: that takes long."""
+    return bool(SYSTEM.opencl_library) and can_load(SYSTEM.opencl_library)
 
 
 def _gpus() -> dict[str, object]:
     probed = probe_gpus()
     interfaces: dict[str, object] = {}
-    if has_metal():
+    if SYSTEM.has_metal():
         interfaces["gpu.metal"] = True
     if has_opencl():
         interfaces["gpu.opencl"] = True

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
-import sys
 import tempfile
 import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import IO
+
+from meshwit.system import SYSTEM
 
 SIZES = tuple(size << 20 for size in (1, 1, 2, 4, 8, 16, 32))
 """Bytes of the pieces, 64 MiB in all; each is flushed to the disk before the next begins. They grow, because the first
@@ -29,7 +29,7 @@ def probe_disk(folder: Path, limit_s: float = 0.6, clock: Callable[[], float] = 
             began = clock()
             written = _write(file, began + limit_s * 2 / 3, clock)
             write_s = clock() - began
-            _forget_cache(file.fileno())
+            SYSTEM.drop_file_cache(file.fileno())
             file.seek(0)
             began = clock()
             read = _read(file, written, began + limit_s / 3, clock)
@@ -69,9 +69,3 @@ def _read(file: IO[bytes], size: int, until: float, clock: Callable[[], float]) 
             break
         read += got
     return read
-
-
-def _forget_cache(descriptor: int) -> None:
-    if sys.platform == "linux":
-        with contextlib.suppress(OSError):
-            os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)

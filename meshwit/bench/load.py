@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import math
-import os
-import sys
 import threading
 import time
 from typing import Any, Final
@@ -14,9 +12,8 @@ import msgspec
 import psutil
 
 from meshwit.bench.cores import usable_cores
-from meshwit.bench.input_idle import input_idle_s
 from meshwit.bench.memory import usable_memory_bytes
-from meshwit.bench.power import read_power
+from meshwit.system import SYSTEM
 
 _TEMPERATURE_EVERY_S: Final = 10.0  # some sensors take tens of milliseconds to read
 _INTERVAL_S_MIN: Final = 0.2
@@ -33,7 +30,8 @@ class DeviceLoad(msgspec.Struct, frozen=True):
         battery: 0 to 1; None without a battery.
         plugged_in: None if unknown; True without a battery.
         temperature_c: of the hottest core; None if unknown, as on Windows and macOS.
-        idle_s: since the last keyboard or mouse input; None if unknown, see `input_idle`.
+        idle_s: since the last keyboard or mouse input; None if unknown.
+        load_known: False if the system hides its CPU times, as Android does; `busy_cores` is then 0.
     """
 
     busy_cores: float
@@ -43,6 +41,7 @@ class DeviceLoad(msgspec.Struct, frozen=True):
     plugged_in: bool | None = None
     temperature_c: float | None = None
     idle_s: float | None = None
+    load_known: bool = True
 
 
 class LoadMeter:
@@ -66,7 +65,7 @@ class LoadMeter:
                 self._times, self._looked_at = times, now
             if now - self._temperature_at >= _TEMPERATURE_EVERY_S:
                 self._temperature, self._temperature_at = _temperature_c(), now
-            power = read_power()
+            power = SYSTEM.power()
             cores = usable_cores()
             return DeviceLoad(
                 busy_cores=self._share * cores,
@@ -75,7 +74,8 @@ class LoadMeter:
                 battery=power.battery,
                 plugged_in=power.plugged_in,
                 temperature_c=self._temperature,
-                idle_s=input_idle_s(),
+                idle_s=SYSTEM.input_idle_s(),
+                load_known=self._times[1] > 0,
             )
 
 
@@ -101,7 +101,7 @@ def busy_share(before: tuple[float, float], after: tuple[float, float]) -> float
 
 
 def cpu_seconds() -> tuple[float, float]:
-    """Busy seconds and all seconds of the cores that this process may use, since the system started.
+    """Busy seconds and all seconds of the cores that this process may use, since the system started; 0 if unknown.
 
     Not psutil.cpu_percent, which keeps its last reading per thread: a peer probes from any free thread.
     """
@@ -121,12 +121,12 @@ def visible_cores() -> int:
 
 
 def _times_of_cores() -> list[Any]:
-    each = psutil.cpu_times(percpu=True)
-    if sys.platform == "linux":
-        with contextlib.suppress(OSError):
-            ours = os.sched_getaffinity(0)
-            return [one for number, one in enumerate(each) if number in ours] or each
-    return each
+    try:
+        each = psutil.cpu_times(percpu=True)
+    except OSError:
+        return []
+    ours = SYSTEM.allowed_cores() or ()
+    return [one for number, one in enumerate(each) if number in ours] or each
 
 
 def _temperature_c() -> float | None:

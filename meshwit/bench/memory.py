@@ -2,23 +2,16 @@
 
 from __future__ import annotations
 
-import contextlib
-import sys
 from functools import cache
 
 import psutil
 
-from meshwit.bench.cgroups import own_groups
+from meshwit.system import SYSTEM
 
 
 def usable_memory_bytes() -> int:
     """The physical memory of the machine or, on Linux, the least limit of the enclosing control groups, in bytes."""
-    sizes = [int(psutil.virtual_memory().total)]
-    if sys.platform == "linux":
-        for folder in own_groups("memory"):
-            for name in ("memory.max", "memory.limit_in_bytes"):
-                with contextlib.suppress(OSError, ValueError):  # "max" is not a number
-                    sizes.append(int((folder / name).read_text()))
+    sizes = [int(psutil.virtual_memory().total), *SYSTEM.memory_limits()]
     return min(size for size in sizes if size > 0)
 
 

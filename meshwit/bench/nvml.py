@@ -7,8 +7,6 @@ here; no other module deals with it.
 from __future__ import annotations
 
 import contextlib
-import ctypes
-import sys
 from collections.abc import Callable
 from functools import cache
 from typing import TYPE_CHECKING, Any
@@ -16,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from meshwit.lazy import is_installed, lazy_module
+from meshwit.system import SYSTEM
 
 if TYPE_CHECKING:
     import pynvml
@@ -62,7 +61,7 @@ class Gpus(msgspec.Struct, frozen=True):
 
 def probe_gpus() -> Gpus:
     """Asks the driver; never raises. Without one it takes less than 1 ms, and `pynvml` is not imported."""
-    if not (_driver_is_there() and is_installed("pynvml")):
+    if not (SYSTEM.may_have_nvidia_driver() and is_installed("pynvml")):
         return Gpus()
     try:
         pynvml.nvmlInit()
@@ -86,17 +85,6 @@ def _probe() -> Gpus:
         with contextlib.suppress(pynvml.NVMLError):  # fallen off the bus, or not accessible
             found.append(_gpu(pynvml.nvmlDeviceGetHandleByIndex(index)))
     return Gpus(tuple(found), _cuda() if found else "")
-
-
-def _driver_is_there() -> bool:
-    """True if the NVML library is present, or if finding out would take time."""
-    if sys.platform == "linux":
-        try:
-            ctypes.CDLL("libnvidia-ml.so.1")
-        except OSError:
-            return False
-        return True
-    return sys.platform != "darwin"
 
 
 def _gpu(handle: Any) -> Gpu:

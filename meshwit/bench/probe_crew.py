@@ -14,13 +14,13 @@ import threading
 from collections.abc import Sequence
 from pathlib import Path
 from types import TracebackType
-from typing import Any
 
 import msgspec
 import psutil
 
 import meshwit
 from meshwit.bench.probe_process import READY, Order
+from meshwit.system import SYSTEM
 
 _END_S = 5.0
 _ONE_THREAD = dict.fromkeys(
@@ -91,9 +91,6 @@ class ProbeCrew:
         return used
 
     def _start(self) -> subprocess.Popen[bytes]:
-        options: dict[str, Any] = {}
-        if sys.platform == "win32":
-            options["creationflags"] = subprocess.CREATE_NO_WINDOW
         root = str(Path(next(iter(meshwit.__path__))).parent)
         path = os.pathsep.join([root, *(os.path.abspath(each) for each in sys.path if each)])
         return subprocess.Popen(
@@ -102,8 +99,7 @@ class ProbeCrew:
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,
             cwd=root,  # `-m` imports from there first, and must not find modules in the user's working folder
-            env={**os.environ, **_ONE_THREAD, "PYTHONPATH": path},
-            **options,
+            **SYSTEM.python_options({**os.environ, **_ONE_THREAD, "PYTHONPATH": path}, detached=False),
         )
 
     def _kill(self) -> None:

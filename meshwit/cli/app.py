@@ -18,6 +18,7 @@ from click.shell_completion import CompletionItem
 from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.terminal import painted
 from meshwit.lazy import lazy_module
+from meshwit.system import SYSTEM
 
 if TYPE_CHECKING:
     import difflib
@@ -188,6 +189,7 @@ def main() -> None:
     _open_closed_streams()
     _buffer_output()
     for stream in (sys.stdout, sys.stderr):
+        SYSTEM.prepare_output(stream)
         if hasattr(stream, "reconfigure"):
             stream.reconfigure(errors="backslashreplace")
     try:

@@ -42,8 +42,12 @@ Register-ArgumentCompleter -Native -CommandName meshwit -ScriptBlock {
 
 def this_shell() -> str:
     """The shell from which this process was started. Raises CommandError."""
-    for process in psutil.Process().parents():
-        name = process.name().lower().removesuffix(".exe").lstrip("-")
+    try:
+        programs = [process.name() for process in psutil.Process().parents()]
+    except psutil.Error:  # Android denies it
+        programs = [os.path.basename(os.environ.get("SHELL", ""))]
+    for program in programs:
+        name = program.lower().removesuffix(".exe").lstrip("-")
         if name in SHELLS:
             return name
     raise CommandError("this is no shell that completion knows", f"it knows {', '.join(SHELLS)}")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import sys
 import webbrowser
 from textwrap import wrap
@@ -18,6 +17,7 @@ from meshwit.cli.terminal import count_text, harmless, is_terminal
 from meshwit.lazy import lazy_module
 from meshwit.peer.control.client import ControlClient
 from meshwit.peer.control.views import May
+from meshwit.system import SYSTEM
 
 if TYPE_CHECKING:
     import segno
@@ -62,7 +62,7 @@ def dashboard(
         address = client.page_address(behind)
     if as_json:
         print(json.dumps({"address": address}))
-    elif show or behind or not _has_screen() or not webbrowser.open(address):
+    elif show or behind or not SYSTEM.has_screen() or not webbrowser.open(address):
         print(address)
         where = "" if behind else ", in a browser of this device"
         print(f"open it within a minute{where}; it works once", file=sys.stderr)
@@ -93,8 +93,3 @@ def _shared(client: ControlClient, share: str, may: str, unshare: str, *, as_jso
         print(f"{harmless(each.name)}: {_MAY[each.may]}{started}")
     if not found:
         print("nobody else has a link to the page", file=sys.stderr)
-
-
-def _has_screen() -> bool:
-    """False where only a browser for terminals could open, or none."""
-    return sys.platform in ("win32", "darwin") or any(map(os.environ.get, ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER")))

@@ -70,7 +70,7 @@ def gpu_text(gpus: Sequence[str]) -> str:
 
 def load_text(peer: PeerView) -> str:
     """Share of the cores that is busy, with any program."""
-    return f"{min(peer.busy_cores / peer.cores, 1):.0%}" if peer.cores else "-"
+    return f"{min(peer.busy_cores / peer.cores, 1):.0%}" if peer.cores and peer.load_known else "-"
 
 
 def round_trip_text(peer: PeerView) -> str:

@@ -19,6 +19,7 @@ from meshwit.blob import Blob
 from meshwit.cli.sources import write_whole
 from meshwit.lang.value_files import digits_of, file_stem, places
 from meshwit.lazy import lazy_module
+from meshwit.system import SYSTEM
 from meshwit.written_files import WrittenFiles
 
 if TYPE_CHECKING:
@@ -121,7 +122,7 @@ def _linked(file: Path, path: Path) -> bool:
     fresh = path.with_name(f".{path.name}.part")
     try:
         fresh.unlink(missing_ok=True)
-        os.link(file, fresh)
+        SYSTEM.hard_link(file, fresh)
         os.replace(fresh, path)
     except OSError:
         return False

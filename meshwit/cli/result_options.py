@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
-import sys
 from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, NamedTuple, Protocol
@@ -11,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated, NamedTuple, Protocol
 from meshwit.cli.command_line import Option
 from meshwit.cli.exit_codes import CommandError
 from meshwit.lazy import lazy_module
+from meshwit.system import SYSTEM
 
 if TYPE_CHECKING:
     import subprocess
@@ -69,5 +68,4 @@ def result_flags(options: ShownOptions) -> str:
     """`--out` and `--only` for the end of a suggested command, so that it writes what this one would."""
     words = [] if options.out == Path() else ["--out", str(options.out)]
     words += [word for name in options.only for word in ("--only", name)]
-    quoted = subprocess.list2cmdline if sys.platform == "win32" else shlex.join
-    return f" {quoted(words)}" if words else ""
+    return f" {SYSTEM.shell_line(words)}" if words else ""

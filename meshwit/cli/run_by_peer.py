@@ -32,6 +32,7 @@ from meshwit.lazy import lazy_module
 from meshwit.peer.control.activity_notice import first_running
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.trust.profile_marks import is_marked
+from meshwit.system import SYSTEM
 
 if TYPE_CHECKING:
     from meshwit import parameters
@@ -70,7 +71,7 @@ OTHERS = "the peer of this device has other controllers than are installed here:
 SINCE = "{} was installed since the peer of this device started: this process runs the job alone ({})"
 RESTART = (
     "to use the mesh, restart the peer: meshwit down, then meshwit up"
-    if sys.platform == "win32"
+    if not SYSTEM.can_exec
     else "to use the mesh, wait until the peer has no work: it then starts again"
 )
 NOTICED_WITHIN_S = 4.0
@@ -237,7 +238,7 @@ def _asked(
             print(OTHERS, file=sys.stderr)
             raise
         until = time.monotonic() + NOTICED_WITHIN_S
-        while sys.platform != "win32" and time.monotonic() < until:
+        while SYSTEM.can_exec and time.monotonic() < until:
             if client.stopped_serving():
                 return _asked(program, job, params, options, ask)
             time.sleep(0.05)

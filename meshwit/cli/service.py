@@ -19,13 +19,14 @@ import click
 from meshwit.cli.command_line import Argument, CommandLine, Option
 from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.local_peer import AsJson, errors_reported
-from meshwit.cli.service_plans import Account, ServicePlan, System, plan
+from meshwit.system import SYSTEM
+from meshwit.system.service_plans import Account, ServicePlan, System, plan
 
 app = CommandLine(no_args_is_help=True)
 
 COMMAND_TIMEOUT_S: Final = 60
 TRY_AGAIN_S: Final = 1.0
-_SYSTEMS: Final[dict[str, System]] = {"linux": "linux", "darwin": "macos", "win32": "windows"}
+_SYSTEMS: Final[dict[str, System]] = {"linux": "linux", "macos": "macos", "windows": "windows"}
 
 Options = Annotated[list[str] | None, Argument(metavar="[-- OPTIONS]", help="Options of `meshwit up`: -- --slots 4.")]
 DryRun = Annotated[bool, Option("--dry-run", help="Show what would be done, without doing it.")]
@@ -97,9 +98,9 @@ def print_file(options: Options = None, as_json: AsJson = False) -> None:
 
 def this_plan(options: Sequence[str]) -> ServicePlan:
     """The plan for this system and user, with options of `meshwit up`. Raises CommandError."""
-    system = _SYSTEMS.get(sys.platform)
+    system = _SYSTEMS.get(SYSTEM.name)
     if system is None:
-        raise CommandError(f"there is no service for {sys.platform}", "start it yourself: meshwit up --log")
+        raise CommandError(f"there is no service for {SYSTEM.title}", "start it yourself: meshwit up --log")
     return plan(system, [sys.executable, "-m", "meshwit", "up", *checked_options(options)], _account())
 
 
@@ -124,11 +125,11 @@ def checked_options(options: Sequence[str]) -> list[str]:
 
 def _account() -> Account:
     user = getpass.getuser()
-    if sys.platform == "win32":
+    if SYSTEM.name == "windows":
         user = f"{os.environ.get('USERDOMAIN', '.')}\\{user}"
         return Account(str(Path.home()), 0, user)
-    uid = os.getuid()
-    screen = sys.platform != "darwin" or _output(["launchctl", "print", f"gui/{uid}"])[1] == 0
+    uid = SYSTEM.user_id()
+    screen = SYSTEM.name != "macos" or _output(["launchctl", "print", f"gui/{uid}"])[1] == 0
     return Account(str(Path.home()), uid, user, os.environ.get("XDG_CONFIG_HOME", ""), screen)
 
 
@@ -195,7 +196,7 @@ def _report(state: str, made: ServicePlan, done: Sequence[Sequence[str]], *, dry
         return
     if not dry_run:
         print(f"{state}: {made.path}", file=sys.stderr)
-        if state == "installed" and made.hint and _SYSTEMS[sys.platform] == "linux":
+        if state == "installed" and made.hint and SYSTEM.name == "linux":
             print(made.hint, file=sys.stderr)
         return
     print(f"{'write' if state == 'installed' else 'remove'} {made.path}")

@@ -10,7 +10,7 @@ from typing import Final
 from meshwit.cli.columns import laid_out
 from meshwit.cli.command_line import CommandLine
 from meshwit.cli.jobs import peers_text
-from meshwit.cli.key_presses import KeyPresses
+from meshwit.cli.key_presses import key_presses
 from meshwit.cli.local_peer import Home, On, errors_reported, reach
 from meshwit.cli.peer_names import shown
 from meshwit.cli.terminal import duration_text, is_terminal
@@ -41,9 +41,9 @@ def top(on: On = "", home: Home = None) -> None:
                 print(line.text)
             return
         is_frozen = is_drawn = False
-        with LiveTable(sys.stdout, KEYS) as table, KeyPresses() as keys:
+        with LiveTable(sys.stdout, KEYS) as table, key_presses() as next_key:
             try:
-                while (key := keys.next(EVERY_S if is_drawn else 0.0)).lower() != "q":
+                while (key := next_key(EVERY_S if is_drawn else 0.0)).lower() != "q":
                     if key == " ":
                         is_frozen = not is_frozen
                         table.say(FROZEN)

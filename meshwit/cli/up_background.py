@@ -10,7 +10,7 @@ import sys
 import threading
 import time
 from pathlib import Path
-from typing import IO, Any, Final, NamedTuple
+from typing import IO, Final, NamedTuple
 
 import msgspec
 
@@ -19,6 +19,7 @@ from meshwit.cli.terminal import harmless
 from meshwit.cli.up_child import LAST_KINDS, ChildMessage
 from meshwit.cli.up_options import as_arguments
 from meshwit.peer.control.options import UpOptions
+from meshwit.system import SYSTEM
 
 READY_WITHIN_S: Final = 60.0
 EXIT_WITHIN_S: Final = 5.0
@@ -66,11 +67,10 @@ def start_in_background(options: UpOptions, command: list[str] | None = None, *,
         stdin=subprocess.PIPE if asks else subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
-        env=environment,
         text=True,
         encoding="utf-8",
         errors="replace",
-        **_detached(),
+        **SYSTEM.python_options(environment),
     )
     try:
         started = _awaited(process)
@@ -89,13 +89,6 @@ def _end(process: subprocess.Popen[str]) -> None:
         except subprocess.TimeoutExpired:
             process.kill()
             process.wait()
-
-
-def _detached() -> dict[str, Any]:
-    """Options that let the process survive the terminal, and keep Ctrl-C there from reaching it."""
-    if sys.platform == "win32":
-        return {"creationflags": subprocess.DETACHED_PROCESS | subprocess.CREATE_NEW_PROCESS_GROUP}
-    return {"start_new_session": True}
 
 
 def _awaited(process: subprocess.Popen[str]) -> BackgroundPeer:

@@ -19,7 +19,7 @@ from meshwit.peer.control.api import MeshEvent, PeerError
 from meshwit.peer.control.options import JoinPrompt, MakePeer, RunnablePeer, UpError, UpOptions
 from meshwit.peer.control.runtime_file import home_folder, own_folder
 from meshwit.peer.system.cycle_search import CYCLES
-from meshwit.peer.system.memory_release import use_one_arena
+from meshwit.system import SYSTEM
 
 REDRAW_AFTER_S: Final = 2.0
 """Seconds between redraws for loads alone. They change all the time, and an idle peer must not be busy drawing them."""
@@ -49,7 +49,7 @@ def run_peer(
     Raises:
         CommandError: the peer could not start, or could not continue.
     """
-    use_one_arena()
+    SYSTEM.use_one_arena()
     sys.setswitchinterval(SWITCH_S)
     try:
         if asyncio.run(_run(make, options, prompt, screen, ready)):

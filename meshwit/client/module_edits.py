@@ -20,16 +20,15 @@ from pathlib import Path
 from types import CodeType, FunctionType, ModuleType
 from typing import Final, NamedTuple
 
-import psutil
-
 from meshwit.peer.exec.loaded_code import code_object, is_compiled
+from meshwit.system import SYSTEM
 
 ENTRIES_MAX: Final = 2_000
 """Of one package or of the program's folder, which may hold data too; further ones are not looked at."""
 GONE: Final = (0, 0)
 """State of a file that does not exist."""
 AUTORELOAD: Final = "IPython.extensions.autoreload"
-_STARTED_NS: Final = int(psutil.Process().create_time() - 1) * 10**9
+_STARTED_NS: Final = int(SYSTEM.process_started_at() - 1) * 10**9
 _log = logging.getLogger("meshwit")
 
 

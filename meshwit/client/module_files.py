@@ -14,9 +14,8 @@ import time
 from types import ModuleType
 from typing import Final
 
-import psutil
-
 from meshwit.client.import_readings import files_read_by
+from meshwit.system import SYSTEM
 
 _FEW: Final = 4
 """More files are not looked at before each call, but for each executor and after `_LOOK_EVERY_S`."""
@@ -37,7 +36,7 @@ class ModuleFiles:
         """Note a module. One that is new may have been imported at any time since the program began."""
         files = files_read_by(module, text)
         is_new = bool(files) and name not in self._times
-        since = min(time.time(), psutil.Process().create_time() + _START_OFF_S) if is_new else float("inf")
+        since = min(time.time(), SYSTEM.process_started_at() + _START_OFF_S) if is_new else float("inf")
         self._times[name] = {file: min(since, _changed_at(file)) for file in files}
 
     def look_anew(self) -> None:

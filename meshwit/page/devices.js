@@ -118,7 +118,7 @@ export function devices(redraw, shared) {
             : 'has no task'
           : `${peer.state === 'left' ? 'said goodbye' : 'away'}, last seen ${duration(peer.seen_s ?? 0)} ago`,
       ),
-      isHere && peer.cores
+      isHere && peer.cores && peer.load_known
         ? [
             h('progress', { max: peer.cores, value: Math.min(peer.cores, peer.busy_cores), 'aria-label': 'load' }),
             h(

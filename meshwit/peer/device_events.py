@@ -10,7 +10,6 @@ import asyncio
 import ipaddress
 import shutil
 import socket
-import sys
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
@@ -21,6 +20,7 @@ from meshwit.peer.mesh.clock_differences import ClockDifferences, lasting
 from meshwit.peer.mesh.interfaces import Interface, InterfaceKind, reachable_addresses
 from meshwit.peer.mesh.notices import Notices
 from meshwit.peer.system.full_disk import FullDisk, full_disk
+from meshwit.system import SYSTEM
 
 SLEPT_S: Final = 6.0
 """A longer time between two looks, which are a second apart, means that the device slept."""
@@ -31,13 +31,6 @@ FULL_BYTES: Final = 1_000_000
 """A disk with less room is full: the records of a job do not fit any more."""
 
 
-def awake_and_asleep() -> float:
-    """Seconds that go on while the device sleeps, and that nobody can set."""
-    if sys.platform == "linux":
-        return time.clock_gettime(time.CLOCK_BOOTTIME)
-    return time.clock_gettime(time.CLOCK_MONOTONIC) if sys.platform == "darwin" else time.monotonic()
-
-
 class DeviceEvents:
     """See the module.
 
@@ -45,7 +38,7 @@ class DeviceEvents:
         notices: take what is to be told.
         folder: of this peer, whose disk is watched.
         wall: seconds since 1970.
-        clock: as `awake_and_asleep`.
+        clock: as `SYSTEM.uptime_s`.
     """
 
     def __init__(
@@ -53,7 +46,7 @@ class DeviceEvents:
         notices: Notices,
         folder: Path,
         wall: Callable[[], float] = time.time,
-        clock: Callable[[], float] = awake_and_asleep,
+        clock: Callable[[], float] = SYSTEM.uptime_s,
     ) -> None:
         self._notices = notices
         self._folder = folder

@@ -132,6 +132,7 @@ class DeviceWatch:
             jobs=self._engine.services.busy_jobs,
             resting=resting,
             clock=time.time(),
+            load_known=load.load_known,
         )
         self._contact.publish_load(found, asyncio.get_running_loop().time())
 

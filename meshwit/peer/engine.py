@@ -7,7 +7,6 @@ Runs on an asyncio loop; nothing here blocks. A peer that is in no mesh has the 
 from __future__ import annotations
 
 import asyncio
-import platform
 import tempfile
 import time
 from collections.abc import Sequence
@@ -50,6 +49,7 @@ from meshwit.peer.system.spare_memory import MAPPED_BYTES_MIN
 from meshwit.peer.wire.frames import Channel, FrameTarget
 from meshwit.plugins.packages import change_among
 from meshwit.plugins.registry import Registry, controller_versions
+from meshwit.system import SYSTEM
 
 if TYPE_CHECKING:
     from meshwit.peer.replicated_jobs import ReplicatedJobs
@@ -115,7 +115,7 @@ class JobEngine:
         self.registry = registry
         self.settings = settings
         self.me = me
-        self.name = name or platform.node()
+        self.name = name or SYSTEM.host_name()
         self.mesh: JobMesh = mesh or NoMesh()
         self.blobs = BlobStore(
             settings.blobs or user_folder(), USER_BYTES_MAX, settings.journal and settings.journal / PROMISED_FOLDER

@@ -7,7 +7,6 @@ to publish the load (`load_reports`).
 from __future__ import annotations
 
 import asyncio
-import sys
 import time
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
@@ -44,6 +43,7 @@ from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.join_effects import Joined
 from meshwit.peer.trust.profile_store import Home, Profile
 from meshwit.peer.wire.addresses import Address
+from meshwit.system import SYSTEM
 from meshwit.version import __version__
 
 MEET_EVERY_S: Final = 0.01
@@ -156,7 +156,7 @@ class MeshPeer:
     async def _follow_installs(self, parts: Parts, folder: Path) -> None:
         """Stop to start again when other controllers are installed than were loaded, once there is no work."""
         watch, services = InstallWatch(parts.jobs.engine.registry.packages), parts.jobs.engine.services
-        while sys.platform != "win32":  # there a process cannot take the place of another one
+        while SYSTEM.can_exec:
             await asyncio.sleep(INSTALLS_EVERY_S)
             changes = "" if services.busy_jobs else await asyncio.to_thread(watch.look)
             if changes and not services.busy_jobs and not self.irreplaceable_for():

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import errno
 import os
-import platform
 import socket
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -49,6 +48,7 @@ from meshwit.peer.wire.tls import self_signed
 from meshwit.peer.wire.transport import TlsTransport
 from meshwit.plugins.discovery import BrokenController, installed
 from meshwit.plugins.registry import ControllerClash
+from meshwit.system import SYSTEM
 from meshwit.version import __version__
 
 HOSTS: Final = ("0.0.0.0", "::")
@@ -170,7 +170,7 @@ def member_name(wanted: str, certified: str, freed: str = "") -> str:
 
 def host_name() -> str:
     """Name of this device, used if its owner gives none."""
-    return clean_name(platform.node().split(".")[0])
+    return clean_name(SYSTEM.host_name().split(".")[0])
 
 
 def _check_member(membership: Membership, options: UpOptions) -> None:

@@ -20,7 +20,7 @@ from meshwit.bench.sizes import parse_size
 T = TypeVar("T", bound=Callable[..., Any])  # a class is one too
 PROGRAM = "program."
 """Begins the capabilities that tell which programs a device has."""
-_OS_NAMES = ("linux", "windows", "macos")
+_OS_NAMES = ("linux", "windows", "macos", "android")
 
 
 def requires(expression: str) -> Callable[[T], T]:
@@ -83,7 +83,7 @@ def programs_in(requirement: str) -> list[str]:
 
 
 def requires_os(*names: str) -> Callable[[T], T]:
-    """Requires one of these systems: `"linux"`, `"windows"`, `"macos"`. Raises ValueError."""
+    """Requires one of these systems: `"linux"`, `"windows"`, `"macos"`, `"android"`. Raises ValueError."""
     unknown = [name for name in names if name not in _OS_NAMES]
     if unknown or not names:
         problem = f'"{unknown[0]}" is not a known system' if unknown else "no system is named"

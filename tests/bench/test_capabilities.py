@@ -9,12 +9,17 @@ from types import SimpleNamespace
 import pytest
 
 from meshwit.bench import capabilities as module
-from meshwit.bench import gpu_interfaces, nvml
-from meshwit.bench.capabilities import capabilities
+from meshwit.bench import nvml
+from meshwit.bench.capabilities import capabilities, has_opencl
 from meshwit.bench.cores import usable_cores
 from meshwit.bench.memory import usable_memory_bytes
 from meshwit.bench.nvml import Gpu, Gpus, probe_gpus
 from meshwit.bench.requirements import is_name, parse_requirement
+from meshwit.system import SYSTEM
+from meshwit.system.linux import Linux
+from meshwit.system.macos import MacOS
+from meshwit.system.posix import Posix
+from meshwit.system.windows import Windows
 
 
 class NVMLError(Exception):
@@ -70,7 +75,7 @@ def driver(monkeypatch):
     def install(*gpus, **broken):
         fake = FakeNvml(gpus, {name.replace("_", " "): error for name, error in broken.items()})
         monkeypatch.setattr(nvml, "pynvml", fake)
-        monkeypatch.setattr(nvml, "_driver_is_there", lambda: True)
+        monkeypatch.setattr(SYSTEM, "may_have_nvidia_driver", lambda: True)
         monkeypatch.setattr(nvml, "is_installed", lambda name: True)
         return fake
 
@@ -193,7 +198,7 @@ def test_peaks_that_the_driver_does_not_tell_are_0(driver):
 @pytest.mark.parametrize("metal", [False, True])
 @pytest.mark.parametrize("opencl", [False, True])
 def test_other_interfaces_to_gpus(monkeypatch, metal, opencl):
-    monkeypatch.setattr(module, "has_metal", lambda: metal)
+    monkeypatch.setattr(SYSTEM, "has_metal", lambda: metal)
     monkeypatch.setattr(module, "has_opencl", lambda: opencl)
     found = capabilities()
     assert found["gpu"] is False
@@ -203,15 +208,14 @@ def test_other_interfaces_to_gpus(monkeypatch, metal, opencl):
 
 @pytest.mark.parametrize(
     ("system", "machine", "metal"),
-    [("darwin", "arm64", True), ("darwin", "x86_64", False), ("linux", "arm64", False)],
+    [(MacOS, "arm64", True), (MacOS, "x86_64", False), (Linux, "arm64", False)],
 )
 def test_metal_is_there_on_every_apple_chip(monkeypatch, system, machine, metal):
-    monkeypatch.setattr(gpu_interfaces.sys, "platform", system)
-    monkeypatch.setattr(gpu_interfaces.platform, "machine", lambda: machine)
-    assert gpu_interfaces.has_metal() is metal
+    monkeypatch.setattr("platform.machine", lambda: machine)
+    assert system().has_metal() is metal
 
 
-@pytest.mark.parametrize("system", ["linux", "win32", "darwin", "sunos5"])
+@pytest.mark.parametrize("system", [Linux, Windows, MacOS, Posix])
 @pytest.mark.parametrize("installed", [False, True])
 def test_opencl_is_there_where_its_loader_is(monkeypatch, system, installed):
     asked = []
@@ -221,19 +225,17 @@ def test_opencl_is_there_where_its_loader_is(monkeypatch, system, installed):
         if not installed:
             raise OSError(library)
 
-    gpu_interfaces._loads.cache_clear()
-    monkeypatch.setattr(gpu_interfaces.sys, "platform", system)
-    monkeypatch.setattr(gpu_interfaces.ctypes, "CDLL", load)
-    assert gpu_interfaces.has_opencl() is (installed and system != "sunos5")
+    monkeypatch.setattr("meshwit.bench.capabilities.SYSTEM", system())
+    monkeypatch.setattr(ctypes, "CDLL", load)
+    assert has_opencl.__wrapped__() is (installed and system is not Posix)
     assert all("OpenCL" in library for library in asked)
-    gpu_interfaces._loads.cache_clear()
 
 
 def test_without_a_driver_nothing_is_imported(monkeypatch):
     def absent(name):
         raise OSError(name)
 
-    monkeypatch.setattr(nvml.sys, "platform", "linux")
+    monkeypatch.setattr(nvml, "SYSTEM", Linux())
     monkeypatch.setattr(ctypes, "CDLL", absent)
     monkeypatch.setattr(nvml, "pynvml", None)
     assert probe_gpus() == Gpus()

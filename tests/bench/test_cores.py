@@ -3,9 +3,10 @@ from __future__ import annotations
 import pytest
 
 from meshwit.bench import cores, memory
-from meshwit.bench.cgroups import own_groups
 from meshwit.bench.cores import usable_cores
 from meshwit.bench.memory import usable_memory_bytes
+from meshwit.system import linux
+from meshwit.system.linux import own_groups
 
 
 @pytest.fixture
@@ -20,10 +21,10 @@ def groups(tmp_path, monkeypatch):
             for name, text in files.items():
                 (path / name).write_text(text)
             paths.append(path)
-        monkeypatch.setattr(cores, "own_groups", lambda controller: paths)
-        monkeypatch.setattr(memory, "own_groups", lambda controller: paths)
-        monkeypatch.setattr(cores.sys, "platform", "linux")
-        monkeypatch.setattr(cores, "_affinity", lambda: 8)
+        monkeypatch.setattr(linux, "own_groups", lambda controller: paths)
+        monkeypatch.setattr(cores, "SYSTEM", linux.Linux())
+        monkeypatch.setattr(memory, "SYSTEM", linux.Linux())
+        monkeypatch.setattr("os.sched_getaffinity", lambda pid: set(range(8)), raising=False)
         monkeypatch.delenv("PYTHON_CPU_COUNT", raising=False)
 
     return pretend
@@ -65,7 +66,7 @@ def test_groups_of_both_versions(tmp_path):
     membership.write_text("3:cpu,cpuacct:/a/b\n2:memory:/elsewhere\n0::/a\n")
     for folder in ("cpu/a/b", "memory", "a"):
         (tmp_path / folder).mkdir(parents=True)
-    found = [str(path.relative_to(tmp_path)) for path in own_groups("cpu", tmp_path, membership)]
+    found = [path.relative_to(tmp_path).as_posix() for path in own_groups("cpu", tmp_path, membership)]
     assert found == ["cpu/a/b", "cpu/a", "cpu", "a", "."]
     assert own_groups("memory", tmp_path, membership)[0] == tmp_path / "memory"
     assert own_groups("cpu", tmp_path, tmp_path / "none") == []

@@ -9,9 +9,10 @@ import psutil
 import pytest
 
 from meshwit.bench import load as module
-from meshwit.bench.input_idle import graphical_session, input_idle_s, last_read_s
 from meshwit.bench.load import DeviceLoad, LoadMeter, busy_share, hottest, is_idle, probe_load
 from meshwit.bench.work_permission import IDLE_AFTER_S, may_work
+from meshwit.system import SYSTEM
+from meshwit.system.linux import graphical_session, last_read_s
 
 AT_REST = DeviceLoad(busy_cores=0.1, cores=8, memory_available=2**33, plugged_in=True)
 
@@ -81,7 +82,7 @@ def test_when_the_owner_lets_it_work(when, changes, reason):
 
 
 def test_idle_time_is_told_or_not_and_never_raises():
-    idle_s = input_idle_s()
+    idle_s = SYSTEM.input_idle_s()
     assert idle_s is None or idle_s >= 0
 
 

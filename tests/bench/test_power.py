@@ -7,7 +7,8 @@ from types import SimpleNamespace
 import psutil
 import pytest
 
-from meshwit.bench.power import linux_power, psutil_power
+from meshwit.system.linux import read_power
+from meshwit.system.windows import Windows
 
 MOUSE = {"type": "Battery", "scope": "Device", "status": "Discharging", "capacity": "12"}
 BATTERY = {"type": "Battery", "present": "1", "status": "Discharging", "capacity": "80"}
@@ -38,11 +39,11 @@ def test_power_by_the_files_of_the_kernel(tmp_path, supplies, power):
         (tmp_path / name).mkdir()
         for field, text in fields.items():
             (tmp_path / name / field).write_text(text + "\n")
-    assert linux_power(tmp_path) == pytest.approx(power)
+    assert read_power(tmp_path) == pytest.approx(power)
 
 
 def test_a_device_without_such_files(tmp_path):
-    assert linux_power(tmp_path / "nothing") == (None, True)
+    assert read_power(tmp_path / "nothing") == (None, True)
 
 
 def test_power_by_psutil(monkeypatch):
@@ -50,8 +51,8 @@ def test_power_by_psutil(monkeypatch):
         raise FileNotFoundError("no sensors")
 
     monkeypatch.setattr(psutil, "sensors_battery", broken, raising=False)
-    assert psutil_power() == (None, None)
+    assert Windows().power() == (None, None)
     monkeypatch.setattr(psutil, "sensors_battery", lambda: SimpleNamespace(percent=83, power_plugged=False))
-    assert psutil_power() == (0.83, False)
+    assert Windows().power() == (0.83, False)
     monkeypatch.setattr(psutil, "sensors_battery", lambda: None)
-    assert psutil_power() == (None, True)
+    assert Windows().power() == (None, True)

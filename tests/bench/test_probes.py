@@ -9,12 +9,13 @@ import pytest
 
 from meshwit.bench import probe_crew, probes
 from meshwit.bench.disk_probe import SIZES, probe_disk
-from meshwit.bench.fingerprint import Hardware, _linux, cpu_model, hardware
+from meshwit.bench.fingerprint import Hardware, cpu_model, hardware
 from meshwit.bench.probe_crew import ProbeCrew, sum_rounds
 from meshwit.bench.probe_process import Compute, Copy
 from meshwit.bench.probe_workload import Mix, copy_rounds, unit_rounds
 from meshwit.bench.probes import copy_bytes, measure, others_share
 from meshwit.bench.scores import CLASSES, is_plausible
+from meshwit.system.linux import parse_cpu_model
 
 BRIEF = Compute(count=2, round_s=0.001, limit_s=5.0)
 
@@ -182,4 +183,4 @@ def test_what_changes_the_fingerprint_and_what_does_not():
     ],
 )
 def test_cpus_of_linux(cpuinfo, model):
-    assert _linux(cpuinfo) == model
+    assert parse_cpu_model(cpuinfo) == model

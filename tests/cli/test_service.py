@@ -10,7 +10,6 @@ import shlex
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from types import SimpleNamespace
 from xml.etree import ElementTree
 
 import click
@@ -20,7 +19,9 @@ from meshwit.cli import service
 from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.restarted import run_restarted
 from meshwit.cli.service import checked_options
-from meshwit.cli.service_plans import Account, plan, systemd_quoted, systemd_unit, windows_quoted
+from meshwit.system.macos import MacOS
+from meshwit.system.service_plans import Account, plan, systemd_quoted, systemd_unit, windows_quoted
+from meshwit.system.windows import Windows
 
 COMMAND = ["/opt/my python/bin/python", "-m", "meshwit", "up", "--slots", "4", "--property", "site=50% $HOME"]
 WINDOWS = [r"C:\Program Files\Python\python.exe", "-m", "meshwit", "up", "--name", "anna & otto", "--home", r"D:\my\\"]
@@ -205,7 +206,7 @@ def system(tmp_path, monkeypatch) -> Callable[[str, str], Path]:
         monkeypatch.chdir(tmp_path)
         monkeypatch.setenv("HOME", str(tmp_path))
         monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-        monkeypatch.setattr(service, "sys", SimpleNamespace(**vars(sys) | {"platform": platform}))
+        monkeypatch.setattr(service, "SYSTEM", {"darwin": MacOS, "win32": Windows}[platform]())
         monkeypatch.setattr(service, "TRY_AGAIN_S", 0.0)
         return calls
 

@@ -20,6 +20,7 @@ from meshwit.peer.leader.ended_jobs import EndedJobs
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.mesh.roster import Roster
 from meshwit.peer.system import memory_release
+from meshwit.system import SYSTEM
 from tests.peer.leader.leading import LedJob, grid
 from tests.peer.worker.small_engines import SmallMesh, Watched, registry, until
 
@@ -189,7 +190,7 @@ def test_of_blobs_the_makers_noted_last_are_remembered(monkeypatch):
 
 
 def test_memory_that_is_free_can_be_given_back():
-    memory_release.trim()
+    SYSTEM.trim_heap()
     assert memory_release.collect() >= 0
 
 

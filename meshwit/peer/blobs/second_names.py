@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import os
 import queue
 import shutil
 import threading
@@ -11,6 +10,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
+from meshwit.system import SYSTEM
 from meshwit.whole_files import whole_file
 
 SPARE_BYTES: Final = 1 << 30
@@ -28,7 +28,7 @@ class SecondNames:
     def second_name(self, source: Path, name: Path, is_wanted: Callable[[], bool], *, may_wait: bool) -> None:
         """Link a file, or copy it as long as that `is_wanted`; later, unless the caller `may_wait`. Raises OSError."""
         try:
-            os.link(source, name)
+            SYSTEM.hard_link(source, name)
         except (FileExistsError, FileNotFoundError):
             raise
         except OSError:

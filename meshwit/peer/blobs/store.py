@@ -29,6 +29,7 @@ from meshwit.blob import Blob, size_text
 from meshwit.codec import WireType
 from meshwit.lazy import lazy_module
 from meshwit.peer.blobs.second_names import SecondNames
+from meshwit.system import SYSTEM
 
 if TYPE_CHECKING:
     import platformdirs
@@ -211,7 +212,7 @@ class BlobStore:
                 return None
             place.parent.mkdir(exist_ok=True)
             try:
-                os.link(source, name)
+                SYSTEM.hard_link(source, name)
             except OSError:
                 shutil.copyfile(source, name)
             with name.open("rb") as file:

@@ -11,7 +11,6 @@ import contextlib
 import logging
 import os
 import shutil
-import sys
 import tempfile
 import time
 import urllib.error
@@ -25,7 +24,8 @@ import msgspec
 from meshwit.peer.control.api import JobsApi, PeerError
 from meshwit.peer.control.runtime_file import write_private
 from meshwit.peer.control.views import JobView
-from meshwit.peer.system.replaced_files import read_start
+from meshwit.system import SYSTEM
+from meshwit.system.shared_files import read_start
 
 _log = logging.getLogger(__name__)
 
@@ -173,7 +173,7 @@ async def tell(how: str, job: JobView, folder: str = "") -> None:
 
 def notifier(title: str, text: str) -> list[str] | None:
     """The command that shows a notification on this device; None if there is none."""
-    if sys.platform == "darwin":
+    if SYSTEM.name == "macos":
         return ["osascript", "-e", _APPLE, title, text]
     return ["notify-send", "--", title, text] if shutil.which("notify-send") else None
 

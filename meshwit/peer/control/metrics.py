@@ -47,7 +47,9 @@ def _lines(peers: Sequence[PeerView], jobs: Sequence[JobView]) -> Iterator[str]:
     yield from _gauge("slots", "Tasks that a device runs at a time.", [(at, peer.slots) for at, peer in here])
     yield from _gauge("slots_free", "Those that are free.", [(at, peer.free_slots) for at, peer in here])
     yield from _gauge("cores", "Logical cores that meshwit may use.", [(at, peer.cores) for at, peer in here])
-    yield from _gauge("cores_busy", "Cores busy with any program.", [(at, peer.busy_cores) for at, peer in here])
+    yield from _gauge(
+        "cores_busy", "Cores busy with any program.", [(at, peer.busy_cores) for at, peer in here if peer.load_known]
+    )
     yield from _gauge("battery_ratio", "Charge, 0 to 1.", [(at, peer.battery) for at, peer in here])
     yield from _gauge("temperature_celsius", "Hottest sensor.", [(at, peer.temperature_c) for at, peer in here])
     counted = Counter(job.state for job in jobs)

@@ -6,8 +6,8 @@ member starts, also again to use what was installed, the file has no port: whoev
 
 from __future__ import annotations
 
+import contextlib
 import os
-import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -17,14 +17,13 @@ import msgspec
 
 from meshwit.lazy import lazy_module
 from meshwit.peer.system.home import default_folder
-from meshwit.peer.system.replaced_files import read_start, replace_file
+from meshwit.system import SYSTEM
+from meshwit.system.shared_files import read_start, remove_file, replace_file
 
 if TYPE_CHECKING:
     import logging
-
-    import psutil
 else:
-    logging, psutil = lazy_module("logging"), lazy_module("psutil")
+    logging = lazy_module("logging")
 
 FILE_NAME: Final = "control.json"
 FILE_BYTES_MAX: Final = 4096
@@ -89,9 +88,13 @@ def _read(folder: Path) -> RuntimeFile | None:
 
 
 def remove(folder: Path, content: RuntimeFile) -> None:
-    """Remove the file, unless another peer has written its own by now."""
+    """Remove the file, unless another peer has written its own by now. Never raises."""
     if _read(folder) == content:
-        (folder / FILE_NAME).unlink(missing_ok=True)
+        try:
+            remove_file(folder / FILE_NAME)
+        except OSError:  # a reader keeps it open; an empty file counts as missing
+            with contextlib.suppress(OSError):
+                os.truncate(folder / FILE_NAME, 0)
 
 
 def starting() -> RuntimeFile:
@@ -106,7 +109,7 @@ def running(home: Path | None = None, *, patient: bool = True) -> Iterator[tuple
         if patient:
             _wait_for_start(folder)
         found = read(folder)
-        if found is not None and process_exists(found.pid):
+        if found is not None and SYSTEM.process_exists(found.pid):
             yield folder, found
 
 
@@ -121,25 +124,12 @@ def _wait_for_start(folder: Path) -> None:
     began, told = time.monotonic(), False
     while (found := _read(folder)) is not None and not found.port and found.pid != os.getpid():
         waited = time.monotonic() - began
-        if waited > STARTS_WITHIN_S or not process_exists(found.pid):
+        if waited > STARTS_WITHIN_S or not SYSTEM.process_exists(found.pid):
             return
         if waited > TELL_AFTER_S and not told:
             told = True
             logging.getLogger(__name__).warning("waiting for the peer of this device, which starts")
         time.sleep(0.05)
-
-
-def process_exists(pid: int) -> bool:
-    """True if there is a process of this number, of any user. Starts a command sooner than psutil where it can."""
-    if sys.platform == "win32":  # there, `os.kill` would end the process
-        return psutil.pid_exists(pid)
-    try:
-        os.kill(max(pid, 1), 0)
-    except PermissionError:
-        return True
-    except (ProcessLookupError, OverflowError):
-        return False
-    return True
 
 
 def profile_folders(home: Path) -> list[Path]:

@@ -15,7 +15,7 @@ import msgspec
 
 from meshwit.peer.control.runtime_file import write_private
 from meshwit.peer.control.views import May
-from meshwit.peer.system.replaced_files import read_start
+from meshwit.system.shared_files import read_start
 
 FILE_NAME: Final = "shares.json"
 FILE_BYTES_MAX: Final = 1 << 20

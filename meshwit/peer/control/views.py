@@ -39,6 +39,7 @@ class PeerView(msgspec.Struct, frozen=True, kw_only=True):
         note: a remark: it rests, or its version is older; else empty.
         person: name of the person whose device it is; empty for nobody's.
         own: it belongs to the same person as this peer.
+        load_known: False if its system hides the CPU load; `busy_cores` is then 0.
     """
 
     id: str = ""
@@ -69,6 +70,7 @@ class PeerView(msgspec.Struct, frozen=True, kw_only=True):
     note: str = ""
     person: str = ""
     own: bool = False
+    load_known: bool = True
 
 
 class OfferView(msgspec.Struct, frozen=True, kw_only=True):

@@ -16,6 +16,8 @@ import msgspec
 
 from meshwit.lazy import lazy_module
 from meshwit.peer.system.home import default_folder
+from meshwit.system import SYSTEM
+from meshwit.system.shared_files import remove_file
 
 if TYPE_CHECKING:
     import logging
@@ -38,14 +40,14 @@ def note(home: Path) -> None:
     """Write the file of this process."""
     with contextlib.suppress(OSError):  # the process waits without a file
         home.mkdir(parents=True, exist_ok=True)
-        content = msgspec.json.encode(WaitingNote(os.getpid(), psutil.Process().create_time()))
+        content = msgspec.json.encode(WaitingNote(os.getpid(), SYSTEM.process_started_at()))
         _file(home, os.getpid()).write_bytes(content)
 
 
 def forget(home: Path) -> None:
     """Remove the file of this process."""
     with contextlib.suppress(OSError):
-        _file(home, os.getpid()).unlink(missing_ok=True)
+        remove_file(_file(home, os.getpid()))
 
 
 def waiting(home: Path) -> list[psutil.Process]:
@@ -56,7 +58,8 @@ def waiting(home: Path) -> list[psutil.Process]:
         with contextlib.suppress(OSError, msgspec.DecodeError, psutil.Error):
             content = msgspec.json.decode(path.read_bytes(), type=WaitingNote)
             one = psutil.Process(content.pid)
-            if abs(one.create_time() - content.started_at) < 1 and one.status() != psutil.STATUS_ZOMBIE:
+            is_same = abs(SYSTEM.process_started_at(one.pid) - content.started_at) < 1
+            if is_same and one.status() != psutil.STATUS_ZOMBIE:
                 process = one
         if process is not None:
             found.append(process)

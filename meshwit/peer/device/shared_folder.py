@@ -16,6 +16,7 @@ from typing import Final
 
 from meshwit.peer.device.messages import SECRET_BYTES
 from meshwit.peer.exec.shared_directory import NAME, ProcessDirectory, memory_root, sweep
+from meshwit.system import SYSTEM
 
 _SECRET: Final = "secret"
 _FLAGS: Final[int] = getattr(os, "O_BINARY", 0) | getattr(os, "O_NOFOLLOW", 0) | getattr(os, "O_NONBLOCK", 0)
@@ -47,7 +48,7 @@ def find(name: str) -> tuple[Path, bytes] | None:
     Blocks; never raises."""
     if NAME.fullmatch(name) is None:
         return None
-    for root in {memory_root(), Path("/dev/shm"), Path(tempfile.gettempdir())}:
+    for root in {SYSTEM.memory_folder or memory_root(), Path(tempfile.gettempdir())}:
         with contextlib.suppress(OSError):
             path = root / name
             if not _private(path.lstat()):
@@ -65,8 +66,4 @@ def sweep_beside(path: Path) -> None:
 
 
 def _private(status: os.stat_result) -> bool:
-    if not stat.S_ISDIR(status.st_mode):
-        return False
-    if os.name == "nt":  # on Windows the folder for temporary files belongs to its user
-        return True
-    return status.st_uid == os.geteuid() and not stat.S_IMODE(status.st_mode) & 0o077
+    return stat.S_ISDIR(status.st_mode) and SYSTEM.is_owned_by_user(status) and not SYSTEM.is_open_to_others(status)

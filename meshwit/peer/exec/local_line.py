@@ -16,12 +16,14 @@ from contextlib import suppress
 from types import TracebackType
 from typing import Final, TypeAlias
 
+from meshwit.system import SYSTEM
+
 Address: TypeAlias = str | tuple[str, int]
 """Path of a socket in the file system, or a port of the device."""
 _LENGTH: Final = struct.Struct("<I")
 _ROOM: Final = 1 << 16
 _PROOF_S: Final = 1.0
-_IS_IN_FILES: Final = hasattr(socket, "AF_UNIX")
+_PATH_FAMILY: Final = SYSTEM.local_socket_family()
 
 
 class LocalLine:
@@ -82,8 +84,8 @@ class Listener:
         self.key: Final = os.urandom(32)
         self._folder = tempfile.mkdtemp(prefix="meshwit-")
         try:
-            self._socket = socket.socket(socket.AF_UNIX if _IS_IN_FILES else socket.AF_INET)
-            self._socket.bind(os.path.join(self._folder, "line") if _IS_IN_FILES else ("127.0.0.1", 0))
+            self._socket = socket.socket(_PATH_FAMILY or socket.AF_INET)
+            self._socket.bind(os.path.join(self._folder, "line") if _PATH_FAMILY else ("127.0.0.1", 0))
             self._socket.listen()
         except OSError:
             shutil.rmtree(self._folder, ignore_errors=True)
@@ -117,7 +119,7 @@ class Listener:
 
 def connect(address: Address, key: bytes) -> LocalLine:
     """Open a line to a listener. Raises OSError."""
-    connection = socket.socket(socket.AF_UNIX if isinstance(address, str) else socket.AF_INET)
+    connection = socket.socket(_PATH_FAMILY if _PATH_FAMILY and isinstance(address, str) else socket.AF_INET)
     line = LocalLine(connection)
     try:
         connection.connect(address)

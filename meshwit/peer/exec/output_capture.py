@@ -6,7 +6,6 @@ File descriptors 1 and 2 point at one file opened for appending. All duplicates 
 
 from __future__ import annotations
 
-import importlib
 import io
 import os
 import sys
@@ -55,19 +54,3 @@ def take_output(fd: int) -> str:
 
 def _text(fd: int) -> io.TextIOWrapper:
     return io.TextIOWrapper(io.FileIO(fd, "wb", closefd=False), "utf-8", "backslashreplace", write_through=True)
-
-
-def unbuffer_c_stdout() -> None:
-    """Make C's ``stdout`` unbuffered, so that ``printf`` output is captured with the task that printed it.
-
-    Called once the process is ready, since ``ctypes`` is slow to import. If no libc is found, C output may come late.
-    """
-    if sys.platform == "win32":
-        return
-    ctypes = importlib.import_module("ctypes")
-    try:
-        libc = ctypes.CDLL(None)
-        stdout = ctypes.c_void_p.in_dll(libc, "__stdoutp" if sys.platform == "darwin" else "stdout")
-        libc.setvbuf(stdout, None, 2, 0)  # 2: _IONBF in glibc, musl and Darwin
-    except (OSError, ValueError, AttributeError):
-        return

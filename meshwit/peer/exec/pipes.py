@@ -10,12 +10,13 @@ import asyncio
 import contextlib
 import os
 import queue
-import sys
 import threading
 from collections import deque
 from collections.abc import Callable, Sequence
 from itertools import islice
 from typing import Final, Protocol
+
+from meshwit.system import SYSTEM
 
 _READ_BYTES: Final = 1 << 18
 _WRITE_BYTES: Final = 1 << 20
@@ -48,7 +49,7 @@ def open_pipes(
     on_data: Callable[[bytes], None],
     on_end: Callable[[], None],
     *,
-    threads: bool = sys.platform == "win32",
+    threads: bool = not SYSTEM.can_poll_pipes,
 ) -> Pipes:
     """Take over two descriptors; ``on_data`` and, once, ``on_end`` are called on the loop."""
     make = _ThreadPipes if threads else _LoopPipes

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import IO, Any, Final, NamedTuple
 
 import meshwit
+from meshwit.system import SYSTEM
 
 EARLY_MAX: Final = 4
 """A short job needs few worker processes; the pool starts more when there is work for them."""
@@ -59,20 +60,17 @@ def start(errors: IO[bytes] | int) -> StartedProcess:
         our_in, their_out = _pipe(ours, theirs)
         options: dict[str, Any] = {}
         lifeline = their_lifeline = -1
-        if sys.platform == "linux":
+        if SYSTEM.has_lifeline:
             their_lifeline, lifeline = _pipe(theirs, ours)
             options["pass_fds"] = (their_lifeline,)
-        if sys.platform == "win32":
-            options["creationflags"] = subprocess.CREATE_NO_WINDOW | subprocess.CREATE_NEW_PROCESS_GROUP
-        else:
-            options["start_new_session"] = True
         root = str(Path(next(iter(meshwit.__path__))).parent)
+        path = os.pathsep.join(filter(None, (root, os.environ.get("PYTHONPATH"))))
         popen = subprocess.Popen(
             [sys.executable, "-P", "-m", "meshwit.peer.exec.worker_main", str(their_lifeline)],
             stdin=their_in,
             stdout=their_out,
             stderr=errors,
-            env={**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, (root, os.environ.get("PYTHONPATH"))))},
+            **SYSTEM.python_options({**os.environ, "PYTHONPATH": path}),
             **options,
         )
         ours.pop_all()

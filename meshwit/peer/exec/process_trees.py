@@ -4,19 +4,17 @@ from __future__ import annotations
 
 import contextlib
 import os
-import signal
-import sys
 import time
 from collections.abc import Callable, Iterable
 from typing import Final
 
 import psutil
 
+from meshwit.system import SYSTEM
+
 _FAMILY_REFRESH_S: Final = 0.5
 _FAMILY_COST_MAX: Final = 0.02
 """Share of time for finding new processes: with many processes, searches are less frequent."""
-_HAS_CHILDREN: Final = os.path.exists(f"/proc/self/task/{os.getpid()}/children")
-"""True where the system lists the children of a process, so that no search over all processes is needed."""
 
 
 def own_memory_bytes(process: psutil.Process) -> int:
@@ -56,7 +54,7 @@ class ProcessTrees:
 
     def _walk(self) -> None:
         """Find the descendants of each root that belong to no other root."""
-        below = _children_of if _HAS_CHILDREN else _children_by_search()
+        below = SYSTEM.children if SYSTEM.lists_children else _children_by_search()
         self._children = {}
         for root in self._roots:
             waiting = [*below(root)]
@@ -68,52 +66,18 @@ class ProcessTrees:
                     waiting += below(pid)
 
 
-def _children_of(pid: int) -> list[int]:
-    """Processes that the threads of one process started, as Linux lists them; none if it is gone."""
-    found: list[int] = []
-    with contextlib.suppress(OSError):
-        for thread in os.listdir(f"/proc/{pid}/task"):
-            with contextlib.suppress(OSError), open(f"/proc/{pid}/task/{thread}/children", "rb") as listed:
-                found += map(int, listed.read().split())
-    return found
-
-
 def _children_by_search() -> Callable[[int], list[int]]:
-    """The same on other systems: the first call has read all processes of this one."""
+    """Search all processes once; returns a lookup of children for the descendants of this one."""
     children: dict[int, list[int]] = {}
-    with contextlib.suppress(psutil.Error):
-        for process in psutil.Process().children(recursive=True):
-            with contextlib.suppress(psutil.Error):
-                children.setdefault(process.ppid(), []).append(process.pid)
+    for process in SYSTEM.descendants(os.getpid()):
+        with contextlib.suppress(psutil.Error):
+            children.setdefault(process.ppid(), []).append(process.pid)
     return lambda pid: children.get(pid, [])
-
-
-def descendants(pid: int) -> list[psutil.Process]:
-    """All processes below this one. Must be called before it ends, since orphans get another parent."""
-    try:
-        return psutil.Process(pid).children(recursive=True)
-    except psutil.Error:
-        return []
-
-
-def terminate(pid: int) -> None:
-    """Ask a worker process and its process group to end; on Windows, end it."""
-    if sys.platform == "win32":
-        with contextlib.suppress(OSError):
-            os.kill(pid, signal.SIGTERM)
-    else:
-        with contextlib.suppress(OSError):
-            os.killpg(pid, signal.SIGTERM)
 
 
 def kill(pid: int, family: Iterable[psutil.Process] = ()) -> None:
     """End a worker process that has not been reaped, its process group, and descendants that left the group."""
-    if sys.platform == "win32":
-        with contextlib.suppress(OSError):
-            os.kill(pid, signal.SIGTERM)
-    else:
-        with contextlib.suppress(OSError):
-            os.killpg(pid, signal.SIGKILL)
+    SYSTEM.end_group(pid, force=True)
     for process in family:
         with contextlib.suppress(psutil.Error):
             process.kill()

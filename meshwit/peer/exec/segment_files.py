@@ -5,20 +5,17 @@ from __future__ import annotations
 import contextlib
 import mmap
 import os
-import sys
 import threading
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from meshwit.lazy import lazy_module
+from meshwit.system import SYSTEM
 
 shutil = lazy_module("shutil")
 
 _LARGE_BYTES: Final = 32 * 1024 * 1024
 """The system takes some 10 ms to free the pages of such a file."""
-_MAP_OPTIONS: Final[dict[str, Any]] = (
-    {"trackfd": False} if sys.version_info >= (3, 13) and sys.platform != "win32" else {}
-)
 
 
 class SegmentFiles:
@@ -61,7 +58,7 @@ class SegmentFiles:
     def mapped(self, name: str) -> mmap.mmap:
         """The memory of a file. Raises OSError, and ValueError if it is empty."""
         with (self._directory / name).open("r+b") as file:
-            return mmap.mmap(file.fileno(), 0, **_MAP_OPTIONS)
+            return mmap.mmap(file.fileno(), 0, **SYSTEM.file_mapping_options)
 
     def remove(self, name: str) -> None:
         """Remove a file. Windows refuses while another process maps it; then a later call does it."""
@@ -76,7 +73,7 @@ def _unlink(path: Path) -> None:
     """The pages of a large file are freed by the thread that closes it last."""
     last = None
     with contextlib.suppress(OSError):
-        if sys.platform != "win32" and path.stat().st_size > _LARGE_BYTES:
+        if SYSTEM.can_remove_open_files and path.stat().st_size > _LARGE_BYTES:
             last = os.open(path, os.O_RDONLY)
     try:
         path.unlink(missing_ok=True)

@@ -9,7 +9,6 @@ import contextlib
 import os
 import re
 import shutil
-import sys
 import tempfile
 import weakref
 from pathlib import Path
@@ -18,8 +17,7 @@ from typing import Final
 
 import psutil
 
-if sys.platform != "win32":
-    import fcntl
+from meshwit.system import SYSTEM
 
 NAME: Final = re.compile(r"meshwit-exec-(\d+)-(\d+)-\w+")
 ROOM_BYTES_MIN: Final = 256 << 20
@@ -82,8 +80,8 @@ def _remove(path: Path, handle: int | None) -> None:
 
 def memory_root() -> Path:
     """A folder whose files are in memory, if it has enough room; else the folder for temporary files."""
-    shm = Path("/dev/shm")
-    if sys.platform == "linux" and os.access(shm, os.W_OK):
+    shm = SYSTEM.memory_folder
+    if shm is not None and os.access(shm, os.W_OK):
         with contextlib.suppress(OSError):
             if shutil.disk_usage(shm).free >= ROOM_BYTES_MIN:
                 return shm
@@ -101,8 +99,7 @@ def sweep(root: Path) -> None:
 
 def _prefix() -> str:
     """Prefix for directories of this process. Earlier releases tell by it when the process is gone."""
-    process = psutil.Process()
-    return f"meshwit-exec-{process.pid}-{int(process.create_time() * 1000)}-"
+    return f"meshwit-exec-{os.getpid()}-{int(SYSTEM.process_started_at() * 1000)}-"
 
 
 def _alive(path: Path, pid: int, created_ms: int) -> bool:
@@ -112,7 +109,7 @@ def _alive(path: Path, pid: int, created_ms: int) -> bool:
     then the lock counts.
     """
     try:
-        same = abs(int(psutil.Process(pid).create_time() * 1000) - created_ms) < 1000
+        same = abs(int(SYSTEM.process_started_at(pid) * 1000) - created_ms) < 1000
     except psutil.NoSuchProcess:
         return False
     except psutil.Error:
@@ -122,32 +119,25 @@ def _alive(path: Path, pid: int, created_ms: int) -> bool:
 
 def _locked(path: Path) -> int | None:
     """A handle that holds the lock of a directory; None where there are no such locks."""
-    if sys.platform == "win32":
-        return None
     handle = None
-    try:
-        handle = os.open(path, os.O_RDONLY)
-        fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except OSError:  # a file system without locks
-        if handle is not None:
-            os.close(handle)
-        return None
-    return handle
+    with contextlib.suppress(OSError):  # a file system without locks
+        handle = SYSTEM.open_folder(path)
+        if handle is not None and SYSTEM.try_lock(handle):
+            return handle
+    if handle is not None:
+        os.close(handle)
+    return None
 
 
 def _is_locked(path: Path) -> bool:
-    if sys.platform == "win32":
-        return False
+    handle = None
     try:
-        handle = os.open(path, os.O_RDONLY)
+        handle = SYSTEM.open_folder(path)
+        return handle is not None and not SYSTEM.try_lock(handle)
     except FileNotFoundError:
         return False
     except OSError:  # of another user
         return True
-    try:
-        fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except OSError:
-        return True
     finally:
-        os.close(handle)
-    return False
+        if handle is not None:
+            os.close(handle)

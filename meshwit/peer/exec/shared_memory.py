@@ -18,7 +18,6 @@ import contextlib
 import importlib
 import mmap
 import re
-import sys
 import threading
 import weakref
 from collections import Counter, defaultdict, deque
@@ -29,9 +28,7 @@ from typing import Any, Final
 from meshwit.long_messages import COPIED_BYTES_MAX
 from meshwit.peer.exec.messages import Later, Place, SegmentRef
 from meshwit.peer.exec.segment_files import SegmentFiles
-
-if sys.platform != "win32":
-    import resource
+from meshwit.system import SYSTEM
 
 _NAME: Final = re.compile(r"\w+-\d+\.seg")
 _SPARE_RATIO_MAX: Final = 2
@@ -43,9 +40,7 @@ _SEGMENT_BYTES_MIN: Final = 256 * 1024
 
 def segments_max() -> int:
     """Number of segments that a process can map per side: a quarter of its file descriptors, at most 256."""
-    if sys.platform == "win32":
-        return 256
-    return max(4, min(256, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 4))
+    return max(4, min(256, SYSTEM.open_files_max() // 4))
 
 
 class SegmentError(ValueError):

@@ -35,7 +35,8 @@ from meshwit.plugins.controller import Controller
 from meshwit.plugins.package_versions import difference, loaded_packages
 from meshwit.plugins.packages import ControllerPackage, change_among, compatible, package_of
 from meshwit.plugins.registry import Registry, load_controller
-from meshwit.surroundings import Surroundings, own_umask
+from meshwit.surroundings import Surroundings
+from meshwit.system import SYSTEM
 
 
 class Workshop(Codec):
@@ -63,7 +64,7 @@ class Workshop(Codec):
         self._code = LoadedCode()
         self._settings = ProgramSettings()
         self._variables = dict(os.environ)
-        self._umask = own_umask()
+        self._umask = SYSTEM.umask()
         self._surroundings = Surroundings()
         self.foreign_files: ForeignFiles | None = None
 

@@ -51,9 +51,10 @@ from meshwit.peer.exec.messages import (
     read_to_worker,
     write_message,
 )
-from meshwit.peer.exec.output_capture import Capture, unbuffer_c_stdout
+from meshwit.peer.exec.output_capture import Capture
 from meshwit.peer.exec.shared_memory import Segments
 from meshwit.peer.exec.task_failures import failure_of
+from meshwit.system import SYSTEM
 
 FLUSH_NS: Final = 5_000_000
 """Results are held back for at most about this long, provided that tasks end."""
@@ -216,7 +217,7 @@ class WorkerRuntime:
 
     def _import_loader(self) -> Callable[[Any], Callable[[Any], Any]]:
         """Import what every step needs, before the first step arrives and would have to wait."""
-        unbuffer_c_stdout()
+        SYSTEM.unbuffer_c_stdout()
         load: Callable[[Any], Callable[[Any], Any]] = _named(self._config.loader)
         self._codec = self._make_codec()
         self._load = load
@@ -353,24 +354,13 @@ def write_all(fd: int, data: bytes | memoryview) -> None:
 
 def end_process_group() -> None:
     """End this process at once and, if it leads a process group, all processes that its tasks started."""
-    if sys.platform != "win32" and os.getpgrp() == os.getpid():
-        os.killpg(os.getpid(), signal.SIGKILL)
+    SYSTEM.kill_own_group()
     os._exit(1)
 
 
 def _named(path: str) -> Any:
     module, _, name = path.partition(":")
     return getattr(importlib.import_module(module), name)
-
-
-def _die_with_pool(lifeline: int) -> None:
-    """Make the kernel kill our process group when the pool's process ends. Nothing is ever written to that pipe."""
-    if sys.platform == "linux" and lifeline >= 0:
-        fcntl = importlib.import_module("fcntl")
-        with contextlib.suppress(OSError):
-            fcntl.fcntl(lifeline, fcntl.F_SETOWN, -os.getpgrp())
-            fcntl.fcntl(lifeline, fcntl.F_SETSIG, signal.SIGKILL)
-            fcntl.fcntl(lifeline, fcntl.F_SETFL, fcntl.fcntl(lifeline, fcntl.F_GETFL) | os.O_ASYNC)
 
 
 def _read_config(descriptor: int) -> WorkerConfig | None:
@@ -393,12 +383,10 @@ def main() -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     told = sys.argv[1]
     given = msgspec.json.decode(told, type=WorkerConfig) if told.startswith("{") else None
-    _die_with_pool(given.lifeline if given is not None else int(told))
+    SYSTEM.die_when_closed(given.lifeline if given is not None else int(told))
     fd_in, fd_out = os.dup(0), os.dup(1)
-    if sys.platform == "win32":
-        msvcrt = importlib.import_module("msvcrt")
-        msvcrt.setmode(fd_in, os.O_BINARY)
-        msvcrt.setmode(fd_out, os.O_BINARY)
+    SYSTEM.set_binary(fd_in)
+    SYSTEM.set_binary(fd_out)
     sys.argv[1:] = []
     # While the configuration is on its way; the first step will report an error.
     with contextlib.suppress(Exception), lasting():

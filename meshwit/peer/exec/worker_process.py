@@ -16,6 +16,7 @@ from meshwit.peer.exec import process_start, process_trees
 from meshwit.peer.exec.frames import FrameError, FrameReader, frame
 from meshwit.peer.exec.pipes import Piece, open_pipes
 from meshwit.peer.exec.progress_page import Progress, ProgressPage
+from meshwit.system import SYSTEM
 
 GRACE_S: Final = 0.3
 """Seconds between asking a worker process to end and killing it."""
@@ -99,9 +100,9 @@ class WorkerProcess:
         """End it and all processes that it started; ``on_exit`` follows."""
         if self._ended:
             return
-        self._family = process_trees.descendants(self.pid)
+        self._family = SYSTEM.descendants(self.pid)
         if grace_s > 0:
-            process_trees.terminate(self.pid)
+            SYSTEM.end_group(self.pid, force=False)
             self._later(grace_s, self._kill_hard)
         else:
             self._kill_hard()

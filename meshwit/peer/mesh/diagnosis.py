@@ -52,6 +52,7 @@ class Observations(msgspec.Struct, frozen=True, kw_only=True):
         discovery_fault: the reason why mDNS did not start.
         firewalls: names of the active ones.
         macos: number of the macOS version; 0 on other systems.
+        restrictions: settings of the system that hinder a peer.
         port: at which the running peer listens; 0 if none runs.
         own_port: by address of this device, the result of connecting to the running peer there.
         default_port_fault: the reason why the default port is not available, if no peer runs.
@@ -79,6 +80,7 @@ class Observations(msgspec.Struct, frozen=True, kw_only=True):
     discovery_fault: str = ""
     firewalls: tuple[str, ...] = ()
     macos: int = 0
+    restrictions: tuple[Finding, ...] = ()
     port: int = 0
     own_port: dict[str, DialOutcome] = {}
     default_port_fault: str = ""
@@ -106,6 +108,7 @@ def judge(observed: Observations) -> list[Finding]:
         *observed.notices,
         *_peer(observed),
         *_home(observed),
+        *observed.restrictions,
         *_interfaces(observed),
         *_multicast(observed),
         *_port(observed),

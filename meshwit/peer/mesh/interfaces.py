@@ -14,11 +14,12 @@ import ipaddress
 import os
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from pathlib import Path
 from typing import Any, Final, Protocol, TypeAlias
 
 import msgspec
 import psutil
+
+from meshwit.system import SYSTEM
 
 VARIABLE: Final = "MESHWIT_INTERFACES"
 """Comma-separated names or addresses of the interfaces to use."""
@@ -60,7 +61,7 @@ _KINDS: Final = (
         InterfaceKind.SPECIAL,
         r"awdl\d+|llw\d+|anpi\d+|gif\d+|stf\d+|xhc\d+|sit\d+|gre\d+|gretap\d+|erspan\d+|ip6tnl\d+|tunl\d+|ip_vti\d+"
         r"|ip6_vti\d+|dummy\d+|ifb\d+|nlmon\d+|teql\d+|isatap.*|teredo.*|6to4.*|local area connection\* \d+"
-        r"|.*wi-fi direct.*|rmnet.*|p2p0|p2p-.*",
+        r"|.*wi-fi direct.*|(?:v4-|r_)?rmnet.*|(?:v4-)?ccmni\d+|p2p0|p2p-.*",
     ),
     (
         InterfaceKind.VIRTUAL,
@@ -164,25 +165,21 @@ def current_interfaces() -> list[Interface]:
     """All interfaces of this device now, as `select_interfaces` selects them with `MESHWIT_INTERFACES`."""
     try:
         addresses = psutil.net_if_addrs()
-        return select_interfaces(addresses, psutil.net_if_stats(), configured_names(), inner_bridges(addresses))
-    except (OSError, psutil.Error):
-        # An interface disappeared during the call: the next look does not list it.
+    except (OSError, psutil.Error):  # an interface disappeared during the call
         return []
+    try:
+        stats = psutil.net_if_stats()
+    except (OSError, psutil.Error):  # Android denies it; an interface with an address then counts as up
+        stats = {}
+    return select_interfaces(addresses, stats, configured_names(), inner_bridges(addresses))
 
 
-def inner_bridges(names: Iterable[str], system: Path = Path("/sys/class/net")) -> frozenset[str]:
-    """Those of these interfaces that are bridges without a real interface; none on systems that do not tell.
-
-    Args:
-        system: the folder in which Linux describes its interfaces.
-    """
+def inner_bridges(names: Iterable[str]) -> frozenset[str]:
+    """Those of these interfaces that are bridges without a real interface; none on systems that do not tell."""
     found = set()
     for name in names:
-        try:
-            ports = os.listdir(system / name / "brif")
-        except OSError:
-            continue  # it is no bridge
-        if all(kind_of(port) is not InterfaceKind.REAL for port in ports):
+        ports = SYSTEM.bridge_ports(name)
+        if ports is not None and all(kind_of(port) is not InterfaceKind.REAL for port in ports):
             found.add(name)
     return frozenset(found)
 

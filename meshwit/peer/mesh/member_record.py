@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import platform
 import time
 from collections.abc import Iterable
 from typing import Final
@@ -16,9 +15,9 @@ from meshwit.peer.wire.handshake_messages import PROTOCOL, PROTOCOL_MIN
 from meshwit.plugins.discovery import installed
 from meshwit.plugins.registry import controller_versions
 from meshwit.records import RECORD_BYTES_MAX
+from meshwit.system import SYSTEM
 from meshwit.version import __version__
 
-_OS_NAMES: Final = {"Darwin": "macOS"}
 _ADDRESSES_BYTES: Final = 2048
 """Room for the addresses, which are added later and change."""
 
@@ -44,7 +43,7 @@ def member_profile(options: UpOptions, name: str, device: str, chain: bytes) -> 
         device=device,
         meshwit=__version__,
         protocols=(PROTOCOL_MIN, PROTOCOL),
-        system=plain(f"{_OS_NAMES.get(platform.system(), platform.system())} {found['os.version']}, {found['arch']}"),
+        system=plain(f"{SYSTEM.title} {found['os.version']}, {found['arch']}"),
         capabilities={key: value for key, value in found.items() if isinstance(value, bool | int | float | str)},
         controllers=versions_of(usable),
         slots=options.slots if options.slots is not None else usable_cores(),

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import platform
 import random
 import time
 from collections.abc import Awaitable, Callable, Sequence
@@ -49,6 +48,7 @@ from meshwit.peer.trust.words import read_code
 from meshwit.peer.wire.addresses import Address, address_text
 from meshwit.peer.wire.join_stream import JoinStream
 from meshwit.peer.wire.link_errors import LinkError
+from meshwit.system import SYSTEM
 
 BROWSE_S: Final = 1.5
 """Time for which a new device looks for a mesh before it founds one."""
@@ -178,7 +178,7 @@ class MeshSearch:
     def _found_mesh(self) -> MeshPlace:
         """Founds a mesh, named after user and host, and makes the person that this device belongs to."""
         user = account_name()
-        mesh = clean_name(f"{user}@{clean_name(platform.node().split('.')[0])}")
+        mesh = clean_name(f"{user}@{clean_name(SYSTEM.host_name().split('.')[0])}")
         membership = found_mesh(
             self._profile.key,
             mesh,

@@ -9,12 +9,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 import secrets
 import socket
 from typing import Final
 
 from meshwit.peer.mesh.mdns_responder import GROUPS, MDNS_PORT
+from meshwit.system import SYSTEM
 
 LISTEN_S: Final = 0.5
 TRIES: Final = 3
@@ -70,7 +70,7 @@ def _listener(host: str) -> socket.socket:
         if hasattr(socket, "SO_REUSEPORT"):
             listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
         # Bound to the group where the system allows it, so that unicast answers still reach other programs.
-        listener.bind(("" if os.name == "nt" else GROUPS[4], MDNS_PORT))
+        listener.bind((GROUPS[4] if SYSTEM.can_bind_multicast_group else "", MDNS_PORT))
         membership = socket.inet_aton(GROUPS[4]) + socket.inet_aton(host)
         listener.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, membership)
         listener.setblocking(False)

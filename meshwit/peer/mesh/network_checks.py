@@ -8,18 +8,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import platform
-import shutil
 import socket
-import stat
-import sys
 import tempfile
 import time
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
-
-import psutil
 
 import meshwit
 from meshwit.ids import MeshId
@@ -38,14 +32,13 @@ from meshwit.peer.trust.keys import KEY_FILE, DeviceKey
 from meshwit.peer.trust.membership import Membership
 from meshwit.peer.trust.profile_store import read_membership
 from meshwit.peer.wire.addresses import Address
+from meshwit.system import SYSTEM
 
 BROWSE_S: Final = 1.5
 DIAL_LIMIT_S: Final = 2.5
-COMMAND_LIMIT_S: Final = 1.0
 LIMIT_S: Final = 5.0
 _TRIAL_BYTES: Final = 16 * 1024
 SEEN_MAX: Final = 16
-MAC_FIREWALL: Final = "/usr/libexec/ApplicationFirewall/socketfilterfw"
 
 
 async def diagnose(
@@ -74,6 +67,7 @@ async def observe(
     seen: list[SightedPeer] = []
     faults: dict[str, str] = {}
     walls: list[str] = []
+    restrictions: list[Finding] = []
     own_port: dict[str, DialOutcome] = {}
     port = mesh.port if mesh else 0
 
@@ -87,14 +81,18 @@ async def observe(
         faults.update(zip(hosts, await asyncio.gather(*map(multicast_fault, hosts)), strict=True))
 
     async def firewalls() -> None:
-        walls.extend(await _firewalls())
+        walls.extend(await asyncio.to_thread(SYSTEM.firewalls))
+
+    async def settings() -> None:
+        found = await asyncio.to_thread(SYSTEM.restrictions)
+        restrictions.extend(Finding(state="warn", **each._asdict()) for each in found)
 
     async def itself() -> None:
         if port:
             own_port.update({host: each for (host, _), each in (await _dial([(one, port) for one in hosts])).items()})
 
     # Checks that take too long are left out.
-    work = [asyncio.ensure_future(each()) for each in (others, group, firewalls, itself)]
+    work = [asyncio.ensure_future(each()) for each in (others, group, firewalls, settings, itself)]
     _, late = await asyncio.wait(work, timeout=LIMIT_S)
     for task in late:
         task.cancel()
@@ -110,7 +108,8 @@ async def observe(
         multicast=faults,
         discovery_fault="".join(discovery_faults),
         firewalls=tuple(walls),
-        macos=int(platform.mac_ver()[0].partition(".")[0] or 0),
+        macos=int(SYSTEM.version().partition(".")[0] or 0) if SYSTEM.name == "macos" else 0,
+        restrictions=tuple(restrictions),
         port=port,
         own_port=own_port,
         default_port_fault="" if mesh else await asyncio.to_thread(_default_port_fault),
@@ -173,54 +172,6 @@ async def _dial_one(address: Address) -> DialOutcome:
     return DialOutcome.ANSWERED
 
 
-async def _firewalls() -> list[str]:
-    """Active firewalls, as far as they show without administrator rights."""
-    if sys.platform == "win32":
-        return ["Windows"] if await asyncio.to_thread(_windows_firewall) else []
-    if sys.platform == "darwin":
-        return ["macOS"] if "enabled" in await _output(MAC_FIREWALL, "--getglobalstate") else []
-    found = []
-    with contextlib.suppress(OSError):
-        if "ENABLED=yes" in Path("/etc/ufw/ufw.conf").read_text(encoding="utf-8", errors="replace").split():
-            found.append("ufw")
-    if Path("/run/firewalld").exists():
-        found.append("firewalld")
-    if not found and (nft := shutil.which("nft")):
-        # Only root can list chains; as root the hint is useful.
-        lines = (await _output(nft, "list", "chains")).splitlines()
-        if any("hook input" in line and "policy drop" in line for line in lines):
-            found.append("nftables")
-    return found
-
-
-def _windows_firewall() -> bool:
-    """True if the firewall service runs; it does not say whether it blocks anything."""
-    try:
-        service = psutil.win_service_get("mpssvc")  # type: ignore[attr-defined,unused-ignore]
-        return bool(service.status() == "running")
-    except (OSError, psutil.Error):
-        return False
-
-
-async def _output(*words: str) -> str:
-    """The output of a command; empty if it fails or takes too long."""
-    try:
-        process = await asyncio.create_subprocess_exec(
-            *words, stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.DEVNULL
-        )
-    except (OSError, NotImplementedError):
-        return ""
-    try:
-        async with asyncio.timeout(COMMAND_LIMIT_S):
-            out, _ = await process.communicate()
-    except TimeoutError:
-        with contextlib.suppress(ProcessLookupError):
-            process.kill()
-        await process.wait()
-        return ""
-    return out.decode("utf-8", "replace")
-
-
 def _home(folder: Path) -> tuple[str, Finding | None, float, list[str]]:
     """The reason why the folder cannot be written, the disk if that is full, the latest change there, and keys that
     others can read."""
@@ -243,7 +194,7 @@ def _home(folder: Path) -> tuple[str, Finding | None, float, list[str]]:
         for path in [each for each in folder.glob("peers/*/*") if each.is_file()]:
             status = path.stat()
             newest = max(newest, status.st_mtime)
-            if path.name == KEY_FILE and os.name == "posix" and stat.S_IMODE(status.st_mode) & 0o077:
+            if path.name == KEY_FILE and SYSTEM.is_open_to_others(status):
                 keys.append(str(path))
     return fault, disk, newest, keys
 
@@ -277,10 +228,8 @@ def _profile_faults(folder: Path) -> list[tuple[str, str]]:
 def _default_port_fault() -> str:
     """The reason why the default port is not available; empty if it is."""
     with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
-        if os.name == "posix":
-            # Closed connections hold the port for a minute; on other systems this option would share it.
-            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
+            SYSTEM.prepare_listener(probe)
             probe.bind(("0.0.0.0", DEFAULT_PORT))
         except OSError as error:
             return error.strerror or str(error)

@@ -76,6 +76,8 @@ class LoadProfile(msgspec.Struct, frozen=True):
     """The reason why the device may not work now; empty if it may."""
     clock: float = 0.0
     """What its clock shows: seconds since 1970; 0 if it does not say."""
+    load_known: bool = True
+    """False if the system hides its CPU load; `busy_cores` is then 0."""
 
 
 class PendingProfile(msgspec.Struct, frozen=True):

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import os
-import subprocess
 import sys
 from asyncio.subprocess import DEVNULL, PIPE, Process
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
@@ -16,6 +15,7 @@ import meshwit
 from meshwit.peer.exec import process_trees
 from meshwit.peer.exec.shielded import shielded
 from meshwit.peer.rates.activity_rates import Rate, RateError
+from meshwit.system import SYSTEM
 
 LIMIT_S: Final = 120.0
 """Limit for everything. Most benchmarks take two seconds; one that takes longer than this has failed."""
@@ -43,19 +43,13 @@ async def measure_apart(activity: str, limit_s: float = LIMIT_S) -> Rate:
 
 
 async def _started(activity: str) -> Process:
-    options: dict[str, Any] = {}
-    if sys.platform == "win32":
-        options["creationflags"] = subprocess.CREATE_NO_WINDOW | subprocess.CREATE_NEW_PROCESS_GROUP
-    else:
-        options["start_new_session"] = True
     root = str(Path(next(iter(meshwit.__path__))).parent)
     path = os.pathsep.join([root, *(os.path.abspath(each) for each in sys.path if each)])
     return await asyncio.create_subprocess_exec(
         sys.executable, "-P", "-m", "meshwit.peer.rates.benchmark_process", activity,
         stdin=PIPE, stdout=PIPE, stderr=DEVNULL, limit=_ANSWER_BYTES_MAX,
         cwd=root,  # `-m` imports from there first, and must not find files of the person's folder
-        env={**os.environ, "PYTHONPATH": path},
-        **options,
+        **SYSTEM.python_options({**os.environ, "PYTHONPATH": path}),
     )  # fmt: skip
 
 
@@ -74,7 +68,7 @@ async def _end(process: Process) -> None:
     """End the process and all processes that it started."""
     assert process.stdin is not None
     if process.returncode is None:
-        family = process_trees.descendants(process.pid)
+        family = SYSTEM.descendants(process.pid)
         process_trees.kill(process.pid, family)
     process.stdin.close()
     await process.wait()

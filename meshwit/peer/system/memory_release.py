@@ -8,10 +8,7 @@ only the memory in use. This does not affect Python's own allocator for small ob
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import ctypes
 import gc
-import sys
 import time
 from collections.abc import Callable
 from typing import Final
@@ -19,6 +16,7 @@ from typing import Final
 import psutil
 
 from meshwit.peer.system.cycle_search import CYCLES
+from meshwit.system import SYSTEM
 
 TRIM_S: Final = 5.0
 TRIMS: Final = 6
@@ -27,19 +25,10 @@ freed a while after their ends, on a busy device a long while. Each time takes s
 GROWN_BYTES: Final = 32 * 1024 * 1024
 TRIMMED_WHILE_BUSY_BYTES: Final = 256 * 1024 * 1024
 """A larger process waits until it is idle: all its threads would stand still for up to 60 ms."""
-_M_ARENA_MAX: Final = -8
-"""Parameter of glibc's `mallopt`."""
 JOBS_WHILE_BUSY: Final = 16
 """Jobs between two searches of a peer that is never idle. Lower: a search goes through the values of large jobs."""
 PAUSE_S: Final = 0.02
 """If a search for cycles takes longer, the next ones wait until nothing runs."""
-
-
-def use_one_arena() -> None:
-    """Limits the C library to one arena; call it before there are threads. Does nothing without glibc."""
-    if sys.platform == "linux":
-        with contextlib.suppress(OSError, AttributeError):
-            ctypes.CDLL(None).mallopt(_M_ARENA_MAX, 1)
 
 
 def collect() -> float:
@@ -50,18 +39,6 @@ def collect() -> float:
     began = time.perf_counter()
     gc.collect()
     return time.perf_counter() - began
-
-
-def trim() -> None:
-    """Returns free memory. Takes some milliseconds for a hundred megabytes; other threads may wait meanwhile."""
-    with contextlib.suppress(OSError, AttributeError):
-        match sys.platform:
-            case "linux":
-                ctypes.CDLL(None).malloc_trim(ctypes.c_size_t(0))
-            case "darwin":
-                ctypes.CDLL(None).malloc_zone_pressure_relief(None, ctypes.c_size_t(0))
-            case "win32":
-                ctypes.CDLL("ucrtbase")._heapmin()
 
 
 class MemoryTrimmer:
@@ -105,7 +82,7 @@ class MemoryTrimmer:
             if self._timer is None and not self._is_busy():
                 if process.memory_info().rss > before + GROWN_BYTES:
                     collect()
-                    await asyncio.to_thread(trim)
+                    await asyncio.to_thread(SYSTEM.trim_heap)
                     before = process.memory_info().rss
                 before = min(before, process.memory_info().rss)
 
@@ -120,12 +97,12 @@ class MemoryTrimmer:
         if is_busy and CYCLES.is_overdue(after_many_jobs=are_many):
             self._begun.clear()
             CYCLES.search_all()
-            trim()
+            SYSTEM.trim_heap()
         elif not is_busy or (are_many and self._collecting_s < PAUSE_S):
             self._collecting_s = collect()
             self._begun.clear()
         if self._left > 0 and not (is_busy and CYCLES.size() > TRIMMED_WHILE_BUSY_BYTES):
-            asyncio.get_running_loop().run_in_executor(None, trim)
+            asyncio.get_running_loop().run_in_executor(None, SYSTEM.trim_heap)
             self._left -= 1
         if was_busy and not self._was_busy:  # a long job has used up its trims before it frees anything
             self._left = TRIMS

@@ -6,14 +6,13 @@ The system takes longer to provide fresh pages than TLS takes to fill them.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import ctypes
 import mmap
-import sys
 import weakref
 from typing import Final
 
 from meshwit.bench.memory import usable_memory_bytes
+from meshwit.system import SYSTEM
 
 MAPPED_BYTES_MIN: Final = 1024 * 1024
 """The C library keeps smaller blocks for the next use by itself."""
@@ -62,10 +61,6 @@ class SpareMemory:
 def _fresh(size: int) -> mmap.mmap:
     size += -size % (64 * 1024)  # ctypes makes a type for each length
     try:
-        block = mmap.mmap(-1, size, access=mmap.ACCESS_WRITE if sys.platform == "win32" else mmap.ACCESS_COPY)
+        return SYSTEM.map_memory(size)
     except OSError as reason:
         raise MemoryError(f"no room for {size} bytes: {reason}") from None
-    if sys.platform == "linux":
-        with contextlib.suppress(OSError):
-            block.madvise(mmap.MADV_HUGEPAGE)
-    return block

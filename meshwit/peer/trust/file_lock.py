@@ -4,21 +4,14 @@ from __future__ import annotations
 
 import errno
 import os
-import sys
 from pathlib import Path
 from typing import Final
 
 from meshwit.peer.trust.errors import TrustError
-
-if sys.platform == "win32":
-    import msvcrt
-else:
-    import fcntl
+from meshwit.system import SYSTEM
 
 LOCK_FILE: Final = "lock"
 """In the folder of a profile."""
-_LOCKED_BYTE: Final = 1 << 20
-"""On Windows a locked byte cannot be read, so the lock uses one far behind the content."""
 
 
 class FileLock:
@@ -37,18 +30,15 @@ class FileLock:
             hint = "set MESHWIT_HOME to another folder" if protected else "does it belong to another user?"
             raise TrustError(f"{path} cannot be opened ({error.strerror})", hint) from error
         try:
-            _lock(handle)
-        except (BlockingIOError, PermissionError):
-            os.close(handle)
-            return None
+            if SYSTEM.try_lock(handle):
+                return cls(handle)
         except OSError as error:
             os.close(handle)
-            if sys.platform == "win32":  # it reports "deadlock avoided" for a locked byte
-                return None
             raise TrustError(
                 f"{path} cannot be locked ({error.strerror})", "keep MESHWIT_HOME on a local disk"
             ) from error
-        return cls(handle)
+        os.close(handle)
+        return None
 
     @classmethod
     def is_free(cls, path: Path) -> bool:
@@ -68,11 +58,3 @@ class FileLock:
     def held(self) -> bool:
         """True until `release`."""
         return self._handle is not None
-
-
-def _lock(handle: int) -> None:
-    if sys.platform == "win32":
-        os.lseek(handle, _LOCKED_BYTE, os.SEEK_SET)
-        msvcrt.locking(handle, msvcrt.LK_NBLCK, 1)
-    else:
-        fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)

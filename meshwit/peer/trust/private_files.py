@@ -7,15 +7,14 @@ from __future__ import annotations
 
 import contextlib
 import os
-import stat
 from pathlib import Path
 from typing import Final
 
 from meshwit.peer.system.full_disk import full_disk, is_full
-from meshwit.peer.system.replaced_files import replace_file
 from meshwit.peer.trust.errors import TrustError
+from meshwit.system import SYSTEM
+from meshwit.system.shared_files import replace_file
 
-POSIX: Final = os.name == "posix"
 FILE_BYTES_MAX: Final = 64 * 1024 * 1024
 _BINARY: Final[int] = getattr(os, "O_BINARY", 0)
 
@@ -57,7 +56,7 @@ def read_private(path: Path) -> bytes | None:
     try:
         with path.open("rb") as file:
             status = os.fstat(file.fileno())
-            if POSIX and stat.S_IMODE(status.st_mode) & 0o077:
+            if SYSTEM.is_open_to_others(status):
                 raise TrustError(f"{path} can be read by other users of this device", f"run: chmod 600 '{path}'")
             if status.st_size > FILE_BYTES_MAX:
                 raise TrustError(f"{path} is too large to be ours ({status.st_size} bytes)")
@@ -78,25 +77,17 @@ def _write_new(path: Path, content: bytes) -> None:
 
 def _take_name(temporary: Path, path: Path) -> None:
     """Gives the file its name unless that is taken. Without hard links a race of a moment remains."""
-    if not POSIX:
-        temporary.rename(path)  # does not replace a file on Windows
-        return
-    try:
-        os.link(temporary, path)
-    except FileExistsError:
-        raise
-    except OSError:
+    if not SYSTEM.rename_exclusive(temporary, path):
         if path.exists():
-            raise FileExistsError(str(path)) from None
+            raise FileExistsError(str(path))
         os.replace(temporary, path)
 
 
 def _sync_folder(folder: Path) -> None:
     """Makes the new name survive a power cut. Windows has no such call, and some file systems refuse it."""
-    if not POSIX:
-        return
     with contextlib.suppress(OSError):
-        handle = os.open(folder, os.O_RDONLY)
+        if (handle := SYSTEM.open_folder(folder)) is None:
+            return
         try:
             os.fsync(handle)
         finally:

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import errno
 import ipaddress
 import socket
-import sys
 from collections.abc import Sequence
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from meshwit.peer.wire.addresses import Address
+from meshwit.system import SYSTEM
 
 SocketAddress: TypeAlias = tuple[str, int] | tuple[str, int, int, int]
 PORT_TAKEN: Final = {errno.EADDRINUSE, errno.EACCES}
@@ -24,10 +23,7 @@ IDLE_S: Final = 10
 SEGMENT_BYTES: Final = 1200
 """Data in one packet of a connection between devices. With all headers it fits into 1280 bytes, which each path of IPv6
 has to carry. Higher: devices behind some VPNs do not work together; lower: more of the network goes into headers."""
-_RETRANSMIT_LIMIT: Final = {"darwin": 0x80, "win32": 5}
-"""TCP_RXT_CONNDROPTIME of macOS and TCP_MAXRT of Windows, both in seconds, which Python does not name."""
 _PORT_TRIES: Final = 20
-_SIO_UDP_CONNRESET: Final = 0x9800000C
 _NO_SUCH_FAMILY: Final = {errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL, errno.EPROTONOSUPPORT}
 
 
@@ -69,40 +65,15 @@ def _bound(host: str, port: int, kind: socket.SocketKind) -> socket.socket:
         if family == socket.AF_INET6:
             sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
         if kind == socket.SOCK_STREAM:
-            _no_sharing(sock)
-        elif sys.platform == "win32":
-            ignore_unreachable(sock.fileno(), ctypes.windll.ws2_32)
+            with contextlib.suppress(OSError):
+                SYSTEM.prepare_listener(sock)
+        else:
+            SYSTEM.prepare_datagrams(sock)
         sock.bind((host, port))
     except BaseException:
         sock.close()
         raise
     return sock
-
-
-def _no_sharing(sock: socket.socket) -> None:
-    """Lets a restart reuse the port at once. On Windows that option would let other programs share it, so it is
-    forbidden."""
-    exclusive = getattr(socket, "SO_EXCLUSIVEADDRUSE", None)
-    with contextlib.suppress(OSError):
-        if exclusive is not None:
-            sock.setsockopt(socket.SOL_SOCKET, exclusive, 1)
-        else:
-            sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-
-
-def ignore_unreachable(handle: int, winsock: Any) -> None:
-    """Stop Windows from failing the next read of a UDP socket when a host answers that a port is closed: the event loop
-    would not read from it again.
-
-    Args:
-        handle: of the socket.
-        winsock: the library ws2_32.
-    """
-    report, size = ctypes.c_ulong(0), ctypes.c_ulong()
-    winsock.WSAIoctl(
-        ctypes.c_size_t(handle), _SIO_UDP_CONNRESET, ctypes.byref(report), ctypes.sizeof(report), None, 0,
-        ctypes.byref(size), None, None,
-    )  # fmt: skip
 
 
 def socket_address(address: Address) -> tuple[socket.AddressFamily, SocketAddress]:
@@ -132,10 +103,8 @@ def prepare_for_links(sock: socket.socket) -> None:
     ):
         if option is not None:
             _set(sock, socket.IPPROTO_TCP, option, value)
-    if sys.platform.startswith("linux"):
-        _set(sock, socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, UNCONFIRMED_S * 1000)
-    elif sys.platform in _RETRANSMIT_LIMIT:
-        _set(sock, socket.IPPROTO_TCP, _RETRANSMIT_LIMIT[sys.platform], UNCONFIRMED_S)
+    with contextlib.suppress(OSError):
+        SYSTEM.limit_retransmission(sock, UNCONFIRMED_S)
 
 
 def limit_segments(sock: socket.socket, host: str) -> None:

@@ -24,6 +24,7 @@ from meshwit.plugins.blender.scene_archive import CACHES, UsedFiles, bake_archiv
 from meshwit.plugins.blender.scene_archive import unpacked_scene as unpacked_archive
 from meshwit.plugins.blender.scene_types import CacheReadValue
 from meshwit.plugins.blender.types import ARCHIVE_MAGIC, BLEND_MEDIA_TYPE, checked_blend
+from meshwit.system import SYSTEM
 
 APART_BYTES: Final = 1 << 20
 """Size from which a file is a blob of its own."""
@@ -186,6 +187,6 @@ def lay_out(content: Path, target: Path) -> None:
     """Give a file another place: a second name where the disk knows such, else a copy."""
     target.parent.mkdir(parents=True, exist_ok=True)
     try:
-        target.hardlink_to(content)
+        SYSTEM.hard_link(content, target)
     except OSError:
         shutil.copyfile(content, target)

@@ -15,14 +15,12 @@ import json
 import os
 import signal
 import subprocess
-import sys
 import tempfile
 import threading
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-if sys.platform != "win32":
-    import fcntl
+from meshwit.system import SYSTEM
 
 MARK: Final = b"\x1e"
 _COMPLAINT_BYTES: Final = 2_000
@@ -48,8 +46,7 @@ class OpenProgram:
     def __init__(self, command: Sequence[str], name: str, environment: Mapping[str, str] | None = None) -> None:
         self.name = name
         self._printed = tempfile.TemporaryFile()  # noqa: SIM115 - lives as long as the program
-        if sys.platform != "win32":  # else the program writes on where it was before the file was cut
-            fcntl.fcntl(self._printed, fcntl.F_SETFL, os.O_APPEND)
+        SYSTEM.set_append(self._printed.fileno())
         try:
             self._process = subprocess.Popen(
                 command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._printed, env=environment

@@ -6,10 +6,11 @@ import glob
 import os
 import re
 import shutil
-import sys
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
+
+from meshwit.system import SYSTEM
 
 Command = tuple[str, ...]
 """A program with its first arguments. The last part is its file, or its id with Flatpak."""
@@ -83,10 +84,10 @@ def _files(places: ProgramPlaces) -> Iterator[str]:
     on_path = shutil.which(places.name)
     if on_path:
         yield on_path
-    patterns = list(places.folders.get(sys.platform, ()))
-    if sys.platform in places.steam:
-        games = [os.path.join(each, "steamapps", "common") for each in _STEAM[sys.platform]]
-        patterns += [os.path.join(each, places.steam[sys.platform]) for each in games]
+    patterns = list(places.folders.get(SYSTEM.python_platform, ()))
+    if SYSTEM.python_platform in places.steam:
+        games = [os.path.join(each, "steamapps", "common") for each in _STEAM[SYSTEM.python_platform]]
+        patterns += [os.path.join(each, places.steam[SYSTEM.python_platform]) for each in games]
     for pattern in patterns:
         for file in sorted(glob.glob(os.path.expanduser(os.path.expandvars(pattern)))):
             if os.path.isfile(file) and os.access(file, os.X_OK):

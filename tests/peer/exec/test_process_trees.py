@@ -9,6 +9,7 @@ import psutil
 import pytest
 
 from meshwit.peer.exec import process_trees
+from meshwit.system import SYSTEM
 
 PARENT = """
 import subprocess, sys
@@ -19,9 +20,9 @@ with subprocess.Popen([sys.executable, "-c", "x = b'a' * 50_000_000; print('up',
 
 @pytest.mark.parametrize("is_listed", [True, False])
 def test_the_memory_of_a_child_counts_for_its_root_alone(is_listed, monkeypatch):
-    if is_listed and not process_trees._HAS_CHILDREN:
+    if is_listed and not SYSTEM.lists_children:
         pytest.skip("this system does not list the children of a process")
-    monkeypatch.setattr(process_trees, "_HAS_CHILDREN", is_listed)
+    monkeypatch.setattr(SYSTEM, "lists_children", is_listed)
     with (
         subprocess.Popen([sys.executable, "-c", PARENT], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as parent,
         subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE) as other,

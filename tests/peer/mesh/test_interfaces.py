@@ -20,6 +20,7 @@ from meshwit.peer.mesh.interfaces import (
     select_interfaces,
     usable,
 )
+from meshwit.system.linux import Linux
 
 
 class Address(NamedTuple):
@@ -170,14 +171,16 @@ def test_this_device_is_looked_at_without_failing():
     assert {each.name for each in current_interfaces()} != set()
 
 
-def test_a_bridge_of_containers_is_not_the_network_whatever_its_name(tmp_path):
+def test_a_bridge_of_containers_is_not_the_network_whatever_its_name(tmp_path, monkeypatch):
     for bridge, ports in {"br-shop": ("veth1a", "veth2b"), "br-idle": (), "br-lan": ("eth0", "veth3c")}.items():
         (tmp_path / bridge / "brif").mkdir(parents=True)
         for port in ports:
             (tmp_path / bridge / "brif" / port).touch()
     (tmp_path / "eth1").mkdir()
     addresses = dict.fromkeys(("br-shop", "br-idle", "br-lan", "eth1"), LAN)
-    inner = inner_bridges(addresses, tmp_path)
+    monkeypatch.setattr(Linux, "interfaces_folder", tmp_path)
+    monkeypatch.setattr("meshwit.peer.mesh.interfaces.SYSTEM", Linux())
+    inner = inner_bridges(addresses)
     assert inner == {"br-shop", "br-idle"}
     found = select_interfaces(addresses, {}, inner_bridges=inner)
     assert [each.name for each in found if not each.skipped] == ["br-lan", "eth1"]

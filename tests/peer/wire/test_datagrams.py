@@ -15,7 +15,7 @@ from wire_mesh import key, run
 
 from meshwit.peer.wire import sockets
 from meshwit.peer.wire.datagrams import DatagramKind, Datagrams
-from meshwit.peer.wire.sockets import ignore_unreachable
+from meshwit.system.windows import Windows
 
 A, B = key("a").id, key("b").id
 
@@ -155,21 +155,12 @@ def test_nobody_at_the_other_end_ends_nothing():
     run(main)
 
 
-def test_a_closed_port_elsewhere_does_not_end_reading_on_windows():
-    """Windows itself was never run: this is the call that is made there."""
-    calls = []
-    winsock = SimpleNamespace(WSAIoctl=lambda *arguments: calls.append(arguments))
-    ignore_unreachable(7, winsock)
-    handle, code, value, size, *_ = calls[0]
-    assert (handle.value, code, value._obj.value, size) == (7, 0x9800000C, 0, ctypes.sizeof(ctypes.c_ulong))
-
-
-def test_on_windows_each_socket_for_datagrams_gets_that_call(monkeypatch):
-    """Windows itself was never run: its library notes the calls."""
+def test_on_windows_each_socket_for_datagrams_ignores_closed_ports(monkeypatch):
+    """A stand-in for its library notes the calls."""
     calls = []
     winsock = SimpleNamespace(WSAIoctl=lambda handle, code, *_: calls.append((handle.value, code)))
     monkeypatch.setattr(ctypes, "windll", SimpleNamespace(ws2_32=winsock), raising=False)
-    monkeypatch.setattr(sockets, "sys", SimpleNamespace(platform="win32"))
+    monkeypatch.setattr(sockets.SYSTEM, "prepare_datagrams", Windows().prepare_datagrams)
 
     async def main():
         async with two():

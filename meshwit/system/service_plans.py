@@ -1,6 +1,6 @@
 """The service files and commands of each system that start a peer when its user logs in.
 
-This module only builds texts and commands, for any system and on any system. `service.py` uses them.
+This module only builds texts and commands, for any system and on any system. `meshwit service` uses them.
 """
 
 from __future__ import annotations

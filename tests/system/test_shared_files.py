@@ -1,4 +1,4 @@
-"""Files that are replaced while others read them. Windows itself was never run: its refusals are played."""
+"""Files that are replaced while others read them."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from meshwit.peer.control import runtime_file
-from meshwit.peer.system.replaced_files import _tried, read_start, replace_file
+from meshwit.system import SYSTEM
+from meshwit.system.shared_files import read_start, replace_file
 
 
 def test_a_reader_sees_the_old_or_the_new_content(tmp_path):
@@ -21,6 +22,7 @@ def test_a_reader_sees_the_old_or_the_new_content(tmp_path):
     def read():
         while not ends.is_set():
             seen.add(read_start(target, 2000))
+            ends.wait(0.001)
 
     reader = threading.Thread(target=read)
     reader.start()
@@ -31,28 +33,6 @@ def test_a_reader_sees_the_old_or_the_new_content(tmp_path):
     ends.set()
     reader.join()
     assert seen <= {str(number).encode() * 1000 for number in range(10)}
-
-
-def test_a_refusal_of_an_instant_is_tried_again():
-    refusals = [PermissionError("another program uses the file")] * 3
-
-    def call():
-        if refusals:
-            raise refusals.pop()
-        return "done"
-
-    assert _tried(call, posix=False) == "done"
-    refusals.append(PermissionError("closed to you"))
-    with pytest.raises(PermissionError):
-        _tried(call, posix=True)
-
-
-def test_a_lasting_refusal_is_an_error():
-    def call():
-        raise PermissionError("closed to you")
-
-    with pytest.raises(PermissionError):
-        _tried(call, posix=False)
 
 
 @pytest.mark.parametrize(("owner", "name"), [(os, "replace"), (Path, "open")], ids=["writing", "reading"])
@@ -67,8 +47,23 @@ def test_the_file_of_a_running_peer_outlasts_refusals_of_an_instant(tmp_path, mo
 
     content = runtime_file.RuntimeFile(7723, "token", os.getpid())
     with monkeypatch.context() as windows:
-        windows.setitem(_tried.__kwdefaults__, "posix", False)
+        windows.setattr(SYSTEM, "can_remove_open_files", False)
         windows.setattr(owner, name, refusing)
         runtime_file.write(tmp_path, content)
         found = runtime_file.read(tmp_path)
     assert (found, refusals) == (content, [])
+
+
+def test_a_peer_withdraws_its_file_while_a_reader_keeps_it_open(tmp_path):
+    content = runtime_file.RuntimeFile(7723, "token", os.getpid())
+    runtime_file.write(tmp_path, content)
+    with (tmp_path / runtime_file.FILE_NAME).open("rb"):
+        runtime_file.remove(tmp_path, content)
+        assert runtime_file.read(tmp_path) is None
+
+
+def test_a_lasting_refusal_is_an_error(tmp_path):
+    (tmp_path / "file").touch()
+    (tmp_path / "folder").mkdir()
+    with pytest.raises((PermissionError, IsADirectoryError)):
+        replace_file(tmp_path / "file", tmp_path / "folder")

@@ -1,0 +1,304 @@
+"""The operations that differ between operating systems, with a portable default where there is one."""
+
+# ruff: noqa: B027 - a system without an optional facility inherits a method that does nothing
+
+from __future__ import annotations
+
+import os
+import sys
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NamedTuple, TextIO
+
+from meshwit.lazy import lazy_module
+
+if TYPE_CHECKING:
+    import ctypes
+    import mmap
+    import platform
+    import socket
+
+    import psutil
+else:
+    ctypes, platform, psutil = map(lazy_module, ("ctypes", "platform", "psutil"))
+
+
+class Power(NamedTuple):
+    """The power supply of a device.
+
+    Attributes:
+        battery: charge, 0 to 1; None without a battery.
+        plugged_in: None if unknown; True without a battery.
+    """
+
+    battery: float | None
+    plugged_in: bool | None
+
+
+class Restriction(NamedTuple):
+    """A setting of the system that hinders a peer, its consequence, and the remedy."""
+
+    what: str
+    why: str
+    do: str
+
+
+class OperatingSystem(ABC):
+    """One operating system. Methods raise only what their docstrings name."""
+
+    name: str = sys.platform
+    """The value of `os` in requirements."""
+    title: str = sys.platform
+    """The name in messages."""
+    python_platform: str = sys.platform
+    """For stored fingerprints, and for tables that plugins key by `sys.platform`."""
+    can_exec = False
+    """A process can replace its program and keep its id."""
+    can_poll_pipes = False
+    """The event loop can watch pipes."""
+    can_remove_open_files = False
+    """A file can be removed or replaced while a process has it open."""
+    can_bind_multicast_group = False
+    has_lifeline = False
+    """`die_when_closed` works."""
+    lists_children = False
+    """`children` works."""
+    memory_folder: Path | None = None
+    """A folder whose files are kept in memory."""
+    file_mapping_options: Mapping[str, Any] = {}
+    """Arguments for `mmap.mmap` that save a descriptor."""
+    opencl_library = ""
+
+    # Device
+
+    def version(self) -> str:
+        """The value of `os.version` in requirements."""
+        return platform.release()
+
+    def host_name(self) -> str:
+        """The name of the device."""
+        return platform.node()
+
+    def cpu_model(self) -> str:
+        """The name of the CPU; empty if unknown."""
+        return ""
+
+    def allowed_cores(self) -> set[int] | None:
+        """The numbers of the cores that this process may run on; None for all."""
+        return None
+
+    def core_quotas(self) -> list[float]:
+        """The limits on the CPU time of this process, in cores."""
+        return []
+
+    def memory_limits(self) -> list[int]:
+        """The limits on the memory of this process, in bytes."""
+        return []
+
+    def has_metal(self) -> bool:
+        """Whether Apple's GPU interface is available."""
+        return False
+
+    def may_have_nvidia_driver(self) -> bool:
+        """False if a quick check rules the driver out."""
+        return True
+
+    def power(self) -> Power:
+        """The current state of the power supply."""
+        try:
+            found = psutil.sensors_battery()
+        except Exception:  # psutil has no sensors here, or a driver returns invalid data
+            return Power(None, None)
+        if found is None:
+            return Power(None, True)
+        plugged = found.power_plugged
+        return Power(charge_of(found.percent), None if plugged is None else bool(plugged))
+
+    def input_idle_s(self) -> float | None:
+        """Seconds since the last keyboard or mouse input; None if unknown."""
+        return None
+
+    def uptime_s(self) -> float:
+        """A monotonic clock that also advances while the device sleeps."""
+        return time.monotonic()
+
+    def restrictions(self) -> list[Restriction]:
+        """Settings that `meshwit doctor` warns about. May block for some seconds."""
+        return []
+
+    # Processes
+
+    def python_options(self, environment: Mapping[str, str], *, detached: bool = True) -> dict[str, Any]:
+        """`Popen` arguments for a command that starts with `sys.executable`.
+
+        The child has no window, and its pid is the interpreter's. A `detached` child leads a process group, outlives
+        the terminal, and does not receive its Ctrl-C.
+        """
+        return {"env": environment, "start_new_session": detached}
+
+    def process_exists(self, pid: int) -> bool:
+        """Whether any user has a process with this id."""
+        return psutil.pid_exists(pid)
+
+    def process_started_at(self, pid: int | None = None) -> float:
+        """When a process, by default this one, started, in seconds since 1970. Raises psutil.Error."""
+        return psutil.Process(pid).create_time()
+
+    def children(self, pid: int) -> list[int]:
+        """The children of a process, without a search through all processes. See `lists_children`."""
+        return []
+
+    def descendants(self, pid: int) -> list[psutil.Process]:
+        """All processes below a running one."""
+        try:
+            return psutil.Process(pid).children(recursive=True)
+        except psutil.Error:
+            return []
+
+    @abstractmethod
+    def end_group(self, pid: int, *, force: bool) -> None:
+        """End a detached child and its process group. Without `force` they may clean up, if the system allows it."""
+
+    def kill_own_group(self) -> None:
+        """Kill this process and its process group, if it leads one."""
+
+    def die_when_closed(self, pipe: int) -> None:
+        """Have the kernel kill this process group when the other end of an unused pipe closes; -1 for no pipe."""
+
+    def user_id(self) -> int:
+        """The number of the user; 0 where users have none."""
+        return 0
+
+    # Memory
+
+    @abstractmethod
+    def map_memory(self, size: int) -> mmap.mmap:
+        """Allocate private pages for a large buffer. Raises OSError."""
+
+    def use_one_arena(self) -> None:
+        """Make all threads share one heap of the C library. Call it before threads start."""
+
+    def trim_heap(self) -> None:
+        """Return the free memory of the C library to the system."""
+
+    # Files
+
+    def hard_link(self, source: Path, name: Path) -> None:
+        """Give a file a second name. Raises OSError, also if the system or the disk has no hard links."""
+        os.link(source, name)
+
+    @abstractmethod
+    def rename_exclusive(self, source: Path, target: Path) -> bool:
+        """Rename a file atomically, unless the target exists. Returns False if the disk has no such operation.
+
+        Raises:
+            OSError: the target exists (FileExistsError), or is on another disk.
+        """
+
+    def open_unnamed(self, folder: Path) -> int | None:
+        """Open a new file that has no name and vanishes with this process; None if that is not supported."""
+        return None
+
+    def name_file(self, descriptor: int, path: Path) -> bool:
+        """Name a file of `open_unnamed`. Returns False if the disk refuses."""
+        return False
+
+    @abstractmethod
+    def try_lock(self, descriptor: int) -> bool:
+        """Lock a file until the descriptor is closed. Returns False if it is locked already. Raises OSError."""
+
+    def open_folder(self, folder: Path) -> int | None:
+        """A descriptor with which to lock or sync a folder; None if folders have none. Raises OSError."""
+        return None
+
+    def is_open_to_others(self, status: os.stat_result) -> bool:
+        """Whether the mode of a file gives access to other users. Access control lists are not read."""
+        return False
+
+    def is_owned_by_user(self, status: os.stat_result) -> bool:
+        """False if a file is known to belong to another user."""
+        return True
+
+    def changed_at_ns(self, status: os.stat_result) -> int:
+        """When a file last changed; if the system has one, by a timestamp that copying does not preserve."""
+        return status.st_mtime_ns
+
+    def umask(self) -> int:
+        """The file mode mask of this process."""
+        mask = os.umask(0o077)  # strict, since other threads may create files meanwhile
+        os.umask(mask)
+        return mask
+
+    def open_files_max(self) -> int:
+        """The number of descriptors that this process may have."""
+        return 8192
+
+    def set_binary(self, descriptor: int) -> None:
+        """Turn off the translation of line endings."""
+
+    def set_append(self, descriptor: int) -> None:
+        """Make all writes go to the end of the file, also after it was truncated."""
+
+    def drop_file_cache(self, descriptor: int) -> None:
+        """Make the next reads of a file come from the disk."""
+
+    # Network
+
+    def local_socket_family(self) -> socket.AddressFamily | None:
+        """The family of sockets whose address is a path; None if there is none."""
+        return None
+
+    @abstractmethod
+    def prepare_listener(self, sock: socket.socket) -> None:
+        """Let a restart bind the TCP port at once, without sharing it with other programs. Raises OSError."""
+
+    def prepare_datagrams(self, sock: socket.socket) -> None:
+        """Keep a UDP socket readable after it has sent to a closed port."""
+
+    def limit_retransmission(self, sock: socket.socket, seconds: int) -> None:
+        """Close a TCP connection whose data stays unacknowledged for so long. Raises OSError."""
+
+    def bridge_ports(self, interface: str) -> list[str] | None:
+        """The interfaces that a bridge connects; None if it is not known to be a bridge."""
+        return None
+
+    def firewalls(self) -> list[str]:
+        """The names of the active firewalls that this user can see. May block for a second."""
+        return []
+
+    # Terminal and desktop
+
+    @abstractmethod
+    def keyboard(self) -> AbstractContextManager[Callable[[float], str]]:
+        """Read single keys from a terminal on stdin. The function waits for some seconds, and returns a key or ""."""
+
+    @abstractmethod
+    def shell_line(self, words: Sequence[str]) -> str:
+        """Quote and join arguments for the usual shell."""
+
+    def prepare_output(self, stream: TextIO) -> None:
+        """Choose the encoding for stdout or stderr of a command."""
+
+    def unbuffer_c_stdout(self) -> None:
+        """Turn off the buffering of C's `stdout`, if the C library can be found."""
+
+    def has_screen(self) -> bool:
+        """Whether a graphical browser can open."""
+        return True
+
+
+def charge_of(percent: float) -> float:
+    """A battery's reported percentage as a number from 0 to 1."""
+    return min(1.0, max(0.0, percent / 100))
+
+
+def can_load(library: str) -> bool:
+    """Whether a shared library is installed."""
+    try:
+        ctypes.CDLL(library)
+    except OSError:
+        return False
+    return True

@@ -1,0 +1,269 @@
+"""Linux, and readers for the files in which its kernel describes the device."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import signal
+import sys
+import time
+from collections.abc import Iterable
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from meshwit.lazy import lazy_module
+from meshwit.system import posix
+from meshwit.system.interface import Power, can_load, charge_of
+
+assert sys.platform == "linux" or not TYPE_CHECKING
+
+if TYPE_CHECKING:
+    import ctypes
+    import fcntl
+    import mmap
+    import socket
+else:
+    ctypes, fcntl, mmap, socket = map(lazy_module, ("ctypes", "fcntl", "mmap", "socket"))
+
+_MOUNT: Final = Path("/sys/fs/cgroup")
+_TERMINALS: Final = ("pts/[0-9]*", "tty[0-9]*")
+"""Excludes ttyS and ttyUSB, which connect machines."""
+_GRAPHICAL: Final = {"TYPE=x11", "TYPE=wayland", "TYPE=mir"}
+_M_ARENA_MAX: Final = -8
+
+
+class Linux(posix.Posix):
+    """Linux with glibc or musl."""
+
+    name, title = "linux", "Linux"
+    has_lifeline = True
+    lists_children = os.path.exists(f"/proc/self/task/{os.getpid()}/children")
+    memory_folder: Path | None = Path("/dev/shm")
+    interfaces_folder = Path("/sys/class/net")
+    opencl_library = "libOpenCL.so.1"
+
+    def cpu_model(self) -> str:
+        return parse_cpu_model(_read(Path("/proc/cpuinfo")))
+
+    def allowed_cores(self) -> set[int] | None:
+        with contextlib.suppress(OSError, AttributeError):
+            return os.sched_getaffinity(0)
+        return None
+
+    def core_quotas(self) -> list[float]:
+        return [quota for folder in own_groups("cpu") if (quota := _quota(folder)) is not None]
+
+    def memory_limits(self) -> list[int]:
+        files = (folder / name for folder in own_groups("memory") for name in ("memory.max", "memory.limit_in_bytes"))
+        return [int(limit) for limit in map(_read, files) if limit.isdecimal()]
+
+    def may_have_nvidia_driver(self) -> bool:
+        return can_load("libnvidia-ml.so.1")
+
+    def power(self) -> Power:
+        return read_power(Path("/sys/class/power_supply"))
+
+    def input_idle_s(self) -> float | None:
+        """Terminals record their last read, to 8 seconds. Input in a graphical session is visible only to that."""
+        with contextlib.suppress(OSError):
+            if not graphical_session(Path("/run/systemd/sessions")):
+                return last_read_s((path for each in _TERMINALS for path in Path("/dev").glob(each)), time.time())
+        return None
+
+    def uptime_s(self) -> float:
+        return time.clock_gettime(time.CLOCK_BOOTTIME)
+
+    def children(self, pid: int) -> list[int]:
+        found: list[int] = []
+        with contextlib.suppress(OSError):
+            for thread in os.listdir(f"/proc/{pid}/task"):
+                with contextlib.suppress(OSError), open(f"/proc/{pid}/task/{thread}/children", "rb") as listed:
+                    found += map(int, listed.read().split())
+        return found
+
+    def die_when_closed(self, pipe: int) -> None:
+        if pipe < 0:
+            return
+        with contextlib.suppress(OSError):
+            fcntl.fcntl(pipe, fcntl.F_SETOWN, -os.getpgrp())
+            fcntl.fcntl(pipe, fcntl.F_SETSIG, signal.SIGKILL)
+            fcntl.fcntl(pipe, fcntl.F_SETFL, fcntl.fcntl(pipe, fcntl.F_GETFL) | os.O_ASYNC)
+
+    def map_memory(self, size: int) -> mmap.mmap:
+        block = super().map_memory(size)
+        with contextlib.suppress(OSError, AttributeError):
+            block.madvise(mmap.MADV_HUGEPAGE)
+        return block
+
+    def use_one_arena(self) -> None:
+        with contextlib.suppress(OSError, AttributeError):
+            ctypes.CDLL(None).mallopt(_M_ARENA_MAX, 1)
+
+    def trim_heap(self) -> None:
+        with contextlib.suppress(OSError, AttributeError):
+            ctypes.CDLL(None).malloc_trim(ctypes.c_size_t(0))
+
+    def open_unnamed(self, folder: Path) -> int | None:
+        if os.path.isdir("/proc/self/fd"):
+            with contextlib.suppress(OSError, AttributeError):
+                return os.open(folder, os.O_TMPFILE | os.O_RDWR, 0o666)
+        return None
+
+    def name_file(self, descriptor: int, path: Path) -> bool:
+        with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
+            stack.callback(os.close, folder := self.open_folder(path.parent))
+            os.link(f"/proc/self/fd/{descriptor}", path.name, dst_dir_fd=folder)  # follows the link only with a folder
+            return True
+        return False
+
+    def umask(self) -> int:
+        found = re.search(r"^Umask:\s+([0-7]+)$", _read(Path("/proc/self/status")), re.MULTILINE)
+        return int(found[1], 8) if found else super().umask()
+
+    def drop_file_cache(self, descriptor: int) -> None:
+        with contextlib.suppress(OSError):
+            os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
+
+    def limit_retransmission(self, sock: socket.socket, seconds: int) -> None:
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, seconds * 1000)
+
+    def bridge_ports(self, interface: str) -> list[str] | None:
+        try:
+            return os.listdir(self.interfaces_folder / interface / "brif")
+        except OSError:
+            return None
+
+    def firewalls(self) -> list[str]:
+        found = []
+        if "ENABLED=yes" in _read(Path("/etc/ufw/ufw.conf")).split():
+            found.append("ufw")
+        if os.path.exists("/run/firewalld"):
+            found.append("firewalld")
+        if not found and re.search("hook input.*policy drop", self._output("nft", "list", "chains")):  # needs root
+            found.append("nftables")
+        return found
+
+
+def parse_cpu_model(cpuinfo: str) -> str:
+    """The CPU's name from `/proc/cpuinfo`.
+
+    x86 has a model name; ARM that of the board, or numbers of implementer and part.
+    """
+    fields: dict[str, str] = {}
+    for line in cpuinfo.splitlines():
+        name, _, value = line.partition(":")
+        fields.setdefault(name.strip(), value.strip())
+    for name in ("model name", "Model", "Hardware", "cpu model"):
+        if fields.get(name):
+            return fields[name]
+    parts = (fields.get("CPU implementer", ""), fields.get("CPU part", ""))
+    return f"cpu {' '.join(parts)}" if any(parts) else ""
+
+
+def own_groups(controller: str, mount: Path = _MOUNT, membership: Path = Path("/proc/self/cgroup")) -> list[Path]:
+    """The folders of the groups that limit this process for a controller, innermost first; [] if there are none.
+
+    In a container the path in ``/proc`` may be outside of the mount; then the mount itself is the group.
+    """
+    folders: list[Path] = []
+    with contextlib.suppress(OSError, ValueError):
+        for line in membership.read_text().splitlines():
+            _, controllers, path = line.split(":", 2)
+            if controllers == "":
+                root = mount
+            elif controller in controllers.split(","):
+                root = mount / controller
+            else:
+                continue
+            folder = root / path.lstrip("/")
+            while folder != root and root in folder.parents:
+                folders.append(folder)
+                folder = folder.parent
+            folders.append(root)
+    return [folder for folder in folders if os.path.isdir(folder)]
+
+
+def _quota(folder: Path) -> float | None:
+    """The cores that a control group grants, by their time: version 2 in one file, version 1 in two. None: no limit."""
+    with contextlib.suppress(OSError, ValueError, ZeroDivisionError):
+        quota, period = (folder / "cpu.max").read_text().split()
+        return None if quota == "max" else int(quota) / int(period)
+    with contextlib.suppress(OSError, ValueError, ZeroDivisionError):
+        quota_us = int((folder / "cpu.cfs_quota_us").read_text())
+        return None if quota_us <= 0 else quota_us / int((folder / "cpu.cfs_period_us").read_text())
+    return None
+
+
+def read_power(supplies: Path) -> Power:
+    """The power by the files of the kernel (sysfs-class-power).
+
+    psutil takes the battery of a mouse for that of the device, and knows mains by two of their names only. The `type`
+    and `scope` of a supply do not depend on names.
+    """
+    batteries: list[str] = []
+    charges: list[float] = []
+    mains: list[bool] = []
+    for supply in sorted(supplies.glob("*")):
+        if _read(supply / "scope") == "Device":  # it powers a mouse or a headset
+            continue
+        kind = _read(supply / "type")
+        if kind in ("Battery", "UPS"):
+            if _read(supply / "present") == "0":
+                continue
+            batteries.append(_read(supply / "status"))
+            charge = _read(supply / "capacity")
+            if charge.isdecimal():
+                charges.append(float(charge))
+        elif kind in ("Mains", "USB", "Wireless"):
+            mains.append(_read(supply / "online") not in ("", "0"))
+    if not batteries:
+        return Power(None, True)
+    battery = charge_of(sum(charges) / len(charges)) if charges else None
+    if any(mains):
+        return Power(battery, True)
+    if "Discharging" in batteries or mains:
+        return Power(battery, False)
+    known = any(status in ("Charging", "Full", "Not charging") for status in batteries)
+    return Power(battery, True if known else None)
+
+
+def _read(file: Path) -> str:
+    try:
+        return file.read_text(errors="replace").strip()
+    except OSError:
+        return ""
+
+
+def last_read_s(terminals: Iterable[Path], now: float) -> float | None:
+    """Seconds since any of these terminals was last read from; None if there are none.
+
+    Args:
+        terminals: their device files; those that vanish meanwhile are ignored.
+        now: seconds since 1970.
+    """
+    newest: float | None = None
+    for path in terminals:
+        try:
+            at = path.stat().st_atime
+        except OSError:
+            continue
+        newest = at if newest is None else max(newest, at)
+    return None if newest is None else max(0.0, now - newest)
+
+
+def graphical_session(folder: Path) -> bool:
+    """True if a user is logged in at a screen and has not switched away, from the files of systemd's login manager."""
+    try:
+        files = [path for path in folder.iterdir() if not path.name.endswith(".ref")]
+    except OSError:
+        return False
+    return any(_is_graphical(path) for path in files)
+
+
+def _is_graphical(path: Path) -> bool:
+    try:
+        lines = set(path.read_text(errors="replace").splitlines())
+    except OSError:  # a pipe without a reader, or a session that just ended
+        return False
+    return "ACTIVE=1" in lines and "CLASS=user" in lines and bool(lines & _GRAPHICAL)

@@ -1,0 +1,49 @@
+"""Files that one program replaces or removes while others read them.
+
+Windows refuses to replace or remove an open file, and to open one that is being replaced. Readers and virus scanners
+hold a file only briefly, so each operation is retried there for half a second.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final, TypeVar
+
+from meshwit.system import SYSTEM
+
+T = TypeVar("T")
+_TRIES: Final = 50
+_WAIT_S: Final = 0.01
+
+
+def replace_file(source: Path | str, target: Path) -> None:
+    """Rename `source` to `target`, atomically. Raises OSError."""
+    _retry(lambda: os.replace(source, target))
+
+
+def remove_file(path: Path) -> None:
+    """Remove a file if it exists. Raises OSError."""
+    _retry(lambda: path.unlink(missing_ok=True))
+
+
+def read_start(path: Path, bytes_max: int) -> bytes:
+    """The first bytes of a file. Raises OSError."""
+
+    def read() -> bytes:
+        with path.open("rb") as file:
+            return file.read(bytes_max)
+
+    return _retry(read)
+
+
+def _retry(call: Callable[[], T]) -> T:
+    """The result of the call, repeated while Windows refuses it."""
+    for _ in range(0 if SYSTEM.can_remove_open_files else _TRIES):
+        try:
+            return call()
+        except PermissionError:
+            time.sleep(_WAIT_S)
+    return call()

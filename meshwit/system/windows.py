@@ -1,0 +1,136 @@
+"""Windows."""
+
+from __future__ import annotations
+
+import io
+import os
+import signal
+import sys
+import time
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext, suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, TextIO
+
+from meshwit.lazy import lazy_module
+from meshwit.system.interface import OperatingSystem
+
+assert sys.platform == "win32" or not TYPE_CHECKING
+
+if TYPE_CHECKING:
+    import ctypes
+    import mmap
+    import msvcrt
+    import socket
+    import subprocess
+    import winreg
+
+    import psutil
+else:
+    ctypes, mmap, msvcrt, socket = map(lazy_module, ("ctypes", "mmap", "msvcrt", "socket"))
+    subprocess, winreg, psutil = map(lazy_module, ("subprocess", "winreg", "psutil"))
+
+_LOCKED_BYTE: Final = 1 << 20
+"""A locked byte cannot be read, so it is far behind the content. All releases must lock the same one."""
+_SIO_UDP_CONNRESET: Final = 0x9800000C
+_TCP_MAXRT: Final = 5
+_CPU_KEY: Final = r"HARDWARE\DESCRIPTION\System\CentralProcessor\0"
+
+
+class Windows(OperatingSystem):
+    """Windows 10 and later."""
+
+    name, title = "windows", "Windows"
+    opencl_library = "OpenCL.dll"
+
+    def version(self) -> str:
+        # Since Python 3.12, platform.version() queries WMI, which is slow.
+        return ".".join(map(str, sys.getwindowsversion().platform_version))
+
+    def cpu_model(self) -> str:
+        with suppress(OSError), winreg.OpenKey(winreg.HKEY_LOCAL_MACHINE, _CPU_KEY) as key:
+            return str(winreg.QueryValueEx(key, "ProcessorNameString")[0])
+        return ""
+
+    def input_idle_s(self) -> float | None:
+        with suppress(OSError, AttributeError):
+            last = (ctypes.c_uint32 * 2)(8, 0)  # LASTINPUTINFO: its own size, then milliseconds
+            if ctypes.windll.user32.GetLastInputInfo(ctypes.byref(last)):
+                # Both counters wrap around after 49.7 days.
+                return float((ctypes.windll.kernel32.GetTickCount() - last[1]) & 0xFFFFFFFF) / 1000
+        return None
+
+    def python_options(self, environment: Mapping[str, str], *, detached: bool = True) -> dict[str, Any]:
+        # With DETACHED_PROCESS, each console program that the child starts would open a window.
+        flags = subprocess.CREATE_NO_WINDOW | (subprocess.CREATE_NEW_PROCESS_GROUP if detached else 0)
+        interpreter = getattr(sys, "_base_executable", sys.executable)
+        if os.path.normcase(interpreter) == os.path.normcase(sys.executable):
+            return {"env": environment, "creationflags": flags}
+        # The python.exe of a venv only launches the interpreter with this variable. multiprocessing skips it too.
+        environment = {**environment, "__PYVENV_LAUNCHER__": sys.executable}
+        return {"env": environment, "creationflags": flags, "executable": interpreter}
+
+    def end_group(self, pid: int, *, force: bool) -> None:
+        with suppress(OSError):
+            os.kill(pid, signal.SIGTERM)
+
+    def map_memory(self, size: int) -> mmap.mmap:
+        return mmap.mmap(-1, size, access=mmap.ACCESS_WRITE)
+
+    def trim_heap(self) -> None:
+        with suppress(OSError, AttributeError):
+            ctypes.CDLL("ucrtbase")._heapmin()
+
+    def rename_exclusive(self, source: Path, target: Path) -> bool:
+        source.rename(target)
+        return True
+
+    def try_lock(self, descriptor: int) -> bool:
+        os.lseek(descriptor, _LOCKED_BYTE, os.SEEK_SET)
+        try:
+            msvcrt.locking(descriptor, msvcrt.LK_NBLCK, 1)
+        except OSError:
+            return False
+        return True
+
+    def set_binary(self, descriptor: int) -> None:
+        msvcrt.setmode(descriptor, os.O_BINARY)
+
+    def prepare_listener(self, sock: socket.socket) -> None:
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_EXCLUSIVEADDRUSE, 1)  # SO_REUSEADDR would share the port
+
+    def prepare_datagrams(self, sock: socket.socket) -> None:
+        report, size = ctypes.c_ulong(0), ctypes.c_ulong()
+        ctypes.windll.ws2_32.WSAIoctl(
+            ctypes.c_size_t(sock.fileno()), _SIO_UDP_CONNRESET, ctypes.byref(report), ctypes.sizeof(report), None, 0,
+            ctypes.byref(size), None, None,
+        )  # fmt: skip
+
+    def limit_retransmission(self, sock: socket.socket, seconds: int) -> None:
+        sock.setsockopt(socket.IPPROTO_TCP, _TCP_MAXRT, seconds)
+
+    def firewalls(self) -> list[str]:
+        with suppress(OSError, psutil.Error):
+            if psutil.win_service_get("mpssvc").status() == "running":
+                return ["Windows"]
+        return []
+
+    def keyboard(self) -> AbstractContextManager[Callable[[float], str]]:
+        return nullcontext(_read_key)
+
+    def shell_line(self, words: Sequence[str]) -> str:
+        return subprocess.list2cmdline(words)
+
+    def prepare_output(self, stream: TextIO) -> None:
+        # A console has UTF-8 already. Pipes and files get the ANSI code page, which lacks most characters.
+        if isinstance(stream, io.TextIOWrapper) and not os.environ.get("PYTHONIOENCODING"):
+            stream.reconfigure(encoding="utf-8")
+
+
+def _read_key(timeout_s: float) -> str:
+    until = time.monotonic() + timeout_s
+    while not msvcrt.kbhit():
+        if time.monotonic() > until:
+            return ""
+        time.sleep(0.05)
+    return msvcrt.getwch()
