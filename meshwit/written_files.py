@@ -17,6 +17,7 @@ import msgspec
 
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
+from meshwit.system.shared_files import replace_file
 
 if TYPE_CHECKING:
     import platformdirs
@@ -50,7 +51,7 @@ class WrittenFiles:
         with contextlib.suppress(OSError):  # then the next command keeps these files under other names
             self._file.parent.mkdir(parents=True, exist_ok=True)
             fresh.write_bytes(msgspec.json.encode(kept))
-            fresh.replace(self._file)
+            replace_file(fresh, self._file)
 
     def is_own(self, path: Path, blob: Blob) -> bool:
         """True if there is a file of the user's own with other bytes than a blob."""

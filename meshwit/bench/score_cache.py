@@ -19,6 +19,7 @@ import platformdirs
 from meshwit.bench.fingerprint import hardware
 from meshwit.bench.probes import OnProbe, measure
 from meshwit.bench.scores import DISTURBED, Measured, Scores, best_of, is_plausible, scores_of
+from meshwit.system.shared_files import replace_file
 
 FILE: Final = "scores.json"
 HISTORY_MAX: Final = 3
@@ -118,7 +119,7 @@ def write_whole(file: Path, content: bytes) -> bool:
     try:
         with open(descriptor, "wb") as opened:
             opened.write(content)
-        os.replace(name, file)
+        replace_file(name, file)
     except OSError:
         with contextlib.suppress(OSError):
             os.unlink(name)

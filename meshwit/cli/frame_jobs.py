@@ -34,6 +34,7 @@ from meshwit.peer.control.watched_job import RunningPeers
 from meshwit.peer.trust.file_lock import FileLock
 from meshwit.plugins.blender.stored_scenes import StoredScene
 from meshwit.plugins.discovery import installed
+from meshwit.system.shared_files import remove_file
 
 SCRIPT: Final = """
 Job:Render(Blob:scene, BlobCollection:files, IntCollection:frames, SceneSettings:settings, String:needed)
@@ -177,7 +178,7 @@ def _onlooker(tell: Callable[[events.JobEvent], None]) -> job_submission.Onlooke
 def _forget(kept: Path, lock: FileLock | None) -> None:
     if lock is not None:
         lock.release()
-    kept.unlink(missing_ok=True)
+    remove_file(kept)
 
 
 def _outlive_terminal() -> None:

@@ -45,7 +45,8 @@ class LogFile(io.TextIOBase):
         with self._lock, contextlib.suppress(OSError):
             self._path.parent.mkdir(parents=True, exist_ok=True)
             if self._path.exists() and self._path.stat().st_size > self._bytes_max:
-                self._path.replace(self._path.with_name(f"{self._path.name}.1"))
+                with contextlib.suppress(PermissionError):  # a reader on Windows; the next write tries again
+                    self._path.replace(self._path.with_name(f"{self._path.name}.1"))
             descriptor = os.open(self._path, _FLAGS, 0o600)
             with open(descriptor, "a", encoding="utf-8", errors="backslashreplace") as file:
                 file.write(text)

@@ -9,7 +9,6 @@ does not stop the others.
 from __future__ import annotations
 
 import contextlib
-import os
 from collections.abc import Iterator
 from itertools import islice
 from pathlib import Path
@@ -20,6 +19,7 @@ from meshwit.cli.sources import write_whole
 from meshwit.lang.value_files import digits_of, file_stem, places
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
+from meshwit.system.shared_files import replace_file
 from meshwit.written_files import WrittenFiles
 
 if TYPE_CHECKING:
@@ -123,7 +123,7 @@ def _linked(file: Path, path: Path) -> bool:
     try:
         fresh.unlink(missing_ok=True)
         SYSTEM.hard_link(file, fresh)
-        os.replace(fresh, path)
+        replace_file(fresh, path)
     except OSError:
         return False
     finally:

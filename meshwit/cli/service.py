@@ -21,6 +21,7 @@ from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.local_peer import AsJson, errors_reported
 from meshwit.system import SYSTEM
 from meshwit.system.service_plans import Account, ServicePlan, System, plan
+from meshwit.system.shared_files import remove_file
 
 app = CommandLine(no_args_is_help=True)
 
@@ -58,7 +59,7 @@ def remove(dry_run: DryRun = False, as_json: AsJson = False) -> None:
             raise CommandError("the service is not installed", f"there is no {made.path}", ExitCode.FAILED)
         done = _performed(made.stop, dry_run=dry_run, must=False)
         if not dry_run:
-            Path(made.path).unlink(missing_ok=True)
+            remove_file(Path(made.path))
         done += _performed(made.after_removal, dry_run=dry_run, must=False)
         _report("removed", made, done, dry_run=dry_run, as_json=as_json)
 

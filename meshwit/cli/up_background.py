@@ -20,8 +20,10 @@ from meshwit.cli.up_child import LAST_KINDS, ChildMessage
 from meshwit.cli.up_options import as_arguments
 from meshwit.peer.control.options import UpOptions
 from meshwit.system import SYSTEM
+from meshwit.system.start_watch import StartWatch
 
-READY_WITHIN_S: Final = 60.0
+STALLED_AFTER_S: Final = 60.0
+"""A starting peer that makes no progress for so long is stopped."""
 EXIT_WITHIN_S: Final = 5.0
 _ERROR_STARTS: Final = ("error: ", "bug in meshwit: ")
 _LINE_CHARS_MAX: Final = 100_000
@@ -56,7 +58,7 @@ def start_in_background(options: UpOptions, command: list[str] | None = None, *,
         asks: a person at the terminal can answer its questions.
 
     Raises:
-        CommandError: the peer failed, with its error message; or it was not ready in time.
+        CommandError: the peer failed, with its error message; or its start stalled.
         KeyboardInterrupt: after the process was ended too.
     """
     environment = {**os.environ, "PYTHONUNBUFFERED": "1"}
@@ -101,14 +103,17 @@ def _awaited(process: subprocess.Popen[str]) -> BackgroundPeer:
     ]
     for reader in readers:
         reader.start()
-    until = time.monotonic() + READY_WITHIN_S
+    watch, until = StartWatch(process.pid), time.monotonic() + STALLED_AFTER_S
     keyboard: threading.Thread | None = None
     while True:
         try:
             message = messages.get(timeout=None if keyboard else max(0.0, until - time.monotonic()))
         except queue.Empty:
+            if watch.has_progressed():
+                until = time.monotonic() + STALLED_AFTER_S
+                continue
             raise CommandError(
-                f"the peer was not ready within {READY_WITHIN_S:g} s and was stopped",
+                "the start of the peer made no progress, so it was stopped",
                 "run it in the foreground to see why: meshwit up",
                 ExitCode.FAILED,
             ) from None

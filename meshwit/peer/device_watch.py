@@ -119,7 +119,11 @@ class DeviceWatch:
 
     def _look_at_load(self, load: DeviceLoad) -> None:
         own_rest = self._own_rest()
-        self._benchmarks.update_load(None if own_rest else load)
+        estimate = load
+        if not load.load_known:  # at least do not measure beside this peer's own tasks
+            running = self._own.profile.slots - self._engine.services.free_slots
+            estimate = msgspec.structs.replace(load, busy_cores=running)
+        self._benchmarks.update_load(None if own_rest else estimate)
         resting = own_rest or may_work(self._when, load)
         self._engine.rest(bool(resting))
         found = LoadProfile(

@@ -24,6 +24,19 @@ def replace_file(source: Path | str, target: Path) -> None:
     _retry(lambda: os.replace(source, target))
 
 
+def replace_with_same_content(source: Path | str, target: Path) -> None:
+    """`replace_file` for a target that is named by its content, and that another process may have just written.
+
+    Its readers can keep it open for long, so a complete target counts as success. Raises OSError.
+    """
+    try:
+        replace_file(source, target)
+    except PermissionError:
+        if not target.is_file() or target.stat().st_size != os.path.getsize(source):
+            raise
+        remove_file(Path(source))
+
+
 def remove_file(path: Path) -> None:
     """Remove a file if it exists. Raises OSError."""
     _retry(lambda: path.unlink(missing_ok=True))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import pty
 import subprocess
 import sys
 import time
@@ -29,7 +28,7 @@ def test_unfinished_jobs_have_a_bar():
 
 def test_a_key_freezes_the_view_and_another_ends_it(tmp_path):
     with ServedJobs(tmp_path, FakeJobs(tmp_path / "blobs")):
-        keyboard, terminal = pty.openpty()
+        keyboard, terminal = os.openpty()
         command = [sys.executable, "-m", "meshwit", "top", "--home", str(tmp_path)]
         process = subprocess.Popen(command, env=environment(), stdin=terminal, stdout=terminal, stderr=terminal)
         os.close(terminal)

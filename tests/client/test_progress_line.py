@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import pty
 import subprocess
 import sys
 
@@ -47,7 +46,7 @@ def test_the_line_says_how_far_it_is(total, count, elapsed_s, text):
 
 def test_a_terminal_shows_it_below_what_tasks_print(tmp_path):
     (tmp_path / "program.py").write_text(PROGRAM)
-    ours, theirs = pty.openpty()
+    ours, theirs = os.openpty()
     with subprocess.Popen([sys.executable, "program.py"], cwd=tmp_path, stdout=theirs, stderr=theirs) as process:
         os.close(theirs)
         seen = b""

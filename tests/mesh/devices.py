@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import pty
 import re
 import subprocess
 import sys
@@ -84,7 +83,7 @@ class Device:
                     [*arguments, "--plain"], env=self.environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log
                 )
             return
-        self._keyboard, terminal = pty.openpty()
+        self._keyboard, terminal = os.openpty()
         self.peer = self.host.popen(
             arguments, env=self.environment, stdin=terminal, stdout=terminal, stderr=terminal
         )  # fmt: skip

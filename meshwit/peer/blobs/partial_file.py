@@ -9,7 +9,6 @@ process of the device may complete the same blob meanwhile.
 from __future__ import annotations
 
 import contextlib
-import os
 import struct
 from collections.abc import Iterator
 from pathlib import Path
@@ -19,6 +18,7 @@ from meshwit.peer.blobs.effects import KeepOutcome
 from meshwit.peer.blobs.manifest import Manifest, chunk_count, content_hash
 from meshwit.peer.blobs.messages import CHUNK_BYTES, HASH_BYTES
 from meshwit.peer.blobs.store import BlobStore, file_hash
+from meshwit.system.shared_files import replace_with_same_content
 
 _MAGIC: Final = b"MWP1"
 _NUMBER: Final = struct.Struct("<I")
@@ -78,7 +78,7 @@ class PartialFile:
         with self._path.open("rb") as file:
             if file_hash(file) != self.hash:
                 return False
-        os.replace(self._path, self._store.part_path(self.hash).with_name(self.hash[2:]))
+        replace_with_same_content(self._path, self._store.part_path(self.hash).with_name(self.hash[2:]))
         with contextlib.suppress(OSError):
             self._known.unlink()
         return True

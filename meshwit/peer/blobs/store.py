@@ -30,6 +30,7 @@ from meshwit.codec import WireType
 from meshwit.lazy import lazy_module
 from meshwit.peer.blobs.second_names import SecondNames
 from meshwit.system import SYSTEM
+from meshwit.system.shared_files import replace_with_same_content
 
 if TYPE_CHECKING:
     import platformdirs
@@ -218,7 +219,7 @@ class BlobStore:
             with name.open("rb") as file:
                 if file_hash(file) != hash:
                     return None
-            os.replace(name, place)
+            replace_with_same_content(name, place)
             os.utime(place)
         except OSError:
             return None
@@ -284,7 +285,7 @@ class BlobStore:
             with os.fdopen(handle, "wb") as file:
                 for chunk in chunks:
                     file.write(chunk)
-            os.replace(name, place)
+            replace_with_same_content(name, place)
         except BaseException as reason:
             if name:
                 with contextlib.suppress(OSError):

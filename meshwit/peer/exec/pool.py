@@ -437,7 +437,11 @@ class WorkerPool:
 
     def _tick(self) -> None:
         self._tick_timer = None
-        self._perform(self._core.tick(self._loop.time()))
+        now = self._loop.time()
+        for slot in self._core.overdue_starts(now):
+            if (worker := self._crew.workers[slot]) is not None and worker.start_watch.has_progressed():
+                self._core.extend_start(slot, now)
+        self._perform(self._core.tick(now))
 
     def _poll(self) -> None:
         self._poll_timer = None

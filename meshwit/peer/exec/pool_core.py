@@ -43,7 +43,7 @@ from meshwit.peer.exec.pool_ledger import (
 QUEUE_MAX_PER_SLOT: Final = 4
 """Batches that may wait, for each slot: twice what `PoolCore.wants_more` asks for."""
 START_TIMEOUT_S: Final = 60.0
-"""A worker process that is not ready by then is killed."""
+"""A worker process that is not ready by then is killed, unless `extend_start` reports progress."""
 FLUSH_AFTER_S: Final = 0.05
 """A task that runs longer has the results before it sent ahead."""
 KILL_AFTER_S: Final = 1.0
@@ -313,6 +313,15 @@ class PoolCore:
             self._deaths.running(slot, running, death, now, effects)
         self._dispatch.dispatch(now, effects)
         return effects
+
+    def overdue_starts(self, now: float) -> list[int]:
+        """The slots whose starting worker process a `tick` would kill now."""
+        starting = (slot for slot in self._slots if slot.state is SlotState.STARTING)
+        return [slot.index for slot in starting if now >= slot.since + START_TIMEOUT_S]
+
+    def extend_start(self, slot_index: int, now: float) -> None:
+        """A starting worker process makes progress: restart its timeout."""
+        self._slots[slot_index].since = now
 
     def tick(self, now: float) -> list[Effect]:
         """Time has passed: end idle worker processes, kill those that start too slowly, start delayed ones."""

@@ -17,6 +17,7 @@ from meshwit.peer.exec.frames import FrameError, FrameReader, frame
 from meshwit.peer.exec.pipes import Piece, open_pipes
 from meshwit.peer.exec.progress_page import Progress, ProgressPage
 from meshwit.system import SYSTEM
+from meshwit.system.start_watch import StartWatch
 
 GRACE_S: Final = 0.3
 """Seconds between asking a worker process to end and killing it."""
@@ -57,6 +58,7 @@ class WorkerProcess:
                 started = process_start.take(capture)
             self._popen, self._lifeline = started.popen, started.lifeline
             ours.pop_all()
+        self.start_watch = StartWatch(self.pid)
         threads = {} if pipe_threads is None else {"threads": pipe_threads}
         self._pipes = open_pipes(
             self._loop, started.to_worker, started.from_worker, self._arrived, self._end_seen, **threads

@@ -13,19 +13,23 @@ import socket
 from collections.abc import Callable, Sequence
 from typing import Final, Literal
 
-from zeroconf import (  # type: ignore[attr-defined]
-    DNSOutgoing,
-    DNSQuestion,
-    DNSQuestionType,
-    Error,
-    IPVersion,
-    ServiceStateChange,
-    Zeroconf,
-)
-from zeroconf.asyncio import AsyncServiceBrowser, AsyncServiceInfo, AsyncZeroconf
-
+from meshwit.lazy import is_installed
 from meshwit.peer.mesh.interfaces import ip_address
 from meshwit.peer.mesh.sightings import MESH_FIELD, SERVICE, Sighting, read_sighting
+
+HAS_ZEROCONF: Final = is_installed("zeroconf")
+"""It has no wheel for Android, and is optional there."""
+if HAS_ZEROCONF:
+    from zeroconf import (  # type: ignore[attr-defined]
+        DNSOutgoing,
+        DNSQuestion,
+        DNSQuestionType,
+        Error,
+        IPVersion,
+        ServiceStateChange,
+        Zeroconf,
+    )
+    from zeroconf.asyncio import AsyncServiceBrowser, AsyncServiceInfo, AsyncZeroconf
 
 GROUPS: Final = {4: "224.0.0.251", 6: "ff02::fb"}
 MDNS_PORT: Final = 5353
@@ -59,6 +63,8 @@ class Responder:
 
     async def open(self, hosts: Sequence[str]) -> None:
         """Starts to listen, and asks for peers. Raises OSError."""
+        if not HAS_ZEROCONF:
+            raise OSError("zeroconf is not installed (SKIP_CYTHON=1 pip install zeroconf)")
         bare = [str(ip_address(host)) for host in hosts]
         version = IPVersion.V4Only if self.family == 4 else IPVersion.V6Only
         try:

@@ -12,7 +12,6 @@ A committed write outlives the process. A power cut may undo the latest ones, ne
 from __future__ import annotations
 
 import contextlib
-import os
 import sqlite3
 from collections.abc import Callable, Sequence, Set
 from pathlib import Path
@@ -40,6 +39,7 @@ from meshwit.peer.replication.valid_records import History
 from meshwit.peer.system.home import JOBS_FILE
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.private_files import private_folder
+from meshwit.system.shared_files import replace_file
 
 FILE: Final = JOBS_FILE
 BYTES_MAX: Final = 4 * 1024**3
@@ -287,7 +287,7 @@ class JobStore:
             for suffix in ("", "-wal"):
                 _with_suffix(aside, suffix).unlink(missing_ok=True)
                 if _with_suffix(self.path, suffix).exists():
-                    os.replace(_with_suffix(self.path, suffix), _with_suffix(aside, suffix))
+                    replace_file(_with_suffix(self.path, suffix), _with_suffix(aside, suffix))
             _with_suffix(self.path, "-shm").unlink(missing_ok=True)
         except OSError as error:
             raise StoreError(f"the damaged journal {self.path} cannot be set aside: {error.strerror}") from error

@@ -43,6 +43,7 @@ from meshwit.peer.trust.keys import KEY_FILE, DeviceKey, Entropy
 from meshwit.peer.trust.membership import Membership
 from meshwit.peer.trust.private_files import private_folder, read_private, write_private
 from meshwit.peer.trust.profile_marks import COPIED_FILE, REFUSED_FILE
+from meshwit.system.shared_files import remove_file
 
 PROFILES_MAX: Final = 64
 _MAGIC: Final = b"meshwit membership 1\n"
@@ -105,14 +106,14 @@ class Profile:
         self._require_lock()
         jobs = self.folder.glob(f"{JOBS_FILE}*")
         for path in (_membership_file(self.folder), self.folder / PERSONS_FILE, self.address_book_file, *jobs):
-            path.unlink(missing_ok=True)
+            remove_file(path)
         shutil.rmtree(self.folder / PROMISED_FOLDER, ignore_errors=True)
 
     def forget_key(self) -> None:
         """Removes the key too: the peer becomes a new device. An expelled one needs that before it can join again."""
         self.forget_membership()
         for path in (self.key_file, self.certificate_file, self.folder / COPIED_FILE, self.folder / REFUSED_FILE):
-            path.unlink(missing_ok=True)
+            remove_file(path)
 
     @property
     def is_copied(self) -> bool:

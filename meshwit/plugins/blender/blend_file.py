@@ -9,12 +9,15 @@ from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Final, cast
 
-from meshwit.lazy import lazy_module
+from meshwit.lazy import is_installed, lazy_module
 
 if TYPE_CHECKING:
     import zstandard
 else:
     zstandard = lazy_module("zstandard")
+
+_standard_zstd = lazy_module("compression.zstd")
+"""Part of Python since 3.14. Used where `zstandard` is missing, as on Android."""
 
 _HEAD_BYTES: Final = 17
 _HEAD: Final = re.compile(rb"BLENDER(?:[-_][vV](\d)(\d\d)|\d\d-\d\dv(\d\d)(\d\d))")
@@ -61,10 +64,15 @@ def _plain(file: IO[bytes]) -> IO[bytes]:
     head = file.read(4)
     file.seek(0)
     if head == b"\x28\xb5\x2f\xfd":
+        if not is_installed("zstandard"):
+            if not is_installed("compression.zstd"):
+                raise ValueError("reading a compressed .blend file needs Python 3.14, or: pip install zstandard")
+            return cast("IO[bytes]", _standard_zstd.ZstdFile(file))
         return cast("IO[bytes]", zstandard.ZstdDecompressor().stream_reader(file, read_across_frames=True))
     return cast("IO[bytes]", gzip.GzipFile(fileobj=file)) if head.startswith(b"\x1f\x8b") else file  # until 2.93
 
 
 def _damages() -> tuple[type[Exception], ...]:
     """What reading a damaged file raises."""
-    return EOFError, gzip.BadGzipFile, zstandard.ZstdError
+    libraries = {"zstandard": zstandard, "compression.zstd": _standard_zstd}
+    return EOFError, gzip.BadGzipFile, *(each.ZstdError for name, each in libraries.items() if is_installed(name))

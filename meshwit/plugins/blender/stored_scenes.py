@@ -6,7 +6,6 @@ cross by the frame, see `frame_caches`. The rest is one archive, which names the
 
 from __future__ import annotations
 
-import os
 import shutil
 import tempfile
 from collections.abc import Mapping, Sequence
@@ -25,6 +24,7 @@ from meshwit.plugins.blender.scene_archive import unpacked_scene as unpacked_arc
 from meshwit.plugins.blender.scene_types import CacheReadValue
 from meshwit.plugins.blender.types import ARCHIVE_MAGIC, BLEND_MEDIA_TYPE, checked_blend
 from meshwit.system import SYSTEM
+from meshwit.system.shared_files import replace_file
 
 APART_BYTES: Final = 1 << 20
 """Size from which a file is a blob of its own."""
@@ -179,7 +179,7 @@ def _lay_out_caches(root: Path, frame: int, stored: Mapping[str, Path]) -> None:
                 for each in parts.files[hash]:
                     lay_out(stored[hash], file_in(fresh, each))
             for file in [each for each in fresh.rglob("*") if each.is_file()]:
-                os.replace(file, root / file.relative_to(fresh))
+                replace_file(file, root / file.relative_to(fresh))
         done.touch()
 
 

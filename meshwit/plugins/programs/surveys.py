@@ -14,6 +14,7 @@ from typing import Any
 import platformdirs
 
 from meshwit.plugins.programs.places import Command, file_of
+from meshwit.system.shared_files import replace_file
 
 _log = logging.getLogger(__name__)
 
@@ -55,4 +56,4 @@ def _write(store: Path, known: dict[str, Any]) -> None:
         handle, fresh = tempfile.mkstemp(dir=store.parent)
         with os.fdopen(handle, "w", encoding="utf-8") as file:
             file.write(text)
-        os.replace(fresh, store)
+        replace_file(fresh, store)

@@ -1,0 +1,75 @@
+"""Tests meshwit as on another system. Needs root on Debian for x64, and for `windows` and `arm` also micromamba.
+
+Builds that system's Python, or reuses the one in `MESHWIT_TEST_SYSTEMS`. Then runs `scenarios.py` with it as a peer,
+and a part of the test suite with it as the interpreter. Arguments after `--` select other tests for that interpreter,
+and skip the scenarios.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from tests.mesh.devices import ROOT
+from tests.netlab import Netlab, missing
+from tests.systems.guests import GUESTS, build_folder
+
+HERE = Path(__file__).parent
+TEST_TOOLS = ("pytest", "pytest-trio", "hypothesis")
+SHORT_SUITE = (
+    "tests/system", "tests/test_whole_files.py", "tests/bench/test_load.py",
+    "tests/peer/exec/test_shared_memory.py", "tests/peer/trust/test_trust_keys.py",
+)  # fmt: skip
+
+
+def build(system: str, *, full: bool) -> int:
+    """Build or update the Python of a system. Returns the exit code."""
+    command = [HERE / "build.sh", system, build_folder(system), *TEST_TOOLS]
+    return subprocess.call(command, env=os.environ | {"EXTRAS": "test" if full else ""})
+
+
+def run_scenarios(system: str, *, full: bool) -> int:
+    """Run the mixed mesh. Returns the exit code."""
+    command = [sys.executable, "-m", "pytest", "-v", HERE / "scenarios.py", "-m", "" if full else "not long"]
+    return subprocess.call(command, env=os.environ | {"MESHWIT_TEST_GUEST": system}, cwd=ROOT)
+
+
+def run_suite(system: str, arguments: list[str]) -> int:
+    """Run pytest with the Python of a system, on a network of its own. Returns the exit code."""
+    with tempfile.TemporaryDirectory() as folder, Netlab(1) as lab:
+        guest = GUESTS[system](lab.host(0), Path(folder) / "guest", "guest")
+        guest.boot()
+        environment = {name: value for name, value in guest.environment.items() if not name.startswith("MESHWIT_")}
+        process = guest.host.popen(
+            [guest.python, "-m", "pytest", "-q", "-p", "no:cacheprovider", *arguments],
+            env=environment | {"PYTHONUTF8": "1"}, cwd=ROOT, stdin=subprocess.DEVNULL,
+        )  # fmt: skip
+        return process.wait()
+
+
+def main() -> int:
+    """Run what the arguments ask for. Returns the first exit code that is not 0."""
+    parser = argparse.ArgumentParser("python -m tests.systems", description=__doc__)
+    parser.add_argument("system", choices=GUESTS)
+    parser.add_argument("--full", action="store_true", help="install all extras, render, and run the whole suite")
+    split = sys.argv.index("--") if "--" in sys.argv else len(sys.argv)
+    options, selected = parser.parse_args(sys.argv[1:split]), sys.argv[split + 1 :]
+    if reason := missing():
+        parser.error(reason)
+    if options.system != "android" and (code := build(options.system, full=options.full)):
+        return code
+    if selected:
+        return run_suite(options.system, selected)
+    code = run_scenarios(options.system, full=options.full)
+    if options.system == "android":  # the tests themselves use what the imitation denies
+        return code
+    suite_code = run_suite(options.system, ["-n", "2", "--dist", "loadfile"] if options.full else list(SHORT_SUITE))
+    return code or suite_code
+
+
+if __name__ == "__main__":
+    sys.exit(main())

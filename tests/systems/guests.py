@@ -1,0 +1,146 @@
+"""Devices of the test network that run another system: Windows under Wine, ARM64 under qemu, an imitated Android."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import subprocess
+import tempfile
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from meshwit.peer.control import runtime_file
+from meshwit.peer.control.api import PeerError
+from meshwit.peer.control.client import ControlClient
+from tests.mesh.devices import ROOT, Device
+from tests.netlab import Host
+
+PATIENCE_S = 900.0
+"""Emulation is up to twenty times slower than native code."""
+TERMUX = Path(__file__).parent / "termux"
+
+
+def build_folder(system: str) -> Path:
+    """Where `build.sh` keeps the Python of a system."""
+    return Path(os.environ.get("MESHWIT_TEST_SYSTEMS", Path.home() / ".cache" / "meshwit-test-systems")) / system
+
+
+class Guest(Device):
+    """A device with this machine's own system, and the base class for the others."""
+
+    capabilities: dict[str, str] = {"os": "linux"}
+    path_separator = ":"
+
+    def __init__(self, host: Host, folder: Path, name: str) -> None:
+        super().__init__(host, folder, name)
+        self.import_paths = [ROOT]
+
+    def path(self, path: Path) -> str:
+        """A path of this machine, as the device names it."""
+        return str(path)
+
+    @property
+    def environment(self) -> dict[str, str]:
+        paths = self.path_separator.join(map(self.path, self.import_paths))
+        return super().environment | {"MESHWIT_HOME": self.path(self.home), "PYTHONPATH": paths, "SITE_NAME": self.name}
+
+    def boot(self) -> None:
+        """Start what its programs need."""
+
+    def cut_power(self) -> None:
+        """Kill all its processes."""
+        self.host.end()
+        self.stop()
+
+    def run_python(self, *arguments: str) -> subprocess.CompletedProcess[str]:
+        """Run Python in its folder. Output goes to files, since background processes of Wine keep pipes open."""
+        with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err:
+            streams = {"stdin": subprocess.DEVNULL, "stdout": out, "stderr": err}
+            process = self.host.popen([self.python, *arguments], env=self.environment, cwd=self.folder, **streams)
+            code = process.wait(PATIENCE_S)
+            out.seek(0)
+            err.seek(0)
+            printed = (each.read().decode(errors="replace").replace("\r\n", "\n") for each in (out, err))
+            return subprocess.CompletedProcess(arguments, code, *printed)
+
+    def execute(self, program: str) -> str:
+        """The output of a Python program that must succeed."""
+        (self.folder / "program.py").write_text(program)
+        done = self.run_python("program.py")
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    def run(self, *arguments: str, patience_s: float = PATIENCE_S) -> subprocess.CompletedProcess[str]:
+        return self.run_python("-m", "meshwit", *arguments)
+
+    @property
+    def profile(self) -> Path:
+        """The folder of its peer."""
+        return self.home / "peers" / "1"
+
+    def get(self, route: str) -> list[dict[str, Any]]:
+        """Does not check the peer's process id, which under Wine is not one of this machine."""
+        if runtime := runtime_file.read(self.profile):
+            with self.host.entered(), contextlib.suppress(PeerError):
+                return msgspec.to_builtins(getattr(ControlClient(self.profile, runtime), route)())
+        return []
+
+
+class ArmGuest(Guest):
+    capabilities = {"os": "linux", "arch": "arm64"}
+
+    def __init__(self, host: Host, folder: Path, name: str) -> None:
+        super().__init__(host, folder, name)
+        self.python = str(build_folder("arm") / "python")
+
+
+class AndroidGuest(Guest):
+    capabilities = {"os": "android", "os.version": "14", "hostname": "Phone-8"}
+
+    def __init__(self, host: Host, folder: Path, name: str) -> None:
+        super().__init__(host, folder, name)
+        self.import_paths.append(TERMUX)
+        self.missing = ["zstandard"]
+
+    @property
+    def environment(self) -> dict[str, str]:
+        path = f"{TERMUX / 'bin'}:{os.environ['PATH']}"
+        return super().environment | {"PATH": path, "TERMUX_MISSING": " ".join(self.missing)}
+
+
+class WindowsGuest(Guest):
+    """Wine's server opens all sockets, so each device has a server of its own, in its network namespace."""
+
+    capabilities = {"os": "windows", "arch": "x86_64"}
+    path_separator = ";"
+
+    def __init__(self, host: Host, folder: Path, name: str) -> None:
+        super().__init__(host, folder, name)
+        self._built = build_folder("windows")
+        self.python = str(self._built / "python")
+        self._prefix = folder / "wine"
+        shared = shutil.ignore_patterns("windows", "wineserver", "com?")
+        shutil.copytree(self._built / "prefix", self._prefix, symlinks=True, ignore=shared)
+        (self._prefix / "drive_c" / "windows").symlink_to(self._built / "prefix" / "drive_c" / "windows")
+
+    def path(self, path: Path) -> str:
+        return "Z:" + str(path).replace("/", "\\")
+
+    @property
+    def environment(self) -> dict[str, str]:
+        return super().environment | {"WINEPREFIX": str(self._prefix)}
+
+    def boot(self) -> None:
+        quiet = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.DEVNULL)
+        for command in ([str(self._built / "inside"), "/usr/lib/wine/wineserver64", "-p"], [self.python, "-V"]):
+            assert self.host.popen(command, env=self.environment, **quiet).wait(PATIENCE_S) == 0, command
+
+    def type(self, line: str) -> None:
+        assert self._keyboard is not None
+        os.write(self._keyboard, f"{line}\r".encode())
+
+
+GUESTS = {"windows": WindowsGuest, "arm": ArmGuest, "android": AndroidGuest}
