@@ -185,7 +185,10 @@ class LanesChanged(Event, frozen=True, tag="lanes"):
 
 
 class Printed(Event, frozen=True, tag="output"):
-    """An activity printed this text, perhaps shortened; `early` while it still runs."""
+    """An activity printed this text, perhaps shortened; `early` while it still runs.
+
+    `stderr` is set for that stream of a Python program's task. In scripts both streams are one.
+    """
 
     activity: str
     item: int | None
@@ -193,6 +196,7 @@ class Printed(Event, frozen=True, tag="output"):
     text: str
     peer: str = ""
     early: bool = False
+    stderr: bool = False
 
 
 class ItemFailed(Event, frozen=True, tag="item-failed"):

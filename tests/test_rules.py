@@ -23,6 +23,7 @@ SHARED = {
     "meshwit.records", "meshwit.version", "meshwit.text_encoding", "meshwit.written_files", "meshwit.whole_files",
     "meshwit.system",
     "meshwit.extras",
+    "meshwit.joined_output",
 }  # fmt: skip
 """Names that every part may use."""
 FLOORS = {

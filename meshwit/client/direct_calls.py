@@ -19,6 +19,7 @@ from typing import Any, Final, TypeAlias
 from meshwit.blob import Blob
 from meshwit.client import task_output
 from meshwit.client.streams import Entry, Stream
+from meshwit.joined_output import split_streams
 from meshwit.peer.exec.local_line import Listener, LocalLine
 from meshwit.peer.exec.served_calls import serve
 from meshwit.plugins.python import pickled
@@ -162,7 +163,10 @@ class DirectCalls:
             if answer is not None and call is not None:
                 outcome, printed = pickle.loads(answer)
                 if printed:
-                    task_output.show(printed, None, self._lent.device if self._lent is not None else "")
+                    device = self._lent.device if self._lent is not None else ""
+                    stdout, stderr = split_streams(printed)
+                    task_output.show(stdout, None, device)
+                    task_output.show(stderr, None, device, stderr=True)
                 self._stream.settled(call, outcome)
                 self._served += 1
             if is_over:

@@ -258,7 +258,7 @@ def _checked(needs: StreamNeeds) -> StreamNeeds:
         raise ValueError("cores must be a whole number, and not negative")
     if needs.memory_bytes < 0:
         raise ValueError("memory must not be negative")
-    return StreamNeeds(needs.requires, int(needs.retries), int(needs.cores), int(needs.memory_bytes))
+    return StreamNeeds(str(needs.requires or ""), int(needs.retries), int(needs.cores), int(needs.memory_bytes))
 
 
 _open_executors: set[Executor] = set()

@@ -34,12 +34,13 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
 
     Args:
         here: use a peer in this process even if one runs on this device.
-        requires, cores, memory: of each call, see `Executor.options`.
+        requires, cores, memory: of each call, see `Executor.options`. `cores` defaults to `inner_max_num_threads`.
         nesting_level: depth of this backend inside others, as joblib counts it.
         more: options of joblib.
     """
 
     supports_retrieve_callback = True
+    supports_inner_max_num_threads = True
     uses_threads = False
     supports_sharedmem = False
     default_n_jobs = -1
@@ -55,7 +56,8 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
         **more: Any,
     ) -> None:
         super().__init__(nesting_level=nesting_level, **more)
-        self._open = partial(Executor, here=here, requires=requires, cores=cores, memory=memory)
+        self._open = partial(Executor, here=here, requires=requires, memory=memory)
+        self._cores = cores
         self._requires = requires
         self._tasks_max: int | None = None
         self._executor: Executor | None = None
@@ -101,6 +103,8 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
             future.add_done_callback(callback)
         return future
 
+    apply_async = submit  # its name before joblib 1.5
+
     def retrieve_result_callback(self, out: Future[Any]) -> Any:
         """The result of a batch. Raises the exception of the batch."""
         return session.waited(out)
@@ -125,7 +129,8 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
 
     def _started(self) -> Executor:
         if self._executor is None:
-            self._executor = self._open(self._tasks_max)._with_warm_caches()
+            cores = self._cores or self.inner_max_num_threads or 0
+            self._executor = self._open(self._tasks_max, cores=cores)._with_warm_caches()
         return self._executor
 
 

@@ -9,6 +9,7 @@ code until then.
 from __future__ import annotations
 
 import contextlib
+import multiprocessing
 import os
 import sys
 import sysconfig
@@ -153,7 +154,7 @@ def current_program(
     version = code_version() + _edits.version(_code.modules())
     tenant = "-".join(filter(None, (_RUN, str(version), owner if prepared or tasks_max else "")))
     folder = os.getcwd()
-    path = [os.path.join(folder, each) for each in sys.path]
+    path = [str(os.path.join(folder, each)) for each in sys.path]  # messages take no subclasses of str
     path += sorted({_folder_of(module) for name, module in _code.modules().items() if "." not in name} - set(path))
     _, settings, values = SETTINGS.current(_code.modules())
     _, calls, resets = PROCESS_SETTINGS.current()
@@ -166,6 +167,7 @@ def current_program(
     return CallingProgram(
         tenant, folder, path, dict(os.environ), prepared, list(modules), dict(packages or {}), settings,
         calls, _name(), values, owner, resets=resets, tasks_max=tasks_max, sources=sources, removed=removed,
+        separate_stderr=True, authkey=bytes(multiprocessing.current_process().authkey),
     )  # fmt: skip
 
 

@@ -387,7 +387,7 @@ class Stream(abc.ABC):
         with self._lock:
             entry = self._flying.get(event.item) if event.item is not None else None
         if not (event.early and entry is not None and entry.future in self._carriers):
-            task_output.show(event.text, None if entry is None else entry.place, event.peer)
+            task_output.show(event.text, None if entry is None else entry.place, event.peer, stderr=event.stderr)
 
     def _hand_over(self) -> None:
         """Have the successor run what has no outcome; called before the stream ends."""

@@ -14,7 +14,7 @@ from meshwit.peer.exec.task_messages import HANDLED
 
 _told: set[tuple[str, str]] = set()
 _log = logging.getLogger("meshwit")
-_FILES = lazy_pattern(r"\(((?:uses the file|starts another program).*?)\); it is tried again")
+_FILES = lazy_pattern(r"\(((?:uses the file|starts another program|uses shared state).*?)\); it is tried again")
 """The errors of `peer.exec.foreign_files`, in the reason for a device that is left out."""
 _RECORD = lazy_pattern(
     r"^(DEBUG|INFO|WARNING|ERROR|CRITICAL):([\w. -]+!?):(.*(?:\nTraceback .*(?:\n .*)+\n.*)?)\n?", re.M
@@ -41,6 +41,8 @@ def show_left_out(peers: Mapping[str, str]) -> None:
             _log.warning("%s %s not help: %s %s", who, does, it, reason)
         else:
             why = "files are those of this device; to use others too, read and write them in the program"
+            if files[1].startswith("uses shared state"):
+                why = "it exists only on this device"
             _log.warning("%s %s not help with a function that %s: %s", who, does, files[1], why)
 
 
@@ -50,23 +52,24 @@ def named_loggers() -> list[logging.Logger]:
 
 
 def logs_elsewhere() -> bool:
-    """True if the program logs in more ways than by the root logger to its terminal: then it logs for its tasks too."""
-    return any(getattr(each, "stream", each) not in (sys.stderr, sys.stdout) for each in logging.root.handlers) or any(
+    """True if the program logs in more ways than by the root logger to stderr: then it logs for its tasks too."""
+    return any(getattr(each, "stream", each) is not sys.stderr for each in logging.root.handlers) or any(
         not isinstance(each, logging.NullHandler) for logger in named_loggers() for each in logger.handlers
     )
 
 
-def show(text: str, place: int | None, peer: str) -> None:
+def show(text: str, place: int | None, peer: str, *, stderr: bool = False) -> None:
     """Print the text of a task, each line with its source: `[3 at laptop]`.
 
     Args:
         text: that the task printed.
         place: of its item in its `map`; None for a single call.
         peer: name of the device; empty if there is no other.
+        stderr: the stream that the task wrote to.
     """
     if place is None and (lines := _OF_GROUP.findall(text)):
         for item, some in groupby(lines, key=lambda line: line[0]):
-            show("".join(line for _, line in some), int(item), peer)
+            show("".join(line for _, line in some), int(item), peer, stderr=stderr)
         text = _OF_GROUP.sub("", text)
     source = " ".join(filter(None, ("" if place is None else str(place), f"at {peer}" if peer else "")))
     mark = f"[{source}] " if source else ""
@@ -77,8 +80,9 @@ def show(text: str, place: int | None, peer: str) -> None:
             if logger.isEnabledFor(record.levelno) and (logging.root.handlers or not name.endswith(HANDLED)):
                 (logging.root if name.endswith(HANDLED) else logger).handle(record)
         text = _RECORD.sub("", text)
-    if sys.stdout is None:  # a program without a console
+    stream = sys.stderr if stderr else sys.stdout
+    if stream is None or not text:  # None in a program without a console
         return
     with progress_line.put_aside():
-        sys.stdout.write("".join(f"{mark}{line}\n" for line in text.splitlines()))
-        sys.stdout.flush()
+        stream.write("".join(f"{mark}{line}\n" for line in text.splitlines()))
+        stream.flush()

@@ -20,7 +20,7 @@ def loaded_packages() -> dict[str, str]:
         file = getattr(module, "__file__", None)
         if "." not in name and isinstance(file, str) and any(part in file for part in _PACKAGES):
             version = vars(module).get("__version__")
-            found[name] = version if isinstance(version, str) else _recorded(name)
+            found[name] = str(version) if isinstance(version, str) else _recorded(name)  # torch has a subclass
     return {name: version for name, version in found.items() if version}
 
 

@@ -121,7 +121,7 @@ class SimulatedPool:
     def warm(self) -> None:
         """Do nothing: virtual processes need no start."""
 
-    def printed_by(self, slot: int, start: int, size: int) -> bytes:
+    def printed_by(self, slot: int, start: int, size: int, stderr: bool) -> bytes:
         return b""
 
     def lanes(self, activity_of: Callable[[int], str]) -> list[Lane]:

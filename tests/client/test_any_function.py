@@ -90,8 +90,9 @@ with meshwit.Executor() as executor:
 def test_output_warnings_and_tracebacks_of_tasks_are_shown(program: Path, by_peer: bool) -> None:
     with ServedEngine(Path(os.environ["MESHWIT_HOME"]), installed()) if by_peer else nullcontext():
         done = run_program(program, TALKING)
-    lines = done.stdout.splitlines()
-    assert {f"[{x}] {word} {x}" for x in range(3) for word in ("item", "two")} <= set(lines)
+    assert sorted(done.stdout.splitlines()) == [f"[{x}] item {x}" for x in range(3)]
+    lines = done.stderr.splitlines()
+    assert {f"[{x}] two {x}" for x in range(3)} <= set(lines)
     assert any(line.endswith("small.py:9: UserWarning: careful") for line in lines)
     assert done.returncode == 1 and "KeyError: 'no such thing'" in done.stderr
     assert 'small.py", line 13, in fail' in done.stderr
@@ -486,7 +487,7 @@ def test_filters_of_warnings_hold_in_tasks(program: Path) -> None:
     (program / "dated.py").write_text("import warnings\nwarnings.warn('dated', DeprecationWarning)\nONE = 1\n")
     done = run_program(program, FILTERS)
     assert done.returncode == 0, done.stderr
-    assert "shown" in done.stdout and "unseen" not in done.stdout
+    assert "shown" in done.stderr and "unseen" not in done.stderr
 
 
 TWO_MAPS = """

@@ -85,6 +85,13 @@ def test_n_jobs_is_a_limit_and_calls_get_the_cores_that_they_ask_for(monkeypatch
             assert joblib.Parallel(n_jobs=-1)([joblib.delayed(os.getenv)("OMP_NUM_THREADS")]) == ["3"]
 
 
+@pytest.mark.parametrize("threads", [1, 2])
+def test_inner_max_num_threads_limits_numerical_libraries(threads):
+    names = "OMP_NUM_THREADS", "NUMBA_NUM_THREADS", "POLARS_MAX_THREADS"
+    with joblib.parallel_config("meshwit", inner_max_num_threads=threads):
+        assert joblib.Parallel(n_jobs=2)(map(joblib.delayed(os.getenv), names)) == [str(threads)] * 3
+
+
 def test_a_requirement_counts_for_one_job_too():
     with (
         joblib.parallel_config("meshwit", requires="nothing.like.this"),

@@ -524,7 +524,7 @@ with meshwit.Executor(requires='peer == "d1"') as executor:
     for file in set(executor.map(write, range(6))):
         file.unlink()
 """
-    lines, _ = printed(three[0], program, "-c", START + text)
+    lines = printed(three[0], program, "-c", START + text)[1].splitlines()
     assert lines and len(lines) < 6
     assert all(re.match(r"\[\d at d1\] .*left-\d+ stays on this device", line) for line in lines)
 

@@ -5,6 +5,9 @@ device, and its results would be wrong in silence. So the whole call ends there,
 and the device of the program makes it. The process makes no further call, and is replaced: the call may have left a
 figure half drawn, or a lock taken.
 
+Threads and `multiprocessing` children of the call are watched too. An exception there would leave the call waiting for
+them, so they write the reason to a file and stop, and a thread of the worker process abandons the call.
+
 Installed packages and temporary files stay in reach, hidden files for packages too, and drives of the network,
 which hold the same files everywhere. Of libraries that open files without Python, those in `native_files` are
 noticed.
@@ -17,6 +20,8 @@ import shutil
 import site
 import sys
 import tempfile
+import threading
+import time
 from collections.abc import Callable, Iterator
 from functools import lru_cache
 from itertools import dropwhile
@@ -26,6 +31,7 @@ from typing import Any, Final
 import meshwit
 from meshwit.lazy import lazy_module
 from meshwit.peer.exec import native_files
+from meshwit.peer.exec.task_failures import RunningTask
 from meshwit.peer.exec.unpacked_modules import ABOVE
 from meshwit.plugins.mapped_arrays import PROGRAM_FILE
 
@@ -33,7 +39,15 @@ psutil = lazy_module("psutil")
 
 USES: Final = "uses the file"
 STARTS: Final = "starts another program"
+SHARES: Final = "uses shared state of `multiprocessing`"
 STAYS: Final = "stays on this device, like all files in folders of the system: write results beside the program"
+_SHARED_STATE: Final = frozenset({
+    ("multiprocessing.managers", "RebuildProxy"), ("multiprocessing.shared_memory", "SharedMemory"),
+    ("multiprocessing.shared_memory", "ShareableList"),
+})  # fmt: skip
+"""Names in the pickles of objects that only work on the device that made them."""
+_POLL_S: Final = 0.2
+"""Between two checks for a refusal in another thread or process."""
 _PATHS_IN: Final[dict[str, int]] = {
     "open": 1, "os.listdir": 1, "os.scandir": 1, "os.remove": 1, "os.rmdir": 1, "os.mkdir": 1, "os.rename": 2,
     "os.link": 2, "os.symlink": 2, "os.truncate": 1, "os.chmod": 1, "os.chown": 1, "os.utime": 1, "os.chdir": 1,
@@ -55,7 +69,7 @@ _NETWORKED: Final = (
     "nfs", "cifs", "smb", "afpfs", "9p", "ceph", "glusterfs", "lustre", "beegfs", "gpfs", "fuse.", "webdav",
 )  # fmt: skip
 _INNER: Final = frozenset({"os", "posixpath", "ntpath", "genericpath", "pathlib", "glob", "subprocess", "io", "shutil"})
-"""Modules through which functions ask for files."""
+"""Modules and packages through which functions ask for files."""
 _OF_PYTHON: Final = frozenset({
     "linecache", "tokenize", "inspect", "traceback", "warnings", "ctypes.util", "platform", "sysconfig", "pkgutil",
     "zipimport", "site", "threadpoolctl", "importlib._bootstrap", "importlib._bootstrap_external", "importlib.metadata",
@@ -87,6 +101,7 @@ class ForeignFiles:
 
     def __init__(self, folder: Path, own: list[Path], modules: Path) -> None:
         ForeignFiles.are_watched = True
+        self._arguments = folder, own, modules
         self._modules = os.path.realpath(modules)
         self._home = _as_folder(Path.home())
         self._folder = _as_folder(folder)
@@ -107,11 +122,30 @@ class ForeignFiles:
         self._refused = ""
         _network_folders()  # loads a library, which must not happen within a call
         self._calls = False
+        self._task_thread: tuple[int, int] | None = os.getpid(), threading.get_ident()
+        self._refusal_file = Path(f"{self._here}.refused")
+        self._returning = threading.Lock()
         self._lstat = os.lstat
         native_files.install()
         sys.addaudithook(self._audit)
         for name in ("stat", "lstat", "access"):
             setattr(os, name, self._watched(getattr(os, name)))
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Unpickling it in a child of the worker process watches that child for its whole life."""
+        return ForeignFiles, self._arguments, {"_calls": True, "_task_thread": None}
+
+    def await_refusals(self) -> None:
+        """Abandon the running call once another thread or a child is refused. Blocks for ever."""
+        while True:
+            time.sleep(_POLL_S)
+            with self._returning:
+                if self._calls and (reason := self._refusal_elsewhere()):
+                    self._calls = False
+                    RunningTask.abandon(ForeignFileError(reason))
+
+    def _refusal_elsewhere(self) -> str:
+        return os.fsdecode(self._refusal_file.read_bytes()) if self._exists(str(self._refusal_file)) else ""
 
     def checked(self, function: Callable[[Any], Any]) -> Callable[[Any], Any]:
         """The function, which fails if it uses a file of its program, or leaves one."""
@@ -124,7 +158,8 @@ class ForeignFiles:
             try:
                 value = function(item)
             finally:
-                self._calls = False
+                with self._returning:
+                    self._calls = False
                 self._clear()
                 if self._refused:
                     raise ForeignFileError(self._refused)
@@ -144,7 +179,7 @@ class ForeignFiles:
         for path in self._written_now:
             is_private = path.startswith((*self._needed, *self._made_now, "/dev/", "/proc/")) or _is_hidden(path)
             if path.startswith(self._free) and not is_private and os.path.isfile(path):
-                print(f"{path} {STAYS}")
+                print(f"{path} {STAYS}", file=sys.stderr)
                 self._tells_left = False
                 return
 
@@ -162,6 +197,10 @@ class ForeignFiles:
     def _audit(self, event: str, arguments: tuple[Any, ...]) -> None:
         if event in ("tempfile.mkstemp", "tempfile.mkdtemp"):  # no constant: at exit, those of a module are gone
             self._made_now.append(os.fsdecode(arguments[0]))
+        elif event == "pickle.find_class" and arguments in _SHARED_STATE and _is_sent_by_program():
+            self._refuse(SHARES)
+        elif event == PROGRAM_FILE:  # like the one above, also in the arguments of an initializer
+            self._refuse(_told(arguments[0]))
         if not self._calls:
             return
         if event in _PATHS_IN:
@@ -169,8 +208,6 @@ class ForeignFiles:
                 self._check("." if path is None else path, lists=event in _LISTS)
             if event == "open" and arguments[2] & os.O_CREAT and not isinstance(arguments[0], int):
                 self._written_now.add(os.fsdecode(arguments[0]))
-        elif event == PROGRAM_FILE:
-            self._refuse(_told(arguments[0]))
         elif event == "pickle.find_class" and arguments[0] in native_files.HOLDERS:
             self._refuse(_told("of a dataset"))
         elif event in _PROGRAMS and not _asks_for_itself():
@@ -178,6 +215,9 @@ class ForeignFiles:
 
     def _refuse(self, reason: str) -> None:
         self._refused = self._refused or reason
+        if (os.getpid(), threading.get_ident()) != self._task_thread:
+            self._refusal_file.write_bytes(os.fsencode(reason))
+            threading.Event().wait()
         raise ForeignFileError(reason)
 
     def _watched(self, call: Callable[..., Any]) -> Callable[..., Any]:
@@ -204,6 +244,8 @@ class ForeignFiles:
         return os.path.join("…", *dropwhile(ABOVE.name.__eq__, below))
 
     def _is_foreign(self, path: str, *, lists: bool) -> bool:
+        if path == str(self._refusal_file):
+            return False
         full = os.path.normpath(path if os.path.isabs(path) else self._folder + path)
         inside = os.path.join(full, "")
         if inside.startswith(self._folder):
@@ -222,7 +264,7 @@ class ForeignFiles:
     def _is_asked_by_program(self) -> bool:
         """True if code of the program asks for a file, and no package on its account."""
         frame = sys._getframe(3)
-        while frame is not None and frame.f_globals.get("__name__", "") in (*_INNER, __name__):
+        while frame is not None and _is_inner(str(frame.f_globals.get("__name__", ""))):
             frame = frame.f_back  # type: ignore[assignment]
         return frame is not None and not frame.f_code.co_filename.startswith(self._installed)
 
@@ -232,6 +274,10 @@ class ForeignFiles:
         except OSError:
             return False
         return True
+
+
+def _is_inner(module: str) -> bool:
+    return module == __name__ or module.partition(".")[0] in _INNER
 
 
 def _is_hidden(path: str) -> bool:
@@ -251,6 +297,11 @@ def _as_folder(path: str | Path) -> str:
     return os.path.join(os.path.realpath(path), "")
 
 
+def _is_sent_by_program() -> bool:
+    """True if meshwit is loading the current pickle. A task may pass its own shared state to its children."""
+    return str(sys._getframe(2).f_globals.get("__name__")).startswith("meshwit.plugins.")
+
+
 def _asks_for_itself() -> bool:
     """True if Python or a package asks for a file on its own account, as for the source of a line in a traceback."""
     frame = sys._getframe(2)
@@ -258,7 +309,7 @@ def _asks_for_itself() -> bool:
         name = str(frame.f_globals.get("__name__", ""))
         if name in _OF_PYTHON or frame.f_code.co_name in _GO_ON:
             return True
-        if name not in _INNER and name != __name__:
+        if not _is_inner(name):
             return False
         frame = frame.f_back  # type: ignore[assignment]
     return False

@@ -10,8 +10,9 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
+from meshwit.joined_output import split_streams
 from meshwit.peer.exec.foreign_files import ForeignFiles
-from meshwit.peer.exec.output_capture import take_output
+from meshwit.peer.exec.output_capture import Capture
 from meshwit.plugins.fresh_callables import FIXED, fresh
 from meshwit.plugins.python import function_of, loaded, pickled_reason, pickled_result
 
@@ -61,7 +62,9 @@ def call_all(function: Callable[..., Any], code: bytes | None, calls: Iterable[A
     """
     function = fresh(function) if code is None else function_of(code)
     values: list[Any] = []
-    printed: list[str] = []
+    printed = ["", ""]
+    capture = Capture.current
+    stdout_fd, stderr_fd = capture.fd, capture.stderr_fd
     failure = None
     clock, lseek = time.perf_counter, os.lseek
     began = now = clock()
@@ -78,16 +81,19 @@ def call_all(function: Callable[..., Any], code: bytes | None, calls: Iterable[A
             before, now = now, clock()
             if now - before < WRITE_S_MIN and not failure:
                 continue
-            if lseek(1, 0, os.SEEK_CUR):
+            if lseek(stdout_fd, 0, os.SEEK_CUR) or (stderr_fd and lseek(stderr_fd, 0, os.SEEK_CUR)):
                 place = first + len(values) - (0 if failure else 1)
-                printed += [f"[item {place}] {line}\n" for line in take_output(1).splitlines()]
+                for stream, text in enumerate(split_streams(capture.take())):
+                    printed[stream] += "".join(f"[item {place}] {line}\n" for line in text.splitlines())
                 if sum(map(len, printed)) > PRINTED_MAX:
                     break
             now = clock()
             if failure or now - began > GROUP_S_MAX:
                 break
     finally:
-        os.write(1, "".join(printed).encode())
+        for fd, text in zip((stdout_fd, stderr_fd), printed, strict=True):
+            if text:
+                os.write(fd, text.encode())
     return GroupOutcome(values, clock() - began, None if ForeignFiles.are_watched else failure)
 
 

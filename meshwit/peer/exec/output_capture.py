@@ -2,6 +2,9 @@
 
 File descriptors 1 and 2 point at one file opened for appending. All duplicates of a descriptor share its offset, so
 ``lseek`` alone shows whether anything was printed. A silent task costs one system call and no copy.
+
+A process that works for a Python program gives stderr a second file. The output of a task is still one string in
+messages: see `meshwit.joined_output`.
 """
 
 from __future__ import annotations
@@ -10,17 +13,28 @@ import io
 import os
 import sys
 from pathlib import Path
-from typing import Final
+from typing import ClassVar, Final
+
+from meshwit.joined_output import decode_output, join_streams
 
 OUTPUT_BYTES_MAX: Final = 64 * 1024
-"""Limit for one task; further output is cut."""
+"""Limit for one stream of one task; further output is cut."""
+STDERR_SUFFIX: Final = ".err"
+"""Replaces the suffix of the capture file to name the file of a separate stderr."""
 
 
 class Capture:
     """Owns descriptors 0, 1 and 2 of a worker process; its pipes must have been moved to others before."""
 
+    current: ClassVar[Capture]
+    """The capture of this worker process."""
+
     def __init__(self, path: Path) -> None:
-        self.fd: Final = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND | getattr(os, "O_BINARY", 0), 0o600)
+        Capture.current = self
+        self._path = path
+        self.fd: Final = _open(path)
+        self.stderr_fd = 0
+        """0 while stderr shares the file of stdout."""
         null = os.open(os.devnull, os.O_RDONLY)
         os.dup2(null, 0)
         os.close(null)
@@ -31,24 +45,31 @@ class Capture:
         sys.stdout = _text(1)
         sys.stderr = _text(2)
 
+    def separate_stderr(self) -> None:
+        """Capture stderr in a file of its own from now on."""
+        if not self.stderr_fd:
+            self.stderr_fd = _open(self._path.with_suffix(STDERR_SUFFIX))
+            os.dup2(self.stderr_fd, 2)
+
     def take(self) -> str:
-        """See `take_output`."""
-        return take_output(self.fd)
+        """Remove and return the joined output since the last call."""
+        return join_streams(_take(self.fd), _take(self.stderr_fd) if self.stderr_fd else "")
 
 
-def has_output(fd: int) -> bool:
-    """True if anything was printed since the last output was taken."""
-    return os.lseek(fd, 0, os.SEEK_CUR) > 0
+def _open(path: Path) -> int:
+    return os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND | getattr(os, "O_BINARY", 0), 0o600)
 
 
-def take_output(fd: int) -> str:
+def _take(fd: int) -> str:
     """The output since the last call, cut at `OUTPUT_BYTES_MAX`; empties the file that is open as `fd`."""
     size = os.lseek(fd, 0, os.SEEK_CUR)
+    if not size:
+        return ""
     os.lseek(fd, 0, os.SEEK_SET)
     data = os.read(fd, OUTPUT_BYTES_MAX)
     os.ftruncate(fd, 0)
     os.lseek(fd, 0, os.SEEK_SET)
-    text = data.decode("utf-8", "replace")
+    text = decode_output(data)
     return text + f"\n[{size - len(data):,} more bytes cut]" if size > len(data) else text
 
 

@@ -274,9 +274,9 @@ class WorkerPool:
             )
         return lanes
 
-    def printed_by(self, slot: int, start: int, size: int) -> bytes:
+    def printed_by(self, slot: int, start: int, size: int, stderr: bool) -> bytes:
         """A part of what the task in a slot has printed so far."""
-        return b"" if (worker := self._crew.workers[slot]) is None else worker.printed_part(start, size)
+        return b"" if (worker := self._crew.workers[slot]) is None else worker.printed_part(start, size, stderr)
 
     def warm(self) -> None:
         """Start all worker processes now."""

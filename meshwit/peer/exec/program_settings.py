@@ -112,7 +112,8 @@ class ProgramSettings:
                 if is_last_try and name in changed:
                     raise
                 if is_last_try:
-                    print(f"{module.__name__}.{name} has the value of its file here, not that of the program: {reason}")
+                    note = f"{module.__name__}.{name} has the value of its file here, not that of the program"
+                    print(f"{note}: {reason}", file=sys.stderr)
 
     def _give(self, module: ModuleType, name: str, data: bytes) -> None:
         """Set a value once: tasks and initializers may change it. An equal one stays, since others refer to it."""

@@ -13,13 +13,12 @@ from typing import Final
 from meshwit.lang.fault_messages import fault_message
 from meshwit.outcome import TaskFault
 from meshwit.peer.exec.local_line import Address, connect
-from meshwit.peer.exec.output_capture import has_output, take_output
+from meshwit.peer.exec.output_capture import Capture
 from meshwit.peer.exec.task_failures import failure_of
 from meshwit.plugins.python import answer_of
 
 SILENCE_MAX_S: Final = 5.0
 """A program that is silent for so long has been stopped, and does not need the slot."""
-_STDOUT: Final = 1
 
 
 def serve(address: Address, key: bytes) -> None:
@@ -37,5 +36,4 @@ def _answer(call: bytes) -> bytes:
     except BaseException as error:  # as `sys.exit`
         found = failure_of("raised", error)
         outcome = TaskFault(found.kind, fault_message(found.type, found.message), found.traceback)
-    printed = take_output(_STDOUT) if has_output(_STDOUT) else ""
-    return pickle.dumps((outcome, printed), protocol=5)
+    return pickle.dumps((outcome, Capture.current.take()), protocol=5)

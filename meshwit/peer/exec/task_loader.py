@@ -10,6 +10,7 @@ import contextlib
 import os
 import sys
 import tempfile
+import threading
 import time
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
@@ -25,6 +26,7 @@ from meshwit.peer.blobs.store import BlobStore
 from meshwit.peer.exec.foreign_files import ForeignFiles
 from meshwit.peer.exec.loaded_code import LoadedCode
 from meshwit.peer.exec.messages import UnfitWorkerError
+from meshwit.peer.exec.output_capture import Capture
 from meshwit.peer.exec.program_settings import ProgramSettings
 from meshwit.peer.exec.progress_page import tell_progress
 from meshwit.peer.exec.task_threads import THREADS
@@ -68,18 +70,22 @@ class Workshop(Codec):
         self._surroundings = Surroundings()
         self.foreign_files: ForeignFiles | None = None
 
-    def take_place_of(self, calling: Mapping[str, Any]) -> None:
+    def take_place_of(self, calling: Mapping[str, Any], cores: int = 0) -> None:
         """Take the place of the one program that this process works for: see `protocol.calling_program`."""
         self._surround(Surroundings())
         self._calling = {}  # after a failure it has a part of one state, and a part of another
-        self._become(calling)
+        self._become(calling, cores)
         self._calling = calling
 
-    def _become(self, calling: Mapping[str, Any]) -> None:
+    def _become(self, calling: Mapping[str, Any], cores: int) -> None:
         stored = calling.get("stored", {})
         calling = {**calling, **{name: self._blobs.view(hash) for name, (hash, _) in stored.items()}}
+        if calling.get("separate_stderr"):
+            Capture.current.separate_stderr()
         self._use_environment(calling)
         self._use_folders(calling)
+        if not self._tenant:  # settings and the initializer may import libraries
+            THREADS.limit_fixed_pools(cores)
         self._code.take(calling.get("sources", {}), calling.get("removed", {}))
         self._settings.take(calling)
         if calling["initializer"] and not self._tenant:
@@ -101,6 +107,7 @@ class Workshop(Codec):
                 folder.mkdir(parents=True)
                 os.chdir(folder)
                 self.foreign_files = ForeignFiles(folder, [self._blobs.folder, self._scratch], self._scratch / MODULES)
+                threading.Thread(target=self.foreign_files.await_refusals, name="meshwit-refusals", daemon=True).start()
         if path != self._path:
             sys.path[:] = [*path, *(each for each in sys.path if each not in path)]
             self._path = path
@@ -140,7 +147,7 @@ class Workshop(Codec):
         self._surroundings = given
 
     def _set_variables(self, variables: Mapping[str, str]) -> None:
-        wanted = {**THREADS.variables, **variables}
+        wanted = {**THREADS.variables, **THREADS.fixed_variables, **variables}
         if wanted != dict(os.environ):
             os.environ.clear()
             os.environ.update(wanted)
@@ -297,7 +304,7 @@ def load(program: Mapping[str, Any]) -> Callable[[Any], Any]:
     assert _workshop is not None
     calling = program.get("calling")
     if calling is not None:
-        _workshop.take_place_of(calling)
+        _workshop.take_place_of(calling, program.get("cores", 0))
     _workshop.load(program["controllers"])
     roots = program.get("roots")
     context = _workshop.context

@@ -21,6 +21,8 @@ _VARIABLES: Final = (
     "OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS", "BLIS_NUM_THREADS", "VECLIB_MAXIMUM_THREADS",
     "NUMEXPR_NUM_THREADS",
 )  # fmt: skip
+_FIXED_POOLS: Final = {"numba": "NUMBA_NUM_THREADS", "polars": "POLARS_MAX_THREADS"}
+"""Libraries that size their pool once per process. numba raises an error if its variable changes afterwards."""
 
 
 class TaskThreads:
@@ -32,6 +34,8 @@ class TaskThreads:
         self._was_limited = False
         self.variables: dict[str, str] = {}
         """Environment variables that are set for libraries which are loaded later."""
+        self.fixed_variables: dict[str, str] = {}
+        """The same for `_FIXED_POOLS`."""
 
     def limited(self, function: Callable[[Any], Any], cores: int) -> Callable[[Any], Any]:
         """The function, with that many threads for each call; 0 for as many as each library likes."""
@@ -47,7 +51,16 @@ class TaskThreads:
         """Look at the variables again before the next call: they have changed."""
         self._cores = -1
 
+    def limit_fixed_pools(self, cores: int) -> None:
+        """Set the limit of those `_FIXED_POOLS` that are not imported yet."""
+        for module, name in _FIXED_POOLS.items():
+            if module not in sys.modules and os.environ.get(name) == self.fixed_variables.pop(name, None):
+                os.environ.pop(name, None)
+                if cores:
+                    os.environ[name] = self.fixed_variables[name] = str(cores)
+
     def _change(self, cores: int) -> None:
+        self.limit_fixed_pools(cores)
         self._cores = cores
         if self._limits is not None:
             self._limits.restore_original_limits()

@@ -53,7 +53,7 @@ from meshwit.peer.exec.messages import (
 )
 from meshwit.peer.exec.output_capture import Capture
 from meshwit.peer.exec.shared_memory import Segments
-from meshwit.peer.exec.task_failures import failure_of
+from meshwit.peer.exec.task_failures import RunningTask, failure_of
 from meshwit.system import SYSTEM
 
 FLUSH_NS: Final = 5_000_000
@@ -134,6 +134,7 @@ class WorkerRuntime:
 
     def serve(self) -> None:
         """Run until the pool sends `Stop`; ends the process if the pool is gone."""
+        RunningTask.abandon = self._abandon
         ImportClock(self._page.cells).install()
         threading.Thread(target=self._read, name="meshwit-pipe", daemon=True).start()
         versions = {"python": platform.python_version(), "msgspec": msgspec.__version__}
@@ -200,6 +201,17 @@ class WorkerRuntime:
                 break
         self._send(Recalled(serial, stop))
 
+    def _abandon(self, error: BaseException) -> None:
+        """See `RunningTask.abandon`. The pool takes back the rest of the run."""
+        state = self._current
+        assert state is not None
+        state.failures[state.position] = failure_of("raised", error)
+        state.values.append(None)
+        state.seconds.append(0.0)
+        self._page.cells[progress_page.SERIAL] = 0
+        self._flush(state, finished=True)
+        end_process_group()
+
     # The main thread
 
     def _prepare(self, prepare: PrepareProgram, inline: memoryview) -> None:
@@ -262,7 +274,7 @@ class WorkerRuntime:
         cells[progress_page.SERIAL] = 0
 
     def _tasks(self, state: _RunState, function: Callable[[Any], Any], items: list[Any]) -> None:
-        cells, capture_fd = self._page.cells, self._capture.fd
+        cells, capture_fd, stderr_fd = self._page.cells, self._capture.fd, self._capture.stderr_fd
         lseek, clock = os.lseek, time.perf_counter_ns
         add_value, add_seconds = state.values.append, state.seconds.append
         flushed = now = clock()
@@ -277,7 +289,7 @@ class WorkerRuntime:
                 state.failures[position] = failure_of("raised", error)
                 value = None
             items[position] = None
-            if lseek(capture_fd, 0, 1):
+            if lseek(capture_fd, 0, 1) or (stderr_fd and lseek(stderr_fd, 0, 1)):
                 state.outputs[position] = self._capture.take()
             add_value(value)
             value = None

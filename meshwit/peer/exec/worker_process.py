@@ -14,6 +14,7 @@ import psutil
 
 from meshwit.peer.exec import process_start, process_trees
 from meshwit.peer.exec.frames import FrameError, FrameReader, frame
+from meshwit.peer.exec.output_capture import STDERR_SUFFIX
 from meshwit.peer.exec.pipes import Piece, open_pipes
 from meshwit.peer.exec.progress_page import Progress, ProgressPage
 from meshwit.system import SYSTEM
@@ -50,6 +51,7 @@ class WorkerProcess:
         self._timers: list[asyncio.TimerHandle] = []
         self._page_path = directory / f"{name}.page"
         self._capture_path = directory / f"{name}.out"
+        self._output_paths = self._capture_path, self._capture_path.with_suffix(STDERR_SUFFIX)
         with contextlib.ExitStack() as ours:
             self.page = ProgressPage(self._page_path, create=True)
             self._lifeline = -1
@@ -86,14 +88,16 @@ class WorkerProcess:
 
     def printed(self) -> str:
         """The end of its output that was not taken yet: after a crash, its last messages."""
-        with contextlib.suppress(OSError), self._capture_path.open("rb") as file:
-            file.seek(max(0, self._capture_path.stat().st_size - _DETAIL_BYTES_MAX))
-            return file.read().decode("utf-8", "replace").strip()
-        return ""
+        data = b""
+        for path in reversed(self._output_paths):  # the stack of a crash is at the end of the first file
+            with contextlib.suppress(OSError), path.open("rb") as file:
+                file.seek(max(0, path.stat().st_size - _DETAIL_BYTES_MAX))
+                data += file.read()
+        return data.decode("utf-8", "replace").strip()
 
-    def printed_part(self, start: int, size: int) -> bytes:
+    def printed_part(self, start: int, size: int, stderr: bool) -> bytes:
         """Bytes of its output that was not taken yet."""
-        with contextlib.suppress(OSError), self._capture_path.open("rb", buffering=0) as file:
+        with contextlib.suppress(OSError), self._output_paths[stderr].open("rb", buffering=0) as file:
             file.seek(start)
             return file.read(size)
         return b""
@@ -124,8 +128,9 @@ class WorkerProcess:
             self._end_seen()
         elif not self._ended:
             with contextlib.suppress(OSError):
-                if self._capture_path.stat().st_size > _CAPTURE_BYTES_MAX:
-                    os.truncate(self._capture_path, _CAPTURE_BYTES_MAX // 16)
+                for path in self._output_paths:
+                    if path.stat().st_size > _CAPTURE_BYTES_MAX:
+                        os.truncate(path, _CAPTURE_BYTES_MAX // 16)
 
     def _arrived(self, data: bytes) -> None:
         try:
@@ -168,6 +173,6 @@ class WorkerProcess:
         self.page.close()
         if self._lifeline >= 0:
             os.close(self._lifeline)
-        for path in (self._page_path, self._capture_path):
+        for path in (self._page_path, *self._output_paths):
             with contextlib.suppress(OSError):
                 path.unlink()

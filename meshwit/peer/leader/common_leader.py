@@ -14,6 +14,7 @@ import msgspec
 
 from meshwit import events
 from meshwit.ids import PeerId
+from meshwit.joined_output import split_streams
 from meshwit.lang.control import Failure
 from meshwit.lang.value_sizes import NO_SIZE, ValueSize
 from meshwit.lang.wishes import Path
@@ -110,14 +111,20 @@ class Leader(abc.ABC):
         """Report lines of a task that still runs."""
         step = self._given(lines.step, peer)
         if step is not None:
-            item, name = None if step.single else lines.item, self._name_of(peer)
-            self._tell(
-                events.Printed(
-                    at=self.elapsed(now), activity=step.activity, item=item, worker=lines.worker,
-                    text=step.with_file_names(lines.text, lines.item), peer=name, early=True,
-                )
-            )  # fmt: skip
+            self._emit_output(step, peer, lines.item, lines.worker, lines.text, now, early=True)
         return self._take_effects()
+
+    def _emit_output(
+        self, step: StepRun, peer: PeerId, item: int, worker: int, output: str, now: float, *, early: bool = False
+    ) -> None:
+        for text, stderr in zip(split_streams(output), (False, True), strict=True):
+            if text:
+                self._tell(
+                    events.Printed(
+                        at=self.elapsed(now), activity=step.activity, item=None if step.single else item, worker=worker,
+                        text=step.with_file_names(text, item), peer=self._name_of(peer), early=early, stderr=stderr,
+                    )
+                )  # fmt: skip
 
     def results(
         self,
@@ -145,10 +152,7 @@ class Leader(abc.ABC):
         name = self._name_of(peer)
         at = self.elapsed(now)
         for item, output in outputs.items():
-            printed_by, text = None if step.single else item, step.with_file_names(output, item)
-            self._tell(
-                events.Printed(at=at, activity=step.activity, item=printed_by, worker=worker, text=text, peer=name)
-            )
+            self._emit_output(step, peer, item, worker, output, now)
         faults = {item: msgspec.structs.replace(fault, peer=fault.peer or name) for item, fault in faults.items()}
         if faults and step.single and not step.settings.once:
             self._dispatcher.add_other(step, peer, now)

@@ -9,6 +9,7 @@ from typing import Any
 import msgspec
 
 from meshwit.codec import Buffer, Codec, CodecError
+from meshwit.joined_output import split_streams
 from meshwit.lang.fault_messages import fault_message
 from meshwit.lang.value_sizes import NO_SIZE, ValueSize, size_of
 from meshwit.outcome import TaskFault
@@ -59,7 +60,7 @@ def read_results(
 def _fault_of(report: TaskResults, number: int) -> TaskFault:
     failure = report.failures[number]
     message = fault_message(failure.type, failure.message)
-    output = report.outputs.get(number, "")[-2000:]
+    output = "".join(split_streams(report.outputs.get(number, "")))[-2000:]
     return TaskFault(
         failure.kind,
         message,

@@ -27,7 +27,7 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
     """See the module.
 
     Attributes:
-        tenant: differs for each run of a program, and whenever its code changes.
+        tenant: differs for each run of a program and each `Executor`, and whenever its code changes.
         folder: the current one; empty on other devices.
         path: where it finds modules.
         environment: its environment variables.
@@ -44,6 +44,8 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
         tasks_max: calls after which a worker process is replaced; 0 for never.
         sources: code of its own modules as it has loaded them, by name; other devices have it in `modules`.
         removed: the files of such modules that are gone, by the module's name.
+        separate_stderr: it reads the two output streams of tasks apart, see `meshwit.joined_output`.
+        authkey: its `multiprocessing` key, which its managers ask for; empty on other devices.
     """
 
     tenant: str
@@ -63,12 +65,15 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
     tasks_max: int = 0
     sources: dict[str, bytes] = {}
     removed: dict[str, str] = {}
+    separate_stderr: bool = False
+    authkey: bytes = b""
 
     def by_name_only(self) -> CallingProgram:
         """For a device that runs nothing of it but allowed functions: it learns only that the files are not its own."""
-        return CallingProgram(self.tenant if self.tenant.startswith(_FOREIGN) else _FOREIGN + self.tenant)
+        tenant = self.tenant if self.tenant.startswith(_FOREIGN) else _FOREIGN + self.tenant
+        return CallingProgram(tenant, separate_stderr=self.separate_stderr)
 
     def elsewhere(self, *, same_person: bool) -> CallingProgram:
         """As other devices learn of it. Its variables, which may hold passwords, stay with its person."""
         kept = {name: text for name, text in self.environment.items() if same_person and not _OF_DEVICE.match(name)}
-        return msgspec.structs.replace(self, folder="", path=[], environment=kept, sources={}, removed={})
+        return msgspec.structs.replace(self, folder="", path=[], environment=kept, sources={}, removed={}, authkey=b"")

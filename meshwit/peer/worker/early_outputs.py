@@ -12,10 +12,11 @@ from typing import Final
 import msgspec
 
 from meshwit.events import Lane
+from meshwit.joined_output import decode_output, join_streams, split_streams
 from meshwit.peer.exec.output_capture import OUTPUT_BYTES_MAX
 
 PRINTED_CHARS_MAX: Final = 8000
-"""Limit for the text of a task in one message."""
+"""Limit for each stream of a task in one message."""
 EARLY_AFTER_S: Final = 1.0
 """A shorter task has all of its lines in one piece, with its result."""
 _IN_CHARACTER: Final = bytes(range(0x80, 0xC0))
@@ -27,7 +28,9 @@ _FORGOTTEN_AFTER_S: Final = 10.0
 class _SeenTask(msgspec.Struct):
     first_at: float
     last_at: float
-    told: bytes = b""
+    stdout: bytes = b""
+    stderr: bytes = b""
+    """Both hold what was sent early."""
 
 
 class EarlyOutputs:
@@ -35,10 +38,10 @@ class EarlyOutputs:
 
     Args:
         lanes: what the worker processes do now, with the numbers of steps as activities.
-        printed_by: takes a slot, a start and a size; gives these bytes of what the task there has printed.
+        printed_by: takes a slot, a start, a size and True for stderr; returns these bytes of the task's output.
     """
 
-    def __init__(self, lanes: Callable[[], Sequence[Lane]], printed_by: Callable[[int, int, int], bytes]) -> None:
+    def __init__(self, lanes: Callable[[], Sequence[Lane]], printed_by: Callable[[int, int, int, bool], bytes]) -> None:
         self._lanes = lanes
         self._printed_by = printed_by
         self._tasks: dict[tuple[int, int, int], _SeenTask] = {}
@@ -51,35 +54,46 @@ class EarlyOutputs:
             task = self._tasks.setdefault(key, _SeenTask(now, now))
             task.last_at = now
             if now - task.first_at >= EARLY_AFTER_S:
-                size = min(PRINTED_CHARS_MAX, OUTPUT_BYTES_MAX - len(task.told))
-                data = self._printed_by(key[2], len(task.told), size)
-                lines = data[: data.rfind(b"\n") + 1]
-                if not lines and len(data) == PRINTED_CHARS_MAX:  # a longer line is cut between two characters
-                    lines = data.rstrip(_IN_CHARACTER)[:-1]
-                if lines:
+                lines = self._lines(key[2], len(task.stdout), False), self._lines(key[2], len(task.stderr), True)
+                if any(lines):
                     found[key] = lines
         same = [key for key in self._running() if key in found] if found else []  # else the lines may be of the next
         for key in same:
-            self._tasks[key].told += found[key]
-        return [(*key, found[key].decode("utf-8", "replace")) for key in same]
+            self._tasks[key].stdout += found[key][0]
+            self._tasks[key].stderr += found[key][1]
+        return [(*key, join_streams(*map(decode_output, found[key]))) for key in same]
 
     def ended(self, step: int, slot: int, outputs: dict[int, str]) -> tuple[dict[int, str], dict[int, int]]:
-        """For the results of items: the end of what each has printed, and how many of those characters were told."""
-        texts = {item: _end_of(text) for item, text in outputs.items()}
-        told = {}
-        for item, text in outputs.items() if self._tasks else ():
-            task = self._tasks.pop((step, item, slot), None)
-            if task is not None and task.told:
-                rest = text.removeprefix(task.told.decode("utf-8", "replace"))
-                told[item] = len(texts[item]) - len(rest) if len(rest) <= PRINTED_CHARS_MAX else 0
-        return texts, told
+        """For the results of items: the end of the output of each, and how many of those characters were sent."""
+        texts, sent = {}, {}
+        for item, output in outputs.items():
+            task = self._tasks.pop((step, item, slot), None) or _SeenTask(0.0, 0.0)
+            stdout, stderr = split_streams(output)
+            old, new = map(join_streams, _divide(stdout, task.stdout), _divide(stderr, task.stderr))
+            texts[item] = old + new
+            if old:
+                sent[item] = len(old)
+        return texts, sent
 
     def died(self, slot: int) -> None:
         """Forget the task of a process that has died: its next attempt prints anew."""
         self._tasks = {key: task for key, task in self._tasks.items() if key[2] != slot}
 
+    def _lines(self, slot: int, start: int, stderr: bool) -> bytes:
+        data = self._printed_by(slot, start, min(PRINTED_CHARS_MAX, OUTPUT_BYTES_MAX - start), stderr)
+        lines = data[: data.rfind(b"\n") + 1]
+        if not lines and len(data) == PRINTED_CHARS_MAX:  # a longer line is cut between two characters
+            return data.rstrip(_IN_CHARACTER)[:-1]
+        return lines
+
     def _running(self) -> list[tuple[int, int, int]]:
         return [(int(lane.activity), lane.item, lane.worker) for lane in self._lanes() if lane.item is not None]
+
+
+def _divide(printed: str, sent: bytes) -> tuple[str, str]:
+    """The end of one stream, divided into the part that was sent early and the rest."""
+    end, rest = _end_of(printed), printed.removeprefix(decode_output(sent))
+    return (end[: len(end) - len(rest)], rest) if len(rest) <= PRINTED_CHARS_MAX else ("", end)
 
 
 def _end_of(printed: str) -> str:

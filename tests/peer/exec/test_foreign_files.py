@@ -58,6 +58,8 @@ except ForeignFileError:
         ("os.listdir('/projects/gas')", True),
         ("os.path.exists('/projects/gas/.cache/fit')", True),
         ("os.path.exists('/opt/data/a.csv')", True),
+        ("Path('/opt/data/a.csv').exists()", True),
+        ("Path('~/.myapp.toml').expanduser().read_text()", True),
         ("glob.glob('/run/media/card/*')", True),
         (r"""use('duckdb').sql("from '/projects/a.csv'")""", True),
         (r"""use('duckdb').sql("from glob('data/*')")""", True),

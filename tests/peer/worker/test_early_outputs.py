@@ -3,6 +3,7 @@
 import pytest
 
 from meshwit.events import Lane
+from meshwit.joined_output import join_streams, split_streams
 from meshwit.peer.worker.early_outputs import EarlyOutputs
 
 
@@ -10,9 +11,10 @@ class Task:
     """Item 5 of step 3 in slot 0, seen four times a second."""
 
     def __init__(self):
-        self.printed, self.now = "", 0.0
+        self.printed, self.stderr, self.now = "", "", 0.0
         self.early = EarlyOutputs(
-            lambda: [Lane(0, "running", "3", 5)], lambda _, start, size: self.printed.encode()[start : start + size]
+            lambda: [Lane(0, "running", "3", 5)],
+            lambda _, start, size, stderr: (self.stderr if stderr else self.printed).encode()[start : start + size],
         )
 
     def run(self, seconds):
@@ -23,7 +25,7 @@ class Task:
         return "".join(told)
 
     def end(self):
-        texts, told = self.early.ended(3, 0, {5: self.printed})
+        texts, told = self.early.ended(3, 0, {5: join_streams(self.printed, self.stderr)})
         return texts[5][told.get(5, 0) :]
 
 
@@ -40,6 +42,16 @@ def test_all_is_told_once(printed):
     assert task.run(5) == printed
     task.printed += " a line\n"
     assert task.end() == "half a line\n"
+
+
+def test_each_stream_is_sent_once_and_has_its_own_limit():
+    task = Task()
+    task.printed, task.stderr = "a\n", "b\nc"
+    assert split_streams(task.run(2)) == ("a\n", "b\n")
+    task.printed += "d\n"
+    assert split_streams(task.end()) == ("d\n", "c")
+    task.stderr = "x" * 20_000
+    assert split_streams(task.end())[0] == "a\nd\n"
 
 
 def test_another_attempt_prints_anew():
