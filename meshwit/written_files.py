@@ -11,18 +11,13 @@ import os
 import stat
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
 from meshwit.blob import Blob
-from meshwit.lazy import lazy_module
+from meshwit.system import SYSTEM
 from meshwit.system.shared_files import replace_file
-
-if TYPE_CHECKING:
-    import platformdirs
-else:
-    platformdirs = lazy_module("platformdirs")
 
 RECORDED_MAX: Final = 100_000
 _State = tuple[int, int]
@@ -33,7 +28,7 @@ class WrittenFiles:
     """The record of one user. Use it as a block: it is saved at the end."""
 
     def __init__(self, file: Path | None = None) -> None:
-        self._file = file or Path(platformdirs.user_cache_dir("meshwit", appauthor=False)) / "written-files.json"
+        self._file = file or SYSTEM.cache_folder() / "written-files.json"
         self._known: dict[str, _State] = {}
         self._news: dict[str, _State] = {}
 

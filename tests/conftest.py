@@ -8,6 +8,8 @@ import signal
 
 import pytest
 
+pytest_plugins = ["tests.portability"]
+
 HANG_S = 900
 """A test that takes longer ends its process with the stacks of all threads. Long checks have no limit."""
 _STDERR = pytest.StashKey[int]()

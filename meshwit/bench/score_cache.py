@@ -14,11 +14,11 @@ from pathlib import Path
 from typing import Final
 
 import msgspec
-import platformdirs
 
 from meshwit.bench.fingerprint import hardware
 from meshwit.bench.probes import OnProbe, measure
 from meshwit.bench.scores import DISTURBED, Measured, Scores, best_of, is_plausible, scores_of
+from meshwit.system import SYSTEM
 from meshwit.system.shared_files import replace_file
 
 FILE: Final = "scores.json"
@@ -40,7 +40,7 @@ History = dict[str, list[Measured]]
 
 def default_folder() -> Path:
     """The folder of this user's measurements, shared by all peers on the device."""
-    return Path(platformdirs.user_cache_dir("meshwit", appauthor=False)) / "bench"
+    return SYSTEM.cache_folder() / "bench"
 
 
 def scores(

@@ -6,18 +6,13 @@ import contextlib
 import os
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
 from meshwit.cli.terminal import harmless
-from meshwit.lazy import lazy_module
+from meshwit.system import SYSTEM
 from meshwit.whole_files import whole_file
-
-if TYPE_CHECKING:
-    import platformdirs
-else:
-    platformdirs = lazy_module("platformdirs")
 
 _JOBS_MAX: Final = 256
 
@@ -42,7 +37,7 @@ def out_of(job: str, given: Path | None, *, quiet: bool) -> Path:
 
 
 def _file() -> Path:
-    return Path(platformdirs.user_cache_dir("meshwit", appauthor=False)) / "result-folders.msgpack"
+    return SYSTEM.cache_folder() / "result-folders.msgpack"
 
 
 def _read() -> dict[str, bytes]:

@@ -16,16 +16,11 @@ import struct
 import time
 import zlib
 from pathlib import Path
-from typing import TYPE_CHECKING, BinaryIO, Final, TypeAlias
+from typing import BinaryIO, Final, TypeAlias
 
 from meshwit.blob import Blob
-from meshwit.lazy import lazy_module
 from meshwit.plugins.context import RunStart
-
-if TYPE_CHECKING:
-    import platformdirs
-else:
-    platformdirs = lazy_module("platformdirs")
+from meshwit.system import SYSTEM
 
 _Checksum: TypeAlias = tuple[int, int]
 """The size, and the CRC of the first `_CHECKED_BYTES`. Times would not do: backups and sync programs change them."""
@@ -56,7 +51,7 @@ class SavedFile:
         self._start = start
         self._key = _key_of(str(file))
         self._run_key = _key_of(f"{file}\0{start.script}") if start else b""
-        cache = Path(platformdirs.user_cache_dir("meshwit", appauthor=False))
+        cache = SYSTEM.cache_folder()
         self._part = cache / "saved-files" / self._key[:1].hex()
 
     def before(self, new: _Checksum) -> Replaced:

@@ -21,9 +21,10 @@ if TYPE_CHECKING:
     import platform
     import socket
 
+    import platformdirs
     import psutil
 else:
-    ctypes, platform, psutil = map(lazy_module, ("ctypes", "platform", "psutil"))
+    ctypes, platform, platformdirs, psutil = map(lazy_module, ("ctypes", "platform", "platformdirs", "psutil"))
 
 
 class Power(NamedTuple):
@@ -185,6 +186,12 @@ class OperatingSystem(ABC):
         """Return the free memory of the C library to the system."""
 
     # Files
+
+    def cache_folder(self) -> Path:
+        """The user's cache for meshwit. `XDG_CACHE_HOME` moves it on every system."""
+        if os.path.isabs(chosen := os.environ.get("XDG_CACHE_HOME", "")):
+            return Path(chosen, "meshwit")
+        return Path(platformdirs.user_cache_dir("meshwit", appauthor=False))
 
     def hard_link(self, source: Path, name: Path) -> None:
         """Give a file a second name. Raises OSError, also if the system or the disk has no hard links."""

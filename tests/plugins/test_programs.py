@@ -11,6 +11,7 @@ import pytest
 from meshwit.plugins.programs.open_program import OpenProgram, ProgramEndedError
 from meshwit.plugins.programs.places import ProgramPlaces, installed_commands
 from meshwit.plugins.programs.surveys import surveyed
+from meshwit.system import SYSTEM
 
 ECHO = """
 import json, os, sys, time
@@ -91,7 +92,7 @@ def test_programs_are_found_on_the_path_in_usual_folders_from_steam_and_flatpak(
 
 
 def test_a_program_is_surveyed_once_and_again_when_its_file_changes(tmp_path, monkeypatch):
-    monkeypatch.setattr("platformdirs.user_cache_dir", lambda *_, **__: str(tmp_path / "cache"))
+    monkeypatch.setattr(SYSTEM, "cache_folder", lambda: tmp_path / "cache")
     good, bad = executable(tmp_path / "good"), executable(tmp_path / "bad")
     asked = []
 

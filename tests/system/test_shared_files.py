@@ -10,7 +10,7 @@ import pytest
 
 from meshwit.peer.control import runtime_file
 from meshwit.system import SYSTEM
-from meshwit.system.shared_files import read_start, replace_file
+from meshwit.system.shared_files import read_start, replace_file, replace_with_same_content
 
 
 def test_a_reader_sees_the_old_or_the_new_content(tmp_path):
@@ -67,3 +67,11 @@ def test_a_lasting_refusal_is_an_error(tmp_path):
     (tmp_path / "folder").mkdir()
     with pytest.raises((PermissionError, IsADirectoryError)):
         replace_file(tmp_path / "file", tmp_path / "folder")
+
+
+def test_the_same_content_can_be_stored_while_a_reader_keeps_it_open(tmp_path):
+    for name in ("new", "stored"):
+        (tmp_path / name).write_bytes(b"content")
+    with (tmp_path / "stored").open("rb"):
+        replace_with_same_content(tmp_path / "new", tmp_path / "stored")
+    assert {each.name: each.read_bytes() for each in tmp_path.iterdir()} == {"stored": b"content"}

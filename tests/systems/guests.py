@@ -12,6 +12,7 @@ from typing import Any
 
 import msgspec
 
+from meshwit.bench.fingerprint import hardware
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.client import ControlClient
@@ -49,6 +50,12 @@ class Guest(Device):
 
     def boot(self) -> None:
         """Start what its programs need."""
+
+    def adopt_scores(self) -> None:
+        """Store the remembered scores under its own fingerprint, so that it counts as fast as the other devices."""
+        own = self.execute("from meshwit.bench.fingerprint import hardware; print(hardware().fingerprint)").strip()
+        file = self.folder / "cache" / "meshwit" / "bench" / "scores.json"
+        file.write_text(file.read_text().replace(hardware().fingerprint, own))
 
     def cut_power(self) -> None:
         """Kill all its processes."""
@@ -131,7 +138,10 @@ class WindowsGuest(Guest):
 
     @property
     def environment(self) -> dict[str, str]:
-        return super().environment | {"WINEPREFIX": str(self._prefix)}
+        return super().environment | {
+            "WINEPREFIX": str(self._prefix),
+            "XDG_CACHE_HOME": self.path(self.folder / "cache"),
+        }
 
     def boot(self) -> None:
         quiet = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.DEVNULL)

@@ -23,19 +23,13 @@ from collections import Counter
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, BinaryIO
+from typing import BinaryIO
 
 from meshwit.blob import Blob, size_text
 from meshwit.codec import WireType
-from meshwit.lazy import lazy_module
 from meshwit.peer.blobs.second_names import SecondNames
 from meshwit.system import SYSTEM
 from meshwit.system.shared_files import replace_with_same_content
-
-if TYPE_CHECKING:
-    import platformdirs
-else:
-    platformdirs = lazy_module("platformdirs")  # worker processes receive a folder and do not need it
 
 USER_BYTES_MAX = 20 * 10**9
 """Limit to which a peer reduces the blobs of its user."""
@@ -46,7 +40,7 @@ _FRESH_S = 3600.0
 
 def user_folder() -> Path:
     """The folder in which all processes of a user store blobs, unless another one is set."""
-    return Path(platformdirs.user_cache_dir("meshwit", appauthor=False)) / "blobs"
+    return SYSTEM.cache_folder() / "blobs"
 
 
 class BlobStore:

@@ -7,7 +7,7 @@ import os
 from pathlib import Path
 from typing import Final, NamedTuple
 
-import platformdirs
+from meshwit.system import SYSTEM
 
 FULL: Final = {errno.ENOSPC, errno.EDQUOT}
 """Error codes of a disk or a quota that is used up."""
@@ -33,7 +33,7 @@ def full_disk(path: Path) -> FullDisk:
     folder = next((each for each in (path, *path.parents) if each.is_dir()), path)
     mount = next((each for each in (folder, *folder.parents) if os.path.ismount(each)), folder)
     what, why = f"disk: {mount} is full", f"nothing can be written to {folder}"
-    cache = Path(platformdirs.user_cache_dir("meshwit", appauthor=False))
+    cache = SYSTEM.cache_folder()
     try:
         beside = cache.stat().st_dev == folder.stat().st_dev
     except OSError:

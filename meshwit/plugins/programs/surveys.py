@@ -11,9 +11,8 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
 
-import platformdirs
-
 from meshwit.plugins.programs.places import Command, file_of
+from meshwit.system import SYSTEM
 from meshwit.system.shared_files import replace_file
 
 _log = logging.getLogger(__name__)
@@ -27,7 +26,7 @@ def surveyed(name: str, commands: Iterable[Command], ask: Callable[[Command], An
         commands: see `places.installed_commands`.
         ask: starts a program for its answer, something that JSON can hold. Raises OSError or RuntimeError.
     """
-    store = Path(platformdirs.user_cache_dir("meshwit", appauthor=False)) / "programs" / f"{name}.json"
+    store = SYSTEM.cache_folder() / "programs" / f"{name}.json"
     known: dict[str, Any] = {}
     with contextlib.suppress(OSError, ValueError):
         known = dict(json.loads(store.read_bytes()))

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-import os
 import sys
 import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import anyio
+import psutil
 
 from meshwit.peer.exec.pool import TaskBatch, WorkerPool
 
@@ -108,11 +108,9 @@ def run_async(main):
 
 def alive(pid):
     try:
-        os.kill(pid, 0)
-    except ProcessLookupError:
+        return psutil.Process(pid).status() != psutil.STATUS_ZOMBIE
+    except psutil.NoSuchProcess:
         return False
-    status = Path(f"/proc/{pid}/stat")
-    return not (status.exists() and status.read_text().rpartition(")")[2].split()[0] == "Z")
 
 
 def wait_until(condition, what, limit_s=LIMIT_S):

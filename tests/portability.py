@@ -1,0 +1,108 @@
+"""A pytest plugin that lets tests written on Linux run on other systems, or skip with the reason.
+
+It changes only what test code does. The product keeps the defaults of the system, so that its own mistakes still fail.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import functools
+import os
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import pytest
+
+TESTS = Path(__file__).parent
+IS_WINDOWS = sys.platform == "win32"
+IS_WINE = IS_WINDOWS and hasattr(ctypes.windll.ntdll, "wine_get_version")
+
+
+def needs_posix(facility: str) -> pytest.MarkDecorator:
+    """Skip a test on Windows."""
+    return pytest.mark.skipif(IS_WINDOWS, reason=f"Windows has no {facility}")
+
+
+def needs_linux(facility: str) -> pytest.MarkDecorator:
+    """Skip a test on all systems but Linux."""
+    return pytest.mark.skipif(sys.platform != "linux", reason=f"only Linux has {facility}")
+
+
+def pytest_configure() -> None:
+    if not IS_WINDOWS:
+        return
+    Path.write_text = _with_defaults(Path.write_text, 2, encoding="utf-8", newline="\n")
+    Path.read_text = _with_defaults(Path.read_text, 1, encoding="utf-8")
+    os.environ["PYTHONIOENCODING"] = "utf-8"
+    subprocess.Popen.__init__ = _with_utf_8_pipes(subprocess.Popen.__init__)
+    if not _can_make_symlinks():
+        Path.symlink_to = _skipping(Path.symlink_to, "this account cannot create symbolic links")
+        os.symlink = _skipping(os.symlink, "this account cannot create symbolic links")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call():
+    """Skip a test whose own code uses a function or signal that this system lacks, such as `os.mkfifo`."""
+    try:
+        return (yield)
+    except AttributeError as error:
+        place = pytest.ExceptionInfo.from_exception(error).traceback[-1].path
+        if sys.platform != "linux" and any(error.obj is each for each in (os, signal, socket)) and _is_test(place):
+            pytest.skip(f"this system has no {error.obj.__name__}.{error.name}")
+        raise
+
+
+pytest_runtest_setup = pytest_runtest_call
+
+
+def _is_test(file: str | Path) -> bool:
+    return Path(file).is_relative_to(TESTS)
+
+
+def _is_called_by_test() -> bool:
+    frame = sys._getframe(2)
+    while frame.f_globals.get("__name__") == "subprocess":
+        frame = frame.f_back
+    return _is_test(frame.f_code.co_filename)
+
+
+def _with_defaults(function, required: int, **defaults):
+    @functools.wraps(function)
+    def call(*arguments, **options):
+        applies = len(arguments) == required and _is_called_by_test()
+        return function(*arguments, **(defaults | options if applies else options))
+
+    return call
+
+
+def _with_utf_8_pipes(function):
+    @functools.wraps(function)
+    def call(*arguments, **options):
+        if options.get("text") and _is_called_by_test():
+            options.setdefault("encoding", "utf-8")
+        return function(*arguments, **options)
+
+    return call
+
+
+def _skipping(function, reason: str):
+    @functools.wraps(function)
+    def call(*arguments, **options):
+        if _is_called_by_test():
+            pytest.skip(reason)
+        return function(*arguments, **options)
+
+    return call
+
+
+def _can_make_symlinks() -> bool:
+    with tempfile.TemporaryDirectory() as folder:
+        try:
+            Path(folder, "link").symlink_to("target")
+        except OSError:
+            return False
+        return Path(folder, "link").is_symlink()  # Wine reports success, and creates nothing
