@@ -140,7 +140,10 @@ class Timeline:
                 self._rows += bars.tobytes()
         ends = np.zeros(len(self._lanes))
         bars = self._bars()
-        np.maximum.at(ends, bars["lane"], (bars["begin"] + bars["length"]) / 1000)
+        bar_lanes, begins, lengths = bars["lane"], bars["begin"], bars["length"]
+        ends_ms = begins + lengths
+        ends_s = ends_ms / 1000
+        np.maximum.at(ends, bar_lanes, ends_s)
         self._ends = ends.tolist()
         self._told = len(self._marks), len(self._rows)
 

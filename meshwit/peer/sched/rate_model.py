@@ -283,6 +283,10 @@ def _mean_and_squares(seconds: Sequence[float], works: Sequence[float] | None) -
         mean = sum(few) / len(few)
         return mean, sum((each - mean) ** 2 for each in few)
     lengths = np.asarray(seconds, np.float64)
-    logs = np.log(np.maximum(_SHORTEST_S, lengths if works is None else lengths / np.asarray(works)))
+    if works is not None:
+        amounts = np.asarray(works, np.float64)
+        lengths = lengths / amounts
+    bounded = np.maximum(_SHORTEST_S, lengths)
+    logs = np.log(bounded)
     mean = float(logs.mean())
     return mean, float(((logs - mean) ** 2).sum())

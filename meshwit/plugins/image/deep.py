@@ -76,7 +76,8 @@ class DeepImage:
             for plane in (*(color * alpha for color in colors), alpha)
         )
         planes = [*(np.where(seen >= 1, each / np.maximum(seen, 1), 0) for each in sums), seen]
-        return DeepImage.of(np.clip(np.round(np.dstack(planes)), 0, 65535), self.info)
+        rounded = np.dstack(planes).round()
+        return DeepImage.of(rounded.clip(0, 65535), self.info)
 
     def thumbnail(self, size: tuple[int, int], resample: Image.Resampling) -> None:
         """Scale the image down to fit a box; a smaller one stays as it is."""
@@ -206,5 +207,6 @@ def deep_colors(image: Image.Image, data: bytes) -> NDArray[np.uint16] | None:
         return pixels[..., :3]
     if image.tag_v2.get(_EXTRA) == _MULTIPLIED:  # type: ignore[attr-defined]
         factors = np.float32(65535) / np.maximum(pixels[..., 3:], 1)
-        pixels[..., :3] = np.minimum(np.round(pixels[..., :3] * factors), 65535)
+        colors = (pixels[..., :3] * factors).round()
+        pixels[..., :3] = np.minimum(colors, 65535)
     return pixels

@@ -78,7 +78,8 @@ def combined_rows(row: AnyVector, matrix: AnyMatrix) -> AnyVector:
     with np.errstate(all="ignore"):
         if isinstance(matrix, SparseMatrix):
             return SparseMatrix.from_scipy(chosen.as_row() @ matrix.csr).row(0)
-        return chosen.values @ matrix[chosen.indices]
+        combined: AnyVector = chosen.values @ matrix[chosen.indices]
+    return combined
 
 
 def _summed(left: Value, right: Value, sign: int) -> Value:

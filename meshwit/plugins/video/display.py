@@ -13,6 +13,7 @@ from meshwit.plugins.video.encoding import film_frame, is_film_frame
 
 if TYPE_CHECKING:
     import av
+    import av.filter
     from PIL import Image
 else:
     Image = lazy_module("PIL.Image")
