@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import atexit
 import copy
+import math
 import os
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence, Sized
@@ -166,6 +167,7 @@ class Executor(FuturesExecutor):
         *iterables: Iterable[Any],
         timeout: float | None = None,
         chunksize: int = 1,
+        buffersize: int | None = None,
         progress: bool = False,
     ) -> Iterator[Any]:
         """The results in order. All calls run, whether their results are taken or not.
@@ -178,8 +180,13 @@ class Executor(FuturesExecutor):
             iterables: the arguments; those without a length are read by the thread that takes the results.
             timeout: seconds to wait for any one result.
             chunksize: ignored: the number of tasks that are sent together depends on how long they take.
+            buffersize: a lower limit than `AHEAD_MAX`, as in the standard library since Python 3.14.
             progress: show how many calls have ended, and the time left, in terminals and notebooks.
         """
+        if buffersize is not None and not isinstance(buffersize, int):
+            raise TypeError("buffersize must be an integer or None")
+        if buffersize is not None and buffersize < 1:
+            raise ValueError("buffersize must be None or > 0")
         sizes = [len(each) for each in iterables if isinstance(each, Sized)]
         series = self._series_of(fn)
 
@@ -193,7 +200,7 @@ class Executor(FuturesExecutor):
         inputs = [tuple(each) if isinstance(each, list | set | dict) else each for each in iterables]  # as they are now
         line = ProgressLine(min(sizes, default=None)) if progress else None
         bytes_max = int(_AHEAD_SHARE_MAX * usable_memory_bytes()) if self.on_demand and not sizes else None
-        run = MapRun(inputs, bool(sizes), submit, submit_group, line, bytes_max)
+        run = MapRun(inputs, bool(sizes), submit, submit_group, line, bytes_max, buffersize or math.inf)
         if run.more:
             with self._lock:
                 self._runs.append(run)

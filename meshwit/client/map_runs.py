@@ -42,6 +42,7 @@ class MapRun:
         submit: runs calls, of which the first has that place; with True their arguments may change right afterwards.
         submit_group: runs them as a group, if they can be one.
         ahead_bytes_max: for arguments that are read before their results are taken, judged by the latest.
+        ahead_max: calls that are submitted before their results are taken.
 
     Attributes:
         more: calls may be left that are not submitted.
@@ -55,6 +56,7 @@ class MapRun:
         submit_group: SubmitGroup,
         progress: ProgressLine | None,
         ahead_bytes_max: int | None = None,
+        ahead_max: float = math.inf,
     ) -> None:
         self.more = True
         self._arity = max(1, len(inputs))
@@ -75,13 +77,15 @@ class MapRun:
         """Groups that did not pay are tried again after as many calls again."""
         self._since = 0.0, 0
         self._ahead_bytes_max = ahead_bytes_max
-        self._fitting = math.inf if ahead_bytes_max is None else 1
-        """Calls that may be ahead by their size."""
+        self._ahead_max = ahead_max
+        self._fitting = ahead_max if ahead_bytes_max is None else 1
+        """Calls that may be ahead, by their size and by `ahead_max`."""
         self._fill(CHUNK)
 
     def finish(self) -> None:
         """Submit the rest of the calls; of endless ones there is none."""
         if self._is_sized:
+            self._fitting = math.inf
             self._fill(math.inf)
         elif self.more and self._next(1):
             warnings.warn(
@@ -163,9 +167,8 @@ class MapRun:
             self._may_reuse = self._before is None or not set(map(id, now)).isdisjoint(map(id, self._before))
             self._before = now if self._may_reuse else None
         if self._ahead_bytes_max is not None and arguments:
-            self._fitting = max(
-                AHEAD_MIN, self._ahead_bytes_max // (1 + sum(map(_bytes_of, arguments[-self._arity :])))
-            )
+            by_size = self._ahead_bytes_max // (1 + sum(map(_bytes_of, arguments[-self._arity :])))
+            self._fitting = min(self._ahead_max, max(AHEAD_MIN, by_size))
         return FlatCalls(arguments, self._arity)
 
     def _end_groups(self) -> None:

@@ -59,6 +59,15 @@ def test_a_function_crosses_by_its_name_with_all_its_arguments(executor):
     assert [each.result() for each in futures] == [f"{x}-b" for x in range(20)]
 
 
+def test_map_reads_no_more_than_its_buffer_ahead(executor):
+    inputs = iter(range(200))
+    for taken, result in enumerate(executor.map(abs, inputs, buffersize=3)):
+        assert result == taken and 200 - inputs.__length_hint__() <= taken + 3
+    assert taken == 199
+    with pytest.raises(ValueError, match="buffersize"):
+        executor.map(abs, [], buffersize=0)
+
+
 def test_arguments_are_those_of_the_executors_of_the_standard_library(executor):
     context = multiprocessing.get_context("spawn")
     with meshwit.Executor(1, context, os.putenv, ("UNUSED", ""), thread_name_prefix="mine") as other:

@@ -6,7 +6,7 @@ import contextlib
 import struct
 import zlib
 from collections.abc import Collection, Container, Iterable, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 import msgspec
 
@@ -25,7 +25,6 @@ from meshwit.peer.protocol.timeline import (
 
 if TYPE_CHECKING:
     import numpy as np
-    import numpy.typing as npt
 else:
     np = lazy_module("numpy")
 
@@ -42,6 +41,8 @@ _PACKED: Final = struct.Struct("<IIIIHHB")
 _TIME_MAX: Final = 2**32 - 1
 _encode: Final = msgspec.msgpack.encode
 _decoder: Final = lazy_object(lambda: msgspec.msgpack.Decoder(TimelineRecord))
+_Bars: TypeAlias = Any
+"""An array of `ROW`. numpy's stubs give fields no type, and mypy needs seconds for each expression on them."""
 
 
 class Timeline:
@@ -140,10 +141,7 @@ class Timeline:
                 self._rows += bars.tobytes()
         ends = np.zeros(len(self._lanes))
         bars = self._bars()
-        bar_lanes, begins, lengths = bars["lane"], bars["begin"], bars["length"]
-        ends_ms = begins + lengths
-        ends_s = ends_ms / 1000
-        np.maximum.at(ends, bar_lanes, ends_s)
+        np.maximum.at(ends, bars["lane"], (bars["begin"] + bars["length"]) / 1000)
         self._ends = ends.tolist()
         self._told = len(self._marks), len(self._rows)
 
@@ -152,7 +150,7 @@ class Timeline:
         """True if nothing was noted."""
         return not self._rows
 
-    def _bars(self) -> npt.NDArray[np.void]:
+    def _bars(self) -> _Bars:
         return np.frombuffer(bytes(self._rows), ROW)
 
     def _about(self, length_s: float, rows: bytes = b"") -> TimelineRecord:
@@ -170,7 +168,7 @@ class Timeline:
         return self._about(max(self._ends, default=0.0), zlib.compress(rows, 1))  # others take 30 ms
 
 
-def _packed(bars: npt.NDArray[np.void]) -> bytes:
+def _packed(bars: _Bars) -> bytes:
     """The bars by lane and time, in little room: each begins about where the one before it ended."""
     bars = bars[np.lexsort((bars["begin"], bars["lane"]))]
     bars["begin"][1:] -= bars["begin"][:-1] + bars["length"][:-1]
@@ -178,17 +176,17 @@ def _packed(bars: npt.NDArray[np.void]) -> bytes:
     return zlib.compress(bars.view(np.uint8).reshape(-1, _PACKED.size).T.tobytes(), 9)
 
 
-def _unpacked(data: bytes) -> npt.NDArray[np.void]:
+def _unpacked(data: bytes) -> _Bars:
     """The bars that `_packed` was given, in its order. Raises ValueError and zlib.error."""
     columns = np.frombuffer(zlib.decompress(data), np.uint8).reshape(_PACKED.size, -1)
-    bars = columns.T.copy().reshape(-1).view(ROW)
+    bars: _Bars = columns.T.copy().reshape(-1).view(ROW)
     bars["item"] = np.cumsum(bars["item"], dtype=np.uint32)
     bars["begin"] = np.cumsum(bars["begin"], dtype=np.uint32)
     bars["begin"][1:] += np.cumsum(bars["length"], dtype=np.uint32)[:-1]
     return bars
 
 
-def _coarser(rows: npt.NDArray[np.void], rows_max: int) -> npt.NDArray[np.void]:
+def _coarser(rows: _Bars, rows_max: int) -> _Bars:
     """At most so many bars: neighbours of one lane and kind become one."""
     while len(rows) > rows_max:
         rows = rows[np.lexsort((rows["begin"], rows["lane"]))]

@@ -75,7 +75,13 @@ class DeepImage:
             np.asarray(Image.fromarray(plane).resize(size, resample))
             for plane in (*(color * alpha for color in colors), alpha)
         )
-        planes = [*(np.where(seen >= 1, each / np.maximum(seen, 1), 0) for each in sums), seen]
+        visible, divisor = seen >= 1, seen.clip(min=1)
+        planes = []
+        for each in sums:
+            color = each / divisor
+            color[~visible] = 0
+            planes.append(color)
+        planes.append(seen)
         rounded = np.dstack(planes).round()
         return DeepImage.of(rounded.clip(0, 65535), self.info)
 
@@ -206,7 +212,8 @@ def deep_colors(image: Image.Image, data: bytes) -> NDArray[np.uint16] | None:
     if image.mode == "RGB":  # the fourth channel is a saved selection
         return pixels[..., :3]
     if image.tag_v2.get(_EXTRA) == _MULTIPLIED:  # type: ignore[attr-defined]
-        factors = np.float32(65535) / np.maximum(pixels[..., 3:], 1)
+        alpha = pixels[..., 3:].clip(min=1)
+        factors = np.float32(65535) / alpha
         colors = (pixels[..., :3] * factors).round()
         pixels[..., :3] = np.minimum(colors, 65535)
     return pixels

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from meshwit.lazy import lazy_module
 from meshwit.plugins.matrices.convert import named
@@ -49,7 +49,7 @@ def product(left: AnyMatrix, right: Value) -> Value:
             f"{named(left)} times {named(right)} is not defined: "
             f"{shape_of(left)[1]} columns on the left need as many {rows} on the right{hint}"
         )
-    result: Value
+    result: Any
     with np.errstate(all="ignore"):
         if isinstance(right, SparseVector):
             if isinstance(left, SparseMatrix):
@@ -61,7 +61,7 @@ def product(left: AnyMatrix, right: Value) -> Value:
             result = left.csr @ right
         else:
             result = left @ (right.csr if isinstance(right, SparseMatrix) else right)
-    return result
+    return cast("Value", result)
 
 
 def combined_rows(row: AnyVector, matrix: AnyMatrix) -> AnyVector:
