@@ -171,6 +171,8 @@ class Netlab:
         self.hosts = [Host(self.name, index) for index in range(size)]
 
     def __enter__(self) -> Self:
+        if sys.platform != "linux":
+            require_netlab()
         sweep()
         try:
             self._build()

@@ -20,6 +20,8 @@ import pytest
 TESTS = Path(__file__).parent
 IS_WINDOWS = sys.platform == "win32"
 IS_WINE = IS_WINDOWS and hasattr(ctypes.windll.ntdll, "wine_get_version")
+WINDOWS_CACHE = "WIN_PD_OVERRIDE_LOCAL_APPDATA"
+"""What platformdirs reads on Windows instead of `XDG_CACHE_HOME`."""
 
 
 def needs_posix(facility: str) -> pytest.MarkDecorator:
@@ -38,7 +40,8 @@ def pytest_configure() -> None:
     Path.write_text = _with_defaults(Path.write_text, 2, encoding="utf-8", newline="\n")
     Path.read_text = _with_defaults(Path.read_text, 1, encoding="utf-8")
     os.environ["PYTHONIOENCODING"] = "utf-8"
-    subprocess.Popen.__init__ = _with_utf_8_pipes(subprocess.Popen.__init__)
+    subprocess.Popen.__init__ = _portable_popen(subprocess.Popen.__init__)
+    pytest.MonkeyPatch.setenv = _portable_setenv(pytest.MonkeyPatch.setenv)
     if not _can_make_symlinks():
         Path.symlink_to = _skipping(Path.symlink_to, "this account cannot create symbolic links")
         os.symlink = _skipping(os.symlink, "this account cannot create symbolic links")
@@ -79,12 +82,25 @@ def _with_defaults(function, required: int, **defaults):
     return call
 
 
-def _with_utf_8_pipes(function):
+def _portable_popen(function):
     @functools.wraps(function)
     def call(*arguments, **options):
-        if options.get("text") and _is_called_by_test():
-            options.setdefault("encoding", "utf-8")
+        if _is_called_by_test():
+            if options.get("text"):
+                options.setdefault("encoding", "utf-8")
+            if cache := (options.get("env") or {}).get("XDG_CACHE_HOME"):
+                options["env"] = {**options["env"], WINDOWS_CACHE: cache}
         return function(*arguments, **options)
+
+    return call
+
+
+def _portable_setenv(function):
+    @functools.wraps(function)
+    def call(patch, name, value, prepend=None):
+        function(patch, name, value, prepend)
+        if name == "XDG_CACHE_HOME":
+            function(patch, WINDOWS_CACHE, value)
 
     return call
 

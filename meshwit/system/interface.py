@@ -188,9 +188,7 @@ class OperatingSystem(ABC):
     # Files
 
     def cache_folder(self) -> Path:
-        """The user's cache for meshwit. `XDG_CACHE_HOME` moves it on every system."""
-        if os.path.isabs(chosen := os.environ.get("XDG_CACHE_HOME", "")):
-            return Path(chosen, "meshwit")
+        """The user's cache for meshwit."""
         return Path(platformdirs.user_cache_dir("meshwit", appauthor=False))
 
     def hard_link(self, source: Path, name: Path) -> None:

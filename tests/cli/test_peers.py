@@ -20,6 +20,7 @@ from meshwit.cli.local_peer import confirmed
 from meshwit.cli.peer import peer_page
 from meshwit.peer.control.api import Finding, MeshEvent, OfferView, PendingView
 from tests.fake_peer import DEN, OTTER, OTTO, FakePeer, ServedPeer
+from tests.portability import needs_posix
 
 WAITING = (
     PendingView(id="p" * 32, name="attic", words="otter violin", address="192.168.1.9", since_s=12),
@@ -324,6 +325,7 @@ def test_what_talks_to_a_peer_loads_nothing_of_a_server(tmp_path):
     assert not imported & {"starlette", "uvicorn", "asyncio", "anyio", "rich.live", "numpy", "cryptography"}
 
 
+@needs_posix("SIGINT for other processes")
 def test_an_interrupted_watch_is_no_error(ask, peer, tmp_path):
     if sys.platform == "win32":
         pytest.skip("there is no SIGINT for another process")

@@ -12,7 +12,6 @@ from typing import Any
 
 import msgspec
 
-from meshwit.bench.fingerprint import hardware
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.client import ControlClient
@@ -22,6 +21,16 @@ from tests.netlab import Host
 PATIENCE_S = 900.0
 """Emulation is up to twenty times slower than native code."""
 TERMUX = Path(__file__).parent / "termux"
+ADOPT_SCORES = """
+import json, pathlib
+from meshwit.bench.fingerprint import hardware
+from meshwit.system import SYSTEM
+
+[scores] = json.loads(pathlib.Path("cache/meshwit/bench/scores.json").read_bytes()).values()
+folder = SYSTEM.cache_folder() / "bench"
+folder.mkdir(parents=True, exist_ok=True)
+(folder / "scores.json").write_text(json.dumps({hardware().fingerprint: scores}))
+"""
 
 
 def build_folder(system: str) -> Path:
@@ -53,9 +62,7 @@ class Guest(Device):
 
     def adopt_scores(self) -> None:
         """Store the remembered scores under its own fingerprint, so that it counts as fast as the other devices."""
-        own = self.execute("from meshwit.bench.fingerprint import hardware; print(hardware().fingerprint)").strip()
-        file = self.folder / "cache" / "meshwit" / "bench" / "scores.json"
-        file.write_text(file.read_text().replace(hardware().fingerprint, own))
+        self.execute(ADOPT_SCORES)
 
     def cut_power(self) -> None:
         """Kill all its processes."""
@@ -138,10 +145,7 @@ class WindowsGuest(Guest):
 
     @property
     def environment(self) -> dict[str, str]:
-        return super().environment | {
-            "WINEPREFIX": str(self._prefix),
-            "XDG_CACHE_HOME": self.path(self.folder / "cache"),
-        }
+        return super().environment | {"WINEPREFIX": str(self._prefix), "XDG_CACHE_HOME": ""}
 
     def boot(self) -> None:
         quiet = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.DEVNULL)
