@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import faulthandler
+import gc
 import os
 import signal
+from collections import defaultdict
 
 import pytest
 
@@ -17,6 +19,24 @@ _STDERR = pytest.StashKey[int]()
 
 def pytest_configure(config: pytest.Config) -> None:
     config.stash[_STDERR] = os.dup(2)  # tests have theirs captured
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Of a test marked `sample(n)`, n evenly spaced cases run by default. The others are marked `long`."""
+    sampled = defaultdict(list)
+    for item in items:
+        if marker := item.get_closest_marker("sample"):
+            sampled[item.nodeid.partition("[")[0], marker.args[0]].append(item)
+    for (_, count), cases in sampled.items():
+        kept = {index * len(cases) // count for index in range(count)}
+        for index, case in enumerate(cases):
+            if index not in kept:
+                case.add_marker(pytest.mark.long)
+
+
+def pytest_collection_finish() -> None:
+    gc.freeze()  # otherwise every full collection visits all test modules and their libraries
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -122,7 +122,7 @@ class Device:
         """A list from the control API of its peer; empty while none answers. Far cheaper to poll than a command."""
         for folder, runtime in runtime_file.running(self.home):
             with self.host.entered(), contextlib.suppress(PeerError):
-                return msgspec.to_builtins(getattr(ControlClient(folder, runtime), route)())
+                return msgspec.json.decode(msgspec.json.encode(getattr(ControlClient(folder, runtime), route)()))
         return []
 
     def peers(self) -> dict[str, dict[str, Any]]:
@@ -132,6 +132,10 @@ class Device:
     def job(self, job: str) -> dict[str, Any]:
         """The job with this id; empty if it knows none."""
         return next((each for each in self.get("jobs") if each["id"].startswith(job)), {})
+
+    def job_states(self) -> set[str]:
+        """The states of all jobs that it knows."""
+        return {each["state"] for each in self.get("jobs")}
 
     def alive(self) -> set[str]:
         """The names of the peers that it holds for alive."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import json
 import subprocess
 import sys
 from collections import Counter
@@ -122,8 +121,7 @@ class Studio:
 
     def jobs(self, site: Site) -> dict[str, dict[str, Any]]:
         """All jobs that are known there, by their ids."""
-        done = site.run("jobs", "--json")
-        return {} if done.returncode else {each["id"]: each for each in json.loads(done.stdout)["jobs"]}
+        return {each["id"]: each for each in site.get("jobs")}
 
     def ended_well(self, process: subprocess.Popen[str]) -> None:
         """A command that must succeed."""

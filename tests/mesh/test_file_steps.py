@@ -51,11 +51,11 @@ def test_no_step_on_files_is_repeated(tmp_path, monkeypatch):
             id = desk.tell("run", "append.wit", "--detach").strip()
             wait_for(lambda: len(lines()) > STEPS / 10, "the job has begun", *made)
             lab.cut(0)
-            wait_for(lambda: "held" in made[1].tell("jobs"), "the others hold the job for want of the files", *made)
+            wait_for(lambda: "held" in made[1].job_states(), "the others hold the job for want of the files", *made)
             lab.heal(0)
             if len(lines()) < STEPS:
                 restart(desk)
-            wait_for(lambda: "completed" in desk.tell("status", id), "the job is completed", *made, patience_s=90)
+            wait_for(lambda: desk.job(id).get("state") == "completed", "the job is completed", *made, patience_s=90)
             assert lines() == [str(number) for number in range(STEPS)]
 
             (work / "last.txt").write_text("by its owner")
@@ -90,7 +90,7 @@ def test_a_killed_peer_repeats_its_last_write_at_most(tmp_path, monkeypatch, cou
                 desk.log.rename(desk.folder / f"before {size}.txt")
                 desk.up("--open")
                 desk.wait_until_up()
-            wait_for(lambda: "completed" in desk.tell("status", id), "the job is completed", *made, patience_s=120)
+            wait_for(lambda: desk.job(id).get("state") == "completed", "the job is completed", *made, patience_s=120)
             assert written.read_text().splitlines() == [str(number) for number in range(steps)]
         finally:
             for each in made:
@@ -127,10 +127,10 @@ def test_a_job_that_was_paused_over_a_restart_comes_back_to_its_files(tmp_path, 
             id = desk.tell("run", "wait.wit", "--detach").strip()
             desk.tell("pause", id)
             restart(desk)
-            wait_for(lambda: "paused" in desk.tell("jobs"), "the other leads the paused job", *made)
+            wait_for(lambda: "paused" in desk.job_states(), "the other leads the paused job", *made)
             (tmp_path / "go").touch()
             desk.tell("resume", id)
-            wait_for(lambda: "completed" in other.tell("status", id), "the job is completed", *made)
+            wait_for(lambda: other.job(id).get("state") == "completed", "the job is completed", *made)
         finally:
             for each in made:
                 each.stop()

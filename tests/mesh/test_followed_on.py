@@ -28,10 +28,10 @@ def test_run_waits_for_a_job_that_needs_the_files_of_this_device(tmp_path, monke
                 [sys.executable, "-m", "meshwit", "run", "held.wit"], env=desk.environment,
                 stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
             )  # fmt: skip
-            wait_for(lambda: "running" in other.tell("jobs"), "the job runs", *made)
+            wait_for(lambda: "running" in other.job_states(), "the job runs", *made)
             time.sleep(1)  # its record reaches the standby
             desk.kill()
-            wait_for(lambda: "held" in other.tell("jobs"), "the other device holds the job", *made)
+            wait_for(lambda: "held" in other.job_states(), "the other device holds the job", *made)
             desk.up("--open")
             said, _ = run.communicate(timeout=90)
             assert run.returncode == 0, said
@@ -53,14 +53,14 @@ def test_a_pause_without_the_network_outlasts_a_restart_and_the_log_says_when_it
         try:
             open_mesh(made)
             desk.tell("run", "held.wit", "--detach")
-            wait_for(lambda: "running" in other.tell("jobs"), "the job runs", *made)
+            wait_for(lambda: "running" in other.job_states(), "the job runs", *made)
             log = desk.host.popen(
                 [sys.executable, "-m", "meshwit", "logs", "Held", "--follow", "--json"], env=desk.environment,
                 stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
             )  # fmt: skip
             assert log.stdout.readline()
             lab.cut(0)
-            wait_for(lambda: "held" in other.tell("jobs"), "the other device holds the job", *made)
+            wait_for(lambda: "held" in other.job_states(), "the other device holds the job", *made)
             wait_for(lambda: desk.alive() == {"d0"}, "the first is alone", *made)
             assert "no other device is in reach" in desk.run("pause", "Held").stderr
             desk.stop()

@@ -162,7 +162,7 @@ def test_interrupting_a_run_leaves_no_task_on_any_peer(forest, notes):
     assert code == 130, err
     _, alive = psutil.wait_procs(processes, timeout=20)
     assert alive == []
-    wait_for(lambda: "running" not in forest.first.tell("jobs"), "the job is over", *forest.sites)
+    wait_for(lambda: "running" not in forest.first.job_states(), "the job is over", *forest.sites)
 
 
 def test_a_peer_without_the_controller_is_named_with_the_reason(forest, notes):

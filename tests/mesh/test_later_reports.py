@@ -278,7 +278,7 @@ def test_an_earlier_run_that_ends_last_leaves_the_picture_of_its_repetition(devi
     try:
         if restarts:
             device.tell("up", "--background")
-        wait_for(lambda: "completed" in device.tell("jobs", old), "the earlier run has ended")
+        wait_for(lambda: device.job(old).get("state") == "completed", "the earlier run has ended")
         assert ("a later run of this script, and stays" in device.run("result", old).stderr) == stays
     finally:
         device.tell("down")
@@ -310,7 +310,7 @@ def test_an_interrupted_job_names_the_inputs_that_others_have_changed(device, tm
         (work / name).write_text("new")
     device.tell("up", "--background")
     try:
-        wait_for(lambda: "completed" in device.tell("jobs", job), "it has gone on")
+        wait_for(lambda: device.job(job).get("state") == "completed", "it has gone on")
         assert {*re.findall(r'"(\w+\.txt)"[^"]* since', device.run("result", job).stderr)} == {*edited}
     finally:
         device.tell("down")
@@ -325,7 +325,7 @@ def test_an_end_without_its_standby_is_told_as_open(tmp_path):
         try:
             open_mesh([here, there])
             job = here.tell("run", str(tmp_path / "lot.wit"), "--root", str(tmp_path), "--detach").strip()
-            wait_for(lambda: json.loads(here.tell("status", job, "--json"))["standbys"], "a standby", here)
+            wait_for(lambda: here.job(job).get("standbys"), "a standby", here)
             there.kill()
             wait_for(lambda: here.peers()["d1"]["state"] == "dead", "the loss", here)
             (tmp_path / "gate").touch()

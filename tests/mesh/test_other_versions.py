@@ -100,4 +100,4 @@ def test_a_device_with_a_newer_version_gets_nothing_of_an_older_leader_and_leads
 
 def _leaders(site: Site, job: str) -> list[str]:
     """Who leads the job, as this device knows it."""
-    return [each["leader"] for each in json.loads(site.tell("jobs", "--json"))["jobs"] if each["id"] == job]
+    return [each["leader"] for each in site.get("jobs") if each["id"] == job]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import shutil
 import signal
 import subprocess
@@ -103,4 +102,4 @@ def test_the_device_of_the_artist_is_off_while_others_render(tmp_path: Path) -> 
 
 
 def jobs(device):
-    return json.loads(device.tell("jobs", "--json"))["jobs"]
+    return device.get("jobs")

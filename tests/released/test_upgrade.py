@@ -68,7 +68,7 @@ class Upgraded(NamedTuple):
     job: str
 
 
-@pytest.fixture(scope="module", params=["peer released", "peer of today"])
+@pytest.fixture(scope="module", params=["peer released", pytest.param("peer of today", marks=pytest.mark.long)])
 def upgraded(
     request: pytest.FixtureRequest, released: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Upgraded]:
@@ -144,10 +144,11 @@ def test_a_job_is_watched(upgraded: Upgraded) -> None:
 
 
 def test_a_command_that_the_peer_does_not_know_yet_names_the_reason(upgraded: Upgraded) -> None:
-    if upgraded.commands == TODAY:
-        refused = upgraded.device.run("rest")
-        assert refused.returncode == 1
-        assert "the peer is of another version: restart it" in refused.stderr
+    if upgraded.peer.name != "2eb2695":
+        pytest.skip("this peer knows all commands")
+    refused = upgraded.device.run("rest")
+    assert refused.returncode == 1
+    assert "the peer is of another version: restart it" in refused.stderr
 
 
 def test_a_python_program_uses_the_peer(upgraded: Upgraded, tmp_path: Path) -> None:
