@@ -354,7 +354,9 @@ def test_the_sound_of_a_part_begins_with_its_very_sample(desk, clip, start):
 
     film = clip(sounds=[0.5])
     part = desk("Video.Trim", film, start, 0.8)
-    assert np.corrcoef(heard(film, start + 0.1), heard(part, 0.1))[0, 1] > 0.995
+    original = heard(film, start + 0.1)
+    likeness = {lag: np.corrcoef(original, heard(part, 0.1 + lag / 48000))[0, 1] for lag in range(-2, 3)}
+    assert max(likeness, key=likeness.get) == 0 and likeness[0] > 0.99, likeness  # the rest is the noise of AAC
 
 
 def test_sound_beyond_full_scale_is_made_quieter(desk, clip, capsys):
