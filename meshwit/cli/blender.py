@@ -44,9 +44,11 @@ def install(
         _write(zip_file)
         print(f"wrote {zip_file}; in Blender: Edit > Preferences > Add-ons > Install")
         return
-    found = [each for each in blenders.installed_blenders() if len(each.command) == 1]
+    found = [each for each in blenders.installed_blenders() if not each.is_package]
     if not found:
-        raise CommandError("no Blender was found here", "MESHWIT_BLENDER names it, or use --zip FILE", ExitCode.FAILED)
+        raise CommandError(
+            "no Blender application was found here", "MESHWIT_BLENDER names it, or use --zip FILE", ExitCode.FAILED
+        )
     with tempfile.TemporaryDirectory() as folder:
         packed = Path(folder) / f"{MODULE}.zip"
         _write(packed)

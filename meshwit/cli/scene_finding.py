@@ -21,9 +21,17 @@ from meshwit.peer.control.client import first_peer
 from meshwit.plugins.blender.blend_file import texts_in, version_of
 from meshwit.plugins.blender.blenders import blender_capabilities, blender_for, installed_blenders
 from meshwit.plugins.blender.choice import Version, requirement, versions_for, versions_in
-from meshwit.plugins.blender.colour_config import colour_files
-from meshwit.plugins.blender.inside.file_names import caches_of, files_at
-from meshwit.plugins.blender.scene_archive import SHOWN_MAX, UsedFiles, digest_of, used_by, version_for_opening
+from meshwit.plugins.blender.inside.file_names import caches_of, files_at, is_hidden
+from meshwit.plugins.blender.projects import find_project
+from meshwit.plugins.blender.scene_archive import (
+    SHOWN_MAX,
+    UsedFiles,
+    digest_of,
+    external_settings,
+    hidden_files_error,
+    used_by,
+    version_for_opening,
+)
 from meshwit.plugins.blender.scene_types import ScenePlanValue
 from meshwit.plugins.blender.scenes import planned
 from meshwit.plugins.blender.stored_scenes import StoredScene, divided, store_scene, store_whole
@@ -93,7 +101,7 @@ def find_scene(
         plan,
         versions,
         devices,
-        digest_of([content, *used.files]),
+        digest_of([content, *used.files], used.colours),
         cache(partial(_store, baking, file, content, used, plan)),
     )
 
@@ -126,21 +134,27 @@ def _found_with_help(
     ignore_missing: bool,
 ) -> FoundScene:
     """The scene as another device reads it, which says what it lacks there until it has all."""
-    files, blobs = [file, *sorted(files_at(caches_of(file))), *colour_files()], BlobStore(user_folder())
+    colours, settings = external_settings(file)
+    project = find_project(file)
+    files, blobs = [file, *sorted(files_at(caches_of(file))), *settings], BlobStore(user_folder())
     while True:
-        stored = store_scene(files, blobs)
+        stored = store_scene(files, blobs, colours=colours)
         asked = executor.submit("Render.Plan", stored.scene, scene, frames, stored.files, camera)
         plan: ScenePlanValue = result_of(asked)
         names = {path: max(Path(path).name.split("<#>"), key=len) for path in plan.missing}
-        known = texts_in([each for each in files if each.suffix == ".blend"], [*names.values(), *plan.folders])
-        more = {each for path, name in names.items() if name in known for each in files_at(Path(path))}.difference(
-            files
-        )
+        templates = {each: each if project is None else project.template_of(each, file) for each in plan.folders}
+        wanted = [*names.values(), *templates, *templates.values()]
+        known = texts_in([each for each in files if each.suffix == ".blend"], wanted)
+        named = {each for path, name in names.items() if name in known for each in files_at(Path(path))}
+        hidden = {each for each in named if is_hidden(each, file.parent)}
+        more = named.difference(hidden, files)
         if not more:
             break
         files += sorted(more)
-    if strange := [each for each in plan.folders if each not in known and each != "//"]:
+    if strange := [each for each in plan.folders if known.isdisjoint((each, templates[each])) and each != "//"]:
         raise CommandError(f"another device says that the scene writes to {strange[0]}, which the scene does not name")
+    if hidden and not ignore_missing:
+        raise hidden_files_error(file, sorted(map(str, hidden)))
     if plan.missing and not ignore_missing:
         raise CommandError(
             f"{file.name} uses files that are missing: {', '.join(plan.missing[:SHOWN_MAX])}",
@@ -152,7 +166,7 @@ def _found_with_help(
         return divided(stored, blobs, plan.reads if by_frame else [])
 
     versions = versions_for(version_for_opening(stored.scene.path), plan.needs, devices)
-    return FoundScene(plan, versions, devices, digest_of(files), cache(ready))
+    return FoundScene(plan, versions, devices, digest_of(files, colours), cache(ready))
 
 
 def _devices(executor: Executor) -> dict[str, Mapping[str, object]]:

@@ -60,6 +60,37 @@ def test_the_add_on_renders_the_open_scene(tmp_path):
     assert not list(blend.parent.glob("meshwit-*"))
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="Flatpak is for Linux")
+def test_the_add_on_in_a_flatpak_starts_meshwit_on_the_host(tmp_path):
+    """A real Blender, behind scripts that imitate Flatpak's commands."""
+    program = installed_blenders()[0]
+    if len(program.command) != 1:
+        pytest.skip("the package has no add-ons")
+    exports = tmp_path / ".local/share/flatpak/exports/bin"
+    exports.mkdir(parents=True)
+    (exports.parents[1] / "app/org.blender.Blender/current").mkdir(parents=True)
+    for name, script in {
+        "org.blender.Blender": "",
+        "flatpak": 'while [ "$1" != org.blender.Blender ]; do shift; done\n'
+        f'export FLATPAK_ID=$1 PATH="$PATH:{os.defpath}"; shift; exec "{program.command[0]}" "$@"',
+        "flatpak-spawn": '[ "$PERMITTED" ] && echo "$@"',
+    }.items():
+        (exports / name).write_text(f"#!/bin/sh\n{script}\n")
+        (exports / name).chmod(0o755)
+    env = environment(tmp_path) | {"HOME": str(tmp_path), "PATH": str(exports), "XDG_CACHE_HOME": str(tmp_path)}
+    env.pop("MESHWIT_BLENDER", None)
+
+    def run(*command, **variables):
+        done = subprocess.run(command, env=env | variables, capture_output=True, text=True, timeout=200)
+        return done.stdout + done.stderr
+
+    assert f"installed in {program.name}" in run(sys.executable, "-m", "meshwit", "blender", "install")
+    blend = new_scene(tmp_path / "shot.blend")
+    press = ["flatpak", "run", "org.blender.Blender", "--background", "--python-expr", PRESS, "--", blend]
+    assert "flatpak override --user --talk-name=org.freedesktop.Flatpak org.blender.Blender" in run(*press)
+    assert f"TOLD --host {sys.executable} -m meshwit render {blend}" in run(*press, PERMITTED="1")
+
+
 def test_the_add_on_can_be_written_to_a_file(tmp_path):
     command = [sys.executable, "-m", "meshwit", "blender", "install", "--zip", str(tmp_path / "addon.zip")]
     subprocess.run(command, check=True, capture_output=True, timeout=100)

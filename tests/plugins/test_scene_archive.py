@@ -152,8 +152,9 @@ def test_equal_scenes_give_equal_archives_and_one_without_files_none(tmp_path):
 def test_attack_a_scene_does_not_take_hidden_files_along(tmp_path):
     hidden = picture(tmp_path / ".ssh" / "key.png", "red")
     blend = scene_with(tmp_path / "shot.blend", hidden)
-    with pytest.raises(ValueError, match="missing"):
+    with pytest.raises(ValueError, match="uses hidden files, which are never sent"):
         pack_scene(blend, tmp_path / "scene.zip")
+    assert used_by(blend, ignore_missing=True).files == []
 
 
 @pytest.mark.parametrize("name", ["../../other.blend", "/etc/other.blend"])

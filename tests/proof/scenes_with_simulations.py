@@ -111,8 +111,8 @@ def dynamic_paint(bpy, home):
 
 def geometry_nodes(bpy, home):
     """A plane that drifts."""
-    if bpy.app.version < (4, 3):
-        return "zones that can be baked into the file"
+    if bpy.app.version < (4, 2):
+        return "zones that can be baked"
     falling(bpy)
     tree = bpy.data.node_groups.new("drift", "GeometryNodeTree")
     for way in ("INPUT", "OUTPUT"):

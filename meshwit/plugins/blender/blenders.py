@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import atexit
 import contextlib
+import datetime
 import importlib.util
 import os
+import subprocess
 import sys
 import threading
 from collections.abc import Sequence
@@ -20,7 +22,7 @@ from typing import Any, Final, NamedTuple
 from meshwit.plugins.blender.blend_file import version_of
 from meshwit.plugins.blender.colour_config import environment_for
 from meshwit.plugins.programs.open_program import OpenProgram, ProgramEndedError
-from meshwit.plugins.programs.places import Command, ProgramPlaces, installed_commands
+from meshwit.plugins.programs.places import Command, ProgramPlaces, installed_commands, is_wrapper
 from meshwit.plugins.programs.surveys import surveyed
 
 _MAC: Final = "Blender*.app/Contents/MacOS/Blender"
@@ -39,13 +41,15 @@ PLACES: Final = ProgramPlaces(
     flatpak="org.blender.Blender",
 )
 _PACKAGE: Final = ("bpy",)
-INSTALL: Final = "install Blender (blender.org), or pip install 'meshwit[blender]' on Python 3.11"
+INSTALL: Final = "install Blender (blender.org), or pip install 'meshwit[blender]' on Python 3.11 or 3.13"
 _HOST: Final = Path(__file__).with_name("inside") / "host.py"
 _OPTIONS: Final = ("--background", "--factory-startup", "--disable-autoexec", "--python-exit-code", "1", "--python")
 _SURVEY: Final = "blender-1"
 """Name of what the Blenders said; another one if `inside.survey` tells more."""
 _SURVEY_S: Final = 120.0
 _LOOKING: Final = threading.Lock()
+_DRIVER_FILES: Final = ("/etc/ld.so.cache", "/dev/dri")
+"""These change on Linux when a graphics driver is installed or loaded."""
 
 
 class Blender(NamedTuple):
@@ -64,6 +68,11 @@ class Blender(NamedTuple):
     def number(self) -> str:
         """Its version as people write it."""
         return ".".join(map(str, self.version))
+
+    @property
+    def is_package(self) -> bool:
+        """True for `bpy`, which has no user interface."""
+        return self.command[0] == sys.executable
 
     @property
     def name(self) -> str:
@@ -89,7 +98,7 @@ def installed_blenders() -> list[Blender]:
 
 @lru_cache(1)
 def _blenders(_named: str | None) -> list[Blender]:
-    answers = surveyed(_SURVEY, commands(), _survey)
+    answers = surveyed(_SURVEY, commands(), _survey, _is_current)
     found = [
         Blender(tuple(map(int, said["version"].split("."))), tuple(said["features"]), command)
         for command, said in answers
@@ -165,15 +174,27 @@ class _OpenBlender:
     def ask(self, blender: Blender, environment: dict[str, str] | None, question: list[Any]) -> Any:
         """The value of a call: its function, its arguments, and the root."""
         environment = dict(os.environ) if environment is None else environment  # it differs from job to job
-        if self._program is None or self._started != (blender, environment):
-            self.close()
-            self._program = OpenProgram(host_command(blender.command), blender.name, environment)
-            self._started = blender, environment
         try:
+            if self._program is None or self._started != (blender, environment):
+                self.close()
+                self._program = OpenProgram(host_command(blender.command), blender.name, environment)
+                self._started = blender, environment
+                self._check_version(blender, _value(self._program.ask(["survey.survey", {}, ""]))["version"])
             return _value(self._program.ask(question))
         except ProgramEndedError as reason:
             self.close()
             raise RuntimeError(str(reason)) from None
+
+    def _check_version(self, expected: Blender, version: str) -> None:
+        """Correct the survey if the started program has another version. Raises RuntimeError unless it is a patch."""
+        if version == expected.number:
+            return
+        with _LOOKING:
+            surveyed(_SURVEY, [expected.command], _survey, lambda _, said: said["version"] == version)
+            _blenders.cache_clear()
+        if version.split(".")[:2] != expected.number.split(".")[:2]:
+            self.close()
+            raise RuntimeError(f"{expected.name} was replaced by {version}: restart the peer or the command")
 
     def close(self) -> None:
         """End it."""
@@ -200,9 +221,28 @@ def _survey(command: Command) -> Any:
         with contextlib.suppress(RuntimeError):  # where OpenGL does not work it may end the program
             _, kind = _value(program.ask(["engines.probe", {}, ""], _SURVEY_S))
             said["features"] += ["workbench"] if kind == "SOFTWARE" else ["workbench", "eevee"]
-        return said
+        return said | {"drivers": _driver_stamp()}
     finally:
         program.close()
+
+
+def _is_current(command: Command, said: Any) -> bool:
+    """False if a stored survey may be outdated although the file of the command is unchanged."""
+    if "eevee" not in said["features"] and said.get("drivers") != _driver_stamp():
+        return False
+    if not is_wrapper(command):
+        return True
+    try:
+        done = subprocess.run([*command, "--version"], stdin=subprocess.DEVNULL, capture_output=True, timeout=_SURVEY_S)
+    except subprocess.TimeoutExpired:
+        return False
+    return said["version"].encode() in done.stdout.split()
+
+
+def _driver_stamp() -> list[int]:
+    """A value that changes with the graphics drivers, and once a day for changes that no file shows."""
+    times = [os.stat(each).st_mtime_ns for each in _DRIVER_FILES if os.path.exists(each)]
+    return [datetime.date.today().toordinal(), *times]
 
 
 def _value(answer: Any) -> Any:

@@ -20,10 +20,11 @@ from types import MappingProxyType
 from typing import Final, NamedTuple
 
 from meshwit.plugins.blender.blend_file import texts_in, version_in, version_of
-from meshwit.plugins.blender.blenders import ask_blender, close_blender
+from meshwit.plugins.blender.blenders import ask_blender, blender_for, close_blender, installed_blenders
 from meshwit.plugins.blender.colour_config import PLACE as COLOURS
-from meshwit.plugins.blender.colour_config import colour_files
-from meshwit.plugins.blender.inside.file_names import caches_of, files_at, place
+from meshwit.plugins.blender.colour_config import find_colour_config, is_built_in
+from meshwit.plugins.blender.inside.file_names import caches_of, files_at, is_hidden, place
+from meshwit.plugins.blender.projects import find_project
 from meshwit.plugins.unpacking import unpack
 
 MAIN: Final = "scene"
@@ -45,29 +46,50 @@ class UsedFiles(NamedTuple):
 
     Attributes:
         absolute: the scene and libraries of which other devices get a copy, which the Blender of this device saves.
+        colours: its colour configuration, see `colour_config.PLACE`.
     """
 
     files: list[Path]
     absolute: list[str]
     unbaked: list[str]
+    colours: str
 
     @property
     def changes(self) -> bool:
         """True if the `.blend` file alone is not what other devices need."""
-        return bool(self.files or self.absolute or self.unbaked)
+        return bool(self.files or self.absolute or self.unbaked or self.colours)
 
 
 def used_by(blend: Path, scene: str = "", *, ignore_missing: bool) -> UsedFiles:
     """The files that a scene uses, without itself.
 
     Raises:
-        ValueError: files are missing, and that is not to be ignored; or Blender cannot open the scene.
+        ValueError: files are missing or hidden, and that is not to be ignored; or Blender cannot open the scene.
         RuntimeError: there is no Blender here, or it failed.
     """
     used = ask_blender(blend.resolve(), "used_files.used_files", scene=scene)
     if used["missing"] and not ignore_missing:
         raise ValueError(_named(blend, used["missing"]))
-    return UsedFiles([*map(Path, used["files"]), *colour_files()], used["absolute"], used["unbaked"])
+    if used["hidden"] and not ignore_missing:
+        raise hidden_files_error(blend, used["hidden"])
+    colours, settings = external_settings(blend)
+    return UsedFiles([*map(Path, used["files"]), *settings], used["absolute"], used["unbaked"], colours)
+
+
+def external_settings(blend: Path) -> tuple[str, list[Path]]:
+    """The colour configuration of a scene, and the files of that and of its project. Raises OSError and ValueError."""
+    saved_by, project = version_of(blend), find_project(blend)
+    local = blender_for(saved_by, installed_blenders())
+    colours, files = find_colour_config(saved_by if local is None else local.version, project)
+    return colours, files if project is None else [*files, project.settings_file]
+
+
+def hidden_files_error(blend: Path, hidden: Sequence[str]) -> ValueError:
+    """The error for files that exist but may not be sent."""
+    return ValueError(
+        f"{blend} uses hidden files, which are never sent: {', '.join(hidden[:SHOWN_MAX])}. "
+        "Move them out of hidden folders, or pack them into the scene"
+    )
 
 
 def copies_of(used: UsedFiles, folder: Path) -> dict[str, str]:
@@ -91,7 +113,7 @@ def pack_scene(blend: Path, target: Path, *, ignore_missing: bool = False) -> bo
     if not used.changes:
         return False
     with tempfile.TemporaryDirectory(dir=target.parent) as folder:
-        write_archive([blend.resolve(), *used.files], target, copies_of(used, Path(folder)))
+        write_archive([blend.resolve(), *used.files], target, copies_of(used, Path(folder)), colours=used.colours)
     if used.unbaked:
         bake_archive(target, target, lambda hash, path: None)
     return True
@@ -122,7 +144,7 @@ def named_beside(blend: Path) -> list[Path]:
     Of a sequence the scene names one file, of tiles their common name: the others differ in digits only.
     """
     found = (each for each in blend.parent.rglob("*") if each != blend and each.is_file())
-    shown = (each for each in found if not any(part.startswith(".") for part in each.relative_to(blend.parent).parts))
+    shown = (each for each in found if not is_hidden(each, blend.parent))
     alike: dict[Path, list[Path]] = {}
     for each in islice(shown, BESIDE_MAX):
         alike.setdefault(each.with_name(re.sub(r"\d+", "0", each.name)), []).append(each)
@@ -138,6 +160,7 @@ def write_archive(
     copies: Mapping[str, str] = MappingProxyType({}),
     apart: Mapping[Path, str] = MappingProxyType({}),
     caches: bytes = b"",
+    colours: str = "",
 ) -> None:
     """Write an archive of a scene and the files that it uses. Raises OSError.
 
@@ -146,6 +169,7 @@ def write_archive(
         copies: of some files, whose content is taken instead.
         apart: files that travel by themselves, with the hashes of their blobs.
         caches: tells what travels by the frame, see `frame_caches`.
+        colours: see `colour_config.PLACE`.
     """
     with zipfile.ZipFile(target, "w", zipfile.ZIP_STORED, allowZip64=True) as archive:
         archive.writestr(zipfile.ZipInfo(MAIN, _TIME), place(files[0]))
@@ -153,8 +177,8 @@ def write_archive(
         archive.writestr(zipfile.ZipInfo(APART, _TIME), json.dumps(listed))
         if caches:
             archive.writestr(zipfile.ZipInfo(CACHES, _TIME), caches, zipfile.ZIP_DEFLATED)
-        if (colours := colour_files()) and colours[0] in files:
-            archive.writestr(zipfile.ZipInfo(COLOURS, _TIME), place(colours[0]))
+        if colours:
+            archive.writestr(zipfile.ZipInfo(COLOURS, _TIME), colours)
         for file in sorted(set(files).difference(apart), key=place):
             add_file(archive, place(file), Path(copies.get(str(file), file)))
 
@@ -186,9 +210,9 @@ def version_for_opening(packed: Path) -> tuple[int, int]:
             return version_in(blend, name)
 
 
-def digest_of(files: Iterable[Path]) -> str:
-    """A text that is equal for equal files. Raises OSError."""
-    whole = hashlib.blake2b(digest_size=32)
+def digest_of(files: Iterable[Path], colours: str) -> str:
+    """A hash of some files and of the choice of a built-in colour configuration. Raises OSError."""
+    whole = hashlib.blake2b(colours.encode() if is_built_in(colours) else b"", digest_size=32)
     for file in files:
         with file.open("rb") as content:
             whole.update(hashlib.file_digest(content, "blake2b").digest())

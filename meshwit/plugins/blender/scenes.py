@@ -65,9 +65,10 @@ class Scenes(Controller):
             whole = Path(folder) / "scene.zip"
             if not commands():
                 print(f"of the files that {file.name} uses only those below its folder travel. For all: {INSTALL}")
-                beside = scene_archive.named_beside(file.resolve())
-                if beside:
-                    scene_archive.write_archive([file.resolve(), *beside], whole)
+                colours, used = scene_archive.external_settings(file)
+                used += scene_archive.named_beside(file.resolve())
+                if used or colours:
+                    scene_archive.write_archive([file.resolve(), *used], whole, colours=colours)
             else:
                 scene_archive.pack_scene(file, whole, ignore_missing=ignoreMissing)
             if whole.exists():

@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from meshwit.blob import Blob, BlobSource
+from meshwit.plugins.blender.colour_config import sent_colour_config
 from meshwit.plugins.blender.frame_caches import CacheParts, numbered, packed
 from meshwit.plugins.blender.inside.file_names import path_at_home
 from meshwit.plugins.blender.scene_archive import CACHES, UsedFiles, bake_archive, copies_of, file_in, write_archive
@@ -56,11 +57,13 @@ def store_scene(
     blobs: BlobSource,
     copies: Mapping[str, str] = MappingProxyType({}),
     reads: Sequence[CacheReadValue] = (),
+    colours: str = "",
 ) -> StoredScene:
     """Store a scene, the first of the files, with the others, some of them from copies. Raises OSError.
 
     Args:
         reads: what a frame reads of the caches; none if these are to travel whole.
+        colours: see `colour_config.PLACE`.
     """
     contents = {file: Path(copies.get(str(file), file)) for file in files}
     of_frames = numbered(contents) if reads else []
@@ -76,7 +79,7 @@ def store_scene(
         empty.touch()
         given = {**copies, **dict.fromkeys(map(str, of_frames), str(empty))}
         listed = msgspec.json.encode(parts) if of_frames else b""
-        write_archive(files, archive, given, {file: blob.hash for file, blob in apart.items()}, listed)
+        write_archive(files, archive, given, {file: blob.hash for file, blob in apart.items()}, listed, colours)
         scene = blobs.put_file(archive, BLEND_MEDIA_TYPE, files[0].name)
     return StoredScene(scene, list(apart.values()), list(caches.values()), parts)
 
@@ -98,7 +101,7 @@ def store_whole(
     with tempfile.TemporaryDirectory() as folder:
         copies = copies_of(used, Path(folder))
         copies[str(blend.resolve())] = copies.pop(str(content.resolve()), str(content))
-        return store_scene([blend.resolve(), *used.files], blobs, copies, reads)
+        return store_scene([blend.resolve(), *used.files], blobs, copies, reads, used.colours)
 
 
 def divided(stored: StoredScene, blobs: BlobSource, reads: Sequence[CacheReadValue]) -> StoredScene:
@@ -111,7 +114,8 @@ def divided(stored: StoredScene, blobs: BlobSource, reads: Sequence[CacheReadVal
         if not numbered({Path(each): Path(copy) for each, copy in copies.items()}):
             return stored
         home = path_at_home(blend, root)
-        return store_scene([Path(home), *map(Path, sorted(copies.keys() - {home}))], blobs, copies, reads)
+        files = [Path(home), *map(Path, sorted(copies.keys() - {home}))]
+        return store_scene(files, blobs, copies, reads, sent_colour_config(root))
 
 
 def baked(stored: StoredScene, scene: str, blobs: BlobSource, scratch: Path) -> Blob:

@@ -75,9 +75,21 @@ def command_of(name: str) -> Command | None:
 def file_of(command: Command) -> Path:
     """The file whose change means another version of the program."""
     if command[0] != "flatpak":
-        return Path(command[-1]).resolve()
+        file = Path(command[-1])
+        # SNAPS/bin/NAME is a link to snap itself, and SNAPS/NAME/current one to the installed revision.
+        revision = file.parent.parent / file.name.partition(".")[0] / "current"
+        return (revision if file.resolve().name == "snap" and revision.exists() else file).resolve()
     deployed = [Path(folder).expanduser().parents[1] / "app" / command[-1] / "current" for folder in _FLATPAK]
     return next((each.resolve() for each in deployed if each.exists()), deployed[0])
+
+
+def is_wrapper(command: Command) -> bool:
+    """True for a script, which stays the same when the program that it starts is replaced."""
+    try:
+        with file_of(command).open("rb") as file:
+            return file.read(2) == b"#!" or command[-1].lower().endswith((".bat", ".cmd"))
+    except OSError:
+        return False
 
 
 def _files(places: ProgramPlaces) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""What installed programs said of themselves: asked once, and again when the file of a program has changed."""
+"""What installed programs said of themselves: asked once, and again when the answer is out of date."""
 
 from __future__ import annotations
 
@@ -18,13 +18,19 @@ from meshwit.system.shared_files import replace_file
 _log = logging.getLogger(__name__)
 
 
-def surveyed(name: str, commands: Iterable[Command], ask: Callable[[Command], Any]) -> list[tuple[Command, Any]]:
+def surveyed(
+    name: str,
+    commands: Iterable[Command],
+    ask: Callable[[Command], Any],
+    is_current: Callable[[Command, Any], bool] = lambda _command, _answer: True,
+) -> list[tuple[Command, Any]]:
     """The commands of a program, each with its answer; those that gave none are left out.
 
     Args:
         name: of the program.
         commands: see `places.installed_commands`.
         ask: starts a program for its answer, something that JSON can hold. Raises OSError or RuntimeError.
+        is_current: checks a stored answer for changes that the file of the program does not show.
     """
     store = SYSTEM.cache_folder() / "programs" / f"{name}.json"
     known: dict[str, Any] = {}
@@ -34,9 +40,10 @@ def surveyed(name: str, commands: Iterable[Command], ask: Callable[[Command], An
     for command in commands:
         key = "\n".join(command)
         try:
-            status = file_of(command).stat()
-            stamp = [status.st_size, status.st_mtime_ns]
-            if known.get(key, [None])[0] != stamp:
+            file = file_of(command)
+            status = file.stat()
+            stamp = [status.st_size, status.st_mtime_ns, str(file)]
+            if known.get(key, [None])[0] != stamp or not is_current(command, known[key][1]):
                 known[key] = [stamp, ask(command)]
         except (OSError, RuntimeError) as reason:  # asked again next time: a library may be missing
             _log.warning("%s cannot be used: %s", " ".join(command), reason)

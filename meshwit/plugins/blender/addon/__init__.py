@@ -47,7 +47,15 @@ class Running:
     def start(self, scene: str, again: bool) -> None:
         """Render a scene of the open file as it stands. Raises OSError and RuntimeError."""
         blend = bpy.data.filepath
-        command = [*_command(), "render", blend, "--scene", scene, *(["--again", "all"] if again else [])]
+        command = [
+            *_host_prefix(),
+            *_command(),
+            "render",
+            blend,
+            "--scene",
+            scene,
+            *(["--again", "all"] if again else []),
+        ]
         if not bpy.app.autoexec_fail:  # the artist trusts the file, or it has no Python code
             command.append("--trust")
         if bpy.data.is_dirty:
@@ -154,6 +162,20 @@ def _command() -> list[str]:
             return list(json.load(file))
     except OSError:
         return ["meshwit"]
+
+
+def _host_prefix() -> list[str]:
+    """The prefix that runs a command outside of Flatpak's sandbox. Raises RuntimeError if that is not permitted."""
+    application = os.environ.get("FLATPAK_ID")
+    if not application:
+        return []
+    prefix = ["flatpak-spawn", "--host"]
+    if subprocess.run([*prefix, "true"], stdin=subprocess.DEVNULL, capture_output=True).returncode:
+        raise RuntimeError(
+            "this Flatpak may not start programs outside of its sandbox. To allow that, run `flatpak override --user "
+            f"--talk-name=org.freedesktop.Flatpak {application}` and restart Blender"
+        )
+    return prefix
 
 
 def _picture(path: str) -> int:

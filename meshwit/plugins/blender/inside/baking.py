@@ -1,7 +1,7 @@
 """Bakes simulations into a scene, since devices that begin at a later frame cannot play the earlier ones.
 
 Cloth, soft and rigid bodies, particles, hair and dynamic paint have point caches; zones of geometry nodes have bakes
-since Blender 4.3. Most of these and fluids write files, into the folder of caches beside the scene.
+of their own. Most of these and fluids write files, into the folder of caches beside the scene.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from .fluids import loose_domain
 from .opened import forget, opened
 from .scene_frames import chosen_scene
 from .used_paths import used_paths
+from .zones import zones_of
 
 _PAINT = "paint"
 _IN_FILES = (_PAINT, "cloth", "soft body", "particles")
@@ -32,7 +33,9 @@ def unbaked(scene: Any) -> list[str]:
     """The simulations that are not baked of all that a scene shows, for people: `cloth of Flag`."""
     found: list[str] = []
     for each in shown_scenes(scene):
-        found += [name for name, _ in (*_caches(each), *_zones(each))]
+        found += [name for name, _ in _caches(each)]
+        zones = (zone for zone in zones_of(each.objects) if not zone.is_baked)
+        found += dict.fromkeys(f"geometry nodes of {zone.owner.name}" for zone in zones)
         found += [f"fluid of {owner.name}" for owner in each.objects if loose_domain(owner)]
     return found
 
@@ -45,7 +48,7 @@ def bake(blend: str, scene: str) -> None:
     forget()
     for number, each in enumerate(shown):
         with bpy.context.temp_override(scene=each, view_layer=each.view_layers[0]):
-            _bake(each, f"//{folder.name}/fluid_{number}")
+            _bake(each, f"//{folder.name}/scene_{number}")
     if any(not used.is_relative for used in used_paths()):
         bpy.ops.file.make_paths_relative()
     bpy.context.preferences.filepaths.save_version = 0
@@ -62,8 +65,7 @@ def shown_scenes(scene: Any) -> list[Any]:
 
 
 def _bake(scene: Any, folder: str) -> None:
-    """Bake the simulations of one scene; those of fluids into a folder."""
-    has_zones = any(_zones(scene))
+    """Bake the simulations of one scene; zones and fluids into folders whose names begin with `folder`."""
     caches = list(_caches(scene))
     for name, cache in caches:
         if cache.is_baked:  # with gaps
@@ -73,16 +75,34 @@ def _bake(scene: Any, folder: str) -> None:
             cache.use_disk_cache = True
     if caches:  # a scene without objects crashes Blender 3.4 here
         bpy.ops.ptcache.bake_all(bake=True)
-    if has_zones:
-        bpy.ops.object.simulation_nodes_cache_bake(selected=False)
+    _bake_zones(scene, f"{folder}_zone")
     for number, owner in enumerate(scene.objects):
         if settings := loose_domain(owner):
-            settings.cache_directory, settings.cache_type = f"{folder}_{number}", "ALL"
+            settings.cache_directory, settings.cache_type = f"{folder}_fluid_{number}", "ALL"
             settings.cache_frame_end = max(settings.cache_frame_start, min(settings.cache_frame_end, scene.frame_end))
             with contextlib.suppress(SystemError):  # Blender 3.4 asks for a grid that is not there yet
                 bpy.context.view_layer.update()
             with bpy.context.temp_override(object=owner, active_object=owner, selected_objects=[owner]):
                 bpy.ops.fluid.bake_all()
+
+
+def _bake_zones(scene: Any, folder: str) -> None:
+    """Bake the simulation zones of a scene, except those that are baked on disk. Raises ValueError."""
+    zones = list(zones_of(scene.objects))
+    pending = [zone for zone in zones if not zone.is_baked]
+    for number, zone in enumerate(pending):
+        if zone.bakes_to_disk:
+            if library := zone.owner.library:  # changes to a linked object are not saved
+                raise ValueError(f"the geometry nodes of {zone.owner.name} are not baked: bake them in {library.name}")
+            zone.move_to(f"{folder}_{number}")
+    if len(pending) < len(zones):
+        for owner, modifier, settings in pending:  # slower: each plays the whole scene
+            if owner.library is None:
+                bpy.ops.object.geometry_node_bake_single(
+                    session_uid=owner.session_uid, modifier_name=modifier.name, bake_id=settings.bake_id
+                )
+    elif pending:
+        bpy.ops.object.simulation_nodes_cache_bake(selected=False)
 
 
 def _cut_links(folder: Path) -> None:
@@ -126,12 +146,3 @@ def _has_gaps(owner: str, cache: Any, last: int) -> bool:
     there = {int(file.stem.rsplit("_", 2)[1]) for file in files} - {0}  # 0 is a picture of the whole
     wanted = range(cache.frame_start, min(cache.frame_end, last) + 1, cache.frame_step)
     return not there.issuperset(wanted)
-
-
-def _zones(scene: Any) -> Iterator[tuple[str, Any]]:
-    """The modifiers with simulation zones. Blender does not tell which are baked; those on disk have their files."""
-    for each in scene.objects:
-        for modifier in each.modifiers:
-            bakes = modifier.bakes if getattr(modifier, "bake_target", "") == "PACKED" else ()
-            if any(one.node and one.node.bl_idname == "GeometryNodeSimulationOutput" for one in bakes):
-                yield f"geometry nodes of {each.name}", modifier

@@ -7,6 +7,7 @@ from typing import Any
 
 import bpy
 
+from .compositor import compositor_trees
 from .used_paths import strips_of
 
 
@@ -41,6 +42,5 @@ def composites_with(scene: Any, kind: str) -> bool:
 
 def _compositing(scene: Any) -> Iterator[Any]:
     """The nodes of the compositor, with those of all groups."""
-    trees = [getattr(scene, "compositing_node_group", None) or getattr(scene, "node_tree", None)]
-    for tree in (*filter(None, trees), *bpy.data.node_groups) if scene.render.use_compositing else ():
+    for tree in (*compositor_trees(scene), *bpy.data.node_groups) if scene.render.use_compositing else ():
         yield from tree.nodes

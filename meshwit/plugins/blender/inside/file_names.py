@@ -9,6 +9,7 @@ from pathlib import Path, PurePath
 
 BLEND_NAME = "@blend_name@"
 """Stands in names of frames for that of the scene's file, which has another one on other devices."""
+PROJECT_ROOT = "{project_root}"
 _NUMBER = re.compile(r"\d+(?=\D*$)")
 _SEVERAL = re.compile(r"<(?:UDIM|UVTILE)>|<#>")
 """Tiles of a texture as Blender writes them, and our sign for the number in a sequence."""
@@ -29,8 +30,6 @@ def cache_number(name: str) -> tuple[str, int]:
 
 def files_at(path: Path) -> Iterator[Path]:
     """The files that a name stands for: one, the tiles of a texture, a sequence, or all of a folder."""
-    if any(part.startswith(".") for part in path.parts):
-        return  # no scene has business with hidden files
     if _SEVERAL.search(path.name):
         pattern = re.compile(r"\d+(?:_v\d+)?".join(map(re.escape, _SEVERAL.split(path.name))))
         if path.parent.is_dir():
@@ -39,6 +38,21 @@ def files_at(path: Path) -> Iterator[Path]:
         yield from (each for each in path.rglob("*") if each.is_file())
     elif path.is_file():
         yield path
+
+
+def is_hidden(file: Path, *folders: Path) -> bool:
+    """True for a file that is never sent, because keys and passwords are kept in hidden files and folders.
+
+    Args:
+        folders: those of the scene and of Blender. Only the part of the path below them counts.
+    """
+    paths = [file, *(file.relative_to(each) for each in folders if each in file.parents)]
+    return all(any(part.startswith(".") for part in path.parts) for path in paths)
+
+
+def relative_folder(folder: Path, blend: Path) -> str:
+    """The path from a scene to a folder in Blender's notation, with a final slash: `//../`."""
+    return "//" + "".join(f"{part}/" for part in Path(os.path.relpath(folder, blend.parent)).parts)
 
 
 def caches_of(blend: Path) -> Path:

@@ -56,4 +56,4 @@ def _cover(scene: Any, pictures: list[str]) -> None:
     for each in pictures[1:]:
         strip.elements.append(os.path.basename(each))
     strip.blend_type = "REPLACE"
-    strip.frame_final_duration = len(pictures)
+    setattr(strip, "duration" if hasattr(strip, "duration") else "frame_final_duration", len(pictures))

@@ -16,6 +16,7 @@ from typing import Any
 
 import bpy
 
+from .compositor import compositor_trees, file_output_nodes
 from .engines import name_here, unusable
 from .opened import opened, plain
 
@@ -49,7 +50,7 @@ def picture(
     if scene.camera is None:
         raise ValueError(f"the scene {scene.name!r} has no camera")
     if tile is not None:
-        if composites(scene):
+        if compositor_trees(scene):
             raise ValueError(f"the scene {scene.name!r} uses compositing, so it cannot be rendered in tiles")
         _set_border(scene.render, width, height, *tile)
     scene.render.filepath = target
@@ -59,13 +60,6 @@ def picture(
         raise RuntimeError(f"Blender failed at frame {frame}: {plain(error)}") from error
     if "FINISHED" not in done or not os.path.isfile(target):
         raise RuntimeError(f"Blender gave no image of frame {frame}: {', '.join(sorted(done))}")
-
-
-def composites(scene: Any) -> bool:
-    """True if compositing nodes change the picture."""
-    if hasattr(scene, "compositing_node_group"):
-        return bool(scene.render.use_compositing and scene.compositing_node_group)
-    return bool(scene.render.use_compositing and scene.use_nodes)
 
 
 def set_threads(render: Any, threads: int) -> None:
@@ -101,7 +95,8 @@ def _prepare(
         # Each adds a line of metadata (date, host, render time, ...), which would make every PNG different.
         if name.startswith("use_stamp"):
             setattr(render, name, False)
-    _mute_file_outputs()
+    for node in file_output_nodes():
+        node.mute = True
     cycles = scene.cycles
     cycles.device = "CPU"
     if samples is not None:
@@ -128,16 +123,3 @@ def _set_border(render: Any, width: int, height: int, x: int, y: int, tile_width
     render.border_max_x = (x + tile_width + 0.25) / width
     render.border_min_y = (height - y - tile_height + 0.25) / height
     render.border_max_y = (height - y + 0.25) / height
-
-
-def _mute_file_outputs() -> None:
-    trees = [*bpy.data.node_groups, *(scene.node_tree for scene in bpy.data.scenes if has_own_tree(scene))]
-    for tree in trees:
-        for node in tree.nodes:
-            if node.type == "OUTPUT_FILE":
-                node.mute = True
-
-
-def has_own_tree(scene: Any) -> bool:
-    """True if the scene owns its compositor tree, as until 4.5; since 5.0 it is an ordinary node group."""
-    return not hasattr(scene, "compositing_node_group") and scene.node_tree is not None

@@ -7,17 +7,18 @@ own business. Only folders change: whatever a scene writes goes into the folder 
 from __future__ import annotations
 
 import os
-import re
 from typing import Any, NamedTuple
 
 import bpy
 
+from .compositor import file_output_nodes
 from .devices import use_best_device, use_next_device
 from .drawn_scenes import drawn_scenes, shows_edit
 from .engines import unusable
 from .file_names import BLEND_NAME
 from .opened import opened, plain
-from .pictures import has_own_tree, set_threads
+from .path_templates import resolve_folders
+from .pictures import set_threads
 
 
 class Output(NamedTuple):
@@ -136,9 +137,7 @@ def prepare(active: Any, scene: str, camera: str, percent: int, samples: int, th
 
 def outputs(scene: Any) -> list[Output]:
     """All that write files when a scene is rendered; first the scene itself."""
-    trees = [*bpy.data.node_groups, *(each.node_tree for each in bpy.data.scenes if has_own_tree(each))]
-    nodes = [node for tree in trees for node in tree.nodes if node.type == "OUTPUT_FILE" and not node.mute]
-    return [_output(writer) for writer in (scene.render, *nodes)]
+    return [_output(writer) for writer in (scene.render, *file_output_nodes())]
 
 
 def _output(writer: Any) -> Output:
@@ -147,7 +146,7 @@ def _output(writer: Any) -> Output:
     is_folder = hasattr(writer, "directory") or (hasattr(writer, "base_path") and not is_layered)
     plain, template = place, ""
     if bpy.app.version >= (4, 5):  # paths may name facts of the scene
-        place = re.sub(r"^\{blend_dir\}[/\\]", "//", place)
+        place = resolve_folders(place)
         plain, template, _ = place.partition("{")
         if hasattr(writer, "file_name"):
             writer.file_name = writer.file_name.replace(_BLEND_NAME, BLEND_NAME)

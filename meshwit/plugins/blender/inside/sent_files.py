@@ -20,6 +20,10 @@ def keep_to(root: str) -> list[str]:
         ValueError: it uses another file of this device in a way that cannot be changed.
     """
     folder = Path(root)
+    colours = getattr(bpy.data, "colorspace", None)
+    if colours is not None and getattr(colours, "ocio_config_source", "") == "PROJECT":
+        # A configuration that was sent arrives in the environment, which takes precedence.
+        raise ValueError(f"the colour configuration of the scene's project was not sent: {colours.ocio_config_path}")
     missing: list[str] = []
     for library in [each for each in used_paths() if isinstance(each.holder, bpy.types.Library)]:
         _keep(library, folder, missing)
@@ -43,7 +47,9 @@ def _keep(used: UsedPath, folder: Path, missing: list[str]) -> None:
             holder.reload()
         return
     missing.append(str(path))
-    if is_library:
+    if is_library and getattr(holder, "archive_libraries", ()):
+        bpy.data.batch_remove(holder.users_id)  # removing the library would remove its packed assets too
+    elif is_library:
         bpy.data.libraries.remove(holder)
     elif holder is not None:
         holder.filepath = "//not sent/" + path.name

@@ -3,18 +3,22 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
 import bpy
 
-from .file_names import sequence
+from .file_names import files_at, sequence
 from .fluids import loose_domain
+from .zones import zones_of
 
 _FILES = ("libraries", "images", "movieclips", "sounds", "fonts", "volumes", "cache_files")
 """Kinds of data-blocks that are files. Libraries come first: others may lie in them."""
 _WITH_NODES = ("materials", "worlds", "lights", "node_groups")
+_BLEND_FILE = re.compile(r"\.blend\d*$", re.IGNORECASE)
+"""Besides libraries, Blender lists the files that appended and packed assets came from. It does not read those."""
 
 
 class UsedPath(NamedTuple):
@@ -40,9 +44,14 @@ def used_paths() -> list[UsedPath]:
     """All paths of the scene and its libraries, but those to packed files."""
     found = [_held(holder) for holder in _holders() if holder.filepath and not holder.filepath.startswith("<")]
     known = {os.path.normpath(bpy.path.abspath(each.holder.filepath, library=_library(each.holder))) for each in found}
+    zones = list(zones_of(bpy.data.objects))
+    found += [UsedPath(baked, None, each.directory.startswith("//")) for each in zones if (baked := each.baked_folder)]
+    of_zones = {path for each in zones for path in (each.bake.directory, each.modifier.bake_directory)}
     as_given, whole = (bpy.utils.blend_paths(absolute=each, packed=False) for each in (False, True))
     for given, path in zip(as_given, map(os.path.normpath, whole), strict=True):
-        if given and path not in known and not _is_unused(path):
+        if given in of_zones and not any(files_at(Path(path))):
+            continue  # only where a bake would go
+        if given and path not in known and not _BLEND_FILE.search(path) and not _is_unused(path):
             found.append(UsedPath(Path(path), None, given.startswith("//")))
     for scene in bpy.data.scenes:
         for strip in strips_of(scene):
@@ -65,12 +74,19 @@ def strips_of(scene: Any) -> Iterable[Any]:
 def _holders() -> Iterator[Any]:
     for kind in _FILES:
         for each in getattr(bpy.data, kind):
-            if (each.users or kind == "libraries") and getattr(each, "packed_file", None) is None:
+            if (_is_read(each) if kind == "libraries" else each.users) and getattr(each, "packed_file", None) is None:
                 yield each
     for kind in _WITH_NODES:
         for each in getattr(bpy.data, kind):
             tree = each if kind == "node_groups" else each.node_tree
             yield from (node for node in (tree.nodes if tree else ()) if getattr(node, "mode", "") == "EXTERNAL")
+
+
+def _is_read(library: Any) -> bool:
+    """False if all that the scene links from a library is packed into it, as assets are since Blender 5.0."""
+    if getattr(library, "is_archive", False):
+        return False
+    return not getattr(library, "archive_libraries", ()) or bool(library.users_id)
 
 
 def _held(holder: Any) -> UsedPath:
