@@ -7,19 +7,28 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
 import zipfile
+from collections.abc import Collection, Iterable, Iterator
 from configparser import ConfigParser
 from email import message_from_string
+from importlib import metadata
 from pathlib import Path
 from typing import Final
 
+from packaging.requirements import InvalidRequirement, Requirement
+
 from meshwit.lazy import is_installed
 from meshwit.plugins.packages import GROUP
+from meshwit.version import __version__
 
 _COMPLAINT_CHARS: Final = 2_000
+_RUNTIME_EXTRAS: Final = "blender,editor,matrices,media,render,tables"
+_UV_FOLDER: Final = "~/.local/bin"
+"""Where uv installs itself. The PATH of a service often lacks it."""
 _TRIAL: Final = """
 import sys
 sys.path.insert(0, sys.argv[1])
@@ -39,7 +48,8 @@ def built_wheel(package: Path, folder: Path) -> Path:
     if package.suffix == ".whl":
         return package
     source = package.resolve()  # pip would search for a plain name
-    _pip("wheel", "--quiet", "--no-deps", "--wheel-dir", str(folder), str(source))
+    paths = [str(folder), str(source)]
+    _run_installer(["wheel", "--no-deps", "--wheel-dir", *paths], ["build", "--wheel", "--out-dir", *paths])
     return next(folder.glob("*.whl"))
 
 
@@ -64,14 +74,13 @@ def install_wheel(name: str, data: bytes) -> None:
         wheel = Path(folder) / name
         wheel.write_bytes(data)
         try_out(wheel)
-        _pip("install", "--quiet", "--no-deps", "--force-reinstall", str(wheel))
+        _install("--no-deps", "--force-reinstall", str(wheel))
 
 
 def try_out(wheel: Path) -> None:
     """Install what a wheel depends on, and load its controllers as if it were installed. Raises InstallError."""
     needed = message_from_string(_about(wheel, "METADATA")).get_all("Requires-Dist", [])
-    if others := [each for each in needed if each != "meshwit" and "extra ==" not in each]:
-        _pip("install", "--quiet", *others)
+    _install_dependencies(needed)
     with tempfile.TemporaryDirectory() as folder:
         with zipfile.ZipFile(wheel) as archive:
             archive.extractall(folder)
@@ -83,13 +92,77 @@ def try_out(wheel: Path) -> None:
         raise InstallError(f"its controller does not work: {fault} (the package consists of {', '.join(files)})")
 
 
-def _pip(*arguments: str) -> None:
-    if not is_installed("pip"):
-        raise InstallError(f"there is no pip in the environment of {sys.executable}: python -m ensurepip")
-    command = [sys.executable, "-m", "pip", "--disable-pip-version-check", *arguments]
-    ended = subprocess.run(command, capture_output=True, text=True, env={"PIP_RETRIES": "1", **os.environ})
+def _install_dependencies(lines: list[str]) -> None:
+    """Install requirements, unless they conflict with meshwit's. meshwit itself is never fetched."""
+    if wanted := sorted(set(map(str, _expand_meshwit(_applicable(lines, ()))))):
+        with tempfile.TemporaryDirectory() as folder:
+            (Path(folder) / "meshwit.txt").write_text("\n".join(_constraints()), encoding="utf-8")
+            _install("--constraint", "meshwit.txt", *wanted, cwd=folder)  # uv splits this path at spaces
+
+
+def _applicable(lines: Iterable[str], extras: Collection[str]) -> list[Requirement]:
+    """The requirements that apply on this device with these extras, without their markers."""
+    found = []
+    for line in lines:
+        try:
+            requirement = Requirement(line)
+        except InvalidRequirement:
+            raise InstallError(f"{line!r} is not a valid requirement") from None
+        marker, requirement.marker = requirement.marker, None
+        if marker is None or any(marker.evaluate({"extra": extra}) for extra in ("", *extras)):
+            found.append(requirement)
+    return found
+
+
+def _expand_meshwit(requirements: Iterable[Requirement]) -> Iterator[Requirement]:
+    """Check requirements of meshwit against this version, and replace them with what their extras add."""
+    for each in requirements:
+        if each.name.lower() != "meshwit":
+            yield each
+        elif not each.specifier.contains(__version__, prereleases=True):
+            raise InstallError(f"it needs {each}, but this is meshwit {__version__}")
+        elif each.extras:
+            lines = metadata.requires("meshwit") or []
+            yield from _expand_meshwit(set(_applicable(lines, each.extras)) - set(_applicable(lines, ())))
+
+
+def _constraints() -> list[str]:
+    """The version ranges that meshwit needs of installed packages, directly or through other packages.
+
+    An installer ignores the requirements of what is already installed, and succeeds even if it breaks them.
+    """
+    found, pending = set(), [Requirement(f"meshwit[{_RUNTIME_EXTRAS}]")]
+    for requirement in pending:
+        try:
+            installed = metadata.distribution(requirement.name)
+        except metadata.PackageNotFoundError:
+            continue
+        found.add(f"{requirement.name}{requirement.specifier}")
+        pending += [each for each in _applicable(installed.requires or [], requirement.extras) if each not in pending]
+    return sorted(found)
+
+
+def _install(*arguments: str, cwd: str | None = None) -> None:
+    _run_installer(["install", *arguments], ["pip", "install", *arguments], cwd)
+
+
+def _run_installer(for_pip: list[str], for_uv: list[str], cwd: str | None = None) -> None:
+    """Run pip, or uv in an environment without pip."""
+    if is_installed("pip"):
+        command = [sys.executable, "-m", "pip", "--disable-pip-version-check", *for_pip]
+    elif uv := shutil.which("uv") or shutil.which("uv", path=os.path.expanduser(_UV_FOLDER)):
+        command = [uv, *for_uv, "--python", sys.executable]
+    else:
+        raise InstallError(f"neither pip nor uv was found: {sys.executable} -m ensurepip")
+    environment = {"PIP_RETRIES": "1", **os.environ}
+    ended = subprocess.run(command, capture_output=True, text=True, errors="replace", env=environment, cwd=cwd)
     if ended.returncode:
         said = ended.stderr.strip() or ended.stdout.strip()
+        if "ResolutionImpossible" in said and (kept := re.findall(r"\(constraint\) (.+)", ended.stdout)):
+            wanted = re.findall(r"(?:The user requested|depends on) (?!\(constraint)(.+)", ended.stdout)
+            raise InstallError(
+                f"no version fits: it needs {', '.join(dict.fromkeys(wanted))}, and meshwit needs {kept[0]}"
+            )
         if lacking := re.findall("No matching distribution found for (.+)", said):
             reason = "the package index cannot be reached" if "Retrying (" in said else "no package index offers it"
             raise InstallError(f"{lacking[-1]} cannot be fetched: {reason}")
