@@ -54,7 +54,8 @@ def _lines(peers: Sequence[PeerView], jobs: Sequence[JobView]) -> Iterator[str]:
     yield from _gauge("temperature_celsius", "Hottest sensor.", [(at, peer.temperature_c) for at, peer in here])
     counted = Counter(job.state for job in jobs)
     yield from _gauge("jobs", "Unfinished jobs.", [({"state": state}, counted[state]) for state in UNFINISHED])
-    running = [({"job": job.id, "name": job.name}, job) for job in jobs if job.state in UNFINISHED]
+    # Prometheus sets `job` itself and renames ours to `exported_job`, which existing queries use.
+    running = [({"job": job.id, "job_id": job.id, "name": job.name}, job) for job in jobs if job.state in UNFINISHED]
     yield from _gauge("job_items", "Items of the present step.", [(of, job.total) for of, job in running])
     yield from _gauge("job_items_done", "Finished ones.", [(of, job.done) for of, job in running])
     yield from _gauge("job_items_failed", "Those without a result.", [(of, job.failed) for of, job in running])

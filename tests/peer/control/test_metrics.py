@@ -23,9 +23,9 @@ def test_figures_carry_the_names_of_devices_and_jobs():
     assert 'meshwit_battery_ratio{peer="otter"} 0.8' in samples
     assert not any("battery" in line and "den" in line for line in samples)
     assert 'meshwit_jobs{state="running"} 1' in samples
-    assert r'meshwit_job_items_done{job="a1",name="a\"b\\c\nd"} 3' in samples
+    assert r'meshwit_job_items_done{job="a1",job_id="a1",name="a\"b\\c\nd"} 3' in samples
 
 
 def test_the_command_gets_them(tmp_path):
     with ServedJobs(tmp_path, FakeJobs(tmp_path / "blobs")) as served:
-        assert 'meshwit_job_items{job="a1b2c3",name="Main"} 8' in served.client.metrics().splitlines()
+        assert 'meshwit_job_items{job="a1b2c3",job_id="a1b2c3",name="Main"} 8' in served.client.metrics().splitlines()
