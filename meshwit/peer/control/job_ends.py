@@ -13,8 +13,6 @@ import os
 import shutil
 import tempfile
 import time
-import urllib.error
-import urllib.request
 from collections.abc import Coroutine
 from pathlib import Path
 from typing import Any, Final
@@ -24,6 +22,7 @@ import msgspec
 from meshwit.peer.control.api import JobsApi, PeerError
 from meshwit.peer.control.runtime_file import write_private
 from meshwit.peer.control.views import JobView
+from meshwit.peer.control.webhooks import is_webhook, parse_url, post_message
 from meshwit.system import SYSTEM
 from meshwit.system.shared_files import read_start
 
@@ -36,9 +35,6 @@ RESUMABLE_MAX: Final = 100
 """Jobs that have ended with failures, and whose next end is told if they are resumed here."""
 LOOK_EVERY_S: Final = 1.0
 FORGET_S: Final = 366 * 86_400.0
-TRIES_S: Final = (0.0, 2.0, 10.0)
-"""Pauses before the tries to reach a server."""
-SERVER_TIMEOUT_S: Final = 10.0
 ERROR_BYTES_MAX: Final = 400
 NOTIFY: Final = "notify"
 OVER: Final = ("completed", "failed", "cancelled")
@@ -98,8 +94,7 @@ class JobEnds:
 
     def add(self, job: str, tell: str, folder: str = "") -> None:
         """Tell the end of a job; a command runs in the folder. Raises PeerError."""
-        if tell == NOTIFY and notifier("", "") is None:
-            raise PeerError("this device has no program that shows notifications", "give a command instead")
+        check_target(tell)
         if sum(each.is_open for each in self._awaited) >= WAITING_MAX:
             raise PeerError(f"the ends of {WAITING_MAX} jobs are awaited already")
         ended = [each for each in self._awaited if not each.is_open][-RESUMABLE_MAX:]
@@ -151,19 +146,30 @@ class JobEnds:
             await asyncio.sleep(LOOK_EVERY_S)
 
 
+def check_target(target: str) -> None:
+    """Raise PeerError if the end of a job cannot be reported in this way."""
+    if target == NOTIFY and notifier("", "") is None:
+        raise PeerError("this device has no program that shows notifications", "give a command instead")
+    if is_webhook(target):
+        try:
+            parse_url(target)
+        except ValueError as error:
+            raise PeerError(f"invalid webhook: {error}", "percent-encode special characters: / is %2F") from None
+
+
 async def tell(how: str, job: JobView, folder: str = "") -> None:
     """Tell how a job has ended; a command runs in the folder. Failures go to the log."""
     took = f"{job.elapsed_s:.0f} s"
     text = f"{job.name} is held: {job.held_question}" if job.state == "held" else f"{job.name} {job.state} after {took}"
     if job.failed and job.state == "completed":
         text += f"; {job.failed:,} {'item was' if job.failed == 1 else 'items were'} skipped"
+    facts = {"id": job.id, "name": job.name, "state": job.state, "file": job.file, "text": text}
     try:
-        if how.startswith(("http://", "https://")):
-            await _post(how, job, text)
+        if is_webhook(how):
+            await post_message(how, facts)
         elif how == NOTIFY:
             await _run(notifier("meshwit", text) or [], {})
         else:
-            facts = {"id": job.id, "name": job.name, "state": job.state, "file": job.file, "text": text}
             await _run(
                 how, {f"MESHWIT_JOB_{name.upper()}": fact.replace("\0", "") for name, fact in facts.items()}, folder
             )
@@ -191,25 +197,3 @@ async def _run(command: str | list[str], facts: dict[str, str], folder: str = ""
             errors.seek(max(0, errors.seek(0, os.SEEK_END) - ERROR_BYTES_MAX))
             last = errors.read(ERROR_BYTES_MAX).decode(errors="replace").strip().splitlines()[-1:]
             raise OSError(": ".join([f"the command has failed with exit code {code}", *last]))
-
-
-async def _post(address: str, job: JobView, text: str) -> None:
-    """Send the end of a job as JSON; a repeated request has the same id and state."""
-    facts = {"id": job.id, "name": job.name, "state": job.state, "file": job.file, "text": text}
-    request = urllib.request.Request(address, msgspec.json.encode(facts), {"Content-Type": "application/json"})
-
-    def send() -> None:
-        try:
-            urllib.request.urlopen(request, timeout=SERVER_TIMEOUT_S).close()
-        except urllib.error.HTTPError as refused:
-            refused.close()
-            raise OSError(f"the server answers {refused.code}") from None
-
-    for pause in TRIES_S:
-        await asyncio.sleep(pause)
-        try:
-            await asyncio.to_thread(send)
-            return
-        except OSError as reason:
-            failure = reason
-    raise failure

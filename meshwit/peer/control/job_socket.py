@@ -24,6 +24,7 @@ from meshwit.outcome import Outcome
 from meshwit.peer.control.api import JobRun, JobsApi, PeerError, Submission
 from meshwit.peer.control.brief_outcomes import brief
 from meshwit.peer.control.guard import Receive, Scope, Send
+from meshwit.peer.control.job_ends import check_target
 from meshwit.peer.control.job_messages import (
     Accepted,
     Asked,
@@ -178,6 +179,8 @@ class JobSocket:
             return await self.jobs.attach(asked.job, outbox.put, asked.after)
         if isinstance(asked, Plan):
             return Planned(await self.jobs.plan(self._submission(asked)))
+        if isinstance(asked, Submit):
+            check_target(asked.on_end)
         job = await self.jobs.submit(self._submission(asked), outbox.put)
         if isinstance(asked, Submit) and asked.on_end:
             self.on_end(job.id, asked.on_end, next(iter(asked.roots), ""))

@@ -270,6 +270,15 @@ def test_what_the_peer_refuses_is_told(jobs, tmp_path, reason, kind, told):
         assert served.client.mesh()
 
 
+def test_an_invalid_webhook_is_refused_before_the_job_starts(jobs, tmp_path):
+    with ServedJobs(tmp_path, jobs) as served:
+        for url in ("http:///secret", "http://user:secret/1@localhost/", "http://localhost/a secret", "http://[secret"):
+            with pytest.raises(PeerError, match="invalid webhook") as refused:
+                start_job(served.client, asked(jobs, on_end=url), jobs.codec)
+            assert "secret" not in str(refused.value)
+    assert jobs.submitted == []
+
+
 def test_parameters_that_the_peer_cannot_read_are_refused(jobs, tmp_path):
     wrong = Submit(text="", filename="", job="", arguments=b"\xc1")
     no_list = Submit(text="", filename="", job="", arguments=jobs.codec.encode({"n": 1})[0])
