@@ -6,10 +6,12 @@ import datetime
 import decimal
 import random
 import re
+import tracemalloc
 import zipfile
 from pathlib import Path
 
 import pytest
+import python_calamine
 import xlsxwriter
 from calling import Desk
 
@@ -1095,3 +1097,25 @@ def test_tables_of_statistics_programs(text, values):
 def test_a_padded_number_of_an_inventory_is_told(capsys):
     read_text("Inv,N\n1987.010,1\n1990.005,2\n", "inventory.csv", Spelling())
     assert '"1987.010" is read as 1987.01' in capsys.readouterr().out
+
+
+def test_numbers_that_excel_would_round_are_written_as_text(desk: Desk) -> None:
+    row = {"short": 999_999_999_999_999, "long": 4_111_111_111_111_111, "mole": 6.022e23}
+    desk("Table.Write", "t.xlsx", [row])
+    with python_calamine.load_workbook(desk.root / "t.xlsx") as book:
+        assert book.get_sheet_by_index(0).to_python()[1] == [999_999_999_999_999, "4111111111111111", 6.022e23]
+
+
+def test_empty_rows_of_a_sheet_do_not_become_objects(desk: Desk) -> None:
+    with xlsxwriter.Workbook(desk.root / "t.xlsx") as book:
+        sheet = book.add_worksheet()
+        sheet.write_row("B3", ["a", "b"])
+        sheet.write_row("B5", [0, False])
+        sheet.write("B100000", " ")
+    assert desk("Table.Read", "t.xlsx", header=False, skip=4) == [{"Column1": None, "Column2": 0, "Column3": False}]
+    tracemalloc.start()
+    try:
+        assert len(desk("Table.Read", "t.xlsx")) == 1
+        assert tracemalloc.get_traced_memory()[1] < 2_000_000
+    finally:
+        tracemalloc.stop()

@@ -32,6 +32,8 @@ _CHARACTERS_MAX: Final = 32_767
 _DIGITS_MAX = 15
 """Of numbers in spreadsheets."""
 _EXACT_MAX: Final = 2**53
+_NUMBER_MAX: Final = 1e308
+"""Excel accepts only smaller numbers."""
 _EXPONENT_FROM: Final = 10**11
 """Spreadsheets show such numbers as `4E+12`, unless they have a format."""
 _AUTHOR: Final = "meshwit"
@@ -65,11 +67,12 @@ def read_sheet(
         if sheet and sheet not in book.sheet_names:
             raise ValueError(f'{what} has no sheet "{sheet}": it has {", ".join(book.sheet_names)}')
         found: list[Row] = []
+        height = 0
         for name in [sheet] if sheet else visible or book.sheet_names:
             read = book.get_sheet_by_name(name)
-            cells, merged = read.to_python(skip_empty_area=False), read.merged_cell_ranges or []
-            found = [Row(line, [_cell(each) for each in row]) for line, row in enumerate(cells, 1)]
-            if any(each is not None for row in found for each in row.cells):
+            found, merged = _filled_rows(read), read.merged_cell_ranges or []
+            height = 0 if read.end is None else read.end[0] + 1
+            if found:
                 if not sheet and len(visible) > 1:
                     print(f'{what} has {len(visible)} sheets, and "{name}" is read: `sheet: "…"` names another')
                 break
@@ -77,10 +80,24 @@ def read_sheet(
         raise ValueError(f"{what} is protected by a password: save it without one") from None
     except calamine.CalamineError as reason:
         raise ValueError(f"{what} cannot be read as a spreadsheet: {reason}") from None
-    if found:
+    if height:
         tall = [first for first, last in merged if last[0] > first[0]]
-        tell_of_sheet(file, book.sheet_names.index(name), what, tall, has_gaps=any(None in row.cells for row in found))
-    return named_rows(found[skip:], what, spelling._replace(typed=True), header=header)
+        has_gaps = len(found) < height or any(None in row.cells for row in found)
+        tell_of_sheet(file, book.sheet_names.index(name), what, tall, has_gaps=has_gaps)
+    return named_rows([row for row in found if row.line > skip], what, spelling._replace(typed=True), header=header)
+
+
+def _filled_rows(sheet: calamine.CalamineSheet) -> list[Row]:
+    """The rows that have a value. One stray cell can put a million empty rows below a table."""
+    if sheet.end is None:
+        return []
+    width, rows = sheet.end[1] + 1, []
+    for line, values in enumerate(sheet.iter_rows(), 1):
+        if values.count("") < len(values):
+            cells = [None] * (width - len(values)) + [_cell(each) for each in values]  # leading columns are omitted
+            if cells.count(None) < len(cells):
+                rows.append(Row(line, cells))
+    return rows
 
 
 def _cell(value: Any) -> Any:
@@ -175,9 +192,9 @@ def write_sheet(file: BinaryIO, names: Sequence[str], rows: Sequence[Sequence[An
                     pass
                 case bool():
                     sheet.write_boolean(line, column, value)
-                case int() if _EXPONENT_FROM <= abs(value) < _EXACT_MAX:
-                    sheet.write_number(line, column, value, digits)
-                case int() | float() if abs(value) < _EXACT_MAX:
+                case int() if abs(value) < 10**_DIGITS_MAX:
+                    sheet.write_number(line, column, value, digits if abs(value) >= _EXPONENT_FROM else None)
+                case float() if abs(value) < _NUMBER_MAX:
                     sheet.write_number(line, column, value)
                 case decimal.Decimal() if value.is_finite() and len(value.as_tuple().digits) <= _DIGITS_MAX:
                     sheet.write_number(line, column, value)
