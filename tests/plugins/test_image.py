@@ -254,6 +254,12 @@ def test_results_are_adopted(desk):
             kind.adopt(wrong, desk.blobs)
 
 
+def test_a_photo_of_200_megapixels_is_read(desk):
+    Pillow.new("L", (16320, 12240), 90).save(desk.root / "large.jpg")
+    small = load_image(desk("Image.Thumbnail", desk("Image.Open", "large.jpg"), 400))
+    assert (small.size, small.getpixel((200, 150))) == ((400, 300), 90)
+
+
 def bomb():
     header = struct.pack(">IIBBBBB", 60000, 60000, 8, 2, 0, 0, 0)
     chunk = b"IHDR" + header
@@ -269,7 +275,7 @@ def bomb():
         (PHOTO.read_bytes()[:9000], "broken or cut short: image file is truncated"),
         (PHOTO.read_bytes()[:9000].ljust(2_000_000, b"\0"), "broken or cut short: its end is filled with zeros"),
         (png(size=(64, 64))[:-30], "broken or cut short"),
-        (bomb(), "decompression bomb: more than 178,956,970 pixels"),
+        (bomb(), "is too large: at most 268,435,456 pixels"),
     ],
     ids=["empty", "PDF", "EPS", "cut JPEG", "JPEG with zeros", "cut PNG", "bomb"],
 )
@@ -287,7 +293,7 @@ def test_what_is_no_image_is_refused(desk, content, why):
     ("call", "why"),
     [
         (("Resize", 0, 5), r"0 x 5 pixels: width and height must be at least 1"),
-        (("Resize", 100_000, 100_000), "at most 178,956,970 pixels"),
+        (("Resize", 100_000, 100_000), "at most 268,435,456 pixels"),
         (("Thumbnail", -3), "box of -3 x -3 pixels"),
         (
             ("Crop", 600, 0, 100, 10),

@@ -10,6 +10,7 @@ Only formats that Pillow decodes by itself are read: EPS would start Ghostscript
 from __future__ import annotations
 
 import contextlib
+import importlib
 import io
 import struct
 import sys
@@ -62,8 +63,8 @@ MEDIA_TYPES = {
     "BMP": "image/bmp",
 }
 """Media types of the formats that can be written."""
-PIXELS_MAX = 178_956_970
-"""Pillow's own limit against decompression bombs: half a gigabyte of RGB."""
+PIXELS_MAX = 16_384**2
+"""A gibibyte when decoded. Phones take 200 megapixels; without a limit a small file could fill the memory."""
 _WITH_EXIF = ("PNG", "JPEG", "WEBP", "TIFF")
 _FOR_PRINT = ("JPEG", "TIFF")
 """Without a profile, programs for layout and print take their own colour space; browsers take sRGB."""
@@ -241,15 +242,18 @@ _CODING_ERRORS = (struct.error, zlib.error)
 @contextlib.contextmanager
 def _reading(shown: str) -> Iterator[None]:
     """Maps Pillow's errors for bad bytes to ValueError."""
+    pillow: Any = importlib.import_module("PIL.Image")  # the lazy module is read-only
+    if pillow.MAX_IMAGE_PIXELS is not None:  # not restored: Pillow checks it again when an image is cropped
+        pillow.MAX_IMAGE_PIXELS = max(pillow.MAX_IMAGE_PIXELS, PIXELS_MAX)
     with warnings.catch_warnings():
-        # Pillow warns long before its limit, already for images of good cameras.
+        # Pillow warns of odd metadata, and of sizes that `checked_size` refuses.
         warnings.simplefilter("ignore")
         try:
             yield
         except (PIL.UnidentifiedImageError, _MissingPackageError):
             raise
         except Image.DecompressionBombError:
-            raise ValueError(f"{shown} is a decompression bomb: more than {PIXELS_MAX:,} pixels") from None
+            raise ValueError(f"{shown} is too large: at most {PIXELS_MAX:,} pixels are allowed") from None
         except (OSError, SyntaxError, ValueError, LookupError, ArithmeticError, TypeError, *_CODING_ERRORS) as why:
             raise ValueError(f"{shown} is broken or cut short: {why}") from None
 
