@@ -12,7 +12,7 @@ import pytest
 from PIL import Image
 
 from meshwit.plugins.blender.blenders import installed_blenders
-from tests.plugins.blender_scenes import changed, inside, real_blender
+from tests.plugins.blender_scenes import changed, inside, new_scene, real_blender
 from tests.plugins.test_scene_archive import picture, scene_with
 from tests.proof.table import frames
 
@@ -47,6 +47,20 @@ def test_frames_lie_where_the_scene_puts_them_and_only_missing_ones_are_made(ble
     assert render(blend).stdout.split() == [str(files[2])]
     assert sorted(render(blend, "--again", "2,4").stdout.split()) == [str(files[1]), str(files[3])]
     assert render(blend, "--frames", "1,3-4", "--samples", "2", "--percent", "50").stdout.count("\n") == 3
+
+
+def test_a_frame_arrives_below_the_root_of_its_project(tmp_path):
+    def into_project(bpy):
+        bpy.context.scene.render.filepath = "{project_root}/renders/{project_name}_"
+
+    if installed_blenders()[0].version < (5, 3):
+        pytest.skip("needs Blender 5.3")
+    blend = new_scene(tmp_path / "shots" / "a.blend", into_project)
+    (tmp_path / ".blender_project").mkdir()
+    (tmp_path / ".blender_project" / "project.toml").write_text('schema_version = 1\nname = "Spring"\n')
+    done = render(blend, "--frames", "1")
+    assert done.returncode == 0, done.stderr
+    assert (tmp_path / "renders" / "Spring_0001.png").is_file()
 
 
 def test_a_frame_that_is_cut_equals_a_whole_one(blend):
