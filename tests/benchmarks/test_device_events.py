@@ -32,6 +32,7 @@ def test_a_device_works_again_when_its_pauses_are_over():
     assert idle_until([*others, *at_once[:3]], "a", 3.0) == 6.0, "never, while others worked"
 
 
+@pytest.mark.long
 def test_a_leader_that_gets_another_address_finishes_its_job():
     require_netlab()
     story = play("new-address", "leader", job_s=6.0, item_s=0.1)

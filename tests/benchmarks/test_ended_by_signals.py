@@ -52,6 +52,7 @@ def folder(tmp_path: Path) -> Iterator[Path]:
         end_all(home)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("number", ["SIGINT", "SIGTERM"])
 def test_a_peer_that_is_being_started_is_ended_too(folder: Path, number: str):
     def started() -> psutil.Process | None:

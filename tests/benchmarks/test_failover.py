@@ -86,6 +86,7 @@ def test_a_run_that_went_wrong_is_told():
     assert "it hangs" in told[1]["what"]
 
 
+@pytest.mark.long
 def test_a_killed_leader_costs_the_job_no_result(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     cache = tmp_path / "cache" / "meshwit" / "bench"
     cache.mkdir(parents=True)

@@ -418,6 +418,7 @@ def test_who_waits_in_the_background_is_told_of_and_can_be_ended(home, cli):
     assert "no peer is running" in cli("down", "--home", str(home)).stderr
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "command",
     [

@@ -1,66 +1,33 @@
 """Scripts that go beyond all limits: each ends in time, with a clear message.
 
 Anyone who may submit jobs can send such a script, so no script may hang a peer, exhaust its memory or end its process.
-Every script here runs in a process of its own, under a time limit and, if the system supports it, a memory limit. So a
-hang, a crash or a killed process is one failed test, not a failed test run. Where it matters, a test states whether the
-limit is found while compiling ("refused") or while running ("failed").
+Scripts run in a child process, under a time limit and, if the system supports it, a memory limit. So a hang, a crash or
+a killed process is one failed test, not a failed test run. Where it matters, a test states whether the limit is found
+while compiling ("refused") or while running ("failed").
 """
 
 from __future__ import annotations
 
-import json
-import os
+import contextlib
+import importlib
+import multiprocessing
 import re
-import subprocess
-import sys
+import time
+from collections.abc import Callable
+from functools import cache
 from typing import NamedTuple
 
 import pytest
+from machine import Machine, compiled
 
-from meshwit.lang.limits import DEFAULT_LIMITS
+import meshwit
+from meshwit.lang.limits import DEFAULT_LIMITS, JobLimits
 
 TIMEOUT_S = 300
 PATIENCE_CPU_S = 60
 MEMORY_BYTES_MAX = 8 * 2**30
 DEPTH = 5_000
 STEPS_FEW = 100_000
-
-BOUND = f"""
-import json
-import sys
-
-try:
-    import resource
-    resource.setrlimit(resource.RLIMIT_AS, ({MEMORY_BYTES_MAX}, {MEMORY_BYTES_MAX}))
-except ImportError:
-    pass
-"""
-CHILD = f"""{BOUND}
-import meshwit
-
-try:
-    outcome = meshwit.run(sys.stdin.buffer.read().decode())
-except meshwit.ScriptError as refusal:
-    errors = [each for each in refusal.diagnostics if each.severity.value == "error"]
-    ending = ["refused", [each.message + " " + each.label + " " + each.help for each in errors], None, []]
-else:
-    error = outcome.error
-    said, line = ([error.message], error.line) if error else ([], None)
-    ending = [outcome.state.value, said, line, outcome.returned]
-print()
-print(json.dumps(ending, default=str))
-"""
-CHILD_OF_FEW_STEPS = f"""{BOUND}
-from machine import Machine, compiled
-from meshwit.lang.limits import JobLimits
-
-text = sys.stdin.buffer.read().decode()
-ended = Machine(compiled(text), limits=JobLimits(steps={STEPS_FEW})).interpreter
-why = ended.failure
-said, line = ([why.message], text.count(chr(10), 0, why.span[0]) + 1) if why else ([], None)
-print(json.dumps([ended.state.value, said, line, list(ended.returned)], default=str))
-"""
-"""The interpreter alone with a low limit; with the usual one a loop takes about 20 s."""
 
 
 class Ending(NamedTuple):
@@ -72,17 +39,54 @@ class Ending(NamedTuple):
     returned: list[object]
 
 
-def run_apart(text: str, child: str = CHILD) -> Ending:
-    """Runs a script in a process of its own; a hang or crash of that process fails the test."""
-    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, [os.getcwd(), *sys.path]))}
+def run_script(text: str) -> Ending:
     try:
-        ended = subprocess.run(
-            [sys.executable, "-c", child], input=text.encode(), capture_output=True, timeout=TIMEOUT_S, env=environment
-        )
-    except subprocess.TimeoutExpired:
-        pytest.fail(f"still running after {TIMEOUT_S} s")
-    assert ended.returncode == 0, f"ended with {ended.returncode}: {ended.stderr.decode(errors='replace')[-2000:]}"
-    return Ending(*json.loads(ended.stdout.decode().splitlines()[-1]))
+        outcome = meshwit.run(text)
+    except meshwit.ScriptError as refusal:
+        errors = [each for each in refusal.diagnostics if each.severity.value == "error"]
+        return Ending("refused", [f"{each.message} {each.label} {each.help}" for each in errors], None, [])
+    said, line = ([outcome.error.message], outcome.error.line) if outcome.error else ([], None)
+    return Ending(outcome.state.value, said, line, outcome.returned)
+
+
+def run_few_steps(text: str) -> Ending:
+    """The interpreter alone with a low limit; with the usual one a loop takes about 20 s."""
+    ended = Machine(compiled(text), limits=JobLimits(steps=STEPS_FEW)).interpreter
+    why = ended.failure
+    said, line = ([why.message], text.count("\n", 0, why.span[0]) + 1) if why else ([], None)
+    return Ending(ended.state.value, said, line, list(ended.returned))
+
+
+def limit_memory() -> None:
+    with contextlib.suppress(ImportError, ValueError):  # Windows, macOS
+        resource = importlib.import_module("resource")
+        resource.setrlimit(resource.RLIMIT_AS, (MEMORY_BYTES_MAX, MEMORY_BYTES_MAX))
+
+
+@cache
+def child():
+    return multiprocessing.get_context("spawn").Pool(1, limit_memory)
+
+
+def end_child() -> None:
+    child().terminate()
+    child().join()
+    child.cache_clear()
+
+
+@pytest.fixture(scope="module", autouse=True)
+def child_ends():
+    yield
+    end_child()
+
+
+def run_apart(text: str, runner: Callable[[str], Ending] = run_script) -> Ending:
+    """Runs a script in the child process; a hang or crash of that process fails the test."""
+    try:
+        return child().apply_async(runner, (text,)).get(TIMEOUT_S)
+    except multiprocessing.TimeoutError:
+        end_child()
+        pytest.fail(f"no result after {TIMEOUT_S} s")
 
 
 def job(body: str) -> str:
@@ -112,17 +116,18 @@ def assert_says(ending: Ending, regex: str) -> None:
 )
 def test_a_loop_without_end_fails(body: str) -> None:
     """A loop without an end reaches the limit of steps, and the failure names it and the line."""
-    ending = run_apart(job(body), CHILD_OF_FEW_STEPS)
+    ending = run_apart(job(body), run_few_steps)
     assert ending.state == "failed"
     assert ending.line == 3
     assert_says(ending, f"{STEPS_FEW:,} steps")
 
 
+@pytest.mark.long
 def test_a_loop_without_end_fails_in_time() -> None:
     """The default limit of a job is reached before a user loses patience."""
-    before = os.times()
+    before = child().apply(time.process_time)
     ending = run_apart(job("    While(true) { }"))
-    assert os.times().children_user - before.children_user < PATIENCE_CPU_S
+    assert child().apply(time.process_time) - before < PATIENCE_CPU_S
     assert ending.state == "failed"
     assert ending.line == 3
     assert_says(ending, f"{DEFAULT_LIMITS.steps:,} steps")
@@ -140,7 +145,7 @@ def test_a_try_does_not_hold_the_limit() -> None:
         job(
             '    While(true) { Try { While(true) { } } Catch(String:error) { Bool:said = error != ""; Trace(said); } }'
         ),
-        CHILD_OF_FEW_STEPS,
+        run_few_steps,
     )
     assert ending.state == "failed"
 

@@ -26,17 +26,29 @@ MISSING = "1 item failed and was skipped:\n  item 1 (gone.txt)"
 pytestmark = pytest.mark.skipif(bool(missing()), reason=missing())
 
 
-@pytest.fixture
-def device(tmp_path, monkeypatch):
-    (tmp_path / "work").mkdir()
-    monkeypatch.chdir(tmp_path / "work")
+@pytest.fixture(scope="module")
+def shared_device(tmp_path_factory):
     with Netlab(1) as lab:
-        made = Device(lab.host(0), tmp_path / "d0", "desk")
+        made = Device(lab.host(0), tmp_path_factory.mktemp("shared") / "d0", "desk")
         try:
             open_mesh([made])
             yield made
         finally:
             made.stop()
+
+
+@pytest.fixture
+def device(shared_device, tmp_path, monkeypatch):
+    """One device for all tests, with a running peer. Each test has its own current folder."""
+    (tmp_path / "work").mkdir()
+    monkeypatch.chdir(tmp_path / "work")
+    if not shared_device.alive():
+        shared_device.stop()
+        open_mesh([shared_device])
+    yield shared_device
+    for job in shared_device.get("jobs"):
+        if job["state"] not in ("completed", "failed", "cancelled"):
+            shared_device.run("cancel", job["id"])
 
 
 def test_later_reports_name_what_is_missing_until_it_is_there(device, tmp_path):
@@ -105,6 +117,7 @@ def test_the_hint_to_resume_names_the_results_and_their_folder(device, tmp_path)
     assert " --out web --only texts\n" in device.run("run", "skips.wit", "--out", "web", "--only", "texts").stderr
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "change",
     [
@@ -189,6 +202,7 @@ def test_a_report_among_its_own_inputs_is_told(device, tmp_path, target, told):
         assert ('"all.csv" matches "*.csv"' in device.run("run", "sum.wit").stderr) is told
 
 
+@pytest.mark.long
 def test_members_that_are_away_are_named_beside_what_may_be_old(tmp_path):
     (tmp_path / "quick.wit").write_text("Job:Quick() { Trace(1); }")
     with Netlab(2) as lab:
@@ -254,6 +268,7 @@ PAINTS = """Job:Main(Int:height)
 }"""
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("later", "restarts", "stays"),
     [
@@ -298,6 +313,7 @@ GATHERS = """Job:Main()
 }"""
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("edited", [[], ["a.txt", "new.txt"]])
 def test_an_interrupted_job_names_the_inputs_that_others_have_changed(device, tmp_path, edited):
     work = tmp_path / "work"
@@ -316,6 +332,7 @@ def test_an_interrupted_job_names_the_inputs_that_others_have_changed(device, tm
         device.tell("down")
 
 
+@pytest.mark.long
 def test_an_end_without_its_standby_is_told_as_open(tmp_path):
     (tmp_path / "lot.wit").write_text("""Job:Lot() {
         Loop(6000) { If(Files.Exists("gate")) { Break; } Pause(50); }

@@ -113,6 +113,7 @@ def test_answers_have_all_fields_that_they_had(upgraded: Upgraded, released: Pat
     assert {question: fields for question, fields in gone.items() if fields} == {}
 
 
+@pytest.mark.sample(1)
 def test_a_job_is_steered(upgraded: Upgraded, tmp_path: Path) -> None:
     device = upgraded.device
     script = tmp_path / "work.wit"
@@ -159,6 +160,7 @@ def test_a_python_program_uses_the_peer(upgraded: Upgraded, tmp_path: Path) -> N
     assert "FromPython" in {each["name"] for each in device.asked("jobs")["jobs"]}
 
 
+@pytest.mark.long
 def test_the_peer_measures_its_device(upgraded: Upgraded) -> None:
     assert not upgraded.device.asked("bench", "--refresh")["cached"]
     assert (
@@ -167,6 +169,7 @@ def test_the_peer_measures_its_device(upgraded: Upgraded) -> None:
     )
 
 
+@pytest.mark.long
 def test_a_second_peer_of_the_device_works_with_the_first(upgraded: Upgraded) -> None:
     device = upgraded.device
 
@@ -187,6 +190,7 @@ def test_a_second_peer_of_the_device_works_with_the_first(upgraded: Upgraded) ->
     wait_for(lambda: alive() == {"old"}, "one has stopped", device)
 
 
+@pytest.mark.long
 def test_devices_are_let_in_and_shut_out(upgraded: Upgraded) -> None:
     device, guest = upgraded.device, upgraded.guest
     guest.up("--peer", device.host.address)

@@ -9,35 +9,31 @@ from simulations.report import passed
 from simulations.runner import Task, play
 from simulations.scenarios import SCENARIOS
 
-RANGES = 40
-SEEDS_EACH = 50
-"""Two thousand seeds of the scenario with random faults, in parts that the processes of pytest share."""
-QUICK_RANGES = 2
-"""The others are long checks: all together would take a quarter of the time of the tests."""
+SEEDS_EACH = 10
 
 
-def _first_seeds(ranges, quick):
-    return [pytest.param(at * SEEDS_EACH, marks=[pytest.mark.long] * (at >= quick)) for at in range(ranges)]
-
-
+@pytest.mark.sample(6)
 @pytest.mark.parametrize(("scenario", "seed", "what"), KNOWN_SEEDS)
 def test_what_once_went_wrong_is_right(scenario, seed, what):
     assert play(Task(scenario, seed, 6, 0.0)).faults == [], what
 
 
-@pytest.mark.parametrize("first", _first_seeds(RANGES, QUICK_RANGES))
+@pytest.mark.sample(1)
+@pytest.mark.parametrize("first", range(0, 2000, SEEDS_EACH))
 def test_jobs_end_whatever_happens(first):
     wrong = {seed: faults for seed in range(first, first + SEEDS_EACH) if (faults := _faults(seed))}
     assert wrong == {}
 
 
-@pytest.mark.parametrize("first", _first_seeds(2, 1))
+@pytest.mark.sample(1)
+@pytest.mark.parametrize("first", range(0, 100, SEEDS_EACH))
 def test_what_must_not_run_twice_begins_once(first):
     wrong = {seed: found for seed in range(first, first + SEEDS_EACH) if (found := _faults(seed, "takeover-once"))}
     assert wrong == {}
 
 
-@pytest.mark.parametrize("first", _first_seeds(4, 1))
+@pytest.mark.sample(1)
+@pytest.mark.parametrize("first", range(0, 200, SEEDS_EACH))
 def test_jobs_keep_to_the_versions_that_they_began_with(first):
     wrong = {seed: found for seed in range(first, first + SEEDS_EACH) if (found := _faults(seed, "takeover-people"))}
     assert wrong == {}
@@ -50,11 +46,13 @@ def _faults(seed, scenario="takeover"):
         return [f"{type(reason).__name__}: {reason}"]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", [2, 71])
 def test_a_seed_is_one_run_in_a_process_that_hashes_differently(seed):
     assert play(Task("takeover", seed, 6, 0.0, twice=True)).faults == []
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("scenario", "size", "seeds", "duration_s"),
     [
