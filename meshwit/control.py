@@ -6,6 +6,7 @@ ends with an error, as when it needs the peer of this device and none runs. Text
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -163,7 +164,10 @@ def fmt(text: str) -> str:
 
 def _command(*words: str) -> str:
     command = [sys.executable, "-m", "meshwit", *words]
-    ended = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace")
+    environment = os.environ | {"PYTHONIOENCODING": "utf-8"}
+    ended = subprocess.run(
+        command, stdin=subprocess.DEVNULL, capture_output=True, env=environment, encoding="utf-8", errors="replace"
+    )
     if ended.returncode:
         raise PeerError((ended.stderr or ended.stdout).strip().removeprefix("error: "))
     return (ended.stdout + ended.stderr).strip()

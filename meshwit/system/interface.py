@@ -244,6 +244,13 @@ class OperatingSystem(ABC):
     def set_binary(self, descriptor: int) -> None:
         """Turn off the translation of line endings."""
 
+    def set_nonblocking(self, pipe: int) -> None:
+        """Make reads and writes raise BlockingIOError instead of waiting. See `can_poll_pipes`."""
+
+    def write_buffers(self, descriptor: int, buffers: Sequence[memoryview]) -> int:
+        """Write the start of some buffers with one call. Returns the number of bytes written. Raises OSError."""
+        return os.write(descriptor, buffers[0])
+
     def set_append(self, descriptor: int) -> None:
         """Make all writes go to the end of the file, also after it was truncated."""
 

@@ -99,6 +99,12 @@ class Posix(OperatingSystem):
     def open_files_max(self) -> int:
         return resource.getrlimit(resource.RLIMIT_NOFILE)[0]
 
+    def set_nonblocking(self, pipe: int) -> None:
+        os.set_blocking(pipe, False)
+
+    def write_buffers(self, descriptor: int, buffers: Sequence[memoryview]) -> int:
+        return os.writev(descriptor, buffers)
+
     def set_append(self, descriptor: int) -> None:
         fcntl.fcntl(descriptor, fcntl.F_SETFL, os.O_APPEND)
 

@@ -65,7 +65,7 @@ class DeviceLoop(asyncio.AbstractEventLoop):
 
     def start(self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine to its end while virtual time stands still, as for the start of a process."""
-        task = self.create_task(work)
+        task: asyncio.Task[T] = self.create_task(work)
         self._starting = True
         try:
             while not task.done():

@@ -29,7 +29,7 @@ def desk(tmp_path: Path) -> Desk:
 
 
 def names(desk: Desk) -> list[str]:
-    return sorted(str(each.relative_to(desk.root)) for each in desk.root.rglob("*") if each.is_file())
+    return sorted(each.relative_to(desk.root).as_posix() for each in desk.root.rglob("*") if each.is_file())
 
 
 @pytest.mark.parametrize(

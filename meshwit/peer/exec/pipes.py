@@ -72,8 +72,8 @@ class _LoopPipes:
         self._on_end = on_end
         self._unsent: deque[memoryview] = deque()
         self._open = True
-        os.set_blocking(to_worker, False)
-        os.set_blocking(from_worker, False)
+        SYSTEM.set_nonblocking(to_worker)
+        SYSTEM.set_nonblocking(from_worker)
         loop.add_reader(from_worker, self._read)
 
     def send(self, pieces: Sequence[Piece]) -> None:
@@ -88,7 +88,7 @@ class _LoopPipes:
         """Write as much as the pipe accepts; True if nothing is left."""
         while self._unsent:
             try:
-                sent = os.writev(self._to_worker, list(islice(self._unsent, _PIECES_MAX)))
+                sent = SYSTEM.write_buffers(self._to_worker, list(islice(self._unsent, _PIECES_MAX)))
             except BlockingIOError:
                 return False
             except OSError:
