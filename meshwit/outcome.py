@@ -91,7 +91,7 @@ class TaskFault(msgspec.Struct, frozen=True):
 class PickledError(Exception):
     """An exception of a task with its pickle, which the program that made the call gets."""
 
-    def __init__(self, reason: Exception, pickled: bytes) -> None:
+    def __init__(self, reason: BaseException, pickled: bytes) -> None:
         super().__init__(reason, pickled)
         self.reason = reason
         self.pickled = pickled

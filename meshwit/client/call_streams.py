@@ -7,7 +7,6 @@ of a package by name only, calls of such functions take that form, with plain ar
 from __future__ import annotations
 
 import logging
-import pickle
 import sys
 import threading
 import uuid
@@ -142,6 +141,8 @@ class CallStreams:
         self._initializer = initializer
         self.id = uuid.uuid4().hex
         """Worker processes empty the caches of functions for each new one."""
+        self.reuses_processes = False
+        """True to share worker processes with the program's other executors that set this."""
         self._lock = threading.Lock()
         self._streams: dict[tuple[CallForm, StreamNeeds], tuple[ProgramMoment, Stream]] = {}
         """Each with the state of the program that it was opened for."""
@@ -399,6 +400,7 @@ class CallStreams:
             [(blob.hash, blob.size) for blob in modules],
             loaded_packages() if self._peer is not None and form.activity == PICKLED.activity else None,
             self._per_process,
+            reuses_processes=self.reuses_processes,
         )
 
     def _shortened(self, program: CallingProgram) -> CallingProgram:
@@ -418,10 +420,10 @@ class CallStreams:
             _log.warning("other devices do not get the modules of this program: %s", reason)
             return self._blobs.handle(archive)
 
-    def _fault(self, fault: TaskFault) -> Exception:
+    def _fault(self, fault: TaskFault) -> BaseException:
         """The exception of a task that failed; an initializer that fails breaks the executor."""
         if fault.pickled:
-            return exception_of(*pickle.loads(fault.pickled))
+            return exception_of(*loaded(fault.pickled, ()))
         if self._initializer is None or fault.kind != "unloadable":
             return task_error(fault)
         if not self._broken:

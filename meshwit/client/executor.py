@@ -48,6 +48,8 @@ _AHEAD_SHARE_MAX: Final = 1 / 16
 class Executor(FuturesExecutor):
     """An executor for calls on the mesh. Safe for threads; use it as a block, or call `shutdown`.
 
+    Each executor has worker processes of its own, so its tasks find no state that those of another have left.
+
     A future is running once its task has left for a peer; until then it can be cancelled. If its function raised, the
     future has that exception, with the end of the traceback as a note, provided that exceptions can cross; otherwise a
     `TaskError` with the same information.
@@ -231,8 +233,9 @@ class Executor(FuturesExecutor):
         return self._streams.slots
 
     def _with_warm_caches(self) -> Executor:
-        """This executor as one of those that programs make unawares: `functools.cache` outlasts it, unless the program
-        may have cleared one."""
+        """This executor for `map` or joblib, which reuse their worker processes. `functools.cache` outlasts it, unless
+        the program may have cleared one."""
+        self._streams.reuses_processes = True
         settings_version()  # reads the modules that are new
         if not may_clear_caches():
             self._streams.id = ""

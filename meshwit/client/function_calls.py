@@ -16,9 +16,11 @@ from meshwit.blob import Blob
 from meshwit.client.shared_randomness import CopiedGenerators, holds_generator
 from meshwit.peer.blobs.store import BlobStore
 from meshwit.plugins.by_value import dumps_by_value
+from meshwit.plugins.inherited_objects import inherited_reducers
 from meshwit.plugins.mapped_arrays import reducers
 from meshwit.plugins.process_generators import generator_reducers
 from meshwit.plugins.python import pickled, with_short_head
+from meshwit.plugins.shared_tensors import tensor_reducers
 
 INLINE_BYTES_MAX: Final = 64 * 1024
 """A larger function crosses once to each device, as a blob; a smaller one with each call."""
@@ -68,6 +70,11 @@ def pack_call(function: PackedFunction, arguments: tuple[Any, ...], named: dict[
     return *_kept(*with_short_head(head, buffers)), *code
 
 
+def pack_initializer(call: object) -> bytes:
+    """Pickle an initializer with its arguments. Raises the errors of pickling."""
+    return dumps_by_value(call, reducers=tuple((reducers() | tensor_reducers() | inherited_reducers()).items()))
+
+
 def _kept(head: bytes, buffers: list[memoryview]) -> tuple[bytes, list[memoryview]]:
     """A pickle with its buffers as they are now: the program may use an array again before the call is sent."""
     return head, [memoryview(bytes(each)) if each.nbytes <= KEPT_BYTES_MAX else each for each in buffers]
@@ -76,11 +83,12 @@ def _kept(head: bytes, buffers: list[memoryview]) -> tuple[bytes, list[memoryvie
 def _dumps(value: object, protocol: int = 5, buffer_callback: Callable[[Any], object] | None = None) -> bytes:
     file = io.BytesIO()
     pickler = pickle.Pickler(file, protocol, buffer_callback=buffer_callback)
-    pickler.dispatch_table = {**copyreg.dispatch_table, **reducers(), **generator_reducers()}  # only a dict is quick
+    # Only a dict is quick.
+    pickler.dispatch_table = {**copyreg.dispatch_table, **reducers(), **generator_reducers(), **tensor_reducers()}
     pickler.dump(value)
     return file.getvalue()
 
 
 def dumps_with_files(value: object, protocol: int = 5, buffer_callback: Callable[[Any], object] | None = None) -> bytes:
     """Pickle by value, and mapped arrays by their files. Raises the errors of pickling."""
-    return dumps_by_value(value, protocol, buffer_callback, tuple(reducers().items()))
+    return dumps_by_value(value, protocol, buffer_callback, (*reducers().items(), *tensor_reducers().items()))

@@ -18,7 +18,7 @@ from meshwit.client.outer_variables import tell_of_lost_additions, unbound
 from meshwit.client.program_state import is_own_file
 from meshwit.client.shared_randomness import tell_of_randomness
 from meshwit.plugins.fresh_callables import FIXED
-from meshwit.plugins.used_names import names_in
+from meshwit.plugins.used_names import computes_names, names_in
 
 P = TypeVar("P")
 REMEMBERED_MAX: Final = 64
@@ -78,6 +78,8 @@ def parts_of(function: object) -> list[object] | None:
             continue
         seen.add(id(each))
         if type(each) is not FunctionType or each.__closure__ or each.__dict__ or each.__kwdefaults__:
+            return None
+        if computes_names(each.__code__):
             return None
         values = [each.__globals__.get(name, _ABSENT) for name in names_in(each.__code__)]
         values += each.__defaults__ or ()

@@ -13,9 +13,10 @@ import os
 import sys
 import threading
 import zipfile
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
+from zipimport import zipimporter
 
 from meshwit.client.module_edits import file_state
 from meshwit.client.program_state import edited_modules, is_own_file, own_modules
@@ -41,10 +42,11 @@ class ModuleArchive:
         files = dict(sorted(_own_files().items()))
         loaded = own_modules()
         edited = {loaded[name]: code for name, code in edited_modules().items() if name in loaded}
+        zipped = _zipped_modules(loaded)
         made_of = files, [file_state(str(file)) for file in files.values()], edited
         with self._lock:
             if made_of != self._made_of:
-                self._data = _packed(files, edited) if files else b""
+                self._data = _packed(files, edited, zipped) if files else b""
                 self._made_of = made_of
             return self._data
 
@@ -53,15 +55,40 @@ MODULES: Final = ModuleArchive()
 """Of this program."""
 
 
-def _packed(files: dict[str, Path], edited: dict[Path, bytes]) -> bytes:
+def _packed(files: dict[str, Path], edited: dict[Path, bytes], zipped: dict[str, zipimporter]) -> bytes:
     packed = io.BytesIO()
     with zipfile.ZipFile(packed, "w") as archive:
         for name, file in files.items():
-            with contextlib.suppress(OSError):  # it cannot be imported here either
+            with contextlib.suppress(OSError):  # it is gone, or within a zip file
                 data = edited[file] if file in edited else file.read_bytes()
                 place = f"{name}c" if file in edited and is_compiled(data) else name
                 archive.writestr(zipfile.ZipInfo(place, _TIME), data, zipfile.ZIP_DEFLATED, 1)
+        for module, loader in zipped.items():
+            with contextlib.suppress(OSError, zipfile.BadZipFile):
+                for name, data in _unzip(module, loader, files):
+                    archive.writestr(zipfile.ZipInfo(name, _TIME), data, zipfile.ZIP_DEFLATED, 1)
     return packed.getvalue()
+
+
+def _zipped_modules(names: Iterable[str]) -> dict[str, zipimporter]:
+    """The outermost modules and packages that were imported from zip files, such as a zipapp, with their loaders."""
+    loaders = {
+        name: getattr(getattr(sys.modules.get(name), "__spec__", None), "loader", None) for name in sorted(names)
+    }
+    zipped = {name: loader for name, loader in loaders.items() if isinstance(loader, zipimporter)}
+    return {name: loader for name, loader in zipped.items() if not any(name.startswith(f"{each}.") for each in zipped)}
+
+
+def _unzip(module: str, loader: zipimporter, loaded: dict[str, Path]) -> Iterator[tuple[str, bytes]]:
+    """Name and content of the files of such a module; of a large package only the `loaded` ones."""
+    start = loader.prefix.replace(os.sep, "/") + module.rpartition(".")[2]
+    with zipfile.ZipFile(loader.archive) as source:
+        entries = [each for each in source.infolist() if each.filename.startswith((f"{start}/", f"{start}.py"))]
+        is_small = sum(each.file_size for each in entries) <= PACKAGE_BYTES_MAX
+        for entry in entries:
+            name = module.replace(".", "/") + entry.filename.removeprefix(start)
+            if not entry.is_dir() and (is_small or name in loaded):
+                yield name, source.read(entry)
 
 
 def _own_files() -> dict[str, Path]:

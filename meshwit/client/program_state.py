@@ -20,12 +20,12 @@ from pathlib import Path
 from types import ModuleType
 from typing import Final
 
+from meshwit.client.function_calls import pack_initializer
 from meshwit.client.module_edits import AUTORELOAD, GONE, ModuleEdits, file_state, tell_of_old_names
 from meshwit.client.module_settings import SETTINGS
 from meshwit.client.process_settings import PROCESS_SETTINGS
 from meshwit.client.watched_names import WatchedNames
 from meshwit.peer.protocol.calling_program import CallingProgram
-from meshwit.plugins.by_value import dumps_by_value
 
 SOURCE_BYTES_MAX: Final = 1024 * 1024
 """Of more code only edited modules go with each stream: a process that starts after a later edit reads the file."""
@@ -140,6 +140,8 @@ def current_program(
     modules: Sequence[tuple[str, int]] = (),
     packages: Mapping[str, str] | None = None,
     tasks_max: int = 0,
+    *,
+    reuses_processes: bool = False,
 ) -> CallingProgram:
     """The program as it is now.
 
@@ -147,12 +149,12 @@ def current_program(
         modules: the archive of its modules, see `program_modules`.
         packages: versions of the packages that it has loaded.
         initializer: a function and its arguments, for one call in each process that takes the program's place.
-        owner: id of the executor; with an initializer or `tasks_max`, only its calls go to these processes.
+        owner: id of the executor. It gets processes of its own, unless it `reuses_processes`.
         tasks_max: see `CallingProgram`.
     """
-    prepared = b"" if initializer is None else dumps_by_value(initializer)
+    prepared = b"" if initializer is None else pack_initializer(initializer)
     version = code_version() + _edits.version(_code.modules())
-    tenant = "-".join(filter(None, (_RUN, str(version), owner if prepared or tasks_max else "")))
+    tenant = "-".join(filter(None, (_RUN, str(version), "" if reuses_processes else owner)))
     folder = os.getcwd()
     path = [str(os.path.join(folder, each)) for each in sys.path]  # messages take no subclasses of str
     path += sorted({_folder_of(module) for name, module in _code.modules().items() if "." not in name} - set(path))

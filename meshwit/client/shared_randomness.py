@@ -54,7 +54,10 @@ def tell_of_randomness(function: FunctionType, bound: partial[object], own: obje
 
 
 class CopiedGenerators:
-    """Warns once if two calls in a row get the same generator in the same state."""
+    """Warns once if two calls in a row get the same generator in the same state.
+
+    Generators within other objects do not count: many libraries keep one that the task never uses.
+    """
 
     def __init__(self) -> None:
         self._last: tuple[int, bytes] | None = None
@@ -63,7 +66,7 @@ class CopiedGenerators:
     def packed(self, call: object) -> None:
         """Note a call whose pickle `holds_generator`."""
         with _LOOKING:
-            if not self._is_told and (found := _generator_in(call)) is not None:
+            if not self._is_told and (found := _generator_in(call, in_objects=False)) is not None:
                 self._compare(found)
 
     def _compare(self, generator: object) -> None:
@@ -73,7 +76,7 @@ class CopiedGenerators:
             _log.warning("calls get copies of one random generator, and draw the same numbers from them: %s", _ADVICE)
 
 
-def _generator_in(whole: object) -> object:
+def _generator_in(whole: object, *, in_objects: bool = True) -> object:
     """A generator that is a value, or among its first parts; None without one. A list of several has one for each
     item, and the models of scikit-learn have drawn what they need."""
     waiting = deque([whole])
@@ -85,7 +88,11 @@ def _generator_in(whole: object) -> object:
         if isinstance(value, tuple | list | dict):
             parts = [*islice(value.values() if isinstance(value, dict) else value, _EXAMINED_MAX)]
             waiting += parts if len(parts) < 2 or not all(map(_is_generator, parts)) else ()
-        elif not isinstance(value, type | ModuleType) and not str(type(value).__module__).startswith("sklearn"):
+        elif (
+            in_objects
+            and not isinstance(value, type | ModuleType)
+            and not str(type(value).__module__).startswith("sklearn")
+        ):
             waiting += islice(getattr(value, "__dict__", {}).values(), _EXAMINED_MAX)
     return None
 

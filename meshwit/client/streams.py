@@ -78,7 +78,7 @@ class Stream(abc.ABC):
         self._next = self._followed = 0
         self.convert: Callable[[Any], Any] = lambda value: value
         """Makes the result of a future from the value that arrived, or raises the exception of the future."""
-        self.fault: Callable[[TaskFault], Exception] = task_error
+        self.fault: Callable[[TaskFault], BaseException] = task_error
         """Makes the exception of a future whose task failed without one."""
         self.instead: Callable[[Entry, TaskFault], None] | None = None
         """Settles a call in another way that raised an exception, or whose result cannot cross."""

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import linecache
 import re
+import sys
 from typing import Final
 
+from meshwit.lazy import lazy_module
 from meshwit.outcome import TaskFault
 
+process_died = lazy_module("meshwit.client.process_died")
+_UNDEFINED: Final = re.compile(r"name '(\w+)' is not defined")
 _FRAME: Final = re.compile(r'  File "(.+)", line (\d+)')
 
 
@@ -32,21 +36,44 @@ class TaskError(Exception):
         return f"{self.message}\n{self.traceback}".rstrip()
 
 
+class TaskExitError(TaskError, SystemExit):
+    """A task called `sys.exit`; `code` is its argument."""
+
+
 def task_error(fault: TaskFault) -> TaskError:
     """The exception for a task that failed without one of its own."""
-    return TaskError(fault.message, fault.traceback, fault.kind, fault.peer)
+    kind: type[TaskError] = process_died.ProcessDiedError if fault.kind == "killed" else TaskError
+    return kind(fault.message, fault.traceback, fault.kind, fault.peer)
 
 
 class StreamEndedError(Exception):
     """The stream ended before the task did: it was cancelled, or no peer leads it any more."""
 
 
-def exception_of(reason: Exception | None, lines: str) -> Exception:
+def exception_of(reason: BaseException | None, lines: str) -> BaseException:
     """The exception of a function, with the end of its traceback; a `TaskError` if it could not be pickled."""
     if reason is None:
         return TaskError(lines.rpartition("\n")[2], lines)
+    if isinstance(reason, SystemExit):
+        error = TaskExitError(f"the task called sys.exit({reason})", lines)
+        error.code = reason.code
+        return error
+    if name := _missing_global(reason, lines):
+        reason.add_note(
+            f"the program has a global `{name}`: to send it with a function, name it in the function's code"
+        )
     reason.add_note(f"where it ran:\n{_with_source(lines)}")
     return reason
+
+
+def _missing_global(reason: BaseException, lines: str) -> str:
+    """The variable of the main module that a task did not find; empty for other errors."""
+    name: object = ""
+    if type(reason) is NameError and (found := _UNDEFINED.match(str(reason))):
+        name = found[1]
+    elif type(reason) is KeyError and reason.args and "globals()[" in lines:
+        name = reason.args[0]
+    return name if isinstance(name, str) and name in vars(sys.modules["__main__"]) else ""
 
 
 def _with_source(lines: str) -> str:

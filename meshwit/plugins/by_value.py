@@ -23,12 +23,17 @@ from types import CodeType, FunctionType
 from typing import Any, Final, cast
 
 from meshwit.lazy import lazy_module
+from meshwit.plugins.class_pickles import CLASS_REDUCERS, MEMBERS, annotations_of, complete_class
+from meshwit.plugins.function_globals import complete_globals, optional_globals
+from meshwit.plugins.native_paths import loads
 from meshwit.plugins.process_generators import generator_reducers
-from meshwit.plugins.used_names import names_in, names_in_queries, submodules
+from meshwit.plugins.used_names import names_in, submodules
 
 cloudpickle = lazy_module("cloudpickle")
 _WITHOUT_REFERENCES: Final = 2
 """Version of marshal's format in which equal code gives equal bytes."""
+OPTIONAL_BYTES_MAX: Final = 1 << 20
+"""A larger global variable is sent only with functions that name it in their code."""
 _DISPATCHING: Final = cast(FunctionType, singledispatch(repr)).__code__
 _OF_MODULE: Final = ("__package__", "__name__", "__path__", "__file__")
 
@@ -101,7 +106,7 @@ def _with_namespaces(data: bytes) -> tuple[Any, list[dict[str, Any]]]:
     """The value of a pickle, and the namespaces of its functions. A module that it imports may read further ones."""
     _made.append([])
     try:
-        return pickle.loads(data), _made[-1]
+        return loads(bytes(data)), _made[-1]
     finally:
         _made.pop()
 
@@ -119,24 +124,50 @@ def _pickler(reducers: tuple[tuple[type, Callable[[Any], Any]], ...]) -> Any:
 
     class Pickler(cloudpickle.Pickler):  # type: ignore[name-defined, misc]
         dispatch_table = ChainMap(
-            {CodeType: _reduced_code, type(cache(int)): _reduced_cache, **dict(reducers)},
+            {CodeType: _reduced_code, type(cache(int)): _reduced_cache, **CLASS_REDUCERS, **dict(reducers)},
             cloudpickle.Pickler.dispatch_table,
         )
 
-        def reducer_override(self, value: object) -> Any:
-            reduced = super().reducer_override(value)
+        is_trial = False
+
+        def reducer_override(self, value: Any) -> Any:
+            if self.is_trial and isinstance(value, io.TextIOBase):
+                raise pickle.PicklingError("an open file")
+            try:
+                reduced = super().reducer_override(value)
+            except NameError:
+                reduced = super().reducer_override(_with_string_annotations(value))
             if not isinstance(reduced, tuple) or len(reduced) < 6:  # it crosses by its name
                 return reduced
             make, arguments, state, *_, set_state = reduced
             if isinstance(value, type):
                 _is_defined_here.setdefault(value, True)
+                complete_class(value, arguments, state)
                 return make, arguments, (set_state, state), None, None, set_up_class
             if isinstance(value, FunctionType) and value.__code__ is _DISPATCHING:
                 parts = vars(value)
                 return singledispatch, (parts["__wrapped__"],), dict(parts["registry"]), None, None, register_all
             if isinstance(value, FunctionType):
-                _add_unseen(value, state[1])
+                self._add_globals(value, state[1])
             return reduced
+
+        def _add_globals(self, function: FunctionType, slots: dict[str, Any]) -> None:
+            sent = slots["__globals__"]
+            # A trial starts no further trials, which might never end.
+            complete_globals(function, sent, lambda value: not self.is_trial and is_copyable(value))
+            for name, value in () if self.is_trial else optional_globals(function).items():
+                if name not in sent and is_copyable(value, OPTIONAL_BYTES_MAX):
+                    sent[name] = value
+            slots["_cloudpickle_submodules"] += submodules(sent.values(), names_in(function.__code__))
+
+    def is_copyable(value: object, bytes_max: int = sys.maxsize) -> bool:
+        trial = Pickler(_Sink(bytes_max), protocol=5)
+        trial.is_trial = True
+        try:
+            trial.dump(value)
+        except Exception:  # pickle raises all kinds
+            return False
+        return True
 
     return Pickler
 
@@ -154,6 +185,13 @@ def set_up_class(kind: type, pickled: tuple[Callable[[type, Any], object], Any])
                 delattr(kind, name)
         _given_names[kind] = set(state[0])
         set_state(kind, state)
+        for name, attributes in state[1].get(MEMBERS, {}).items():
+            vars(getattr(kind, name)).update(attributes)
+
+
+def received_classes() -> dict[str, type]:
+    """The classes of the program's main module that this process has loaded, by name."""
+    return {kind.__name__: kind for kind in list(_given_names) if kind.__module__ == "__main__"}
 
 
 def register_all(function: Any, registry: dict[type, Callable[..., Any]]) -> None:
@@ -162,11 +200,25 @@ def register_all(function: Any, registry: dict[type, Callable[..., Any]]) -> Non
         function.register(kind, implementation)
 
 
-def _add_unseen(function: FunctionType, slots: dict[str, Any]) -> None:
-    """Add to cloudpickle's state of a function what it overlooks."""
-    code, present = function.__code__, function.__globals__
-    slots["__globals__"].update({name: present[name] for name in names_in_queries(code) if name in present})
-    slots["_cloudpickle_submodules"] += submodules(slots["__globals__"].values(), names_in(code))
+class _Sink:
+    """A file that discards its data, and raises OverflowError beyond a size."""
+
+    def __init__(self, room: int) -> None:
+        self._room = room
+
+    def write(self, data: bytes) -> None:
+        self._room -= memoryview(data).nbytes
+        if self._room < 0:
+            raise OverflowError
+
+
+def _with_string_annotations(function: FunctionType) -> FunctionType:
+    """A copy of a function whose deferred annotations cannot be evaluated."""
+    copy = FunctionType(function.__code__, function.__globals__, None, function.__defaults__, function.__closure__)
+    for name in ("__name__", "__qualname__", "__module__", "__doc__", "__kwdefaults__", "__dict__"):
+        setattr(copy, name, getattr(function, name))
+    copy.__annotations__ = annotations_of(function)
+    return copy
 
 
 def _reduced_cache(cached: Any) -> str | tuple[Any, ...]:

@@ -29,6 +29,7 @@ from meshwit.plugins.by_value import FUNCTIONS, dumps_by_value
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
 from meshwit.plugins.fresh_callables import fresh
+from meshwit.plugins.native_paths import loads
 
 TRACEBACK_LINES: Final = 12
 ALONE_BYTES_MAX: Final = 64 * 1024 * 1024
@@ -73,7 +74,9 @@ class Python(Controller):
             # Copies: results leave after further calls, which may fill the same array anew.
             most = ALONE_BYTES_MAX if context.for_program else math.inf
             return True, head, [context.blobs.put(each) if each.nbytes > most else bytes(each) for each in results]
-        except Exception as reason:
+        except BaseException as reason:
+            if not (context.for_program or isinstance(reason, Exception)):
+                raise
             head, parts = pickled_reason(reason)
             if context.for_program and not parts and len(head) <= REASON_BYTES_MAX:
                 raise PickledError(reason.with_traceback(_inner(reason)), head) from None
@@ -95,7 +98,7 @@ def answer_of(
     """The outcome of a pickled call, as `CallPickled` returns it: True with its result, or False with its exception."""
     try:
         good, (head, parts) = True, _result_of(call, buffers, code)
-    except Exception as reason:
+    except BaseException as reason:
         good, (head, parts) = False, pickled_reason(reason)
     return good, head, [bytes(each) for each in parts]
 
@@ -132,7 +135,7 @@ class _Enclosed:
 def loaded(head: bytes, buffers: Iterable[Buffer | Blob]) -> Any:
     """The value of a pickle. Whoever gets it may change it, so nobody else sees the memory of its buffers. Raises the
     errors of pickling."""
-    return pickle.loads(head, buffers=[_own(each) for each in buffers])
+    return loads(head, [_own(each) for each in buffers])
 
 
 def _own(buffer: Buffer | Blob) -> Buffer:
@@ -163,12 +166,14 @@ def _large_function(code: Blob) -> Any:
 def pickled_result(value: object) -> tuple[bytes, list[memoryview]]:
     """A result as a pickle; what only the program can import, as its own classes, by value."""
     try:
-        return pickled(value)
+        head, buffers = pickled(value)
     except Exception:  # pickle raises all kinds for what has no name
         return pickled(value, dumps_by_value)
+    # By now the program may have bound a name of its main module to something else.
+    return pickled(value, dumps_by_value) if b"__main__" in head else (head, buffers)
 
 
-def pickled_reason(reason: Exception) -> tuple[bytes, list[memoryview]]:
+def pickled_reason(reason: BaseException) -> tuple[bytes, list[memoryview]]:
     """The exception with the end of its traceback; only the text if the exception cannot be pickled."""
     text = "".join(traceback.format_exception(reason.with_traceback(_inner(reason)))).rstrip()
     end = text.splitlines()[-TRACEBACK_LINES:]
@@ -187,21 +192,21 @@ def pickled_reason(reason: Exception) -> tuple[bytes, list[memoryview]]:
 class _Restorable:
     """An exception whose constructor takes other arguments than it keeps; it is restored without it."""
 
-    def __init__(self, reason: Exception) -> None:
+    def __init__(self, reason: BaseException) -> None:
         self._reason = reason
 
     def __reduce__(self) -> tuple[Any, ...]:
         return restored, (type(self._reason), self._reason.args, vars(self._reason))
 
 
-def restored(kind: type[Exception], arguments: tuple[Any, ...], fields: dict[str, Any]) -> Exception:
+def restored(kind: type[BaseException], arguments: tuple[Any, ...], fields: dict[str, Any]) -> BaseException:
     """The exception of that class, with these arguments and attributes."""
     reason = kind.__new__(kind, *arguments)
     vars(reason).update(fields)
     return reason
 
 
-def _inner(reason: Exception) -> TracebackType | None:
+def _inner(reason: BaseException) -> TracebackType | None:
     """The frames of the traceback except the outermost ones, which belong to this module."""
     frames = reason.__traceback__
     while frames is not None and frames.tb_frame.f_code.co_filename == __file__:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dis
 import sys
 from collections.abc import Collection, Iterable, Iterator
 from functools import lru_cache
@@ -10,6 +11,7 @@ from typing import Final
 
 from meshwit.lazy import lazy_pattern
 
+_BY_STRING: Final = frozenset({"globals", "eval", "exec"})
 _IN_TEXTS: Final = (
     (("query", "eval"), "@", lazy_pattern(r"(?<![\w.])@([^\W\d]\w*)")),
     (("sql", "duckdb"), "", lazy_pattern(r"(?i)\b(?:from|join)\s+([^\W\d]\w*)")),
@@ -35,6 +37,28 @@ def names_in_queries(code: CodeType) -> tuple[str, ...]:
     texts = [text for each in codes for text in each.co_consts if isinstance(text, str)]
     kinds = [(mark, pattern) for names, mark, pattern in _IN_TEXTS if not names or used.intersection(names)]
     return tuple(name for mark, pattern in kinds for text in texts if mark in text for name in pattern.findall(text))
+
+
+@lru_cache(1024)
+def computes_names(code: CodeType) -> bool:
+    """True if the code uses `globals`, `eval` or `exec`, and so may read any global variable."""
+    return any(
+        not _BY_STRING.isdisjoint(each.co_names) and not _BY_STRING.isdisjoint(_operands(each, "LOAD_GLOBAL"))
+        for each in nested_code(code)
+    )
+
+
+@lru_cache(1024)
+def names_in_class_bodies(code: CodeType) -> tuple[str, ...]:
+    """Global variables that the bodies of classes within the code read."""
+    bodies = (each for each in nested_code(code) if "__qualname__" in each.co_names)
+    return tuple(
+        name for each in bodies for name in sorted(_operands(each, "LOAD_NAME") - _operands(each, "STORE_NAME"))
+    )
+
+
+def _operands(code: CodeType, operation: str) -> set[str]:
+    return {each.argval for each in dis.get_instructions(code) if each.opname == operation}
 
 
 def submodules(values: Iterable[object], names: Collection[str]) -> Iterator[ModuleType]:

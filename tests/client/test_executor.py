@@ -435,7 +435,7 @@ def test_a_new_executor_forgets_the_seeds_of_earlier_tasks():
         process, seeded = next(executor.map(lambda _: seed(), [0]))
     with meshwit.Executor(here=True) as executor:
         drawn = list(executor.map(draw, range(20)))
-    assert process in {each for each, _ in drawn}
+    assert process not in {each for each, _ in drawn}
     assert not {*seeded} & {number for _, numbers in drawn for number in numbers}
 
 

@@ -7,6 +7,7 @@ import re
 import shutil
 import subprocess
 import sys
+import zipfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -597,3 +598,60 @@ def test_values_keep_their_kinds_where_another_person_allows_the_function(tmp_pa
         open_mesh(made, "--functions", "numpy")
         found, _ = results(made[0], program, BY_NAME)
     assert found == ["ndarray", "float32", "SVDResult", "NoneType", "ndarray", "float32", "LinAlgError", "TaskError"]
+
+
+def test_classes_globals_and_pools_of_the_main_file_work_on_another_device(three, program):
+    cases = "enums", "slots", "computed_names", "pickle_in_task", "pool_in_task", "exit_and_base_exceptions"
+    lines, _ = printed(three[0], program, "like_spawn.py", "meshwit", 'peer == "d1"', *cases)
+    assert json.loads(lines[-1]) == dict.fromkeys(cases, "passed")
+
+
+def test_calls_with_shared_state_of_multiprocessing_run_at_home(three, program):
+    text = """
+import multiprocessing
+if __name__ == "__main__":
+    with multiprocessing.Manager() as manager:
+        seen = manager.dict()
+        with meshwit.Executor(initializer=id, initargs=(multiprocessing.get_context("spawn").Lock(),)) as executor:
+            assert set(executor.map(lambda _: place(), range(12))) == {"d0"}
+        show(lambda x: seen.setdefault(x, place()), 12)
+        assert len(seen) == 12
+"""
+    found, messages = results(three[0], program, text)
+    assert found == ["d0"] * 12
+    assert "d1 does not help with a function that uses shared state" in messages
+
+
+def test_a_refusal_in_a_thread_or_a_child_ends_the_call(three, program):
+    text = """
+import multiprocessing
+
+def nested(n):
+    return sum(meshwit.Executor().map(abs, range(n)))
+
+def in_child(method):
+    with multiprocessing.get_context(method).Pool(1) as pool:
+        return pool.apply(Path("note.txt").exists)
+
+for function, argument in (nested, 4), (in_child, "fork"), (in_child, "spawn"):
+    with meshwit.Executor(requires='peer == "d1"') as executor:
+        print(str(executor.submit(function, argument).exception()).splitlines()[0])
+show(lambda _: nested(4), 6)
+"""
+    lines, messages = printed(three[0], program, "-c", START + text)
+    assert "starts another program" in lines[0]
+    assert all("uses the file note.txt" in line for line in lines[1:3])
+    assert json.loads(lines[3]) == [6] * 6 and "Traceback" not in messages
+
+
+def test_modules_of_a_zipapp_reach_other_devices(three, program):
+    main = """
+import app.core, meshwit
+print(*meshwit.Executor(requires='peer == "d1"').map(app.core.price, range(3)))
+"""
+    with zipfile.ZipFile(program / "shop.pyz", "w") as archive:
+        archive.writestr("__main__.py", main)
+        archive.writestr("app/__init__.py", "")
+        archive.writestr("app/core.py", "def price(x):\n    from app.rates import RATE\n    return x * RATE")
+        archive.writestr("app/rates.py", "RATE = 5")
+    assert printed(three[0], program, "shop.pyz")[0] == ["0 5 10"]

@@ -1,6 +1,10 @@
 """Pickles of functions and classes that the receiver cannot import."""
 
 import pickle
+import subprocess
+import sys
+
+import pytest
 
 from meshwit.plugins.by_value import dumps_by_value
 
@@ -10,3 +14,56 @@ def test_constant_slices_are_pickled_and_equal_code_gives_equal_bytes():
     first, second = (dumps_by_value(eval(source, {})) for _ in range(2))
     assert pickle.loads(first)("abcdef") == ("abc", "bdf", False)
     assert first == second
+
+
+TYPE_PARAMETERS = """
+type Pairs[T] = list[tuple[T, T]]
+type Tree = int | list[Tree]
+class Box[T]:
+    def __init__(self, item: T): self.item = item
+def apply[**P, *Ts](function: typing.Callable[P, int], *rest: *Ts) -> Tree: return function(*rest)
+def check(pairs: Pairs[int] = ()):
+    assert apply(abs, Box[int](-1).item) == 1 and typing.get_origin(Pairs.__value__) is list
+"""
+DEFERRED_ANNOTATIONS = """
+class Plain:
+    size: int
+@dataclasses.dataclass
+class Node:
+    table: Undefined
+    next: Node | None = None
+class Link(typing.NamedTuple):
+    next: Link | None
+def keep(function):
+    return functools.wraps(function)(lambda *args: function(*args))
+@keep
+@functools.cache
+def same(x: Undefined) -> Undefined: return x
+def check(table: Undefined = 1):
+    assert Plain.__annotations__ == {"size": int} and check.__annotations__ == {"table": "Undefined"}
+    assert dataclasses.astuple(Node(same(table))) == (1, None) and Link(None).next is None
+"""
+LAZY_IMPORTS = """
+lazy import colorsys
+lazy from fractions import Fraction
+def check():
+    assert Fraction(1, 2) == 0.5 and colorsys.rgb_to_hls(0, 0, 0) == (0, 0, 0)
+"""
+SEND = """
+import dataclasses, functools, sys, threading, typing
+from meshwit.plugins.by_value import dumps_by_value
+unrelated = threading.Lock()
+{}
+sys.stdout.buffer.write(dumps_by_value(check))
+"""
+
+
+@pytest.mark.parametrize(
+    ("minor", "source"),
+    [(12, TYPE_PARAMETERS), (14, DEFERRED_ANNOTATIONS), (15, LAZY_IMPORTS)],
+    ids=["3.12", "3.14", "3.15"],
+)
+def test_syntax_of_newer_pythons(minor, source):
+    if sys.version_info < (3, minor):
+        pytest.skip(f"needs Python 3.{minor}")
+    pickle.loads(subprocess.check_output([sys.executable, "-c", SEND.format(source)]))()

@@ -43,7 +43,7 @@ SHARES: Final = "uses shared state of `multiprocessing`"
 STAYS: Final = "stays on this device, like all files in folders of the system: write results beside the program"
 _SHARED_STATE: Final = frozenset({
     ("multiprocessing.managers", "RebuildProxy"), ("multiprocessing.shared_memory", "SharedMemory"),
-    ("multiprocessing.shared_memory", "ShareableList"),
+    ("multiprocessing.shared_memory", "ShareableList"), ("meshwit.plugins.inherited_objects", "fetch"),
 })  # fmt: skip
 """Names in the pickles of objects that only work on the device that made them."""
 _POLL_S: Final = 0.2

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import pickle
 import time
-import traceback
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
@@ -73,11 +72,9 @@ def call_all(function: Callable[..., Any], code: bytes | None, calls: Iterable[A
             try:
                 value = function(*(call if type(call) is tuple else loaded(*call)[1]))
                 values.append(value if type(value) in FIXED else _kept(*pickled_result(value)))
-            except Exception as reason:
+            except BaseException as reason:
                 frames = reason.__traceback__
                 failure = _kept(*pickled_reason(reason.with_traceback(frames.tb_next if frames else None)))
-            except BaseException:  # as of `sys.exit`, which must not end the program
-                failure = pickle.dumps((None, traceback.format_exc().rstrip())), []
             before, now = now, clock()
             if now - before < WRITE_S_MIN and not failure:
                 continue

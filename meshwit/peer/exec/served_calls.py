@@ -10,11 +10,8 @@ import pickle
 from contextlib import suppress
 from typing import Final
 
-from meshwit.lang.fault_messages import fault_message
-from meshwit.outcome import TaskFault
 from meshwit.peer.exec.local_line import Address, connect
 from meshwit.peer.exec.output_capture import Capture
-from meshwit.peer.exec.task_failures import failure_of
 from meshwit.plugins.python import answer_of
 
 SILENCE_MAX_S: Final = 5.0
@@ -29,11 +26,6 @@ def serve(address: Address, key: bytes) -> None:
 
 
 def _answer(call: bytes) -> bytes:
-    """The outcome of a call as `Python.CallPickled` returns it, or its failure; and what it printed."""
-    outcome: object
-    try:
-        outcome = answer_of(*pickle.loads(call))
-    except BaseException as error:  # as `sys.exit`
-        found = failure_of("raised", error)
-        outcome = TaskFault(found.kind, fault_message(found.type, found.message), found.traceback)
+    """The outcome of a call as `Python.CallPickled` returns it, and what it printed."""
+    outcome = answer_of(*pickle.loads(call))
     return pickle.dumps((outcome, Capture.current.take()), protocol=5)

@@ -29,6 +29,7 @@ from meshwit.peer.exec.messages import UnfitWorkerError
 from meshwit.peer.exec.output_capture import Capture
 from meshwit.peer.exec.program_settings import ProgramSettings
 from meshwit.peer.exec.progress_page import tell_progress
+from meshwit.peer.exec.task_multiprocessing import TaskMultiprocessing
 from meshwit.peer.exec.task_threads import THREADS
 from meshwit.peer.exec.unpacked_modules import ABOVE, MODULES, unpacked
 from meshwit.plugins.by_value import FUNCTIONS
@@ -64,6 +65,7 @@ class Workshop(Codec):
         self._path: list[str] = []
         self._calling: Mapping[str, Any] = {}
         self._code = LoadedCode()
+        self._multiprocessing: TaskMultiprocessing | None = None
         self._settings = ProgramSettings()
         self._variables = dict(os.environ)
         self._umask = SYSTEM.umask()
@@ -84,6 +86,8 @@ class Workshop(Codec):
             Capture.current.separate_stderr()
         self._use_environment(calling)
         self._use_folders(calling)
+        if self._multiprocessing is None:
+            self._multiprocessing = TaskMultiprocessing(calling.get("authkey", b""), self.foreign_files)
         if not self._tenant:  # settings and the initializer may import libraries
             THREADS.limit_fixed_pools(cores)
         self._code.take(calling.get("sources", {}), calling.get("removed", {}))

@@ -1,0 +1,87 @@
+"""Passes locks, queues, pipes and shared values of `multiprocessing` to an executor's initializer.
+
+They can be pickled only while a child process is spawned, and each pickle serves one child. So the initializer holds a
+reference, and each worker process fetches its own pickle from the program, over a local socket that asks for the
+program's `authkey`. That needs a system that can send file descriptors.
+"""
+
+from __future__ import annotations
+
+import importlib
+import logging
+import pickle
+import sys
+import threading
+import weakref
+from collections.abc import Callable
+from functools import cache
+from multiprocessing import AuthenticationError, context, current_process, reduction
+from types import SimpleNamespace
+from typing import Any, Final
+
+from meshwit.lazy import lazy_module
+
+connection = lazy_module("multiprocessing.connection")
+_CLASSES: Final = {
+    "synchronize": ("Lock", "RLock", "Semaphore", "BoundedSemaphore", "Condition", "Event", "Barrier"),
+    "queues": ("Queue", "JoinableQueue", "SimpleQueue"),
+    "sharedctypes": ("Synchronized", "SynchronizedArray", "SynchronizedString"),
+    "connection": ("Connection",),
+}
+_offered: weakref.WeakValueDictionary[int, Any] = weakref.WeakValueDictionary()
+_log = logging.getLogger(__name__)
+
+
+def inherited_reducers() -> dict[type, Callable[[Any], Any]]:
+    """For the `dispatch_table` that pickles an initializer. The caller keeps the pickled objects alive."""
+    if not hasattr(reduction, "sendfds"):
+        return {}
+    modules = ((sys.modules.get(f"multiprocessing.{module}"), names) for module, names in _CLASSES.items())
+    kinds = [getattr(module, name) for module, names in modules for name in names if hasattr(module, name)]
+    registered = vars(reduction.ForkingPickler)["_extra_reducers"]
+    raw = [kind for kind, reduce in registered.items() if reduce.__module__ == "multiprocessing.sharedctypes"]
+    return dict.fromkeys(kinds, _offer) | dict.fromkeys(raw, _offer_raw)
+
+
+def fetch(address: str, key: int) -> Any:
+    """An object that the program offers. Raises OSError and the errors of pickling."""
+    with connection.Client(address, authkey=current_process().authkey) as line:
+        line.send(key)
+        found = line.recv()
+    if isinstance(found, Exception):
+        raise found
+    return found
+
+
+def _offer(value: object) -> tuple[Any, ...]:
+    _offered[id(value)] = value
+    return fetch, (_address(current_process().pid), id(value))
+
+
+def _offer_raw(value: object) -> Any:
+    """A `RawValue` or `RawArray` has the same type as one that is not shared."""
+    return _offer(value) if hasattr(value, "_wrapper") else value.__reduce__()
+
+
+@cache
+def _address(pid: int) -> str:
+    """Start the server of this process; a forked process needs its own."""
+    listener = connection.Listener(backlog=128, authkey=current_process().authkey)
+    threading.Thread(target=_serve, args=(listener,), name="meshwit inherited objects", daemon=True).start()
+    return str(listener.address)
+
+
+def _serve(listener: Any) -> None:
+    sharer = importlib.import_module("multiprocessing.resource_sharer")
+    child: Any = SimpleNamespace(duplicate_for_child=int, DupFd=sharer.DupFd)
+    context.set_spawning_popen(child)  # for this thread only
+    while True:
+        try:
+            with listener.accept() as line:
+                key = line.recv()
+                try:
+                    line.send(_offered[key])
+                except Exception as reason:  # as for a lock of the `fork` context
+                    line.send(pickle.PicklingError(f"an argument of the initializer cannot be shared: {reason}"))
+        except (OSError, EOFError, AuthenticationError) as reason:
+            _log.debug("a worker process did not get its object: %s", reason)

@@ -1,0 +1,30 @@
+"""Refuses to pickle torch tensors in shared memory: tasks would write to a copy, and the program would not notice."""
+
+from __future__ import annotations
+
+import pickle
+import sys
+from collections.abc import Callable
+from typing import Any
+
+
+class SharedTensorError(pickle.PicklingError):
+    """A call holds a tensor in shared memory."""
+
+
+def tensor_reducers() -> dict[type, Callable[[Any], Any]]:
+    """For the `dispatch_table` of a pickler; empty unless torch is imported."""
+    module = sys.modules.get("torch.storage")
+    if module is None:
+        return {}
+    return {kind: _reduce for name in ("TypedStorage", "UntypedStorage") if (kind := getattr(module, name, None))}
+
+
+def _reduce(storage: Any) -> Any:
+    untyped = getattr(storage, "_untyped_storage", storage)  # the public methods of a typed storage warn
+    if untyped.device.type == "cpu" and untyped.is_shared():
+        raise SharedTensorError(
+            "a torch tensor is in shared memory, but tasks would get a copy: pass `tensor.clone()` or "
+            "`copy.deepcopy(model)` and return the changes, or share a `numpy.memmap`"
+        )
+    return storage.__reduce__()

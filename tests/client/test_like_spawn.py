@@ -1,0 +1,104 @@
+"""What works with a `ProcessPoolExecutor` under `spawn` works with meshwit's executor."""
+
+import json
+import os
+import subprocess
+import sys
+from functools import cache
+from multiprocessing import reduction
+from pathlib import Path
+
+import pytest
+
+from tests.client.program import like_spawn
+
+ROOT = Path(__file__).parents[2]
+
+
+@pytest.fixture(scope="module")
+def run(tmp_path_factory):
+    """Runs Python without a peer, once for each list of arguments."""
+    folder = tmp_path_factory.mktemp("program")
+    variables = os.environ | {"MESHWIT_HOME": str(folder), "XDG_CACHE_HOME": str(folder), "PYTHONPATH": str(ROOT)}
+
+    @cache
+    def run(*arguments):
+        done = subprocess.run(
+            [sys.executable, *arguments], cwd=folder, env=variables, capture_output=True, text=True, timeout=300
+        )
+        assert done.returncode == 0, done.stderr
+        return done
+
+    return run
+
+
+@pytest.mark.parametrize("case", like_spawn.CASES)
+@pytest.mark.parametrize("executor", ["meshwit", pytest.param("spawn", marks=pytest.mark.long)])
+def test_case(run, executor, case):
+    if case == "shared_initargs" and not hasattr(reduction, "sendfds"):
+        pytest.skip("this system cannot send file descriptors")
+    outcome = json.loads(run(like_spawn.__file__, executor).stdout)[case]
+    assert outcome == "passed", outcome
+
+
+STREAMS = """
+import logging, os, sys, meshwit
+
+def write(x):
+    if x % 1000 == 0:
+        print("out", x)
+        os.write(2, b"err %d" % x)
+
+with meshwit.Executor() as executor:
+    list(executor.map(write, range(3000)))  # in groups
+    for x in range(2970, 3001):  # direct calls
+        executor.submit(write, x).result()
+    logging.basicConfig(stream=sys.stdout, format="%(message)s")
+    executor.submit(logging.warning, "record").result()
+"""
+
+
+def test_streams_stay_separate_on_every_route(run):
+    done = run("-c", STREAMS)
+    assert sorted(done.stdout.splitlines()) == ["[0] out 0", "[1000] out 1000", "[2000] out 2000", "out 3000", "record"]
+    assert sorted(done.stderr.splitlines()) == ["[0] err 0", "[1000] err 1000", "[2000] err 2000", "err 3000"]
+
+
+LOGURU = """
+import meshwit
+from loguru import logger
+
+def configure():
+    logger.remove()
+    logger.add("run.log", format="{message}")
+
+configure()
+with meshwit.Executor(initializer=configure) as executor:
+    list(executor.map(lambda x: logger.info(x), "abc"))
+print(*sorted(open("run.log").read().split()))
+"""
+
+
+def test_an_initializer_configures_the_logger_that_a_package_exports(run):
+    pytest.importorskip("loguru")
+    done = run("-c", LOGURU)
+    assert (done.stdout, done.stderr) == ("a b c\n", "")
+
+
+NOTES = """
+import random, types, meshwit
+
+LARGE = bytes(2 << 20)
+trial = types.SimpleNamespace(x=1, sampler=random.Random(1))
+with meshwit.Executor() as executor:
+    assert list(executor.map(lambda trial: trial.x, [trial] * 3)) == [1, 1, 1]
+    print(executor.submit(lambda: eval("LARGE")).exception().__notes__[0])
+"""
+
+
+def test_a_global_that_was_not_sent_is_explained(run):
+    assert run("-c", NOTES).stdout.startswith("the program has a global `LARGE`")
+
+
+def test_a_generator_within_an_argument_causes_no_warning(run):
+    assert run("-c", NOTES).stderr == ""
