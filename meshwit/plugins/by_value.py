@@ -23,7 +23,7 @@ from types import CodeType, FunctionType
 from typing import Any, Final, cast
 
 from meshwit.lazy import lazy_module
-from meshwit.plugins.class_pickles import CLASS_REDUCERS, MEMBERS, annotations_of, complete_class
+from meshwit.plugins.class_pickles import MEMBERS, annotations_of, class_reducers, complete_class
 from meshwit.plugins.function_globals import complete_globals, optional_globals
 from meshwit.plugins.native_paths import loads
 from meshwit.plugins.process_generators import generator_reducers
@@ -124,7 +124,7 @@ def _pickler(reducers: tuple[tuple[type, Callable[[Any], Any]], ...]) -> Any:
 
     class Pickler(cloudpickle.Pickler):  # type: ignore[name-defined, misc]
         dispatch_table = ChainMap(
-            {CodeType: _reduced_code, type(cache(int)): _reduced_cache, **CLASS_REDUCERS, **dict(reducers)},
+            {CodeType: _reduced_code, type(cache(int)): _reduced_cache, **class_reducers(), **dict(reducers)},
             cloudpickle.Pickler.dispatch_table,
         )
 

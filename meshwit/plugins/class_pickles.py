@@ -71,6 +71,10 @@ def _reduce_dispatching_method(value: Any) -> tuple[Any, ...]:
     return singledispatchmethod, (value.func,), {"dispatcher": value.dispatcher}
 
 
+def _reduce_forward_reference(value: Any) -> tuple[Any, ...]:
+    return type(value), (value.__forward_arg__,)  # without all the globals that it holds since Python 3.14
+
+
 def _reduce_typing_object(value: Any) -> Any:
     """pickle refers to these by name, which fails for those of the main module and for type parameters."""
     name, module = value.__name__, value.__module__
@@ -101,10 +105,12 @@ def _alias_value(alias: Any) -> Any:
     return pending[0]
 
 
-_TYPING: Final = ("NewType", "ParamSpec", "TypeVarTuple", "TypeAliasType")
-CLASS_REDUCERS: Final[dict[type, Callable[[Any], Any]]] = {
-    cached_property: _reduce_cached_property,
-    singledispatchmethod: _reduce_dispatching_method,
-    **{getattr(typing, name): _reduce_typing_object for name in _TYPING if hasattr(typing, name)},
-}
-"""For descriptors and annotations that neither pickle nor cloudpickle can send."""
+def class_reducers() -> dict[type, Callable[[Any], Any]]:
+    """For descriptors and annotations that neither pickle nor cloudpickle can send."""
+    names = "NewType", "ParamSpec", "TypeVarTuple", "TypeAliasType"
+    return {
+        cached_property: _reduce_cached_property,
+        singledispatchmethod: _reduce_dispatching_method,
+        typing.ForwardRef: _reduce_forward_reference,
+        **{getattr(typing, name): _reduce_typing_object for name in names if hasattr(typing, name)},
+    }

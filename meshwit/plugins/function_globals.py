@@ -9,6 +9,7 @@ from __future__ import annotations
 import pkgutil
 import sys
 import threading
+import types
 from collections.abc import Callable
 from functools import cache, partial
 from types import BuiltinFunctionType, FunctionType, ModuleType
@@ -18,6 +19,7 @@ from meshwit.plugins.used_names import computes_names, names_in_class_bodies, na
 
 _LOCKS: Final[dict[type, Callable[[], object]]] = {type(make()): make for make in (threading.Lock, threading.RLock)}
 _DEFINITIONS: Final = (FunctionType, BuiltinFunctionType, type, ModuleType, partial, type(cache(int)))
+_LAZY_IMPORT: Final[Any] = getattr(types, "LazyImportType", None)
 _DATA: Final = (int, float, complex, str, bytes, bool, type(None), tuple, list, dict, set, frozenset)
 
 
@@ -40,6 +42,8 @@ def complete_globals(function: FunctionType, sent: dict[str, Any], is_copyable: 
     code, present = function.__code__, function.__globals__
     sent |= {name: present[name] for name in (*names_in_queries(code), *names_in_class_bodies(code)) if name in present}
     for name, value in sent.items():
+        if type(value) is _LAZY_IMPORT:
+            value = sent[name] = value.resolve()
         if type(value) in _LOCKS:  # it guards the threads of one process
             sent[name] = _Call(_LOCKS[type(value)])
         elif (exported := _exported_name(value)) and not is_copyable(value):

@@ -470,7 +470,7 @@ executor.map(importable.touch, [{str(tmp_path)!r} + f"/{{number}}" for number in
 def test_map_raises_where_the_result_would_stand():
     results = meshwit.map(math.sqrt, [4.0, -1.0, 9.0])
     assert next(results) == 2.0
-    with pytest.raises(ValueError, match="math domain error"):
+    with pytest.raises(ValueError, match="item 1 of the map"):
         next(results)
 
 
@@ -503,6 +503,7 @@ def test_what_is_left_when_a_session_closes_says_so(tmp_path: Path):
 
 
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
+@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded:DeprecationWarning")
 def test_a_forked_process_has_a_peer_of_its_own(executor):
     """Its parent's runs in a thread, which does not exist in the fork."""
     assert executor.submit(math.sqrt, 4).result(PATIENCE_S) == 2

@@ -575,7 +575,8 @@ with meshwit.Executor() as executor:
     import scipy.io
     os.makedirs("out", exist_ok=True)
     there = executor.options(requires='peer == "d1"')
-    assert "uses the file out/m.mtx" in str(there.submit(scipy.io.mmwrite, "out/m.mtx", np.eye(2)).exception(60))
+    error = there.submit(scipy.io.mmwrite, "out/m.mtx", np.eye(2)).exception(60)
+    assert "uses the file out/m.mtx" in str(error), error
     with np.errstate(divide="raise"):
         raised = [executor.submit(np.log, 0.0) for _ in range(20)]
     raised += [executor.options(requires='peer == "d1"').submit(np.save, "lost.npy", np.ones(2))]
@@ -603,7 +604,7 @@ def test_values_keep_their_kinds_where_another_person_allows_the_function(tmp_pa
 def test_classes_globals_and_pools_of_the_main_file_work_on_another_device(three, program):
     cases = "enums", "slots", "computed_names", "pickle_in_task", "pool_in_task", "exit_and_base_exceptions"
     lines, _ = printed(three[0], program, "like_spawn.py", "meshwit", 'peer == "d1"', *cases)
-    assert json.loads(lines[-1]) == dict.fromkeys(cases, "passed")
+    assert json.loads(lines[-1]) == dict.fromkeys(cases, "passed"), "".join(json.loads(lines[-1]).values())
 
 
 def test_calls_with_shared_state_of_multiprocessing_run_at_home(three, program):
@@ -624,23 +625,27 @@ if __name__ == "__main__":
 
 def test_a_refusal_in_a_thread_or_a_child_ends_the_call(three, program):
     text = """
-import multiprocessing
+import multiprocessing, queue, threading
 
 def nested(n):
     return sum(meshwit.Executor().map(abs, range(n)))
+
+def in_thread(_):
+    answers = queue.Queue()
+    threading.Thread(target=lambda: answers.put(os.path.exists("note.txt"))).start()
+    return answers.get()
 
 def in_child(method):
     with multiprocessing.get_context(method).Pool(1) as pool:
         return pool.apply(Path("note.txt").exists)
 
-for function, argument in (nested, 4), (in_child, "fork"), (in_child, "spawn"):
+for function, argument in (in_thread, None), (in_child, "fork"), (in_child, "spawn"):
     with meshwit.Executor(requires='peer == "d1"') as executor:
         print(str(executor.submit(function, argument).exception()).splitlines()[0])
 show(lambda _: nested(4), 6)
 """
     lines, messages = printed(three[0], program, "-c", START + text)
-    assert "starts another program" in lines[0]
-    assert all("uses the file note.txt" in line for line in lines[1:3])
+    assert all("uses the file note.txt" in line for line in lines[:3]), lines
     assert json.loads(lines[3]) == [6] * 6 and "Traceback" not in messages
 
 

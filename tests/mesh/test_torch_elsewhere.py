@@ -75,7 +75,7 @@ print(json.dumps(found))
 def found(tmp_path_factory):
     require_netlab()
     with devices(2, tmp_path_factory.mktemp("torch")) as (_, (home, other)):
-        open_mesh([home, other], "--workers", "1")
+        open_mesh([home, other], "--slots", "1")
         home.tell("mine", "d1")
         other.tell("mine", "d0")
         wait_for(lambda: home.peers()["d1"]["own"] and other.peers()["d0"]["own"], "one person has both", home, other)

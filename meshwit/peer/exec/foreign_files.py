@@ -22,10 +22,12 @@ import sys
 import tempfile
 import threading
 import time
+import traceback
 from collections.abc import Callable, Iterator
 from functools import lru_cache
 from itertools import dropwhile
 from pathlib import Path
+from types import BuiltinFunctionType, CodeType
 from typing import Any, Final
 
 import meshwit
@@ -42,8 +44,7 @@ STARTS: Final = "starts another program"
 SHARES: Final = "uses shared state of `multiprocessing`"
 STAYS: Final = "stays on this device, like all files in folders of the system: write results beside the program"
 _SHARED_STATE: Final = frozenset({
-    ("multiprocessing.managers", "RebuildProxy"), ("multiprocessing.shared_memory", "SharedMemory"),
-    ("multiprocessing.shared_memory", "ShareableList"), ("meshwit.plugins.inherited_objects", "fetch"),
+    ("multiprocessing.managers", "RebuildProxy"), ("meshwit.plugins.inherited_objects", "fetch"),
 })  # fmt: skip
 """Names in the pickles of objects that only work on the device that made them."""
 _POLL_S: Final = 0.2
@@ -51,7 +52,8 @@ _POLL_S: Final = 0.2
 _PATHS_IN: Final[dict[str, int]] = {
     "open": 1, "os.listdir": 1, "os.scandir": 1, "os.remove": 1, "os.rmdir": 1, "os.mkdir": 1, "os.rename": 2,
     "os.link": 2, "os.symlink": 2, "os.truncate": 1, "os.chmod": 1, "os.chown": 1, "os.utime": 1, "os.chdir": 1,
-    "glob.glob": 1, "pathlib.Path.glob": 1, "pathlib.Path.rglob": 1, "sqlite3.connect": 1,
+    "glob.glob": 1, "pathlib.Path.glob": 1, "pathlib.Path.rglob": 1, "sqlite3.connect": 1, "shutil.rmtree": 1,
+    "os.fwalk": 1,
 }  # fmt: skip
 """Audit events of Python, with the number of their leading arguments that are paths."""
 _LISTS: Final = frozenset({"os.listdir", "os.scandir", "glob.glob", "pathlib.Path.glob", "pathlib.Path.rglob"})
@@ -130,6 +132,9 @@ class ForeignFiles:
         sys.addaudithook(self._audit)
         for name in ("stat", "lstat", "access"):
             setattr(os, name, self._watched(getattr(os, name)))
+        for name in ("exists", "lexists", "isfile", "isdir", "islink"):
+            if isinstance(call := getattr(os.path, name), BuiltinFunctionType):  # on Windows they bypass `os.stat`
+                setattr(os.path, name, self._watched(call))
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Unpickling it in a child of the worker process watches that child for its whole life."""
@@ -222,7 +227,7 @@ class ForeignFiles:
 
     def _watched(self, call: Callable[..., Any]) -> Callable[..., Any]:
         def asked(path: Any, *arguments: Any, **named: Any) -> Any:
-            if self._calls:
+            if self._calls and not self._is_probe_of_import():
                 self._check(path)
             return call(path, *arguments, **named)
 
@@ -233,7 +238,9 @@ class ForeignFiles:
         if not isinstance(given, str | bytes | os.PathLike):
             return  # the number of an open file
         path = os.fsdecode(given)
-        if path and path != ":memory:" and self._is_foreign(path, lists=lists) and not _asks_for_itself():
+        if path in ("", ":memory:") or (path[0], path[-1]) == ("<", ">"):  # a SyntaxError opens `<string>`
+            return
+        if self._is_foreign(path, lists=lists) and not _asks_for_itself():
             self._refuse(_told(self._as_written(path)))
 
     def _as_written(self, path: str) -> str:
@@ -263,10 +270,13 @@ class ForeignFiles:
 
     def _is_asked_by_program(self) -> bool:
         """True if code of the program asks for a file, and no package on its account."""
-        frame = sys._getframe(3)
-        while frame is not None and _is_inner(str(frame.f_globals.get("__name__", ""))):
-            frame = frame.f_back  # type: ignore[assignment]
-        return frame is not None and not frame.f_code.co_filename.startswith(self._installed)
+        code = _asking_code()
+        return code is not None and not code.co_filename.startswith(self._installed)
+
+    def _is_probe_of_import(self) -> bool:
+        """True if the top level of an installed module asks about a file: SciPy 1.18 does so by a relative path."""
+        code = _asking_code()
+        return code is not None and code.co_name == "<module>" and code.co_filename.startswith(self._installed)
 
     def _exists(self, path: str) -> bool:
         try:
@@ -274,6 +284,12 @@ class ForeignFiles:
         except OSError:
             return False
         return True
+
+
+def _asking_code() -> CodeType | None:
+    """The innermost running code outside of this module and Python's file functions."""
+    frames = (frame for frame, _ in traceback.walk_stack(sys._getframe()))
+    return next((each.f_code for each in frames if not _is_inner(str(each.f_globals.get("__name__", "")))), None)
 
 
 def _is_inner(module: str) -> bool:
@@ -309,7 +325,7 @@ def _asks_for_itself() -> bool:
         name = str(frame.f_globals.get("__name__", ""))
         if name in _OF_PYTHON or frame.f_code.co_name in _GO_ON:
             return True
-        if not _is_inner(name):
+        if not (_is_inner(name) or name.startswith("importlib.resources")):
             return False
         frame = frame.f_back  # type: ignore[assignment]
     return False

@@ -254,7 +254,8 @@ def exit_and_base_exceptions(executor):
     error = executor.submit(sys.exit, 3).exception()
     assert isinstance(error, SystemExit) and error.code == 3
     for kind in (KeyboardInterrupt, asyncio.CancelledError):
-        assert type(executor.submit(throw, kind()).exception()) is kind
+        error = executor.submit(throw, kind()).exception()
+        assert type(error) is kind, error
 
 
 def count_call(memory):
