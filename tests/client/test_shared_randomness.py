@@ -67,13 +67,14 @@ seeded.random_state = 1
 def from_own(item): return seeded.rvs()
 bound = functools.partial(lambda one, _: one.rvs(), pupils)
 
-for function in (lambda _: pupils.rvs(), lambda _: rand(), lambda _: uniform(0, 1), lambda given: given.rvs(), bound):
-    drawn = []
-    for _ in range(2):
-        with meshwit.Executor() as executor:
-            drawn += executor.map(function, [pupils] * 10)
-    print(len(set(drawn)))
-list(meshwit.map(from_own, [1]))
+functions = lambda _: pupils.rvs(), lambda _: rand(), lambda _: uniform(0, 1), lambda given: given.rvs(), bound
+drawn = {function: set() for function in functions}
+for _ in range(2):
+    with meshwit.Executor(1) as executor:
+        for function in functions:
+            drawn[function].update(executor.map(function, [pupils] * 10))
+        executor.submit(from_own, 1).result()
+print(*map(len, drawn.values()))
 """)
     done = subprocess.run([sys.executable, "draw.py"], cwd=tmp_path, capture_output=True, text=True, timeout=120)
     assert done.stdout.split() == ["20"] * 5, done.stderr
