@@ -16,6 +16,7 @@ from meshwit.peer.blobs.effects import KeepOutcome
 from meshwit.peer.blobs.partial_file import PartialFile, manifest_of_file
 from meshwit.peer.blobs.service import BlobError, BlobService
 from meshwit.peer.peer_blobs import PeerBlobs
+from tests.portability import IS_WINE
 
 CHUNK = 256 * 1024
 
@@ -210,6 +211,8 @@ def test_a_chunk_that_is_not_right_is_not_written(tmp_path):
 
 
 def age(store: BlobStore) -> None:
+    if IS_WINE:
+        pytest.skip("Wine does not set access times")
     for number, path in enumerate(sorted(store.folder.glob("??/*"))):
         os.utime(path, (time.time() - 9000 + number,) * 2)
 

@@ -20,6 +20,7 @@ from meshwit.peer.device.messages import MemoryFreed, MemoryOffer, MemoryProof, 
 from meshwit.peer.exec.messages import SegmentRef
 from meshwit.peer.exec.shared_directory import memory_root
 from meshwit.peer.exec.shared_memory import SegmentError
+from tests.portability import needs_posix
 
 ROOT = Path(__file__).parents[3]
 MIB = 1 << 20
@@ -187,6 +188,7 @@ def test_what_the_other_may_still_look_at_when_the_link_ends_is_not_written_agai
     play(tmp_path, story)
 
 
+@needs_posix("way to remove a mapped file")
 def test_a_peer_killed_in_the_middle_leaves_nothing(tmp_path: Path):
     async def story(pair: Pair) -> None:
         a, b = pair.add("a"), PeerId("b")
