@@ -105,8 +105,6 @@ def _prepare(
         cycles.seed, cycles.use_animated_seed = seed, True
     if is_tile:
         render.dither_intensity = 0.0
-        if bpy.app.version >= (4, 0):  # older ones have no pattern that depends on the tile
-            cycles.sampling_pattern = "TABULATED_SOBOL"
         cycles.time_limit = 0
         for switch in ("use_adaptive_sampling", "use_denoising", "use_guiding", "use_sample_subset"):
             if hasattr(cycles, switch):

@@ -47,7 +47,7 @@ def _keep(used: UsedPath, folder: Path, missing: list[str]) -> None:
             holder.reload()
         return
     missing.append(str(path))
-    if is_library and getattr(holder, "archive_libraries", ()):
+    if is_library and getattr(holder, "archive_libraries", None):
         bpy.data.batch_remove(holder.users_id)  # removing the library would remove its packed assets too
     elif is_library:
         bpy.data.libraries.remove(holder)

@@ -86,7 +86,7 @@ def _is_read(library: Any) -> bool:
     """False if all that the scene links from a library is packed into it, as assets are since Blender 5.0."""
     if getattr(library, "is_archive", False):
         return False
-    return not getattr(library, "archive_libraries", ()) or bool(library.users_id)
+    return not getattr(library, "archive_libraries", None) or bool(library.users_id)
 
 
 def _held(holder: Any) -> UsedPath:
