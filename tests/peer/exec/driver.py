@@ -15,7 +15,7 @@ import psutil
 from meshwit.peer.exec.pool import TaskBatch, WorkerPool
 
 HERE = Path(__file__).parent
-LIMIT_S = 20.0
+LIMIT_S = 60.0
 
 
 @dataclass

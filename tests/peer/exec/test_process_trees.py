@@ -10,6 +10,7 @@ import pytest
 
 from meshwit.peer.exec import process_trees
 from meshwit.system import SYSTEM
+from tests.portability import needs_posix
 
 PARENT = """
 import subprocess, sys
@@ -19,6 +20,7 @@ with subprocess.Popen([sys.executable, "-c", "x = b'a' * 50_000_000; print('up',
 
 
 @pytest.mark.parametrize("is_listed", [True, False])
+@needs_posix("venv without a launcher process")
 def test_the_memory_of_a_child_counts_for_its_root_alone(is_listed, monkeypatch):
     if is_listed and not SYSTEM.lists_children:
         pytest.skip("this system does not list the children of a process")

@@ -11,6 +11,7 @@ import pytest
 
 from meshwit.peer.exec.shared_directory import ProcessDirectory, sweep
 from tests.peer.exec.driver import Driver, run_async
+from tests.portability import needs_posix
 
 
 def named(path, *, later_s):
@@ -35,6 +36,7 @@ def test_a_directory_ends_with_its_block(tmp_path):
     assert not used.exists()
 
 
+@needs_posix("way to remove open files")
 def test_a_pool_goes_on_without_its_directory(tmp_path):
     arrays = [np.full(1 << 17, float(n)) for n in range(6)]
 
@@ -56,6 +58,7 @@ def test_a_pool_goes_on_without_its_directory(tmp_path):
     assert all(np.array_equal(after.values[n], array * 2) for n, array in enumerate(arrays))
 
 
+@needs_posix("way to remove open files")
 def test_worker_processes_that_live_go_on_without_their_directory(tmp_path):
     arrays = [np.full(1 << 17, float(n)) for n in range(6)]
 

@@ -21,6 +21,7 @@ from meshwit.peer.exec import process_start
 from meshwit.peer.exec.batches import EncodedItems, TaskBatch
 from meshwit.peer.exec.frames import PREFIX
 from meshwit.peer.exec.messages import TaskFailure, read_from_worker
+from tests.portability import needs_posix
 
 posix = pytest.mark.skipif(sys.platform == "win32", reason="signals and process groups")
 linux = pytest.mark.skipif(sys.platform != "linux", reason="the kernel ends workers only on Linux")
@@ -277,6 +278,7 @@ def test_segments_are_used_again():
     run_async(main)
 
 
+@needs_posix("count of descriptors")
 def test_many_arrays_held_at_once_need_few_descriptors():
     arrays = [np.full(1 << 15, float(n)) for n in range(400)]
     outcome = drive("double", arrays, batch_size=20)
