@@ -12,6 +12,8 @@ import sys
 import pytest
 from cli_process import ROOT, environment
 
+from tests.portability import needs_posix
+
 COMMANDS = ("run", "check", "fmt", "activities", "new", "version")
 
 
@@ -88,6 +90,7 @@ def test_completion_knows_the_commands(cli, shell):
 
 
 @pytest.mark.skipif(shutil.which("bash") is None, reason="there is no bash")
+@needs_posix("shell scripts as programs")
 def test_bash_completes_commands_after_the_installation(tmp_path):
     (tmp_path / ".bashrc").write_text("export MINE=1")  # without an end of line
     folder = tmp_path / "bin"

@@ -58,7 +58,7 @@ def wait_until_linked(pair) -> None:
 
 @pytest.fixture(scope="module")
 def joined(tmp_path_factory):
-    """The guest has found the mesh by mDNS, and joined with a code typed at its terminal."""
+    """The guest has joined by a typed code. It gets the address, since a slow search would found a second mesh."""
     folder = tmp_path_factory.mktemp("mesh")
     site = install(folder / "site")
     (site / "meshwit_test_site.py").write_text(CONTROLLER)
@@ -73,7 +73,7 @@ def joined(tmp_path_factory):
             guest.boot()
             guest.adopt_scores()
             wait_for(native.alive, "the first peer is up", native)
-            guest.up("--slots", "1", "--plain", typed=True)
+            guest.up("--slots", "1", "--plain", "--peer", native.host.address, typed=True)
             wait_for(lambda: "code:" in guest.said(), "it asks for a code", guest)
             guest.type(re.search(r"\d+-[a-z]+-[a-z]+", native.tell("invite", "--mine"))[0])
             wait_for(lambda: "(y/n)" in guest.said(), "it asks whose device it is", guest)
@@ -117,6 +117,19 @@ def finish(job: str, gate: Path, device: Guest) -> None:
 def test_the_guest_joins_by_code_and_reports_its_system(pair):
     native, guest = pair
     assert guest.capabilities.items() <= native.peers()["guest"]["capabilities"].items()
+
+
+@pytest.mark.skipif(os.environ["MESHWIT_TEST_GUEST"] == "arm", reason="a peer under qemu finds no mesh by mDNS")
+@from_each_side
+def test_each_sees_the_other_by_mdns(pair, order):
+    device, other = pair[::order]
+    addresses = (other.host.address, other.host.address6)
+
+    def is_seen():
+        seen = [each["what"] for each in device.get("doctor") if each["what"].startswith("other device")]
+        return any(address in what for what in seen for address in addresses)
+
+    wait_for(is_seen, "doctor lists the other device", device)
 
 
 def test_redirected_output_is_utf_8(guest):

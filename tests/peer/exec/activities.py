@@ -86,7 +86,7 @@ def killed_once(item):
     path = Path(item)
     if path.name == "fatal" and not path.exists():
         path.touch()
-        os.kill(os.getpid(), signal.SIGKILL)
+        os.kill(os.getpid(), getattr(signal, "SIGKILL", signal.SIGTERM))
     return path.name
 
 
