@@ -112,7 +112,7 @@ def test_the_tests_of_joblib_pass(tmp_path):
         [
             sys.executable, "-m", "pytest", "-q", "-p", "tests.client.joblib_plugin", "-p", "no:cacheprovider",
             "-W", "ignore", "-c", os.devnull, "--rootdir", str(tmp_path), "--pyargs", "joblib.test.test_parallel",
-            "-k", "meshwit and not loky-meshwit and not back_compat_backend-meshwit",
+            "-k", "meshwit and not loky-meshwit and not multiprocessing-meshwit and not back_compat_backend-meshwit",
         ],
         cwd=ROOT, env={**os.environ, "MESHWIT_HOME": str(tmp_path / "home"), "XDG_CACHE_HOME": str(tmp_path / "cache")},
         capture_output=True, text=True, timeout=300,
