@@ -2,8 +2,8 @@
 
 Arguments go to pytest: `python -m tests -k video`. Ends with the first check that fails.
 
-`python -m tests --long` runs what takes too long for that: about two hours on two cores, on which nothing else
-should run. It goes on after a failure.
+`python -m tests --long` runs the rest: repetitions, slow scenarios, Windows under Wine and ARM64 under qemu. It takes
+several hours, needs an otherwise idle machine, and continues after a failure.
 """
 
 import os
@@ -14,17 +14,23 @@ from datetime import date
 from pathlib import Path
 
 CORES = os.cpu_count() or 1
+WORKERS = min(6, CORES + 1)
+"""One more than there are cores, because many tests wait for timeouts."""
+PYTEST = ("pytest", "-q", "-n", str(WORKERS), "--dist", "loadfile", "--max-worker-restart", "0")
 CHECKS = (
     ("ruff", "check", "."),
     ("ruff", "format", "--check", "."),
     ("mypy",),
-    ("pytest", "-q", "-n", str(min(4, CORES)), "--dist", "loadfile", "--max-worker-restart", "0", "--durations", "10"),
+    (*PYTEST, "--durations", "10"),
 )
 
 SEEDS = ("--seed", str(date.today().toordinal() * 10_000), "--processes", str(CORES), "--seeds")
 """Each day plays seeds of its own; the printed command plays them again."""
 LONG_CHECKS = (
-    ("pytest", "-q", "-m", "long"),
+    (*PYTEST, "-m", "long"),
+    ("tests.systems", "android"),
+    ("tests.systems", "arm"),
+    ("tests.systems", "windows", "--full"),
     ("simulations", "--processes", str(CORES)),
     ("simulations", "takeover", "takeover-once", "takeover-people", *SEEDS, "2000"),
     ("simulations", "leader-dies", "cable-pulled", "half-die", *SEEDS, "200"),

@@ -174,3 +174,8 @@ def test_unbuffered_output_is_whole_after_a_suspension(tmp_path):
         os.waitpid(process.pid, os.WUNTRACED)
         process.send_signal(signal.SIGCONT)
         assert json.loads(begun + process.stdout.read())["returned"] == [list(range(200_000))]
+
+
+def test_a_missing_argument_is_a_usage_error(cli):
+    done = cli("install")
+    assert done.returncode == 2 and "Missing argument" in done.stderr

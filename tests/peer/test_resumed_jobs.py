@@ -28,8 +28,9 @@ class Desk:
         self.missing = self.work / "missing"
         self.told: list[events.JobEvent] = []
         self._runner = asyncio.Runner()
+        # With a second worker, the scheduler may duplicate a slow item, which would look like repeated work.
         self._engine = JobEngine(
-            registry(), PeerSettings(workers=2, blobs=folder / "blobs", journal=folder / "profile"), peer_id(b"one")
+            registry(), PeerSettings(workers=1, blobs=folder / "blobs", journal=folder / "profile"), peer_id(b"one")
         )
         self._runner.run(self._engine.__aenter__())
         self._job = ""
