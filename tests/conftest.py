@@ -6,7 +6,11 @@ import faulthandler
 import gc
 import os
 import signal
+import sys
 from collections import defaultdict
+from collections.abc import Iterator
+from pathlib import Path
+from types import FunctionType
 
 import pytest
 
@@ -36,7 +40,31 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def pytest_collection_finish() -> None:
+    """Unload test modules until their turn, except those that others import from.
+
+    An executor inspects all loaded modules of its caller. With hundreds, that takes seconds, and slows every call.
+    """
+    tests = {
+        name: module
+        for name, module in sys.modules.items()
+        if name.rpartition(".")[2].startswith("test_") and Path(module.__file__).is_relative_to(Path(__file__).parent)
+    }
+    imported = {
+        value.__module__
+        for name, module in tests.items()
+        for value in vars(module).values()
+        if isinstance(value, type | FunctionType) and value.__module__ != name
+    }
+    for name in tests.keys() - imported:
+        del sys.modules[name]
     gc.freeze()  # otherwise every full collection visits all test modules and their libraries
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _loaded_module(request: pytest.FixtureRequest) -> Iterator[None]:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setitem(sys.modules, request.module.__name__, request.module)
+        yield
 
 
 @pytest.hookimpl(tryfirst=True)

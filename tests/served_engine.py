@@ -28,7 +28,7 @@ class ServedEngine:
         self._registry = registry
         self._settings = PeerSettings(workers=2, **settings)
         self._up = threading.Event()
-        self._thread = threading.Thread(target=lambda: asyncio.run(self._serve()))
+        self._thread = threading.Thread(target=lambda: asyncio.run(self._serve()), daemon=True)
 
     async def _serve(self) -> None:
         self._loop = asyncio.get_running_loop()
@@ -39,8 +39,7 @@ class ServedEngine:
             await server.start()
             self._up.set()
             try:
-                async with asyncio.timeout(120):
-                    await self._stop.wait()
+                await self._stop.wait()
             finally:
                 await server.close()
 

@@ -186,13 +186,17 @@ class PastJobs:
     def _opened(self) -> sqlite3.Connection:
         self._path.touch(0o600)
         db = sqlite3.connect(self._path, isolation_level=None, check_same_thread=False)
-        (version,) = db.execute("PRAGMA user_version").fetchone()
-        if version != _VERSION:
-            db.execute("PRAGMA auto_vacuum = FULL")
-            db.execute(_TABLE)
-            db.execute(f"PRAGMA user_version = {_VERSION}")
-        for table in _MORE:
-            db.execute(table)
+        try:
+            (version,) = db.execute("PRAGMA user_version").fetchone()
+            if version != _VERSION:
+                db.execute("PRAGMA auto_vacuum = FULL")
+                db.execute(_TABLE)
+                db.execute(f"PRAGMA user_version = {_VERSION}")
+            for table in _MORE:
+                db.execute(table)
+        except BaseException:
+            db.close()
+            raise
         return db
 
     def _forget(self, now: float) -> None:

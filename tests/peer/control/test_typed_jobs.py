@@ -39,7 +39,8 @@ def asked(served: ServedEngine, path: str, body: object = None) -> object:
         with urllib.request.urlopen(request, timeout=30) as answer:
             return json.load(answer)
     except urllib.error.HTTPError as refused:
-        return f"{refused.code}: {json.load(refused)['error']['message']}"
+        with refused:
+            return f"{refused.code}: {json.load(refused)['error']['message']}"
 
 
 def test_faults_stand_on_their_lines_and_jobs_have_their_parameters(served):
