@@ -320,6 +320,7 @@ def test_what_others_have_it_lead_is_waited_for(tmp_path, installed):
     assert ended(leading)[0] == 0
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("sooner", [False, True], ids=["after the job", "by down"])
 def test_up_takes_the_place_of_the_command_and_is_no_second_member(tmp_path, installed, work, sooner):
     alone = Device(tmp_path / "alone", "alone", installed)
@@ -343,6 +344,7 @@ def test_up_takes_the_place_of_the_command_and_is_no_second_member(tmp_path, ins
         alone.end()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("order", [1, -1], ids=["up first", "command first"])
 def test_up_and_a_command_that_start_at_once_are_one_member(tmp_path, installed, order):
     alone = Device(tmp_path / "alone", "alone", installed)

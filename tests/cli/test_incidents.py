@@ -78,6 +78,7 @@ def test_files_that_a_loop_wrote_over_are_named_at_the_end(cli, script, tmp_path
     }
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("loop", "path", "left"),
     [
@@ -136,6 +137,7 @@ def test_a_watcher_is_told_once_who_is_left_out(capsys):
     assert capsys.readouterr().err == "Lab.Do without attic: has no controller Lab\n"
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("how", ["", "--quiet", "--json"])
 def test_missing_files_are_named_though_the_script_skips_them(cli, script, tmp_path, how):
     (tmp_path / "here.txt").write_text("here")

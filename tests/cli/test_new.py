@@ -59,6 +59,7 @@ def test_a_new_controller_is_installed_and_passes_its_own_test(cli, tmp_path: Pa
     assert "9592 primes from 0" in ran.stdout + ran.stderr
 
 
+@pytest.mark.long
 def test_the_tests_run_the_code_beside_them(cli, tmp_path: Path):
     cli("new", "controller", "Primes")
     package = tmp_path / "meshwit-primes"

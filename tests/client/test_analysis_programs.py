@@ -251,6 +251,7 @@ PROGRAMS = {
 }  # fmt: skip
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize("text", PROGRAMS.values(), ids=PROGRAMS)
 def test_tasks_find_the_program_as_it_is(tmp_path, text):
     (tmp_path / "helpers.py").write_text(HELPERS)

@@ -49,6 +49,7 @@ def run_program(program: Path, text: str, limit_s: float = 60.0) -> subprocess.C
     )  # fmt: skip
 
 
+@pytest.mark.long
 def test_a_function_gives_what_it_gives_in_the_program(program: Path) -> None:
     expected, _ = printed(program, "plain")
     assert len(expected) > 40 and 'relative file: "the program\'s own file"' in expected
@@ -159,6 +160,7 @@ with meshwit.Executor() as executor:
 """
 
 
+@pytest.mark.sample(1)
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows has no `time.tzset`")
 @pytest.mark.parametrize("by_peer", [False, True])
 def test_settings_of_the_process_are_those_of_the_program(program: Path, by_peer: bool) -> None:
@@ -205,6 +207,7 @@ shell.run_cell("assert edited.f(1) == ex.submit(edited.f, 1).result() == 22").ra
 """
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("text", [NOTEBOOK, LATE_NOTEBOOK], ids=["from the start", "from later on"])
 def test_tasks_have_the_code_that_a_notebook_loads_by_itself(program: Path, text: str) -> None:
     done = run_program(program, text)
@@ -226,6 +229,7 @@ with meshwit.Executor() as executor:
 """
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("by_peer", [False, True])
 def test_tasks_may_have_tasks_of_their_own(program: Path, by_peer: bool) -> None:
     """All worker processes of the peer wait at that time."""
@@ -296,6 +300,7 @@ with meshwit.Executor() as executor:
 """
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("by_peer", [False, True])
 def test_values_in_modules_beside_the_program_are_as_it_has_them(program: Path, by_peer: bool) -> None:
     (program / "conf.py").write_text(CONF)
@@ -409,6 +414,7 @@ assert found == [((0, 0, 1, "0"), (1, 1, 2, "1"), (2, 2, 7, "2"))] * 300, set(fo
 """
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("by_peer", [False, True])
 def test_each_map_of_a_sweep_keeps_its_parameters(program: Path, by_peer: bool) -> None:
     (program / "conf.py").write_text("GAIN = 0\nCHOOSE = min\n")
@@ -565,6 +571,7 @@ with meshwit.Executor() as executor:
 """
 
 
+@pytest.mark.long
 def test_bytes_beyond_the_size_of_a_message_cross_through_the_peer(program: Path) -> None:
     with ServedEngine(Path(os.environ["MESHWIT_HOME"]), installed()):
         done = run_program(program, LARGE_BYTES)

@@ -43,22 +43,26 @@ def run(request, tmp_path, monkeypatch):
     return ran
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("calls", [MAP, JOBLIB], ids=["map", "joblib"])
 def test_the_next_calls_compute_anew(run, calls):
     done = run(calls, CHANGE, CLEAR, calls)
     assert done.stdout == "{2}\n{7}\n" and "cache_clear" not in done.stderr
 
 
+@pytest.mark.sample(1)
 def test_each_call_in_a_parallel_block_computes_anew(run):
     block = 'with joblib.parallel_config("meshwit", here=True), joblib.Parallel(2) as parallel:'
     calls = "print({*parallel(joblib.delayed(tariff.price)(1) for _ in range(40))})"
     assert run("meshwit.register_joblib()", "\n    ".join((block, calls, CHANGE, CLEAR, calls))).stdout == "{2}\n{7}\n"
 
 
+@pytest.mark.sample(1)
 def test_a_module_may_clear_its_cache(run):
     assert run(MAP, CHANGE, "tariff.renew()", MAP, more="def renew(): rate.cache_clear()").stdout == "{2}\n{7}\n"
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("function", "between", "told"), [("price", CLEAR, 1), ("rate", CLEAR, 1), ("price", "0", 0)])
 def test_an_executor_that_goes_on_warns_once(run, function, between, told):
     call = f"pool.submit(tariff.{function}, 1).result()"
@@ -66,6 +70,7 @@ def test_an_executor_that_goes_on_warns_once(run, function, between, told):
     assert done.stderr.count(f"`cache_clear()` does not reach the tasks of {function}") == told
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("function", ["price", "fresh"])
 def test_no_warning_for_a_comment_an_unused_function_or_a_task_that_clears(run, function):
     call = f"pool.submit(tariff.{function}, 1).result()"

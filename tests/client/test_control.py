@@ -1,6 +1,6 @@
 """The commands for a device from Python, against a real peer that they start and stop."""
 
-import asyncio
+import inspect
 import subprocess
 import sys
 
@@ -12,7 +12,8 @@ from tests.mesh.devices import Device
 from tests.netlab import Netlab, missing
 
 PROGRAM = """
-import asyncio, pathlib, meshwit
+import asyncio
+import inspect, pathlib, meshwit
 import meshwit.aio as aio, meshwit.control as control
 from meshwit.events import Completed
 
@@ -97,4 +98,4 @@ def test_each_function_can_be_awaited():
     names = {name for name, each in vars(control).items() if getattr(each, "__module__", "") == control.__name__}
     assert "rest" in names
     for name in {*names, "peers", "jobs", "submit", "attach"} - {"events", "_command"}:
-        assert asyncio.iscoroutinefunction(getattr(aio, name)), name
+        assert inspect.iscoroutinefunction(getattr(aio, name)), name

@@ -31,6 +31,7 @@ READINGS = [
 ]
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("reading", READINGS)
 def test_a_file_that_changes_counts_from_a_reload_on(tmp_path, monkeypatch, reading):
     monkeypatch.setenv("TARIFF", "rate.json")

@@ -125,6 +125,7 @@ def test_direct_calls_end_with_their_stream(executor: meshwit.Executor, monkeypa
     assert streams() <= 4, "the present stream and that of its direct calls, two threads each at most"
 
 
+@pytest.mark.sample(1)
 def test_a_device_that_runs_no_direct_calls_is_seldom_asked_again(executor: meshwit.Executor) -> None:
     """As when the calls require another device. Each attempt costs a thread and a socket."""
     attempts = []
@@ -170,6 +171,7 @@ def test_lines_of_a_long_direct_call_come_once(executor, capsys, tmp_path) -> No
     assert capsys.readouterr().out == "first\nsecond\nhalf a line\n"
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("most", [1, 3])
 def test_a_process_makes_no_more_calls_than_it_may(executor, most) -> None:
     with meshwit.Executor(here=executor.here, max_tasks_per_child=most) as limited:

@@ -106,6 +106,7 @@ def test_there_are_as_many_jobs_as_slots():
         assert joblib.effective_n_jobs(3) == 3
 
 
+@pytest.mark.long
 def test_the_tests_of_joblib_pass(tmp_path):
     """Left out: processes of other backends that are asked for this one by name, and would have to register it."""
     done = subprocess.run(

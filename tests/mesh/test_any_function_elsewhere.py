@@ -82,6 +82,7 @@ def test_every_function_gives_what_it_gives_in_the_program(three, program):
     assert printed(three[0], program, "cases.py", "meshwit")[0] == expected
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("before", ["", "show(beside.version, 1)"], ids=["compiled file", "kept source"])
 def test_all_devices_run_the_code_that_the_program_has_loaded(three, program, before):
     text = f"""
@@ -236,6 +237,7 @@ def use(x):
 """
 
 
+@pytest.mark.sample(4)
 @pytest.mark.parametrize(
     "text",
     [COPY, ASK, SEARCH, MASKED, LIST, DELETE, MAPPED, FILMED, PARTITIONED, LETTERED, HIDDEN, BESIDE, CAUGHT, IN_THREAD,
@@ -361,6 +363,7 @@ show(use, 30)
     assert set(found) == {"d0", "d1"}, messages
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("name", ["SETTING", "PYTEST_CURRENT_TEST"])
 def test_variables_are_those_of_the_moment(three, program, name):
     """Also where the peers were started with other values, as with the second of these."""
@@ -593,6 +596,7 @@ def test_files_settings_and_requirements_count_where_another_person_allows_the_f
     assert found == ["FloatingPointError", "StreamEndedError", "TaskError"]
 
 
+@pytest.mark.long
 def test_values_keep_their_kinds_where_another_person_allows_the_function(tmp_path, program):
     require_netlab()
     with devices(2, tmp_path) as (_, made):

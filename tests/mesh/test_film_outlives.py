@@ -63,6 +63,7 @@ def test_the_leader_is_killed(scene, tmp_path):
     check(scene, filming, IN_FLIGHT + len(NAMES))
 
 
+@pytest.mark.long
 def test_the_leader_sleeps_and_wakes(scene, tmp_path):
     studio, leader = scene.studio, scene.studio.sites[0]
     filming = Filming(studio, tmp_path)
@@ -103,6 +104,7 @@ def test_the_leaders_cable_is_pulled_and_plugged_in_again(scene, tmp_path):
     check(scene, filming, len(alone) + IN_FLIGHT + len(NAMES))
 
 
+@pytest.mark.long
 def test_the_leader_and_the_first_standby_are_killed_together(scene, tmp_path):
     studio, leader = scene.studio, scene.studio.sites[0]
     filming = Filming(studio, tmp_path)
@@ -115,6 +117,7 @@ def test_the_leader_and_the_first_standby_are_killed_together(scene, tmp_path):
     check(scene, filming, 2 * IN_FLIGHT + len(NAMES))
 
 
+@pytest.mark.long
 def test_all_but_one_are_killed(scene, tmp_path):
     studio = scene.studio
     filming = Filming(studio, tmp_path, "--standbys", "3")

@@ -93,6 +93,7 @@ def decided(studio: Studio, job: str, how: str) -> dict:
     return found
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("how", "times", "variables"),
     [("--again", 2, {"ready": 40, "sent": 41, "after": 82}), ("--skip", 1, {"ready": 40, "sent": -1, "after": -2})],
@@ -105,6 +106,7 @@ def test_a_leader_dies_while_something_is_sent(studio, tmp_path, how, times, var
     assert notes.began()[PREPARED] == 1, "what was recorded is not run again"
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "call",
     ["Grid.ForEach(x in [40]) => Studio.Send(x, notes, gate)", "Studio.Send(40, notes, gate)"],

@@ -56,6 +56,7 @@ def test_an_invite_lets_devices_in_with_nobody_in_front_of_them(tmp_path):
         wait_until_all_know(made)
 
 
+@pytest.mark.long
 def test_open_meshes_made_at_the_same_time_become_one(tmp_path):
     with devices(3, tmp_path) as (_, made):
         for each in made:
@@ -102,6 +103,7 @@ def test_an_expelled_device_is_refused_and_does_not_come_back(tmp_path):
         wait_until_all_know(made[:2])
 
 
+@pytest.mark.long
 def test_leaving_forgets_the_mesh(tmp_path):
     with devices(2, tmp_path) as (_, made):
         open_mesh(made)
@@ -112,6 +114,7 @@ def test_leaving_forgets_the_mesh(tmp_path):
         assert set(made[0].peers()) == {"d0"}
 
 
+@pytest.mark.long
 def test_a_run_on_a_refused_device_says_that_it_is_alone(tmp_path):
     (tmp_path / "job.wit").write_text("Job:Main() { Return(1); }")
     with devices(2, tmp_path) as (_, (first, second)):

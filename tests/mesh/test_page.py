@@ -256,6 +256,7 @@ def test_a_script_is_checked_while_typing_and_started(sites, browser, tmp_path):
     assert is_harmless(page)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # the library leaves a file open
 @pytest.mark.parametrize(("scheme", "width"), [("light", 1280), ("dark", 390)])
 def test_everybody_can_use_each_view(sites, browser, tmp_path, scheme, width):

@@ -104,6 +104,7 @@ TABLE = """Job:Main()
 }"""
 
 
+@pytest.mark.long
 def test_the_loop_goes_through_no_long_table(tmp_path: Path) -> None:
     """Counted in calls of functions on its thread, not in time."""
     importlib.import_module("numpy")  # as `meshwit up` has by now
@@ -156,6 +157,7 @@ LONG_ITEMS = """Job:Main(String:text, StringCollection:texts) {
 }"""
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("cancelled", [False, True])
 def test_long_items_are_encoded_apart_and_their_step_ends_at_its_worker(tmp_path: Path, cancelled: bool) -> None:
     text, texts = "€" * 2_000_000, [letter * 5_000_000 for letter in "abc"]

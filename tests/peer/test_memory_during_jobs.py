@@ -34,6 +34,7 @@ def ran(body, folder):
     return asyncio.run(main())
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "statement", ["String:t = Lab.Text(1, 4000000);", "Array:t = Grid.ForEach(x in [1, 2]) => Lab.Text(x, 2000000);"]
 )

@@ -22,6 +22,7 @@ from tests.plugins.blender_scenes import changed, inside, new_scene, real_blende
 __all__ = ["real_blender"]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "name",
     [
@@ -85,6 +86,7 @@ def cut(bpy):
     strips.new_scene("shot", bpy.data.scenes.new("other"), channel=1, frame_start=5)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("change", [stretched, repeated, animated, cut])
 def test_caches_cross_whole_where_the_number_of_a_frame_does_not_tell_what_it_reads(tmp_path, change):
     def cloth(bpy):

@@ -19,7 +19,7 @@ from meshwit.plugins.image.controller import Images
 from meshwit.plugins.video.controller import Videos
 from tests.plugins.blender_scenes import add_lit_plane, changed, inside, new_scene, real_blender
 from tests.plugins.test_scene_archive import COLOURS, picture
-from tests.proof.table import QUICK, frames, scenes
+from tests.proof.table import frames, scenes
 
 __all__ = ["real_blender"]
 FRAME = 3
@@ -49,7 +49,8 @@ def shot(tmp_path_factory):
     return new_scene(tmp_path_factory.mktemp("home") / "shot.blend", base)
 
 
-@pytest.mark.parametrize(("module", "name"), [each for each in scenes() if each[1] not in QUICK])
+@pytest.mark.sample(4)
+@pytest.mark.parametrize(("module", "name"), scenes())
 def test_a_scene_gives_the_files_that_blender_writes_at_home(desk, tmp_path, module, name):
     home, own, archive = tmp_path / "home", tmp_path / "own", tmp_path / "scene.zip"
     home.mkdir()
@@ -196,6 +197,7 @@ def test_workbench_draws_where_the_device_says_so(desk, shot, tmp_path):
     assert len(load_image(made.content).getcolors()) > 1
 
 
+@pytest.mark.long
 def test_a_baked_simulation_with_missing_frames_is_baked_again(desk, tmp_path):
     home, own, archive = tmp_path / "home", tmp_path / "own", tmp_path / "scene.zip"
     home.mkdir()
@@ -213,6 +215,7 @@ def test_a_baked_simulation_with_missing_frames_is_baked_again(desk, tmp_path):
     assert inside("tests.proof.at_home.look", path=str(tmp_path / "made.png")) == expected
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("by_samples", [False, True])
 @pytest.mark.parametrize(
     "name", ["two_layers_composited", "denoised", "colour_management", "motion_blur", "noise_threshold_and_seed"]

@@ -9,12 +9,6 @@ from typing import Any
 from tests.plugins.blender_scenes import decoded, inside
 from tests.proof import scenes_with_files, scenes_with_output, scenes_with_simulations
 
-QUICK = {
-    "texture_elsewhere", "tiles_of_a_texture", "texture_sequence", "nested_library", "volume_sequence", "sound",
-    "exr_with_layers", "stereo", "two_layers_composited", "edit_with_a_scene", "particles", "cloth",
-}  # fmt: skip
-"""Those that CI renders through a mesh, and the others without."""
-
 
 def scenes() -> list[tuple[str, str]]:
     """The functions that make a scene, each with its module."""

@@ -18,7 +18,7 @@ from meshwit.plugins.blender.blenders import installed_blenders
 from tests.mesh.devices import Device, devices, open_mesh
 from tests.netlab import require_netlab
 from tests.plugins.blender_scenes import inside, real_blender
-from tests.proof.table import QUICK, frames, scenes
+from tests.proof.table import frames, scenes
 
 __all__ = ["real_blender"]
 
@@ -39,12 +39,8 @@ def mesh(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Device, Pat
         yield made[0], folder / "artist"
 
 
-MARKED = [
-    pytest.param(module, name, id=name, marks=() if name in QUICK else pytest.mark.long) for module, name in scenes()
-]
-
-
-@pytest.mark.parametrize(("module", "name"), MARKED)
+@pytest.mark.sample(2)
+@pytest.mark.parametrize(("module", "name"), scenes())
 def test_a_scene_through_the_mesh_is_what_blender_makes_at_home(mesh, module, name):
     artist, folder = mesh
     home, own = folder / name / "home", folder / name / "own"

@@ -47,6 +47,7 @@ def test_each_scenario_has_a_short_version():
     assert set(SHORT) | set(DIRECTORY) | {each.name for each in SCHEDULING} | jobs == set(SCENARIOS)
 
 
+@pytest.mark.sample(6)
 @pytest.mark.parametrize("name", SHORT)
 def test_its_targets_are_reached_and_a_seed_is_one_run(name):
     tasks = SHORT[name]

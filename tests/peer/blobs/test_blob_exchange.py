@@ -29,6 +29,7 @@ from meshwit.peer.blobs.messages import (
 HASH = content_hash(b"some blob")
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("chunks", [1, 4, 16, 128])
 def test_twenty_fetchers_take_few_copies_from_the_first_holder(chunks):
     swarm = Swarm()
