@@ -63,6 +63,7 @@ def test_a_frame_arrives_below_the_root_of_its_project(tmp_path):
     assert (tmp_path / "renders" / "Spring_0001.png").is_file()
 
 
+@pytest.mark.long
 def test_a_frame_that_is_cut_equals_a_whole_one(blend):
     frame = blend.parent / "out" / "shot_002.png"
     assert render(blend, "--frames", "2", "--samples", "16").returncode == 0
@@ -77,6 +78,7 @@ def test_a_frame_that_is_cut_equals_a_whole_one(blend):
     assert refused.returncode == 2 and "write --cut tiles or --cut samples" in refused.stderr
 
 
+@pytest.mark.long
 def test_a_film_is_made_of_its_frames_and_once(blend):
     def as_film(bpy):
         settings = bpy.context.scene.render.image_settings
@@ -93,6 +95,7 @@ def test_a_film_is_made_of_its_frames_and_once(blend):
     assert again.stdout == "" and "is there already" in again.stderr
 
 
+@pytest.mark.long
 def test_what_is_not_saved_is_rendered_with_the_baked_caches_of_the_file(tmp_path):
     home, own = tmp_path / "home", tmp_path / "own"
     home.mkdir()
@@ -106,6 +109,7 @@ def test_what_is_not_saved_is_rendered_with_the_baked_caches_of_the_file(tmp_pat
     assert frames(home) == frames(own)
 
 
+@pytest.mark.long
 def test_a_missing_texture_is_named_before_anything_is_rendered(blend):
     (blend.parent / "textures" / "wood.png").unlink()
     done = render(blend)
@@ -124,6 +128,7 @@ bpy.app.handlers.render_pre.append(crash)
 """
 
 
+@pytest.mark.long
 @pytest.mark.skipif(sys.platform == "win32", reason="the wrapper is a shell script")
 def test_a_frame_that_crashes_blender_costs_no_other(blend, tmp_path, monkeypatch):
     [*program] = installed_blenders()[0].command

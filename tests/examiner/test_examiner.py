@@ -24,6 +24,7 @@ def told(capsys):
     return tell
 
 
+@pytest.mark.long
 def test_random_jobs_survive_what_befalls_their_peers(tmp_path, told):
     figures = examine(tmp_path, JOBS, seed=1)
     told(figures)

@@ -7,6 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.mesh.devices import devices, open_mesh
 
 SCHEMATHESIS = Path(sys.executable).with_name("schemathesis")
@@ -21,6 +23,7 @@ print(urlopen(Request(sys.argv[1], headers={"Authorization": f"Bearer {sys.argv[
 """
 
 
+@pytest.mark.long
 def test_no_request_that_fits_the_description_makes_a_peer_fail(tmp_path):
     with devices(1, tmp_path) as (_, [device]):
         open_mesh([device])

@@ -126,6 +126,7 @@ def test_a_device_of_another_mesh_is_not_let_in_nor_one_that_made_itself_a_membe
         assert set(each.peers()) == {member.name for member in members}
 
 
+@pytest.mark.long
 def test_with_no_udp_at_all_links_do(netlab_needed, tmp_path):
     with devices(3, tmp_path) as (lab, made):
         for each in made:

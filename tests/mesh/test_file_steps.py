@@ -33,6 +33,7 @@ def restart(device: Device) -> None:
     device.wait_until_up()
 
 
+@pytest.mark.long
 def test_no_step_on_files_is_repeated(tmp_path, monkeypatch):
     work = tmp_path / "work"
     work.mkdir()
@@ -68,6 +69,7 @@ def test_no_step_on_files_is_repeated(tmp_path, monkeypatch):
                 each.stop()
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("count", [1, 2], ids=["alone", "with a standby"])
 def test_a_killed_peer_repeats_its_last_write_at_most(tmp_path, monkeypatch, count):
     """It writes the same once more: what it had read for that is on record."""
@@ -116,6 +118,7 @@ def test_a_new_run_names_an_interrupted_one_that_may_write_the_same_files(tmp_pa
             desk.stop()
 
 
+@pytest.mark.long
 def test_a_job_that_was_paused_over_a_restart_comes_back_to_its_files(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "wait.wit").write_text('Job:Main() { While(!Files.Exists("go")) { Pause(100); } }')

@@ -133,6 +133,7 @@ def test_all_but_one_are_killed(scene, tmp_path):
     check(scene, filming, 3 * IN_FLIGHT + 1)
 
 
+@pytest.mark.long
 def test_the_whole_mesh_is_stopped_and_started_again(scene, tmp_path):
     studio = scene.studio
     filming = Filming(studio, tmp_path, "--detach")

@@ -41,6 +41,7 @@ def test_run_waits_for_a_job_that_needs_the_files_of_this_device(tmp_path, monke
                 each.stop()
 
 
+@pytest.mark.long
 def test_a_pause_without_the_network_outlasts_a_restart_and_the_log_says_when_it_breaks_off(tmp_path, monkeypatch):
     (tmp_path / "work").mkdir()
     monkeypatch.chdir(tmp_path / "work")

@@ -10,6 +10,8 @@ import sys
 import zipfile
 from pathlib import Path
 
+import pytest
+
 from tests.mesh.devices import Device, devices, open_mesh, wait_for
 from tests.netlab import require_netlab
 
@@ -128,6 +130,7 @@ def test_requests_to_a_peer_that_has_just_begun_to_start_again_are_repeated(tmp_
         assert device.tell("jobs").count("Main") == 1
 
 
+@pytest.mark.long
 def test_a_controller_is_installed_and_upgraded_on_all_devices_of_a_person(tmp_path: Path) -> None:
     require_netlab()
     script = tmp_path / "draw.wit"

@@ -1,9 +1,12 @@
 """A device that was expelled has a way back: as a new one, let in anew."""
 
+import pytest
+
 from tests.mesh.devices import devices, open_mesh, wait_for
 from tests.netlab import require_netlab
 
 
+@pytest.mark.long
 def test_an_expelled_device_leaves_and_comes_back_as_a_new_one(tmp_path):
     require_netlab()
     with devices(2, tmp_path) as (_, made):

@@ -6,6 +6,8 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+import pytest
+
 from tests.mesh.devices import open_mesh, wait_for
 from tests.mesh.working_together import WORK, Notes, Site, ended, install
 from tests.netlab import Netlab, require_netlab
@@ -15,6 +17,7 @@ NEW = ["cedar", "dogwood"]
 ITEMS = 60
 
 
+@pytest.mark.long
 def test_a_job_keeps_to_its_versions_when_its_leader_dies_and_comes_back_upgraded(tmp_path: Path):
     require_netlab()
     installed = {version: install(tmp_path / version, version) for version in ("1.0", "2.0")}

@@ -54,6 +54,7 @@ def studio(tmp_path) -> Iterator[Studio]:
         yield studio
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("text", "told", "times"),
     [(MAP, [str([item * 2 for item in range(30)]), "5"], 2), (SEND, ["PeerGoneError"], 1)],

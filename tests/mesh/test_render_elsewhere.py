@@ -6,6 +6,7 @@ import shutil
 from pathlib import Path
 
 import platformdirs
+import pytest
 from PIL import Image
 
 from meshwit.plugins.blender.blenders import installed_blenders
@@ -51,6 +52,7 @@ def test_only_devices_with_a_fitting_blender_render(tmp_path: Path) -> None:
         assert refused.returncode == 2 and "needs Blender 9.4 or newer: d0 has none; d1 has 3.4" in refused.stderr
 
 
+@pytest.mark.long
 def test_a_device_gets_the_caches_of_the_frames_that_it_renders(tmp_path: Path) -> None:
     require_netlab()
     home, own = tmp_path / "home", tmp_path / "own"

@@ -63,6 +63,7 @@ def render(artist: Device, *arguments: str) -> subprocess.Popen[str]:
     )  # fmt: skip
 
 
+@pytest.mark.long
 def test_a_frame_that_is_cut_is_finished_without_the_device_of_the_artist(tmp_path: Path) -> None:
     with studio(tmp_path) as (blend, made):
         artist, frame = made[0], blend.parent / "out" / "0002.png"
@@ -78,6 +79,7 @@ def test_a_frame_that_is_cut_is_finished_without_the_device_of_the_artist(tmp_pa
         wait_for(frame.exists, "the frame is there", *made)
 
 
+@pytest.mark.long
 def test_the_device_of_the_artist_is_off_while_others_render(tmp_path: Path) -> None:
     with studio(tmp_path) as (blend, made):
         artist = made[0]

@@ -44,6 +44,7 @@ def test_a_released_version_brings_its_own_modules_and_entry_points(released: Pa
     assert out.split() == [str(released / "meshwit")] * 2
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("founder", ["released", "today"])
 def test_both_versions_join_work_and_take_over(founder: str, released: Path, tmp_path: Path) -> None:
     require_netlab()

@@ -6,6 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.mesh.devices import wait_for, wait_until_all_know
 from tests.netlab import require_netlab
 from tests.released.members import Member, members
@@ -48,6 +50,7 @@ def own(device: Member) -> set[str]:
     return {name for name, each in device.peers().items() if each.get("own")}
 
 
+@pytest.mark.long
 def test_members_of_an_older_mesh_become_one_persons_when_their_owner_says_so(released: Path, tmp_path: Path) -> None:
     require_netlab()
     with members(tmp_path, {"old": released, "den": TODAY, "lap": TODAY}) as (old, den, lap):

@@ -53,6 +53,7 @@ def test_capable_peers_are_found():
     assert all(each.holds(run.samples) is not False for each in SCENARIOS["directory-capable"].figures)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_a_seed_is_a_run_whatever_the_hashes_of_texts_are(name):
     assert elsewhere(name, "1") == elsewhere(name, "2")
