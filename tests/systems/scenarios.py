@@ -121,6 +121,7 @@ def test_the_guest_joins_by_code_and_reports_its_system(pair):
 
 @pytest.mark.skipif(os.environ["MESHWIT_TEST_GUEST"] == "arm", reason="a peer under qemu finds no mesh by mDNS")
 @from_each_side
+@pytest.mark.long
 def test_each_sees_the_other_by_mdns(pair, order):
     device, other = pair[::order]
     addresses = (other.host.address, other.host.address6)
