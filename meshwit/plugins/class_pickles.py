@@ -84,7 +84,8 @@ def _reduce_typing_object(value: Any) -> Any:
         return typing.NewType, (name, value.__supertype__), {"__module__": module}
     if type(value) in (typing.ParamSpec, typing.TypeVarTuple):
         return type(value), (name,)
-    return partial(type(value), type_params=value.__type_params__), (name, _alias_value(value))
+    alias_type: Callable[..., Any] = type(value)
+    return partial(alias_type, type_params=value.__type_params__), (name, _alias_value(value))
 
 
 def _alias_value(alias: Any) -> Any:

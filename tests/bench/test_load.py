@@ -13,6 +13,7 @@ from meshwit.bench.load import DeviceLoad, LoadMeter, busy_share, hottest, is_id
 from meshwit.bench.work_permission import IDLE_AFTER_S, may_work
 from meshwit.system import SYSTEM
 from meshwit.system.linux import graphical_session, last_read_s
+from tests.portability import needs_posix
 
 AT_REST = DeviceLoad(busy_cores=0.1, cores=8, memory_available=2**33, plugged_in=True)
 
@@ -86,6 +87,7 @@ def test_idle_time_is_told_or_not_and_never_raises():
     assert idle_s is None or idle_s >= 0
 
 
+@needs_posix("device files for terminals")
 def test_terminals_tell_by_what_was_read_from_them(tmp_path):
     """Output of a program, such as a live table, does not count as input."""
     for name, read_at, written_at in (("0", 1000.0, 1900.0), ("1", 1500.0, 1999.0)):
