@@ -17,7 +17,7 @@ import threading
 import time
 
 from meshwit.cli.app import main as command_line
-from meshwit.cli.up_join import PlainPrompt
+from meshwit.cli.hosting.up_join import PlainPrompt
 from meshwit.ids import PeerId
 from meshwit.peer.control.options import RunnablePeer, UpOptions
 from meshwit.peer.mesh_peer import MeshPeer

@@ -23,7 +23,7 @@ from benchmarks.household import CONTROLLER
 from benchmarks.long_script import long_script
 from benchmarks.loopback import Peers
 from benchmarks.ratio import Verdict, at_most, main, measure, report, row_of
-from meshwit.lang.interpreter import Interpreter
+from meshwit.lang.runtime.interpreter import Interpreter
 
 TINY = "Job:Main() { LongCollection:results = Grid.ForEach(item in [1, 2, 3]) => Long(item); }\n"
 LINES = 10_000

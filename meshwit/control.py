@@ -15,9 +15,9 @@ from typing import Literal
 
 from meshwit.client import session, submitted_jobs
 from meshwit.client.mesh import MeshJob, attach, job_meant, running_peer
-from meshwit.lang.formatter import format_source
 from meshwit.lang.offer import Activity
 from meshwit.lang.program import Program
+from meshwit.lang.syntax.formatter import format_source
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import Finding, InviteKind, InviteView, MeshEvent, MeshView, PeerView
 from meshwit.plugins.discovery import installed

@@ -25,7 +25,7 @@ RETRIED_MAX: Final = 1000
 LEFT_OUT_MAX: Final = 10
 NOTE_CHARS_MAX: Final = 4000
 _OTHER_VERSION: Final = ", the job wants "
-"""In the reasons of `peer.protocol.software`."""
+"""In the reasons of `protocol.software`."""
 _OF_TEXT_COLUMN: Final = lazy_pattern(r'\d+, (column "[^"]*"): "[^"]*"([^"]* counts as text)')
 
 

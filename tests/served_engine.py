@@ -13,7 +13,7 @@ from meshwit.peer.control.client import ControlClient
 from meshwit.peer.control.runtime_file import read
 from meshwit.peer.control.server import ControlLimits, ControlServer
 from meshwit.peer.engine import JobEngine, PeerSettings
-from meshwit.peer.job_requests import JobRequests
+from meshwit.peer.jobs.job_requests import JobRequests
 from meshwit.peer.mesh.roster import Roster
 from meshwit.plugins.registry import Registry
 from tests.fake_peer import DEN, FakePeer

@@ -37,17 +37,18 @@ import meshwit
 from meshwit.bench import scores, work_permission
 from meshwit.cli.app import COMMANDS
 from meshwit.cli.app import load as load_command
-from meshwit.cli.up_join import approval_lines, meshes_text
+from meshwit.cli.hosting.up_join import approval_lines, meshes_text
 from meshwit.dht.settings import DirectorySettings
 from meshwit.gossip.config import GossipConfig
 from meshwit.lang.diagnostics import CODES, Diagnostic
 from meshwit.lang.limits import DEFAULT_LIMITS
-from meshwit.lang.tokens import SourceLimits
+from meshwit.lang.syntax.tokens import SourceLimits
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, STRING_CHARS_MAX
 from meshwit.lang.value_sizes import CHARACTERS_PER_ITEM
 from meshwit.lang.value_text import NESTING_MAX, TEXT_CHARS_MAX
 from meshwit.peer import device_watch
-from meshwit.peer.mesh import address_book, directory_advertiser, load_reports, mesh_search, neighbour_selection
+from meshwit.peer.mesh import address_book, directory_advertiser, load_reports, neighbour_selection
+from meshwit.peer.mesh.membership import mesh_search
 from meshwit.peer.trust import certificates, join_codes
 from meshwit.peer.wire import sockets
 from meshwit.peer.wire.frames import LIMITS, PAYLOAD_BYTES_MAX, Channel

@@ -18,13 +18,26 @@ LINES_MAX = 800
 VAGUE_NAMES = {"utils", "util", "helpers", "helper", "common", "manager", "base", "misc"}
 
 SHARED = {
-    "meshwit.codec", "meshwit.blob", "meshwit.lazy", "meshwit.events", "meshwit.outcome", "meshwit.ids",
-    "meshwit.long_lists", "meshwit.long_texts", "meshwit.long_messages", "meshwit.surroundings", "meshwit.shown_texts",
-    "meshwit.records", "meshwit.version", "meshwit.text_encoding", "meshwit.written_files", "meshwit.whole_files",
+    "meshwit.codec",
+    "meshwit.blob",
+    "meshwit.lazy",
+    "meshwit.events",
+    "meshwit.outcome",
+    "meshwit.ids",
+    "meshwit.long_lists",
+    "meshwit.long_texts",
+    "meshwit.long_messages",
+    "meshwit.surroundings",
+    "meshwit.shown_texts",
+    "meshwit.records",
+    "meshwit.version",
+    "meshwit.files.encoding",
+    "meshwit.files.written_files",
+    "meshwit.files.atomic_write",
     "meshwit.system",
     "meshwit.extras",
     "meshwit.joined_output",
-}  # fmt: skip
+}
 """Names that every part may use."""
 FLOORS = {
     "meshwit.system": {"meshwit.lazy"},
@@ -74,8 +87,8 @@ CORES = (
 SHELLS = {
     "meshwit/peer/leader/leader_service.py",
     "meshwit/peer/leader/running_job.py",
-    "meshwit/peer/leader/job_feed.py",
-    "meshwit/peer/leader/lanes_reporter.py",
+    "meshwit/peer/leader/progress/job_feed.py",
+    "meshwit/peer/leader/progress/lanes_reporter.py",
     "meshwit/peer/leader/held_messages.py",
     "meshwit/peer/leader/gradual_release.py",
     "meshwit/peer/leader/long_work.py",
@@ -103,8 +116,8 @@ CORE_MODULES = (
     *(
         f"meshwit/peer/replication/{name}.py"
         for name in (
-            "records", "effects", "settings", "failover_states", "tracked_job", "job_table", "takeover",
-            "log_replication", "leadership", "history", "log_writer", "record_batches", "durable_reports",
+            "records", "effects", "settings", "failover_states", "tracked_job", "job_table",
+            "log_replication", "leadership", "valid_records", "record_builder", "record_batches", "durable_reports",
         )
     ),
     *(
@@ -124,8 +137,8 @@ CORE_MODULES = (
     *(
         f"meshwit/peer/mesh/{name}.py"
         for name in (
-            "roster", "peer_views", "profile", "load_reports", "neighbour_selection", "sightings", "benchmark_queue",
-            "merge_decision", "diagnosis", "clock_differences",
+            "roster", "peer_views", "profile", "load_reports", "neighbour_selection", "lan/sightings",
+            "benchmark_queue", "membership/merge_decision", "diagnosis", "clock_differences",
         )
     ),
 )  # fmt: skip
@@ -282,6 +295,10 @@ def core_modules() -> list[str]:
 
 def test_there_are_cores():
     assert len(core_modules()) > 30
+
+
+def test_every_listed_module_exists():
+    assert [path for path in (*CORES, *SHELLS, *CORE_MODULES) if not (ROOT / path).exists()] == []
 
 
 @pytest.mark.parametrize("name", core_modules())

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from meshwit.whole_files import whole_file
+from meshwit.files.atomic_write import whole_file
 
 WRITES = """
 import sys, time
 from pathlib import Path
-from meshwit.whole_files import whole_file
+from meshwit.files.atomic_write import whole_file
 
 with whole_file(Path(sys.argv[1])) as file:
     file.write(b"half")

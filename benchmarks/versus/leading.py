@@ -14,9 +14,9 @@ from collections.abc import Mapping, Sequence
 from concurrent.futures import Future
 from typing import Any
 
-from meshwit.cli.up_join import PlainPrompt
+from meshwit.cli.hosting.up_join import PlainPrompt
 from meshwit.client.local_streams import LocalStream
-from meshwit.lang.item_calls import item_call
+from meshwit.lang.runtime.item_calls import item_call
 from meshwit.peer.control.options import UpOptions
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.mesh_peer import MeshPeer

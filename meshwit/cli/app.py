@@ -10,13 +10,13 @@ import os
 import signal
 import sys
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 from click.shell_completion import CompletionItem
 
 from meshwit.cli.exit_codes import CommandError, ExitCode
-from meshwit.cli.terminal import painted
+from meshwit.cli.output.terminal import painted
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
 
@@ -33,53 +33,47 @@ OBJECTS_PER_COLLECTION: Final = 20_000
 keeps garbage for longer."""
 
 
-class CommandEntry(NamedTuple):
-    """A command: the module whose `app` holds it, and its line in the list of commands."""
-
-    module: str
-    summary: str
-
-
 COMMANDS = {
-    "dashboard": CommandEntry("meshwit.cli.dashboard", "Open a page that shows devices and jobs, and steers them."),
-    "run": CommandEntry("meshwit.cli.run", "Run a script and write its results to files."),
-    "render": CommandEntry("meshwit.cli.render", "Render a Blender scene on all devices."),
-    "blender": CommandEntry("meshwit.cli.blender", "Put the add-on into the Blenders of this device."),
-    "jobs": CommandEntry("meshwit.cli.jobs", "Show the jobs of the mesh."),
-    "status": CommandEntry("meshwit.cli.status", "Show the state of one job."),
-    "logs": CommandEntry("meshwit.cli.logs", "Show what the tasks of a job printed."),
-    "attach": CommandEntry("meshwit.cli.attach", "Follow a running job, wherever it was started."),
-    "result": CommandEntry("meshwit.cli.result", "Print the results of a finished job and write its files."),
-    "cancel": CommandEntry("meshwit.cli.cancel", "Cancel a job."),
-    "pause": CommandEntry("meshwit.cli.pause", "Pause a job: no new task starts."),
-    "resume": CommandEntry("meshwit.cli.resume", "Continue a job that is paused, interrupted or held."),
-    "explain": CommandEntry("meshwit.cli.explain", "Explain why a job waits, or why an item ran where it did."),
-    "check": CommandEntry("meshwit.cli.check", "Check scripts for errors without running them."),
-    "fmt": CommandEntry("meshwit.cli.fmt", "Format scripts in the standard layout."),
-    "lsp": CommandEntry("meshwit.cli.lsp", "Answer an editor about scripts; it starts this command itself."),
-    "activities": CommandEntry("meshwit.cli.activities", "List the activities and types that scripts can use."),
-    "examples": CommandEntry("meshwit.cli.examples", "List the example scripts, or copy one."),
-    "new": CommandEntry("meshwit.cli.new", "Create a package with a controller of your own."),
-    "install": CommandEntry("meshwit.cli.install", "Put a package with controllers on all of your devices."),
-    "up": CommandEntry("meshwit.cli.up", "Start a peer on this device: join a mesh, or create one."),
-    "down": CommandEntry("meshwit.cli.down", "Stop the peer of this device."),
-    "rest": CommandEntry("meshwit.cli.rest", "Keep the work of others away from this device for an hour."),
-    "limit": CommandEntry("meshwit.cli.limit", "Let this device run fewer tasks at the same time."),
-    "peers": CommandEntry("meshwit.cli.peers", "List the peers of the mesh."),
-    "peer": CommandEntry("meshwit.cli.peer", "Show all details of one peer."),
-    "invite": CommandEntry("meshwit.cli.invite", "Show a code with which another device can join."),
-    "approve": CommandEntry("meshwit.cli.approve", "Admit a device that waits to join."),
-    "mine": CommandEntry("meshwit.cli.mine", "Say which devices are yours."),
-    "expel": CommandEntry("meshwit.cli.expel", "Remove another device from the mesh for good."),
-    "leave": CommandEntry("meshwit.cli.leave", "Remove this device from the mesh for good."),
-    "forget": CommandEntry("meshwit.cli.forget", "Remove an absent peer from the list."),
-    "bench": CommandEntry("meshwit.cli.bench", "Measure how fast this device is."),
-    "top": CommandEntry("meshwit.cli.top", "Show devices and jobs live."),
-    "metrics": CommandEntry("meshwit.cli.metrics", "Print figures for Prometheus."),
-    "doctor": CommandEntry("meshwit.cli.doctor", "Find out why devices do not see each other."),
-    "service": CommandEntry("meshwit.cli.service", "Start the peer automatically when you log in."),
-    "version": CommandEntry("meshwit.cli.version", "Show the version."),
+    "dashboard": "Open a page that shows devices and jobs, and steers them.",
+    "run": "Run a script and write its results to files.",
+    "render": "Render a Blender scene on all devices.",
+    "blender": "Put the add-on into the Blenders of this device.",
+    "jobs": "Show the jobs of the mesh.",
+    "status": "Show the state of one job.",
+    "logs": "Show what the tasks of a job printed.",
+    "attach": "Follow a running job, wherever it was started.",
+    "result": "Print the results of a finished job and write its files.",
+    "cancel": "Cancel a job.",
+    "pause": "Pause a job: no new task starts.",
+    "resume": "Continue a job that is paused, interrupted or held.",
+    "explain": "Explain why a job waits, or why an item ran where it did.",
+    "check": "Check scripts for errors without running them.",
+    "fmt": "Format scripts in the standard layout.",
+    "lsp": "Answer an editor about scripts; it starts this command itself.",
+    "activities": "List the activities and types that scripts can use.",
+    "examples": "List the example scripts, or copy one.",
+    "new": "Create a package with a controller of your own.",
+    "install": "Put a package with controllers on all of your devices.",
+    "up": "Start a peer on this device: join a mesh, or create one.",
+    "down": "Stop the peer of this device.",
+    "rest": "Keep the work of others away from this device for an hour.",
+    "limit": "Let this device run fewer tasks at the same time.",
+    "peers": "List the peers of the mesh.",
+    "peer": "Show all details of one peer.",
+    "invite": "Show a code with which another device can join.",
+    "approve": "Admit a device that waits to join.",
+    "mine": "Say which devices are yours.",
+    "expel": "Remove another device from the mesh for good.",
+    "leave": "Remove this device from the mesh for good.",
+    "forget": "Remove an absent peer from the list.",
+    "bench": "Measure how fast this device is.",
+    "top": "Show devices and jobs live.",
+    "metrics": "Print figures for Prometheus.",
+    "doctor": "Find out why devices do not see each other.",
+    "service": "Start the peer automatically when you log in.",
+    "version": "Show the version.",
 }
+"""The summary of each command. Its code is the module of that name in `cli.commands`."""
 
 EPILOG = """\b
 Exit codes:
@@ -95,7 +89,7 @@ Exit codes:
 
 def load(name: str) -> click.Command:
     """Import the module of a command and return the command."""
-    command: click.Command = importlib.import_module(COMMANDS[name].module).app.built()
+    command: click.Command = importlib.import_module(f"meshwit.cli.commands.{name}").app.built()
     command.name = name
     return command
 
@@ -114,15 +108,13 @@ class LazyCommands(click.Group):
     def format_commands(self, ctx: Any, formatter: Any) -> None:
         """Write the list of commands without importing any of them."""
         with formatter.section("Commands"):
-            formatter.write_dl([(name, entry.summary) for name, entry in COMMANDS.items()])
+            formatter.write_dl(list(COMMANDS.items()))
 
     def shell_complete(self, ctx: Any, incomplete: str) -> list[Any]:
         """Commands or options that begin like this, without importing a command."""
         if incomplete.startswith("-"):
             return click.Command.shell_complete(self, ctx, incomplete)
-        return [
-            CompletionItem(name, help=entry.summary) for name, entry in COMMANDS.items() if name.startswith(incomplete)
-        ]
+        return [CompletionItem(name, help=summary) for name, summary in COMMANDS.items() if name.startswith(incomplete)]
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         """The command that the arguments name. For an unknown name the error suggests the nearest one."""
@@ -137,7 +129,7 @@ class LazyCommands(click.Group):
 
 def _show_version(context: click.Context, option: click.Parameter, wanted: bool) -> None:
     if wanted:
-        importlib.import_module(COMMANDS["version"].module).version()
+        importlib.import_module("meshwit.cli.commands.version").version()
         raise click.exceptions.Exit
 
 

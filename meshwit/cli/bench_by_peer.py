@@ -10,7 +10,7 @@ from pathlib import Path
 from meshwit.bench.score_cache import cached_scores
 from meshwit.bench.scores import Scores
 from meshwit.cli.exit_codes import CommandError, ExitCode
-from meshwit.cli.terminal import harmless
+from meshwit.cli.output.terminal import harmless
 from meshwit.peer.control.api import PeerError, RateView
 from meshwit.peer.control.client import ControlClient, NoAnswerError, OtherVersionError, find_all
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.sources import ScriptSource
-from meshwit.lang.checker import compile_script, find_faults
+from meshwit.lang.check.checker import compile_script, find_faults
 from meshwit.lang.diagnostics import Diagnostic
 from meshwit.lang.program import Program
 from meshwit.plugins.discovery import BrokenController, installed

@@ -12,19 +12,19 @@ from typing import NamedTuple
 
 from meshwit.cli.compiling import installed_registry
 from meshwit.cli.exit_codes import CommandError, ExitCode
-from meshwit.cli.in_process_peer import in_process_peer
-from meshwit.cli.incidents import Incidents
+from meshwit.cli.hosting.in_process_peer import in_process_peer
 from meshwit.cli.interrupts import Interrupts, watch
 from meshwit.cli.job_names import find_job, ways_back
+from meshwit.cli.output.incidents import Incidents
+from meshwit.cli.output.results import collect
+from meshwit.cli.output.run_report import print_report
+from meshwit.cli.output.terminal import harmless
+from meshwit.cli.output.watching import SinceThen, watcher
 from meshwit.cli.result_options import ResultOptions, result_flags
-from meshwit.cli.results import collect
 from meshwit.cli.run_by_peer import attach_by_peer, peer_errors_reported
 from meshwit.cli.run_job import FinishedJob, check_names
-from meshwit.cli.run_report import print_report
-from meshwit.cli.terminal import harmless
-from meshwit.cli.watching import SinceThen, watcher
 from meshwit.client.job_folders import folder_here
-from meshwit.lang.checker import compile_script
+from meshwit.lang.check.checker import compile_script
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.program import Block, CheckedJob, Program
 from meshwit.outcome import Outcome

@@ -10,9 +10,9 @@ import msgspec
 
 from meshwit.cli.command_line import Argument
 from meshwit.cli.exit_codes import CommandError
+from meshwit.cli.output.terminal import one_line
 from meshwit.cli.peer_names import shown
-from meshwit.cli.terminal import one_line
-from meshwit.lang.suggestions import did_you_mean
+from meshwit.lang.hints.suggestions import did_you_mean
 from meshwit.peer.control.api import JobView
 from meshwit.peer.control.job_names import Lists, doubt_of, is_later, jobs_for, jobs_meant, out_of_reach
 

@@ -15,8 +15,8 @@ import click
 
 from meshwit.cli.command_line import Option
 from meshwit.cli.exit_codes import CommandError, ExitCode
+from meshwit.cli.output.terminal import harmless
 from meshwit.cli.peer_names import pick, shown
-from meshwit.cli.terminal import harmless
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.client import ControlClient, NoAnswerError, RunningPeer, find_all
 from meshwit.peer.control.runtime_file import home_folder

@@ -16,11 +16,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from meshwit.blob import Blob
 from meshwit.cli.sources import write_whole
+from meshwit.files.written_files import WrittenFiles
 from meshwit.lang.value_files import digits_of, file_stem, places
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
 from meshwit.system.shared_files import replace_file
-from meshwit.written_files import WrittenFiles
 
 if TYPE_CHECKING:
     from meshwit.peer.system import full_disk

@@ -10,9 +10,9 @@ from typing import Final
 
 import msgspec
 
-from meshwit.cli.terminal import harmless
+from meshwit.cli.output.terminal import harmless
+from meshwit.files.atomic_write import whole_file
 from meshwit.system import SYSTEM
-from meshwit.whole_files import whole_file
 
 _JOBS_MAX: Final = 256
 

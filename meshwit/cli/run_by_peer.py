@@ -19,12 +19,12 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import msgspec
 
 from meshwit.cli.exit_codes import CommandError, ExitCode
-from meshwit.cli.in_process_peer import ensure_peer, to_stderr
+from meshwit.cli.hosting.in_process_peer import ensure_peer, to_stderr
+from meshwit.cli.output.terminal import harmless
+from meshwit.cli.output.watching import Watcher
 from meshwit.cli.result_options import ResultOptions
 from meshwit.cli.run_options import RunOptions
 from meshwit.cli.sources import ScriptSource
-from meshwit.cli.terminal import harmless
-from meshwit.cli.watching import Watcher
 from meshwit.codec import Codec, WireType
 from meshwit.lang.diagnostics import Diagnostic, ScriptError
 from meshwit.lang.program import CheckedJob, Program
@@ -36,8 +36,9 @@ from meshwit.system import SYSTEM
 
 if TYPE_CHECKING:
     from meshwit import parameters
-    from meshwit.cli import compiling, up_table
-    from meshwit.lang import job_analysis
+    from meshwit.cli import compiling
+    from meshwit.cli.hosting import up_table
+    from meshwit.lang.check import job_analysis
     from meshwit.peer.blobs import store
     from meshwit.peer.blobs.store import BlobStore
     from meshwit.peer.control import client as control_client
@@ -54,8 +55,8 @@ if TYPE_CHECKING:
     from meshwit.peer.control.watched_job import WatchedJob
 else:
     parameters, compiling = lazy_module("meshwit.parameters"), lazy_module("meshwit.cli.compiling")
-    up_table = lazy_module("meshwit.cli.up_table")
-    job_analysis, store = lazy_module("meshwit.lang.job_analysis"), lazy_module("meshwit.peer.blobs.store")
+    up_table = lazy_module("meshwit.cli.hosting.up_table")
+    job_analysis, store = lazy_module("meshwit.lang.check.job_analysis"), lazy_module("meshwit.peer.blobs.store")
     control_client, watched_job, job_client, job_messages, job_outline, job_submission, peer_controllers = (
         lazy_module(f"meshwit.peer.control.{name}")
         for name in (

@@ -10,11 +10,13 @@ from contextlib import ExitStack, closing, contextmanager
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from meshwit.cli.exit_codes import CommandError, ExitCode
-from meshwit.cli.incidents import Incidents
 from meshwit.cli.interrupts import InterruptibleJob, Interrupts, follow
+from meshwit.cli.output.incidents import Incidents
+from meshwit.cli.output.print_diagnostics import printed
+from meshwit.cli.output.results import RETURNED, JobResults, collect, result_names
+from meshwit.cli.output.terminal import wants_color
+from meshwit.cli.output.watching import Watcher, watcher
 from meshwit.cli.parameters import list_parameters, read_parameters, read_parameters_file
-from meshwit.cli.print_diagnostics import printed
-from meshwit.cli.results import RETURNED, JobResults, collect, result_names
 from meshwit.cli.run_by_peer import (
     bound,
     leave_to_peer,
@@ -25,11 +27,9 @@ from meshwit.cli.run_by_peer import (
 )
 from meshwit.cli.run_options import RunOptions
 from meshwit.cli.sources import ScriptSource
-from meshwit.cli.terminal import wants_color
-from meshwit.cli.watching import Watcher, watcher
 from meshwit.lang.gc_pause import lasting
+from meshwit.lang.hints.suggestions import did_you_mean
 from meshwit.lang.program import CheckedJob, Program
-from meshwit.lang.suggestions import did_you_mean
 from meshwit.lang.types import ScriptType
 from meshwit.lazy import lazy_module
 from meshwit.outcome import Outcome
@@ -39,9 +39,9 @@ if TYPE_CHECKING:
     from meshwit import parameters
     from meshwit.cli import compiling
     from meshwit.client import session as local_session
-    from meshwit.lang import job_analysis
+    from meshwit.lang.check import job_analysis
 else:  # most of all modules: a job that the running peer checks and leads needs none of them
-    local_session, job_analysis = lazy_module("meshwit.client.session"), lazy_module("meshwit.lang.job_analysis")
+    local_session, job_analysis = lazy_module("meshwit.client.session"), lazy_module("meshwit.lang.check.job_analysis")
     parameters, compiling = lazy_module("meshwit.parameters"), lazy_module("meshwit.cli.compiling")
 
 

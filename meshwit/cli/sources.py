@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from meshwit.cli.exit_codes import CommandError
+from meshwit.files.atomic_write import whole_file
+from meshwit.files.encoding import decode_text
 from meshwit.lazy import lazy_module
-from meshwit.text_encoding import decode_text
-from meshwit.whole_files import whole_file
 
 if TYPE_CHECKING:
     import difflib

@@ -1,6 +1,6 @@
 """Sends short calls of a `map` in groups: a task and a future of its own cost fifty times as much as an empty call.
 
-A group is one task, see `peer.exec.grouped_calls`. Calls that it has not made become tasks of their own, and so do all
+A group is one task, see `exec.grouped_calls`. Calls that it has not made become tasks of their own, and so do all
 if the task fails, and one that failed on another device: failures are judged call by call.
 """
 

@@ -71,7 +71,7 @@ class CallForm(NamedTuple):
 
     Attributes:
         activity: that makes the calls.
-        arguments: number of its arguments, see `lang.item_calls`.
+        arguments: number of its arguments, see `lang.runtime.item_calls`.
         needs: requirement for other peers, besides that of the activity.
         hint: what to do if no peer can run it.
     """

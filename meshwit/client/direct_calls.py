@@ -1,7 +1,7 @@
 """Direct calls: a program that waits for each of its calls has a worker process of this device to itself.
 
 Calls usually pass the leader, which spreads them. That helps nobody who makes one short call after the other. So after
-`IN_A_ROW` of them a task is started that answers such calls itself, see `peer.exec.served_calls`. It takes one slot for
+`IN_A_ROW` of them a task is started that answers such calls itself, see `exec.served_calls`. It takes one slot for
 about `LENT_S`, and ends as soon as the program pauses, makes several calls at a time, or makes long or large ones.
 """
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from meshwit.older_files import JobFolder
+from meshwit.files.older_files import JobFolder
 from meshwit.peer.control.job_names import Lists
 from meshwit.peer.control.views import JobView
 from meshwit.peer.protocol.job_script import JobScript

@@ -8,11 +8,11 @@ from pathlib import Path
 from typing import Final
 
 from meshwit import events
-from meshwit.edited_inputs import edited_inputs, edited_lines
+from meshwit.files.edited_inputs import edited_inputs, edited_lines
+from meshwit.files.older_files import JobFolder, older_files, older_lines
 from meshwit.incidents import JobIncidents
 from meshwit.lang.lines import LineIndex
 from meshwit.lang.program import Program
-from meshwit.older_files import JobFolder, older_files, older_lines
 from meshwit.shown_texts import harmless
 
 PRINTED_MAX: Final = 100

@@ -25,8 +25,8 @@ from meshwit.client import session, submitted_jobs
 from meshwit.client.job_folders import folder_here
 from meshwit.client.job_notes import JobNotes
 from meshwit.events import JobEvent
+from meshwit.files.older_files import JobFolder
 from meshwit.lang.program import Program
-from meshwit.older_files import JobFolder
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control import job_submission

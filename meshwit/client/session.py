@@ -24,9 +24,9 @@ from meshwit.bench.sizes import size_in_bytes
 from meshwit.client.job_notes import JobNotes, tell_of_warnings
 from meshwit.client.streams import Stream
 from meshwit.events import JobEvent
-from meshwit.lang.checker import compile_script
-from meshwit.lang.item_calls import item_call
+from meshwit.lang.check.checker import compile_script
 from meshwit.lang.program import Program
+from meshwit.lang.runtime.item_calls import item_call
 from meshwit.lazy import lazy_module
 from meshwit.outcome import Outcome
 from meshwit.parameters import bind_parameters, named_job

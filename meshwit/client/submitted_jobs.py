@@ -10,8 +10,8 @@ from pathlib import Path
 from meshwit.client.program_state import in_task
 from meshwit.client.working_alone import tell_of_working_alone
 from meshwit.codec import Codec
+from meshwit.lang.check.job_analysis import names_used
 from meshwit.lang.diagnostics import ScriptError
-from meshwit.lang.job_analysis import names_used
 from meshwit.lang.program import Program
 from meshwit.parameters import ParameterError, bind_parameters, named_job
 from meshwit.peer.blobs.store import BlobStore, user_folder

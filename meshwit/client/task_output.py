@@ -15,13 +15,13 @@ from meshwit.peer.exec.task_messages import HANDLED
 _told: set[tuple[str, str]] = set()
 _log = logging.getLogger("meshwit")
 _FILES = lazy_pattern(r"\(((?:uses the file|starts another program|uses shared state).*?)\); it is tried again")
-"""The errors of `peer.exec.foreign_files`, in the reason for a device that is left out."""
+"""The errors of `exec.foreign_files`, in the reason for a device that is left out."""
 _RECORD = lazy_pattern(
     r"^(DEBUG|INFO|WARNING|ERROR|CRITICAL):([\w. -]+!?):(.*(?:\nTraceback .*(?:\n .*)+\n.*)?)\n?", re.M
 )
-"""A record as `peer.exec.task_messages` prints it, with its traceback."""
+"""A record as `exec.task_messages` prints it, with its traceback."""
 _OF_GROUP = lazy_pattern(r"^\[item (\d{1,18})\] (.*\n?)", re.M)
-"""A line as `peer.exec.grouped_calls` marks it."""
+"""A line as `exec.grouped_calls` marks it."""
 _NUMBERS = lazy_pattern(r"\d+")
 
 

@@ -20,9 +20,9 @@ from meshwit.editor.cursor import CursorPlace, TextCursor, cursor_after
 from meshwit.editor.descriptions import job_form
 from meshwit.editor.positions import Places
 from meshwit.editor.script_names import ScriptNames
-from meshwit.lang.argument_fitting import signature
+from meshwit.lang.check.argument_fitting import signature
 from meshwit.lang.offer import Activity, Form, Offer, Parameter, Role, Shape
-from meshwit.lang.tokens import CONSTANTS
+from meshwit.lang.syntax.tokens import CONSTANTS
 from meshwit.lang.types import ScriptType
 
 _STAND_IN = "_"

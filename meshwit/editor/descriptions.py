@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from meshwit.editor.script_names import Meaning, ScriptNames
-from meshwit.lang import tree
-from meshwit.lang.argument_fitting import signature
+from meshwit.lang.check.argument_fitting import signature
+from meshwit.lang.check.scope import Variable
 from meshwit.lang.offer import Activity, Form, Offer, Parameter
-from meshwit.lang.scope import Variable
+from meshwit.lang.syntax import tree
 from meshwit.lang.types import OBJECT, Member, ScriptType
 
 

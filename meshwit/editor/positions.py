@@ -10,7 +10,7 @@ from bisect import bisect_right
 
 from lsprotocol.types import Position, PositionEncodingKind, Range
 
-from meshwit.lang.tree import Span
+from meshwit.lang.syntax.tree import Span
 
 _LINE_BREAK = re.compile(r"\r\n|\r|\n")
 _CODECS = {

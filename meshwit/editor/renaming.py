@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections import Counter
 
 from meshwit.editor.script_names import ScriptNames
-from meshwit.lang import tree
-from meshwit.lang.checker import find_faults
-from meshwit.lang.parser import DEFAULT_LIMITS
-from meshwit.lang.scope import Variable
-from meshwit.lang.tokens import NAME, tokenize
-from meshwit.lang.tree import Span
+from meshwit.lang.check.checker import find_faults
+from meshwit.lang.check.scope import Variable
+from meshwit.lang.syntax import tree
+from meshwit.lang.syntax.parser import DEFAULT_LIMITS
+from meshwit.lang.syntax.tokens import NAME, tokenize
+from meshwit.lang.syntax.tree import Span
 
 
 def renamed(names: ScriptNames, offset: int, name: str) -> list[Span]:

@@ -12,17 +12,17 @@ from typing import TypeAlias
 import msgspec
 
 from meshwit.lang import program as ir
-from meshwit.lang import tree
-from meshwit.lang.argument_fitting import WRONG, Checked
-from meshwit.lang.check_expressions import ExpressionChecker
-from meshwit.lang.checker import JobChecker
-from meshwit.lang.findings import Findings
+from meshwit.lang.check.argument_fitting import WRONG, Checked
+from meshwit.lang.check.checker import JobChecker
+from meshwit.lang.check.expressions import ExpressionChecker
+from meshwit.lang.check.findings import Findings
+from meshwit.lang.check.scope import Variable
 from meshwit.lang.gc_pause import without_collecting
-from meshwit.lang.lost_variables import ScriptJobs
+from meshwit.lang.hints.lost_variables import ScriptJobs
 from meshwit.lang.offer import Activity, Offer
-from meshwit.lang.parser import DEFAULT_LIMITS, parse
-from meshwit.lang.scope import Variable
-from meshwit.lang.tree import Span
+from meshwit.lang.syntax import tree
+from meshwit.lang.syntax.parser import DEFAULT_LIMITS, parse
+from meshwit.lang.syntax.tree import Span
 from meshwit.lang.types import Member, ScriptType
 
 Meaning: TypeAlias = Variable | tree.JobNode | Activity | ScriptType | Member

@@ -22,12 +22,12 @@ from meshwit.editor.descriptions import described
 from meshwit.editor.positions import Places
 from meshwit.editor.renaming import renamed
 from meshwit.editor.script_names import Meaning, ScriptNames
-from meshwit.lang import tree
-from meshwit.lang.checker import find_faults
+from meshwit.lang.check.checker import find_faults
+from meshwit.lang.check.scope import Variable
 from meshwit.lang.diagnostics import Diagnostic, ScriptError, Severity
-from meshwit.lang.formatter import format_source
 from meshwit.lang.offer import Activity
-from meshwit.lang.scope import Variable
+from meshwit.lang.syntax import tree
+from meshwit.lang.syntax.formatter import format_source
 from meshwit.plugins.registry import Registry
 from meshwit.version import __version__
 

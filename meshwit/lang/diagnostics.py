@@ -10,7 +10,7 @@ import enum
 
 import msgspec
 
-from meshwit.lang.tree import Span
+from meshwit.lang.syntax.tree import Span
 
 
 class Severity(enum.Enum):

@@ -21,7 +21,7 @@ import msgspec
 from meshwit.lang.diagnostics import Diagnostic
 from meshwit.lang.lines import LineIndex
 from meshwit.lang.offer import Activity, Offer
-from meshwit.lang.tree import Span
+from meshwit.lang.syntax.tree import Span
 
 NO_IDS: frozenset[int] = frozenset()
 """One for all nodes without shared variables."""
@@ -132,7 +132,7 @@ class InvokeJob(msgspec.Struct, frozen=True, gc=False):
 
 
 class RunJob(msgspec.Struct, frozen=True, gc=False):
-    """A call of a job in a task: the worker process runs the whole job, see `job_tasks`.
+    """A call of a job in a task: the worker process runs the whole job, see `runtime.job_tasks`.
 
     Attributes:
         text: the script, as far as the job needs it.
@@ -184,7 +184,7 @@ class ArrowPart(msgspec.Struct, frozen=True, gc=False):
     """The call behind `=>`, in a space of its own whose slot 0 is the item.
 
     `task` is the same call for a worker process, with the captured variables in the slots after the item. It is None if
-    the call must run at the leader, see `task_packing`.
+    the call must run at the leader, see `runtime.task_packing`.
     """
 
     call: Expression
@@ -219,7 +219,7 @@ class InvokeControl(msgspec.Struct, frozen=True, gc=False):
 
 
 class Temporary(msgspec.Struct, frozen=True, gc=False):
-    """A value computed before the rest of its statement, see `shared_variables`."""
+    """A value computed before the rest of its statement, see `check.shared_variables`."""
 
     index: int
     type: str
@@ -307,12 +307,12 @@ class Program(msgspec.Struct, frozen=True, dict=True):
 
     @cached_property
     def names_by_job(self) -> dict[str, tuple[list[str], set[str]]]:
-        """The results of `job_analysis` for each job that was analysed."""
+        """The results of `check.job_analysis` for each job that was analysed."""
         return {}
 
     @cached_property
     def whole_jobs(self) -> dict[str, RunJob | None]:
-        """The results of `job_tasks` for each job that was asked for."""
+        """The results of `runtime.job_tasks` for each job that was asked for."""
         return {}
 
     def line_of(self, span: Span) -> int:

@@ -17,7 +17,7 @@ from typing import Final
 
 from meshwit.peer.control.api import Finding
 from meshwit.peer.mesh.clock_differences import ClockDifferences, lasting
-from meshwit.peer.mesh.interfaces import Interface, InterfaceKind, reachable_addresses
+from meshwit.peer.mesh.lan.interfaces import Interface, InterfaceKind, reachable_addresses
 from meshwit.peer.mesh.notices import Notices
 from meshwit.peer.system.full_disk import FullDisk, full_disk
 from meshwit.system import SYSTEM

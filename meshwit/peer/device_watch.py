@@ -19,7 +19,7 @@ from meshwit.peer.device_events import DeviceEvents
 from meshwit.peer.engine import JobEngine
 from meshwit.peer.mesh import profile
 from meshwit.peer.mesh.benchmark_service import BenchmarkService
-from meshwit.peer.mesh.interfaces import Interface, current_interfaces, own_hosts, reachable_addresses
+from meshwit.peer.mesh.lan.interfaces import Interface, current_interfaces, own_hosts, reachable_addresses
 from meshwit.peer.mesh.member_contact import MemberContact
 from meshwit.peer.mesh.own_member import OwnMember
 from meshwit.peer.mesh.profile import LoadProfile

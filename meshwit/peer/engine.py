@@ -23,21 +23,21 @@ from meshwit.bench.allowed_functions import function_capabilities
 from meshwit.bench.capabilities import capabilities
 from meshwit.ids import PeerId
 from meshwit.lang import program as ir
-from meshwit.lang.checker import compile_script
-from meshwit.lang.task_packing import activities_in
+from meshwit.lang.check.checker import compile_script
+from meshwit.lang.runtime.task_packing import activities_in
 from meshwit.lazy import lazy_module
 from meshwit.peer.blobs.service import BlobService
 from meshwit.peer.blobs.store import USER_BYTES_MAX, BlobStore, user_folder
 from meshwit.peer.exec.pool import WorkerPool
 from meshwit.peer.exec.shared_directory import ProcessDirectory
-from meshwit.peer.job_device import JobDevice
-from meshwit.peer.job_mesh import JobMesh, NoMesh
-from meshwit.peer.job_services import JobServices
-from meshwit.peer.leader.job_feed import OnEvent
+from meshwit.peer.jobs.job_device import JobDevice
+from meshwit.peer.jobs.job_mesh import JobMesh, NoMesh
+from meshwit.peer.jobs.job_services import JobServices
+from meshwit.peer.jobs.peer_blobs import PeerBlobs
 from meshwit.peer.leader.leader_service import LeaderService
+from meshwit.peer.leader.progress.job_feed import OnEvent
 from meshwit.peer.leader.running_job import OnOutcomes, RunningJob
-from meshwit.peer.leader.step_settings import StepSettings, stream_settings
-from meshwit.peer.peer_blobs import PeerBlobs
+from meshwit.peer.leader.steps.step_settings import StepSettings, stream_settings
 from meshwit.peer.peer_routes import PeerRoutes
 from meshwit.peer.protocol.calling_program import CallingProgram
 from meshwit.peer.protocol.route import RouteLink
@@ -52,7 +52,7 @@ from meshwit.plugins.registry import Registry, controller_versions
 from meshwit.system import SYSTEM
 
 if TYPE_CHECKING:
-    from meshwit.peer.replicated_jobs import ReplicatedJobs
+    from meshwit.peer.jobs.replicated_jobs import ReplicatedJobs
     from meshwit.peer.replication import job_store, past_jobs
 else:  # a peer in no mesh stores no jobs
     job_store = lazy_module("meshwit.peer.replication.job_store")

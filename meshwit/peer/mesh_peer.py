@@ -31,7 +31,7 @@ from meshwit.peer.control.api import (
 )
 from meshwit.peer.control.options import JoinPrompt, RunnablePeer, UpError, UpOptions
 from meshwit.peer.install_watch import InstallWatch
-from meshwit.peer.interrupted_jobs import InterruptedJobs
+from meshwit.peer.jobs.interrupted_jobs import InterruptedJobs
 from meshwit.peer.mesh.event_feed import EventFeed
 from meshwit.peer.mesh.network_checks import diagnose
 from meshwit.peer.mesh.peer_views import KnownPeer, named, peer_views

@@ -1,8 +1,8 @@
 """Parts of a running peer, and the events that they pass to each other. Shell.
 
 The parts are made from the bottom up: a constructor gets the parts that it needs, and the method that starts a part
-gets the listener to its events. `mesh.member_contact` handles contact with members, and `job_requests` the jobs. This
-module connects them with membership, the directory, benchmarks, and the owner.
+gets the listener to its events. `mesh.member_contact` handles contact with members, and `jobs.job_requests` the jobs.
+This module connects them with membership, the directory, benchmarks, and the owner.
 """
 
 from __future__ import annotations
@@ -31,32 +31,32 @@ from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.options import UpOptions
 from meshwit.peer.device_events import DeviceEvents
 from meshwit.peer.device_watch import DeviceWatch, look_at_addresses
-from meshwit.peer.job_requests import JobRequests
+from meshwit.peer.jobs.job_requests import JobRequests
 from meshwit.peer.mesh import benchmark_queue, job_news
 from meshwit.peer.mesh import profile as topics
 from meshwit.peer.mesh.address_book import AddressBookFile
-from meshwit.peer.mesh.admissions import Admissions
 from meshwit.peer.mesh.benchmark_service import BenchmarkService
 from meshwit.peer.mesh.complaints import Complaints
 from meshwit.peer.mesh.directory_advertiser import WIDE, Advertiser, offers
-from meshwit.peer.mesh.discovery import Discovery
 from meshwit.peer.mesh.event_feed import EventFeed
 from meshwit.peer.mesh.gossip_service import GossipService, MemberEvent
-from meshwit.peer.mesh.interfaces import current_interfaces, networks
 from meshwit.peer.mesh.job_news import JobNews
+from meshwit.peer.mesh.lan.discovery import Discovery
+from meshwit.peer.mesh.lan.interfaces import current_interfaces, networks
+from meshwit.peer.mesh.lan.sightings import Sighting, mesh_hash
 from meshwit.peer.mesh.member_contact import MemberContact
 from meshwit.peer.mesh.member_dialer import MemberDialer
-from meshwit.peer.mesh.membership_keeper import MembershipKeeper
-from meshwit.peer.mesh.membership_news import MembershipNews
-from meshwit.peer.mesh.merge_decision import NEW_S
-from meshwit.peer.mesh.mesh_merger import MeshMerger
+from meshwit.peer.mesh.membership.admissions import Admissions
+from meshwit.peer.mesh.membership.membership_keeper import MembershipKeeper
+from meshwit.peer.mesh.membership.membership_news import MembershipNews
+from meshwit.peer.mesh.membership.merge_decision import NEW_S
+from meshwit.peer.mesh.membership.mesh_merger import MeshMerger
+from meshwit.peer.mesh.membership.pending_news import PendingNews
+from meshwit.peer.mesh.membership.person_keeper import PersonKeeper
 from meshwit.peer.mesh.notices import Notices
 from meshwit.peer.mesh.own_member import OwnMember
-from meshwit.peer.mesh.pending_news import PendingNews
-from meshwit.peer.mesh.person_keeper import PersonKeeper
 from meshwit.peer.mesh.roster import Roster
 from meshwit.peer.mesh.saved_state import note_freed_name
-from meshwit.peer.mesh.sightings import Sighting, mesh_hash
 from meshwit.peer.remote_jobs.leader_lookup import LeaderLookup
 from meshwit.peer.system.memory_release import MemoryTrimmer
 from meshwit.peer.trust.certificates import expelled_in

@@ -22,12 +22,12 @@ from meshwit.peer.control.api import PeerApi
 from meshwit.peer.control.options import JoinPrompt, UpError, UpOptions
 from meshwit.peer.control.server import ControlServer
 from meshwit.peer.engine import JobEngine
-from meshwit.peer.job_requests import JobRequests, settings_of
+from meshwit.peer.jobs.job_requests import JobRequests, settings_of
 from meshwit.peer.mesh.address_book import AddressBookFile, listening_ports
 from meshwit.peer.mesh.event_feed import EventFeed
 from meshwit.peer.mesh.member_record import member_profile
-from meshwit.peer.mesh.membership_keeper import MembershipKeeper
-from meshwit.peer.mesh.mesh_search import MeshPlace, MeshSearch
+from meshwit.peer.mesh.membership.membership_keeper import MembershipKeeper
+from meshwit.peer.mesh.membership.mesh_search import MeshPlace, MeshSearch
 from meshwit.peer.mesh.own_member import OwnMember
 from meshwit.peer.mesh.profile import MemberProfile
 from meshwit.peer.mesh.saved_state import device_id, load_state, ports_of_other_profiles, rest_of_device, save_state

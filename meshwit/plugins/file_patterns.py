@@ -13,10 +13,10 @@ from functools import lru_cache
 from itertools import pairwise, takewhile
 from pathlib import Path
 
+from meshwit.files.written_files import WrittenFiles
 from meshwit.plugins.context import Context
 from meshwit.plugins.natural_order import by_number
 from meshwit.plugins.owned_files import composed, inside
-from meshwit.written_files import WrittenFiles
 
 FOUND_MAX = 100_000
 """Files that one pattern may match."""

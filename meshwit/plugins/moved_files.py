@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path, PurePath
 
+from meshwit.files.atomic_write import rename_to_new, whole_file
 from meshwit.plugins.context import Context
 from meshwit.plugins.owned_files import (
     composed,
@@ -24,7 +25,6 @@ from meshwit.plugins.owned_files import (
     sidecar_of,
 )
 from meshwit.plugins.saved_files import SavedFile
-from meshwit.whole_files import rename_to_new, whole_file
 
 
 def copy(context: Context, path: str, target: str) -> str:

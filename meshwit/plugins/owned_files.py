@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import BinaryIO, TypeAlias
 
 from meshwit.blob import SUFFIXES, Blob, usual_types
+from meshwit.files.atomic_write import whole_file
+from meshwit.files.written_files import keep_original, set_aside
 from meshwit.plugins.context import Context
 from meshwit.plugins.saved_files import Replaced, SavedFile, checksum_of
-from meshwit.whole_files import whole_file
-from meshwit.written_files import keep_original, set_aside
 
 Spare: TypeAlias = Callable[[Path, Replaced], bool]
 """Deals with a file that is about to be replaced by other content; True if it has told what becomes of it."""

@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from meshwit.ids import PeerId
-from meshwit.lang.wishes import Path
+from meshwit.lang.runtime.wishes import Path
 from meshwit.outcome import JobState
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.protocol.replication import Term

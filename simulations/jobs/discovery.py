@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import Final
 
 from meshwit.ids import MeshId
-from meshwit.peer.mesh.sightings import Sighting, Sightings, mesh_hash
+from meshwit.peer.mesh.lan.sightings import Sighting, Sightings, mesh_hash
 from simulations.hosts import Host
 from simulations.jobs.links import MESH
 from simulations.jobs.transport import PORT, address_of
@@ -26,7 +26,8 @@ ANSWER_S: Final = (0.02, 0.12)
 
 
 class SimulatedDiscovery:
-    """Discovery over the simulated network, in place of `mesh.discovery`. To be made on the running loop of the device.
+    """Discovery over the simulated network, in place of `mesh.lan.discovery`. To be made on the running loop of the
+    device.
 
     Args:
         found: called with new sightings.

@@ -10,9 +10,9 @@ from functools import partial
 from meshwit.blob import Blob
 from meshwit.codec import Buffer
 from meshwit.ids import PeerId
-from meshwit.peer.job_device import JobDevice
-from meshwit.peer.job_services import ServiceTypes
-from meshwit.peer.leader.step_settings import StepSettings
+from meshwit.peer.jobs.job_device import JobDevice
+from meshwit.peer.jobs.job_services import ServiceTypes
+from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.protocol.messages import PeerMessage
 from meshwit.peer.protocol.tasks import BlobRef
 from simulations.jobs.clock import Clock

@@ -11,7 +11,7 @@ from functools import cache, lru_cache
 from typing import Any, Final
 
 from meshwit.lang import program as ir
-from meshwit.lang.checker import compile_script
+from meshwit.lang.check.checker import compile_script
 from meshwit.peer.protocol.software import ControllerVersion
 from meshwit.plugins import Controller, Int, String, activity
 from meshwit.plugins.grid import Grid

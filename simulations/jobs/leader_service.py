@@ -12,14 +12,14 @@ from pathlib import Path
 from typing import Any, Final
 
 from meshwit.lang import program as ir
-from meshwit.lang.wishes import Path as ScriptPath
+from meshwit.lang.runtime.wishes import Path as ScriptPath
+from meshwit.peer.jobs.replicated_jobs import ReplicatedJobs
 from meshwit.peer.leader.effects import Effect, PrepareStep, RunInline, WorkerReport
 from meshwit.peer.leader.job_leader import JobLeader
-from meshwit.peer.leader.journal import Answer
 from meshwit.peer.leader.leader_service import LeaderService
 from meshwit.peer.leader.running_job import RunningJob
+from meshwit.peer.leader.script.journal import Answer
 from meshwit.peer.protocol.replication import Term
-from meshwit.peer.replicated_jobs import ReplicatedJobs
 from meshwit.peer.replication.records import JobSpec
 from meshwit.peer.replication.takeover_handler import CannotLeadError
 from meshwit.peer.sched.effects import Assign

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from meshwit.ids import PeerId
-from meshwit.lang.wishes import Path
+from meshwit.lang.runtime.wishes import Path
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.tasks import OpenStep

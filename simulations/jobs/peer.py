@@ -13,13 +13,14 @@ from meshwit.gossip.effects import Effect
 from meshwit.gossip.swim import Gossip
 from meshwit.ids import PeerId
 from meshwit.peer.control.api import PeerError
-from meshwit.peer.job_peers import JobPeers
-from meshwit.peer.job_services import JobServices
+from meshwit.peer.jobs.job_peers import JobPeers
+from meshwit.peer.jobs.job_services import JobServices
+from meshwit.peer.jobs.replicated_jobs import ReplicatedJobs
 from meshwit.peer.leader.leader_service import LeaderService
 from meshwit.peer.mesh import profile
 from meshwit.peer.mesh.gossip_service import MemberEvent
+from meshwit.peer.mesh.lan.sightings import Sighting
 from meshwit.peer.mesh.profile import LoadProfile, MemberProfile
-from meshwit.peer.mesh.sightings import Sighting
 from meshwit.peer.protocol.messages import PeerMessage
 from meshwit.peer.protocol.replication import (
     AppendRecords,
@@ -32,7 +33,6 @@ from meshwit.peer.protocol.replication import (
 )
 from meshwit.peer.protocol.tasks import HandoverDone, HeldBatches, KeptResults, ResultsDurable, TaskResults
 from meshwit.peer.rates.activity_rates import Rate, encode_rates
-from meshwit.peer.replicated_jobs import ReplicatedJobs
 from meshwit.peer.replication.records import JobSpec
 from meshwit.peer.replication.replication_service import ReplicationService
 from meshwit.peer.wire.frames import Channel

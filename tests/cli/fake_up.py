@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import sys
 
-from meshwit.cli import up, up_background
 from meshwit.cli.app import main
-from meshwit.cli.up_options import as_arguments
+from meshwit.cli.commands import up
+from meshwit.cli.hosting import up_background
+from meshwit.cli.hosting.up_options import as_arguments
 from tests.fake_peer import RunnableFake
 
 

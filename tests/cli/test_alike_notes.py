@@ -1,6 +1,6 @@
 """A note that every file of a folder gives does not bury the one that only one file gives."""
 
-from meshwit.cli.progress_state import ProgressState
+from meshwit.cli.output.progress_state import ProgressState
 from meshwit.events import Printed
 from meshwit.incidents import JobIncidents
 

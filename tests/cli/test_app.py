@@ -45,7 +45,7 @@ def test_help_imports_no_command_and_nothing_heavy():
     imported = {line.rpartition("|")[2].strip() for line in done.stderr.splitlines()}
 
     assert "meshwit.cli.app" in imported
-    assert not imported & {f"meshwit.cli.{command}" for command in COMMANDS}
+    assert not imported & {f"meshwit.cli.commands.{command}" for command in COMMANDS}
     assert not imported & {"rich", "numpy", "msgspec", "anyio", "asyncio", "meshwit.lang", "meshwit.plugins"}
 
 

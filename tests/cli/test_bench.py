@@ -14,7 +14,7 @@ from meshwit.bench.fingerprint import hardware
 from meshwit.bench.nvml import Gpu, Gpus
 from meshwit.bench.probe_process import Compute
 from meshwit.bench.scores import CLASSES, Measured
-from meshwit.cli import bench as module
+from meshwit.cli.commands import bench as module
 from meshwit.cli.exit_codes import CommandError
 from meshwit.peer.rates.activity_rates import Rate, RateBook
 from meshwit.plugins.discovery import installed

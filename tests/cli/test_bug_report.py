@@ -7,7 +7,7 @@ import zipfile
 import click
 import pytest
 
-from meshwit.cli.doctor import doctor
+from meshwit.cli.commands.doctor import doctor
 from meshwit.cli.exit_codes import CommandError
 from tests.fake_jobs import FakeJobs, ServedJobs
 

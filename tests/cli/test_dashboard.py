@@ -8,7 +8,7 @@ import webbrowser
 
 import pytest
 
-from meshwit.cli.dashboard import dashboard
+from meshwit.cli.commands.dashboard import dashboard
 from meshwit.system.linux import Linux
 from tests.fake_jobs import FakeJobs, ServedJobs
 
@@ -31,7 +31,7 @@ def test_a_browser_opens_where_there_is_a_screen(home, monkeypatch, capsys):
 
 
 def test_else_the_address_is_printed(home, monkeypatch, capsys):
-    monkeypatch.setattr("meshwit.cli.dashboard.SYSTEM", Linux())
+    monkeypatch.setattr("meshwit.cli.commands.dashboard.SYSTEM", Linux())
     for name in ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER"):
         monkeypatch.delenv(name, raising=False)
     dashboard(home=home)

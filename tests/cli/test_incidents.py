@@ -8,9 +8,9 @@ import msgspec
 import pytest
 
 from meshwit import events
-from meshwit.cli.incidents import Incidents
-from meshwit.cli.plain_progress import PlainProgress
-from meshwit.cli.watching import Silence
+from meshwit.cli.output.incidents import Incidents
+from meshwit.cli.output.plain_progress import PlainProgress
+from meshwit.cli.output.watching import Silence
 from meshwit.incidents import SHOWN_MAX
 from meshwit.lang.control import Failure
 from meshwit.peer.protocol.software import unlike

@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from meshwit.cli import install
+from meshwit.cli.commands import install
 from meshwit.peer.control.api import PeerView
 from tests.fake_peer import DEN, OTTER, FakePeer, ServedPeer
 

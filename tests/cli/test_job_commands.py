@@ -10,14 +10,14 @@ import click
 import pytest
 
 from meshwit import events
-from meshwit.cli.attach import attach
-from meshwit.cli.cancel import cancel
+from meshwit.cli.commands.attach import attach
+from meshwit.cli.commands.cancel import cancel
+from meshwit.cli.commands.pause import pause
+from meshwit.cli.commands.result import result
+from meshwit.cli.commands.resume import resume
+from meshwit.cli.commands.status import status, status_lines
 from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.job_names import pick_job
-from meshwit.cli.pause import pause
-from meshwit.cli.result import result
-from meshwit.cli.resume import resume
-from meshwit.cli.status import status, status_lines
 from meshwit.lang.control import Failure
 from meshwit.outcome import JobError, JobState, Outcome
 from meshwit.peer.blobs import store

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 from cli_process import ROOT, environment
 
+from meshwit.cli.commands.new import Names, controller_names
 from meshwit.cli.exit_codes import CommandError
-from meshwit.cli.new import Names, controller_names
 
 
 def install(package: Path, site: Path) -> dict[str, str]:

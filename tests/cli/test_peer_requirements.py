@@ -8,10 +8,10 @@ import msgspec
 import pytest
 from click.testing import CliRunner
 
-from meshwit.cli import peers as module
+from meshwit.cli.commands import peers as module
 from meshwit.cli.exit_codes import CommandError
-from meshwit.cli.peer_requirements import UNKNOWN, Capable, requirement_of
-from meshwit.cli.peer_texts import peer_lines
+from meshwit.cli.output.peer_requirements import UNKNOWN, Capable, requirement_of
+from meshwit.cli.output.peer_texts import peer_lines
 from tests.fake_peer import DEN, OTTER, OTTO, FakePeer, ServedPeer
 
 GIB = 2**30

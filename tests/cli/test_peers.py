@@ -15,9 +15,9 @@ import msgspec
 import pytest
 from cli_process import environment
 
+from meshwit.cli.commands.peer import peer_page
 from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.local_peer import confirmed
-from meshwit.cli.peer import peer_page
 from meshwit.peer.control.api import Finding, MeshEvent, OfferView, PendingView
 from tests.fake_peer import DEN, OTTER, OTTO, FakePeer, ServedPeer
 from tests.portability import needs_posix

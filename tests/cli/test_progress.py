@@ -8,10 +8,10 @@ import pytest
 from rich.console import Console
 
 from meshwit import events
-from meshwit.cli.plain_progress import PlainProgress
-from meshwit.cli.progress_state import ProgressState, estimate_text, lane_text, rate_text, step_text
-from meshwit.cli.show_progress import LiveProgress
-from meshwit.cli.terminal import duration_text, harmless, one_line
+from meshwit.cli.output.plain_progress import PlainProgress
+from meshwit.cli.output.progress_state import ProgressState, estimate_text, lane_text, rate_text, step_text
+from meshwit.cli.output.show_progress import LiveProgress
+from meshwit.cli.output.terminal import duration_text, harmless, one_line
 from meshwit.lang.control import Failure
 
 FILM = [

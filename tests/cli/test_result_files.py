@@ -16,7 +16,7 @@ import pytest
 from scipy import sparse
 
 from meshwit.blob import Blob
-from meshwit.cli.json_values import json_value
+from meshwit.cli.output.json_values import json_value
 from meshwit.cli.result_files import write_result
 from meshwit.cli.sources import write_whole
 from meshwit.peer.blobs import BlobStore

@@ -14,9 +14,9 @@ import pytest
 from test_new import install
 
 from meshwit import events
+from meshwit.cli.commands.run import run_script
 from meshwit.cli.exit_codes import CommandError, ExitCode
-from meshwit.cli.results import RETURNED
-from meshwit.cli.run import run_script
+from meshwit.cli.output.results import RETURNED
 from meshwit.cli.run_options import RunOptions, parse_duration
 from meshwit.lang.control import Failure
 from meshwit.lang.diagnostics import Diagnostic, ScriptError
@@ -131,7 +131,7 @@ def test_a_script_that_the_peer_checks_needs_no_controllers_here(jobs, tmp_path,
     assert "this is never used" in done.stderr
     imported = {line.rpartition("|")[2].strip() for line in done.stderr.splitlines()}
     assert "meshwit.peer.control.web_socket" in imported
-    assert not imported & {"meshwit.plugins", "meshwit.lang.checker", "websockets", "http.client"}
+    assert not imported & {"meshwit.plugins", "meshwit.lang.check.checker", "websockets", "http.client"}
 
 
 def test_values_that_are_not_plain_are_read_all_the_same(jobs, options, tmp_path, capsys):
@@ -393,7 +393,7 @@ def test_a_plan_needs_its_parameters_too(options):
 
 
 def test_a_command_that_a_peer_serves_loads_no_leader():
-    code = "import sys, meshwit.cli.run; print(*sorted(sys.modules))"
+    code = "import sys, meshwit.cli.commands.run; print(*sorted(sys.modules))"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
 
     heavy = {"meshwit.client.session", "meshwit.peer.engine", "meshwit.peer.mesh_peer", "numpy", "cryptography"}
@@ -405,4 +405,4 @@ def test_a_job_outside_a_mesh_loads_neither_storage_nor_the_code_of_films():
     loaded = set(subprocess.check_output([sys.executable, "-c", code], text=True).split())
 
     assert "meshwit.peer.engine" in loaded
-    assert not {"sqlite3", "meshwit.peer.replicated_jobs", "meshwit.plugins.video.decoding"} & loaded
+    assert not {"sqlite3", "meshwit.peer.jobs.replicated_jobs", "meshwit.plugins.video.decoding"} & loaded

@@ -15,10 +15,10 @@ from xml.etree import ElementTree
 import click
 import pytest
 
-from meshwit.cli import service
+from meshwit.cli.commands import service
+from meshwit.cli.commands.service import checked_options
 from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.restarted import run_restarted
-from meshwit.cli.service import checked_options
 from meshwit.system.macos import MacOS
 from meshwit.system.service_plans import Account, plan, systemd_quoted, systemd_unit, windows_quoted
 from meshwit.system.windows import Windows

@@ -9,7 +9,7 @@ import time
 
 from cli_process import environment
 
-from meshwit.cli.top import FROZEN, KEYS, job_view
+from meshwit.cli.commands.top import FROZEN, KEYS, job_view
 from meshwit.peer.control.api import JobView
 from tests.fake_jobs import FakeJobs, ServedJobs
 

@@ -18,9 +18,9 @@ import pytest
 from cli_process import environment
 
 from meshwit.cli.exit_codes import CommandError, ExitCode
-from meshwit.cli.log_file import LOG_BYTES_MAX, LogFile
-from meshwit.cli.up_background import start_in_background
-from meshwit.cli.up_options import as_arguments, host_text, read_host, read_properties
+from meshwit.cli.hosting.log_file import LOG_BYTES_MAX, LogFile
+from meshwit.cli.hosting.up_background import start_in_background
+from meshwit.cli.hosting.up_options import as_arguments, host_text, read_host, read_properties
 from meshwit.peer.control.client import find_all
 from meshwit.peer.control.options import UpOptions
 from meshwit.peer.control.waiting_peers import waiting

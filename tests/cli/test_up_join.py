@@ -7,8 +7,8 @@ import os
 
 import pytest
 
-from meshwit.cli import up_join
-from meshwit.cli.up_join import PlainPrompt, TerminalPrompt
+from meshwit.cli.hosting import up_join
+from meshwit.cli.hosting.up_join import PlainPrompt, TerminalPrompt
 
 
 @pytest.fixture

@@ -8,9 +8,9 @@ import msgspec
 import pytest
 from rich.console import Console
 
-from meshwit.cli.columns import cut, laid_out, text_width
-from meshwit.cli.peer_texts import gpu_text, load_text, peer_lines, power_text, round_trip_text, seen_text
-from meshwit.cli.up_table import LiveTable, other_meshes_text, pending_text, pending_texts, view_lines
+from meshwit.cli.hosting.up_table import LiveTable, other_meshes_text, pending_text, pending_texts, view_lines
+from meshwit.cli.output.columns import cut, laid_out, text_width
+from meshwit.cli.output.peer_texts import gpu_text, load_text, peer_lines, power_text, round_trip_text, seen_text
 from meshwit.peer.control.api import Finding, MeshEvent, MeshView, OfferView, PeerView, PendingView
 from tests.fake_peer import DEN, OTTER, OTTO
 

@@ -12,8 +12,8 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from meshwit.lang import tree
-from meshwit.lang.parser import parse
+from meshwit.lang.syntax import tree
+from meshwit.lang.syntax.parser import parse
 
 OPERATORS: dict[str, Callable[[Any, Any], Any]] = {
     "*": operator.mul, "%": operator.mod, "-": operator.sub, "<": operator.lt, "==": operator.eq, "!=": operator.ne,

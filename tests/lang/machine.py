@@ -6,14 +6,14 @@ import random
 import uuid
 from typing import Any, NamedTuple
 
-from meshwit.lang.checker import compile_script
+from meshwit.lang.check.checker import compile_script
 from meshwit.lang.control import Failure
-from meshwit.lang.interpreter import Interpreter, InterpreterState
 from meshwit.lang.limits import DEFAULT_LIMITS, JobLimits
 from meshwit.lang.program import Program
-from meshwit.lang.task_packing import pack
-from meshwit.lang.task_unpacking import load_task
-from meshwit.lang.wishes import CallWish, ItemFailure, Path, SleepWish, StepWish, Tracing, Wish, Withdrawal
+from meshwit.lang.runtime.interpreter import Interpreter, InterpreterState
+from meshwit.lang.runtime.task_packing import pack
+from meshwit.lang.runtime.task_unpacking import load_task
+from meshwit.lang.runtime.wishes import CallWish, ItemFailure, Path, SleepWish, StepWish, Tracing, Wish, Withdrawal
 from meshwit.plugins import Controller, Int, String, activity
 from meshwit.plugins.collections import Collections
 from meshwit.plugins.grid import Grid

@@ -12,8 +12,8 @@ from typing import Any
 
 from machine import Ending
 
-from meshwit.lang import tree
-from meshwit.lang.parser import parse
+from meshwit.lang.syntax import tree
+from meshwit.lang.syntax.parser import parse
 
 ACTIVITIES: dict[str, Callable[..., Any]] = {
     "Int.Range": lambda start, stop: list(range(start, stop)),

@@ -4,7 +4,7 @@ import cProfile
 
 import pytest
 
-from meshwit.lang.checker import find_faults
+from meshwit.lang.check.checker import find_faults
 from meshwit.plugins.discovery import installed
 
 

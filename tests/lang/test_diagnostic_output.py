@@ -4,7 +4,7 @@ import msgspec
 import pytest
 from machine import OFFER
 
-from meshwit.lang.checker import compile_script
+from meshwit.lang.check.checker import compile_script
 from meshwit.lang.diagnostic_output import LineIndex, render, to_json
 from meshwit.lang.diagnostics import Diagnostic, Severity
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from meshwit.lang import foreign_words
-from meshwit.lang.checker import find_faults
-from meshwit.lang.foreign_forms import FORMS, ForeignForm
+from meshwit.lang.check.checker import find_faults
+from meshwit.lang.hints import foreign_words
+from meshwit.lang.hints.foreign_forms import FORMS, ForeignForm
 from meshwit.plugins.discovery import installed
 
 OFFER = installed().offer

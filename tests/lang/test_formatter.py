@@ -3,7 +3,7 @@
 import pytest
 
 from meshwit.lang.diagnostics import ScriptError
-from meshwit.lang.formatter import format_source
+from meshwit.lang.syntax.formatter import format_source
 
 
 def body(text: str) -> str:

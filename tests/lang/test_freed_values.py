@@ -6,7 +6,7 @@ import sys
 import pytest
 
 import meshwit
-from meshwit.lang.interpreter import Interpreter
+from meshwit.lang.runtime.interpreter import Interpreter
 
 
 def finished(text):

@@ -6,8 +6,8 @@ from hypothesis import strategies as st
 
 from meshwit.lang.diagnostic_output import render, to_json
 from meshwit.lang.diagnostics import CODES
-from meshwit.lang.formatter import format_source
-from meshwit.lang.parser import parse
+from meshwit.lang.syntax.formatter import format_source
+from meshwit.lang.syntax.parser import parse
 
 SCRIPT = """~ two jobs ~
 Job:Main(IntCollection:xs, Int:n = -3, Array:a = [1, "a", [2.0, NULL]])

@@ -7,10 +7,10 @@ import random
 import pytest
 from machine import Ending, Machine, answer, compiled, main
 
-from meshwit.lang.interpreter import Interpreter, InterpreterState
 from meshwit.lang.limits import JobLimits
-from meshwit.lang.statement_compiler import STATEMENTS_AT_ONCE
-from meshwit.lang.wishes import SleepWish, StepWish
+from meshwit.lang.runtime.interpreter import Interpreter, InterpreterState
+from meshwit.lang.runtime.statement_compiler import STATEMENTS_AT_ONCE
+from meshwit.lang.runtime.wishes import SleepWish, StepWish
 
 SQUARE = "Job:Square(Int:x) { Int:y = Work.Add(x, 0); Return(y * y % 97); }"
 SCRIPTS = {

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import meshwit
-from meshwit.lang.job_analysis import activities_used, names_used
+from meshwit.lang.check.job_analysis import activities_used, names_used
 from meshwit.plugins import Controller, Int, activity
 from meshwit.plugins.grid import Grid
 from meshwit.plugins.registry import Registry

@@ -2,9 +2,9 @@
 
 import pytest
 
-from meshwit.lang.parser import parse
-from meshwit.lang.tokens import SourceLimits
-from meshwit.lang.tree import (
+from meshwit.lang.syntax.parser import parse
+from meshwit.lang.syntax.tokens import SourceLimits
+from meshwit.lang.syntax.tree import (
     ArrayLiteralNode,
     AssignmentNode,
     BinaryNode,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from meshwit.lang.checker import compile_script
-from meshwit.lang.interpreter import Interpreter
-from meshwit.lang.quick_calls import VALUES_MAX
+from meshwit.lang.check.checker import compile_script
+from meshwit.lang.runtime.interpreter import Interpreter
+from meshwit.lang.runtime.quick_calls import VALUES_MAX
 from meshwit.plugins.discovery import installed
 
 

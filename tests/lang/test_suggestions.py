@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 from machine import OFFER
 
-from meshwit.lang.checker import find_faults
-from meshwit.lang.suggestions import did_you_mean
-from meshwit.lang.tokens import SourceLimits
+from meshwit.lang.check.checker import find_faults
+from meshwit.lang.hints.suggestions import did_you_mean
+from meshwit.lang.syntax.tokens import SourceLimits
 
 NAMES = [*OFFER.activities, *OFFER.types, "Matrix.GetRow", "Vector.Dot"]
 ERRORS_MAX = SourceLimits().diagnostics
@@ -30,7 +30,7 @@ def test_far_names_get_no_suggestion(name: str) -> None:
 
 def test_faults_that_are_not_reported_cost_no_suggestion(monkeypatch: pytest.MonkeyPatch) -> None:
     searched: list[Any] = []
-    monkeypatch.setattr("meshwit.lang.findings.did_you_mean", lambda name, names: searched.append(name) or "")
+    monkeypatch.setattr("meshwit.lang.check.findings.did_you_mean", lambda name, names: searched.append(name) or "")
     lines = "".join(f"Trace(a{line});\n" for line in range(3 * ERRORS_MAX))
     found = find_faults(f"Job:Main()\n{{\n{lines}}}", OFFER)
     assert [one.code for one in found] == ["WIT201"] * ERRORS_MAX + ["WIT153"]

@@ -26,8 +26,8 @@ from meshwit.gossip.messages import News, encode, to_wire
 from meshwit.ids import PeerId
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.options import UpOptions
-from meshwit.peer.mesh.join_conversation import JoinConversation
-from meshwit.peer.mesh.membership_keeper import hash_of_mesh
+from meshwit.peer.mesh.membership.join_conversation import JoinConversation
+from meshwit.peer.mesh.membership.membership_keeper import hash_of_mesh
 from meshwit.peer.mesh.profile import MEMBER, MemberProfile
 from meshwit.peer.mesh_peer import MeshPeer
 from meshwit.peer.trust.certificates import Chain, encode_chain, issue

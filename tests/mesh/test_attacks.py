@@ -27,8 +27,8 @@ from meshwit.ids import PeerId, id_bytes, id_text
 from meshwit.peer.control.options import UpError
 from meshwit.peer.mesh import profile
 from meshwit.peer.mesh.gossip_service import HEARD_MAX
-from meshwit.peer.mesh.membership_news import Approve, Standing
-from meshwit.peer.mesh.sightings import Sighting
+from meshwit.peer.mesh.lan.sightings import Sighting
+from meshwit.peer.mesh.membership.membership_news import Approve, Standing
 from meshwit.peer.trust.expulsions import expulsion_by, expulsion_of, expulsion_record
 from meshwit.peer.trust.join_effects import Joined, JoinMethod, JoinRefused, RefusalKind
 from meshwit.peer.trust.join_messages import JoinRequest, decode

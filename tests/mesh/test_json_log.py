@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 import logging
 
-from meshwit.cli import json_log
-from meshwit.cli.json_log import JsonLog
+from meshwit.cli.hosting import json_log
+from meshwit.cli.hosting.json_log import JsonLog
 from tests.mesh.devices import devices, open_mesh, wait_for
 
 SCRIPT = 'Job:Greet(String:name) { Return("Hello " + name); }\n'

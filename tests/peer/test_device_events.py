@@ -10,7 +10,7 @@ import pytest
 from meshwit.ids import PeerId
 from meshwit.peer import device_events
 from meshwit.peer.device_events import DeviceEvents
-from meshwit.peer.mesh.interfaces import Interface, InterfaceKind
+from meshwit.peer.mesh.lan.interfaces import Interface, InterfaceKind
 from meshwit.peer.mesh.notices import Notices
 
 CABLE = Interface("eth0", InterfaceKind.REAL, ("192.168.1.7/24", "fe80::1/64"))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from meshwit.peer.control.api import JobView
-from meshwit.peer.earlier_runs import expected_line, last_run
+from meshwit.peer.jobs.earlier_runs import expected_line, last_run
 
 
 def run(started: float, **changed: object) -> JobView:

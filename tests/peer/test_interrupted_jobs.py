@@ -6,9 +6,9 @@ import asyncio
 
 import pytest
 
-from meshwit.peer import interrupted_jobs
 from meshwit.peer.control.api import JobView, PeerError
-from meshwit.peer.interrupted_jobs import TIMES_MAX, InterruptedJobs
+from meshwit.peer.jobs import interrupted_jobs
+from meshwit.peer.jobs.interrupted_jobs import TIMES_MAX, InterruptedJobs
 
 
 class Jobs:

@@ -18,7 +18,7 @@ from meshwit.outcome import JobState
 from meshwit.peer.control.api import PeerError, Submission
 from meshwit.peer.control.job_outline import JobOutline
 from meshwit.peer.engine import JobEngine, PeerSettings
-from meshwit.peer.job_requests import JobRequests
+from meshwit.peer.jobs.job_requests import JobRequests
 from meshwit.peer.protocol.event_encoding import encode_printable
 from meshwit.peer.protocol.tasks import CloseStep
 from meshwit.plugins.discovery import installed

@@ -10,14 +10,15 @@ from pathlib import Path
 
 from meshwit.ids import PeerId, peer_id
 from meshwit.outcome import JobState
-from meshwit.peer import replicated_jobs
 from meshwit.peer.control.api import Submission
 from meshwit.peer.engine import JobEngine, PeerSettings
-from meshwit.peer.job_requests import JobRequests
-from meshwit.peer.leader import blob_origins, ended_jobs
-from meshwit.peer.leader.blob_origins import BlobOrigins
+from meshwit.peer.jobs import replicated_jobs
+from meshwit.peer.jobs.job_requests import JobRequests
+from meshwit.peer.leader import ended_jobs
 from meshwit.peer.leader.ended_jobs import EndedJobs
 from meshwit.peer.leader.running_job import RunningJob
+from meshwit.peer.leader.steps import blob_origins
+from meshwit.peer.leader.steps.blob_origins import BlobOrigins
 from meshwit.peer.mesh.roster import Roster
 from meshwit.peer.system import memory_release
 from meshwit.system import SYSTEM

@@ -15,7 +15,7 @@ from meshwit.lang.limits import JobLimits
 from meshwit.lang.value_sizes import size_of
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import PeerError
-from meshwit.peer.job_requests import JobRequests
+from meshwit.peer.jobs.job_requests import JobRequests
 from meshwit.peer.leader import leader_service
 from meshwit.peer.mesh.roster import Roster
 from meshwit.peer.replication import job_store, log_recorder, replay

@@ -12,8 +12,8 @@ import pytest
 from meshwit.peer.control.api import PeerError, PeerView
 from meshwit.peer.control.options import UpError
 from meshwit.peer.mesh import member_contact
+from meshwit.peer.mesh.lan.sightings import Sighting, mesh_hash
 from meshwit.peer.mesh.profile import encode
-from meshwit.peer.mesh.sightings import Sighting, mesh_hash
 from tests.peer.mesh.small_peers import alone_on_this_device, founded, in_a_lab
 
 

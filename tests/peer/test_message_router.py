@@ -5,7 +5,7 @@ from __future__ import annotations
 from types import SimpleNamespace
 
 from meshwit.ids import PeerId
-from meshwit.peer.message_router import MessageRouter
+from meshwit.peer.jobs.message_router import MessageRouter
 from meshwit.peer.protocol.replication import LeaderQuery, Term
 from meshwit.peer.protocol.tasks import OpenStep, StepRefused
 from simulations.virtual_loop import run_virtually

@@ -13,11 +13,11 @@ import pytest
 from calling import Desk
 
 from meshwit.blob import Blob
+from meshwit.files.written_files import WrittenFiles
 from meshwit.plugins import file_patterns, files
 from meshwit.plugins.context import Context
 from meshwit.plugins.files import Files, media_type_of
 from meshwit.plugins.text import Text
-from meshwit.written_files import WrittenFiles
 
 links = pytest.mark.skipif(sys.platform == "win32", reason="links need rights there")
 

@@ -32,7 +32,7 @@ from meshwit.peer.control.shared_page import SharedPage
 
 ONE_VERSION: Final = (
     "meshwit.peer.exec.", "meshwit.peer.rates.isolated_benchmark", "meshwit.peer.rates.benchmark_process",
-    "meshwit.bench.probe_", "meshwit.cli.up_background", "meshwit.plugins.",
+    "meshwit.bench.probe_", "meshwit.cli.hosting.up_background", "meshwit.plugins.",
 )  # fmt: skip
 """Modules whose messages go between processes of one version."""
 DEFAULT: Final = " ="

@@ -10,8 +10,8 @@ import sys
 import psutil
 import pytest
 
-from meshwit.cli import up_background
 from meshwit.cli.exit_codes import CommandError
+from meshwit.cli.hosting import up_background
 from meshwit.peer.control.options import UpOptions
 from meshwit.peer.exec import pool_core
 from meshwit.peer.exec.pool import TaskBatch, WorkerPool

@@ -10,8 +10,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
+from meshwit.files.atomic_write import whole_file
 from meshwit.system import SYSTEM
-from meshwit.whole_files import whole_file
 
 SPARE_BYTES: Final = 1 << 30
 """A copy leaves so much of its disk free, or is not made."""

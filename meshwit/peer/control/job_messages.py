@@ -123,7 +123,7 @@ class OpenStream(msgspec.Struct, frozen=True, kw_only=True, tag="open_stream"):
 
     Attributes:
         activity: name of the activity.
-        arguments: number of parts that each item has for the activity's arguments, see `lang.item_calls`.
+        arguments: number of parts that each item has for the activity's arguments, see `lang.runtime.item_calls`.
         requires: requirement for the peers.
         retries: number of retries for a failed task.
         cores, memory_bytes: see `StreamNeeds`.

@@ -41,11 +41,11 @@ def failure_of(kind: FailureKind, error: BaseException) -> TaskFailure:
     return TaskFailure(kind, type_name(error), shown, _traceback(error.__traceback__), pickled, span, called_in)
 
 
-_OWN_FOLDERS: Final = {os.path.dirname(os.path.abspath(module)) for module in (__file__, control.__file__)}
+_OWN_FOLDERS: Final = tuple(os.path.dirname(os.path.abspath(each)) + os.sep for each in (__file__, control.__file__))
 """Of the worker process, and of the language, which runs whole jobs there."""
 
 
 def _traceback(trace: TracebackType | None) -> str:
     frames = traceback.extract_tb(trace, limit=-200)
-    mine = [each for each in frames if os.path.dirname(each.filename) not in _OWN_FOLDERS]
+    mine = [each for each in frames if not each.filename.startswith(_OWN_FOLDERS)]
     return "".join(traceback.format_list(mine[-_TRACEBACK_FRAMES_MAX:]))

@@ -21,7 +21,7 @@ import msgspec
 
 import meshwit
 from meshwit.codec import Codec, WireType
-from meshwit.lang.task_unpacking import load_task
+from meshwit.lang.runtime.task_unpacking import load_task
 from meshwit.peer.blobs.store import BlobStore
 from meshwit.peer.exec.foreign_files import ForeignFiles
 from meshwit.peer.exec.loaded_code import LoadedCode

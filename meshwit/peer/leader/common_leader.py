@@ -16,14 +16,14 @@ from meshwit import events
 from meshwit.ids import PeerId
 from meshwit.joined_output import split_streams
 from meshwit.lang.control import Failure
+from meshwit.lang.runtime.wishes import Path
 from meshwit.lang.value_sizes import NO_SIZE, ValueSize
-from meshwit.lang.wishes import Path
 from meshwit.outcome import JobState, TaskFault
-from meshwit.peer.leader.dispatcher import Dispatcher
 from meshwit.peer.leader.effects import Effect, EmitEvent
-from meshwit.peer.leader.journal_effects import JournalEffects
-from meshwit.peer.leader.step_run import StepOutcomes, StepRun
-from meshwit.peer.leader.timeline import Timeline
+from meshwit.peer.leader.progress.timeline import Timeline
+from meshwit.peer.leader.script.journal_effects import JournalEffects
+from meshwit.peer.leader.steps.dispatcher import Dispatcher
+from meshwit.peer.leader.steps.step_run import StepOutcomes, StepRun
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.software import ControllerVersion
 from meshwit.peer.protocol.tasks import PrintedLines

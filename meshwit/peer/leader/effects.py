@@ -12,10 +12,10 @@ from meshwit.events import JobEvent
 from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.control import Failure
-from meshwit.lang.wishes import Path
+from meshwit.lang.runtime.wishes import Path
 from meshwit.outcome import TaskFault
-from meshwit.peer.leader.journal import Answer
-from meshwit.peer.leader.step_settings import StepSettings
+from meshwit.peer.leader.script.journal import Answer
+from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.protocol.tasks import CancelItems, CloseStep, ReturnItems, TaskResults
 from meshwit.peer.sched.effects import Assign
 from meshwit.peer.sched.rate_model import ObservedPace

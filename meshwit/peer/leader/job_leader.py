@@ -16,28 +16,38 @@ from meshwit.lang import program as ir
 from meshwit.lang.argument_texts import all_argument_texts, argument_texts
 from meshwit.lang.control import Failure
 from meshwit.lang.diagnostics import Diagnostic
-from meshwit.lang.interpreter import Interpreter, InterpreterState
 from meshwit.lang.limits import DEFAULT_LIMITS, JobLimits
+from meshwit.lang.runtime.interpreter import Interpreter, InterpreterState
+from meshwit.lang.runtime.wishes import (
+    CallWish,
+    ItemFailure,
+    Path,
+    Request,
+    SleepWish,
+    StepWish,
+    Tracing,
+    Wish,
+    Withdrawal,
+)
 from meshwit.lang.value_text import short_text
-from meshwit.lang.wishes import CallWish, ItemFailure, Path, Request, SleepWish, StepWish, Tracing, Wish, Withdrawal
 from meshwit.outcome import JobState, TaskFault
 from meshwit.peer.leader.common_leader import Leader
 from meshwit.peer.leader.effects import AdvanceScript, Effect, JobEnded, RunInline
-from meshwit.peer.leader.item_estimates import ItemEstimates
-from meshwit.peer.leader.job_steps import JobSteps, StepAnswer
-from meshwit.peer.leader.journal import Answer, Journal
-from meshwit.peer.leader.made_wishes import LONG, MadeWishes, is_inline
-from meshwit.peer.leader.partial_results import partial_results
-from meshwit.peer.leader.progress_reporter import ProgressReporter
-from meshwit.peer.leader.questions import Question, doubtful_wishes, files_elsewhere, may_have_run
-from meshwit.peer.leader.recovered_work import KeptWork, RecoveredBatch
-from meshwit.peer.leader.script_remarks import ScriptRemarks
-from meshwit.peer.leader.script_runner import ScriptRunner
-from meshwit.peer.leader.script_waits import ScriptWaits
-from meshwit.peer.leader.step_run import StepOutcomes, StepRun
-from meshwit.peer.leader.step_settings import StepSettings
-from meshwit.peer.leader.timeline import Timeline
-from meshwit.peer.leader.wish_answers import WishAnswers
+from meshwit.peer.leader.progress.progress_reporter import ProgressReporter
+from meshwit.peer.leader.progress.timeline import Timeline
+from meshwit.peer.leader.script.job_steps import JobSteps, StepAnswer
+from meshwit.peer.leader.script.journal import Answer, Journal
+from meshwit.peer.leader.script.made_wishes import LONG, MadeWishes, is_inline
+from meshwit.peer.leader.script.partial_results import partial_results
+from meshwit.peer.leader.script.questions import Question, doubtful_wishes, files_elsewhere, may_have_run
+from meshwit.peer.leader.script.recovered_work import KeptWork, RecoveredBatch
+from meshwit.peer.leader.script.script_remarks import ScriptRemarks
+from meshwit.peer.leader.script.script_runner import ScriptRunner
+from meshwit.peer.leader.script.script_waits import ScriptWaits
+from meshwit.peer.leader.script.wish_answers import WishAnswers
+from meshwit.peer.leader.steps.item_estimates import ItemEstimates
+from meshwit.peer.leader.steps.step_run import StepOutcomes, StepRun
+from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.job_account import JobAccount
 from meshwit.peer.protocol.software import ControllerVersion

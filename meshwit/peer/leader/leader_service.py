@@ -17,12 +17,10 @@ from meshwit.codec import Buffer, Codec
 from meshwit.events import Lane
 from meshwit.ids import PeerId
 from meshwit.lang import program as ir
-from meshwit.lang.expression_compiler import fail_with
 from meshwit.lang.limits import JobLimits
-from meshwit.lang.wishes import Request
+from meshwit.lang.runtime.expression_compiler import fail_with
+from meshwit.lang.runtime.wishes import Request
 from meshwit.outcome import JobState, Outcome, TaskFault
-from meshwit.peer.leader.activity_estimates import ActivityEstimates, fingerprints
-from meshwit.peer.leader.blob_origins import BlobOrigins
 from meshwit.peer.leader.effects import (
     AdvanceScript,
     DeliverOutcomes,
@@ -41,15 +39,17 @@ from meshwit.peer.leader.effects import (
     WorkerReport,
 )
 from meshwit.peer.leader.ended_jobs import EndedJobs
-from meshwit.peer.leader.explanations import explain, outcome_of
 from meshwit.peer.leader.held_messages import HeldMessages
-from meshwit.peer.leader.job_feed import OnEvent
 from meshwit.peer.leader.job_leader import JobLeader
-from meshwit.peer.leader.journal import Answer, Journal
-from meshwit.peer.leader.lanes_reporter import LanesReporter
 from meshwit.peer.leader.long_work import LongWork
+from meshwit.peer.leader.progress.explanations import explain, outcome_of
+from meshwit.peer.leader.progress.job_feed import OnEvent
+from meshwit.peer.leader.progress.lanes_reporter import LanesReporter
 from meshwit.peer.leader.running_job import OnOutcomes, RunningJob
-from meshwit.peer.leader.step_settings import StepSettings
+from meshwit.peer.leader.script.journal import Answer, Journal
+from meshwit.peer.leader.steps.activity_estimates import ActivityEstimates, fingerprints
+from meshwit.peer.leader.steps.blob_origins import BlobOrigins
+from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.leader.stream_leader import StreamLeader
 from meshwit.peer.leader.worker_messenger import BufferStore, WorkerMessenger
 from meshwit.peer.leader.worker_peer import WorkerPeer

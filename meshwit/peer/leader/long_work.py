@@ -9,14 +9,14 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from meshwit.lang.wishes import Request
+from meshwit.lang.runtime.wishes import Request
 from meshwit.long_lists import free_in_parts
 from meshwit.peer.leader import gradual_release
 from meshwit.peer.leader.effects import RunInline
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.long_values import is_long
 from meshwit.peer.leader.running_job import RunningJob
-from meshwit.peer.leader.script_runner import ScriptRunner
+from meshwit.peer.leader.script.script_runner import ScriptRunner
 
 T = TypeVar("T")
 

@@ -13,8 +13,8 @@ from meshwit import events
 from meshwit.ids import PeerId
 from meshwit.outcome import JobState, TaskFault
 from meshwit.peer.leader.effects import Effect, RecordEffect, WorkerReport
-from meshwit.peer.leader.job_feed import JobFeed, OnEvent
 from meshwit.peer.leader.job_leader import JobLeader
+from meshwit.peer.leader.progress.job_feed import JobFeed, OnEvent
 from meshwit.peer.leader.stream_leader import StreamLeader
 from meshwit.peer.protocol.calling_program import CallingProgram
 from meshwit.peer.protocol.job_script import JobScript

@@ -22,16 +22,16 @@ from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.control import Failure
 from meshwit.lang.offer import Offer
-from meshwit.lang.task_packing import activities_in
+from meshwit.lang.runtime.task_packing import activities_in
 from meshwit.outcome import JobState, TaskFault
 from meshwit.peer.leader.common_leader import Leader
 from meshwit.peer.leader.effects import DeliverOutcomes, Effect, JobEnded
-from meshwit.peer.leader.ineligibility_messages import no_eligible_worker, none_left
-from meshwit.peer.leader.item_estimates import ItemEstimates
-from meshwit.peer.leader.journal import Answer
-from meshwit.peer.leader.step_progress import StepProgress
-from meshwit.peer.leader.step_run import SCHEDULING, StepOutcomes, StepRun
-from meshwit.peer.leader.step_settings import StepSettings
+from meshwit.peer.leader.progress.step_progress import StepProgress
+from meshwit.peer.leader.script.journal import Answer
+from meshwit.peer.leader.steps.ineligibility_messages import no_eligible_worker, none_left
+from meshwit.peer.leader.steps.item_estimates import ItemEstimates
+from meshwit.peer.leader.steps.step_run import SCHEDULING, StepOutcomes, StepRun
+from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.software import ControllerVersion
 

@@ -17,7 +17,7 @@ from meshwit.bench.allowed_functions import PICKLE
 from meshwit.blob import Blob
 from meshwit.codec import Buffer, Codec
 from meshwit.ids import PeerId
-from meshwit.lang.task_packing import activities_in, pack
+from meshwit.lang.runtime.task_packing import activities_in, pack
 from meshwit.peer.leader.effects import PrepareStep
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.protocol.sending import MessageSender

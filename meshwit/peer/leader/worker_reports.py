@@ -10,12 +10,12 @@ from meshwit.codec import Buffer, Codec
 from meshwit.events import Lane
 from meshwit.ids import PeerId
 from meshwit.outcome import TaskFault
-from meshwit.peer.leader.blob_origins import BlobOrigins
 from meshwit.peer.leader.effects import Effect, WorkerReport
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.long_values import LONG_BYTES
-from meshwit.peer.leader.reported_results import ReportedResults, read_results
 from meshwit.peer.leader.running_job import RunningJob
+from meshwit.peer.leader.steps.blob_origins import BlobOrigins
+from meshwit.peer.leader.steps.reported_results import ReportedResults, read_results
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.tasks import (
     BatchesBegun,

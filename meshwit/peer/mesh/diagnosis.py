@@ -13,8 +13,8 @@ import msgspec
 
 from meshwit.peer.control.api import Finding
 from meshwit.peer.mesh.address_book import DEFAULT_PORT
-from meshwit.peer.mesh.interfaces import VARIABLE, Interface, InterfaceKind
-from meshwit.peer.mesh.sightings import Sighting
+from meshwit.peer.mesh.lan.interfaces import VARIABLE, Interface, InterfaceKind
+from meshwit.peer.mesh.lan.sightings import Sighting
 from meshwit.peer.wire.addresses import Address, address_text
 
 CLOCK_MIN_S = 1_767_225_600.0

@@ -16,7 +16,8 @@ from meshwit.ids import PeerId
 from meshwit.peer.mesh import profile
 from meshwit.peer.mesh.address_book import AddressBook
 from meshwit.peer.mesh.gossip_service import GossipService, MemberEvent
-from meshwit.peer.mesh.interfaces import IpNetwork
+from meshwit.peer.mesh.lan.interfaces import IpNetwork
+from meshwit.peer.mesh.lan.sightings import Sighting
 from meshwit.peer.mesh.load_reports import AnnouncedLoad
 from meshwit.peer.mesh.member_finder import MemberFinder, Nearby
 from meshwit.peer.mesh.neighbour_links import NeighbourLinks
@@ -24,7 +25,6 @@ from meshwit.peer.mesh.neighbour_selection import LINKS_MAX
 from meshwit.peer.mesh.peer_views import UNLINKED_AFTER_S
 from meshwit.peer.mesh.profile import LoadProfile, MemberProfile
 from meshwit.peer.mesh.roster import Roster
-from meshwit.peer.mesh.sightings import Sighting
 from meshwit.peer.trust.certificates import Chain, decode_chain
 from meshwit.peer.wire.addresses import Address
 from meshwit.peer.wire.link import Link

@@ -15,7 +15,7 @@ from typing import Any, Final, Protocol
 
 from meshwit.ids import PeerId
 from meshwit.peer.mesh.address_book import DEFAULT_PORT, AddressBook, resolve
-from meshwit.peer.mesh.sightings import Sighting
+from meshwit.peer.mesh.lan.sightings import Sighting
 from meshwit.peer.wire.addresses import Address, address_text
 from meshwit.peer.wire.link_errors import DOUBLED, LinkError
 from meshwit.peer.wire.links import Links
@@ -31,7 +31,7 @@ TRIES_MAX: Final = 8
 
 
 class Nearby(Protocol):
-    """Peers on the local network; its methods are those of `discovery.Discovery`."""
+    """Peers on the local network; its methods are those of `lan.discovery.Discovery`."""
 
     @property
     def sightings(self) -> list[Sighting]: ...
@@ -44,7 +44,7 @@ class MemberFinder:
     """Looks for members from `start` to `close`.
 
     Args:
-        mesh: hash of the own mesh, by `sightings.mesh_hash`.
+        mesh: hash of the own mesh, by `lan.sightings.mesh_hash`.
         nearby: must call `sighted`.
         spawn: runs a coroutine while the peer lives.
         addresses_of: returns where a peer may listen; empty if it must not be dialled.

@@ -20,10 +20,10 @@ from meshwit.ids import MeshId
 from meshwit.peer.control.api import Finding, MeshView, PeerView
 from meshwit.peer.mesh.address_book import DEFAULT_PORT
 from meshwit.peer.mesh.diagnosis import DialOutcome, Observations, SightedPeer, judge
-from meshwit.peer.mesh.discovery import Discovery
-from meshwit.peer.mesh.interfaces import current_interfaces
-from meshwit.peer.mesh.multicast_probe import multicast_fault
-from meshwit.peer.mesh.sightings import Sighting, mesh_hash
+from meshwit.peer.mesh.lan.discovery import Discovery
+from meshwit.peer.mesh.lan.interfaces import current_interfaces
+from meshwit.peer.mesh.lan.multicast_probe import multicast_fault
+from meshwit.peer.mesh.lan.sightings import Sighting, mesh_hash
 from meshwit.peer.system.full_disk import full_disk, is_full
 from meshwit.peer.system.home import default_folder
 from meshwit.peer.trust.certificates import expelled_in

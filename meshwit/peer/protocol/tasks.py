@@ -56,8 +56,8 @@ def span(numbers: Sequence[int]) -> Span:
 
 
 class OpenStep(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """Open a step. `header` holds `task`, the call as `lang.task_packing` packs it, and `captured`, the values that it
-    uses.
+    """Open a step. `header` holds `task`, the call as `lang.runtime.task_packing` packs it, and `captured`, the values
+    that it uses.
 
     Attributes:
         job: id of the job within its leader; slots are shared out by jobs.

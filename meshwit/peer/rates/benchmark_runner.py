@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from meshwit.codec import CodecError
 from meshwit.lang import program as ir
-from meshwit.lang.task_packing import pack
+from meshwit.lang.runtime.task_packing import pack
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.exec.batches import BatchResults, TaskBatch
 from meshwit.peer.exec.pool import WorkerPool

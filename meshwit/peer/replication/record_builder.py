@@ -16,7 +16,7 @@ import msgspec
 from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.ids import PeerId
 from meshwit.lang.control import Failure
-from meshwit.lang.wishes import Path
+from meshwit.lang.runtime.wishes import Path
 from meshwit.long_messages import uncopied
 from meshwit.peer.leader.effects import (
     RecordAnswer,

@@ -17,7 +17,7 @@ import msgspec
 from meshwit.codec import Buffer
 from meshwit.ids import PeerId
 from meshwit.lang.control import Failure
-from meshwit.lang.wishes import Path
+from meshwit.lang.runtime.wishes import Path
 from meshwit.long_messages import ViewedBytes, packed
 from meshwit.outcome import JobState
 from meshwit.peer.protocol.job_account import JobAccount
@@ -64,7 +64,7 @@ class AnswerRecord(msgspec.Struct, frozen=True, array_like=True, tag=2):
 
     Attributes:
         since: count of answers in this log when the wish was made.
-        events: what was printed or traced since the last record that had such; see `leader.recorded_events`.
+        events: what was printed or traced since the last record that had such; see `leader.progress.recorded_events`.
     """
 
     path: Path
@@ -78,7 +78,7 @@ class ResultsRecord(msgspec.Struct, frozen=True, array_like=True, tag=3):
     """A chunk of results of items of a Grid step.
 
     Attributes:
-        timeline: what the leader's timeline noted since the last such record, see `leader.timeline`.
+        timeline: what the leader's timeline noted since the last such record, see `leader.progress.timeline`.
         events: as of an `AnswerRecord`.
     """
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from meshwit.peer.leader.resume_plan import ResumePlan
+from meshwit.peer.leader.script.resume_plan import ResumePlan
 from meshwit.peer.protocol.replication import Versions
 from meshwit.peer.protocol.tasks import span
 from meshwit.peer.replication.job_store import JobStorage

@@ -12,9 +12,9 @@ import psutil
 from meshwit.bench.memory import job_memory_bytes
 from meshwit.codec import Buffer, Codec
 from meshwit.ids import PeerId
-from meshwit.lang.wishes import Path
+from meshwit.lang.runtime.wishes import Path
 from meshwit.outcome import JobState
-from meshwit.peer.leader.journal import Answer, Journal
+from meshwit.peer.leader.script.journal import Answer, Journal
 from meshwit.peer.protocol.replication import LogId
 from meshwit.peer.replication.job_store import JobStorage, StoreError
 from meshwit.peer.replication.record_batches import sizes_of

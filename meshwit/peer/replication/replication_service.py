@@ -16,7 +16,7 @@ from meshwit.ids import PeerId
 from meshwit.lang.control import Failure
 from meshwit.outcome import JobState
 from meshwit.peer.leader.effects import RecordEffect, RecordIntent, WorkerReport
-from meshwit.peer.leader.resume_plan import ResumePlan
+from meshwit.peer.leader.script.resume_plan import ResumePlan
 from meshwit.peer.protocol.replication import (
     AppendRecords,
     LeaderNotice,

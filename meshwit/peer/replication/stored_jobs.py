@@ -13,7 +13,7 @@ from typing import NamedTuple
 from meshwit.codec import Buffer, Codec
 from meshwit.ids import PeerId
 from meshwit.outcome import JobState
-from meshwit.peer.leader.resume_plan import ResumePlan
+from meshwit.peer.leader.script.resume_plan import ResumePlan
 from meshwit.peer.protocol.job_account import JobAccount
 from meshwit.peer.protocol.replication import Term, Versions
 from meshwit.peer.replication.blob_pins import BlobPins, PinnableBlobs

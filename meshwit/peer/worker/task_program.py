@@ -172,8 +172,8 @@ def _names_in(packed: object) -> tuple[list[tuple[str, int]], set[str], dict[str
 
     Raises StepRefusedError.
 
-    Accepts exactly the shapes that `lang.task_unpacking` reads, since a worker process might run what this function
-    passed over.
+    Accepts exactly the shapes that `lang.runtime.task_unpacking` reads, since a worker process might run what this
+    function passed over.
     """
     calls: list[tuple[str, int]] = []
     types: set[str] = set()

@@ -12,12 +12,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
 from meshwit.extras import install_command
+from meshwit.files.written_files import set_aside
 from meshwit.lazy import is_installed, lazy_module
 from meshwit.plugins.tables.column import Spelling
 from meshwit.plugins.tables.headings import Row, named_rows
 from meshwit.plugins.tables.sheet_notes import tell_of_sheet
 from meshwit.plugins.tables.writing import cell_text, clocked
-from meshwit.written_files import set_aside
 
 if TYPE_CHECKING:
     import python_calamine as calamine

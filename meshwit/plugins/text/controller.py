@@ -15,6 +15,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from meshwit.blob import size_text
+from meshwit.files.encoding import decode_text
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, STRING_CHARS_MAX, describe
 from meshwit.lang.value_text import text_of
 from meshwit.lang.whole_arrays import whole_text
@@ -33,7 +34,6 @@ from meshwit.plugins.annotations import Array, Blob, Bool, Int, Object, String, 
 from meshwit.plugins.controller import Controller, activity
 from meshwit.plugins.text.patterns import compiled, replaced, replacement_parts, tell_of_line_ends
 from meshwit.plugins.text.words import merged, ranked, words
-from meshwit.text_encoding import decode_text
 
 PATTERN_TIMEOUT_S = 60.0
 TEXT_BYTES_MAX = STRING_CHARS_MAX

@@ -10,7 +10,7 @@ import msgspec
 from meshwit.bench.requirements import parse_requirement
 from meshwit.bench.sizes import parse_size
 from meshwit.codec import WireType
-from meshwit.lang.suggestions import did_you_mean
+from meshwit.lang.hints.suggestions import did_you_mean
 from meshwit.lang.types import Member, ScriptType, describe
 
 STRATEGIES = ("Adaptive", "Queued", "Balanced")

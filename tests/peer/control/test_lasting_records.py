@@ -12,8 +12,8 @@ import pytest
 from meshwit import events
 from meshwit.ids import PeerId
 from meshwit.outcome import JobState
-from meshwit.peer import job_pictures
 from meshwit.peer.control.client import ControlClient
+from meshwit.peer.jobs import job_pictures
 from meshwit.peer.replication import past_jobs
 from meshwit.peer.replication.job_store import JobStore
 from meshwit.peer.replication.past_jobs import DAYS, FILE, PastJobs

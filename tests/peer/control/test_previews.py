@@ -9,7 +9,7 @@ import pytest
 from PIL import Image
 
 from meshwit.peer.blobs.store import BlobStore
-from meshwit.peer.previews import Previews
+from meshwit.peer.jobs.previews import Previews
 from tests.fake_jobs import FakeJobs, ServedJobs
 from tests.peer.control.test_access import request
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from meshwit.lang import program as ir
-from meshwit.lang.task_packing import pack
+from meshwit.lang.runtime.task_packing import pack
 from meshwit.peer.exec import task_loader
 from meshwit.plugins import Context, Controller, String, activity
 from meshwit.plugins.registry import Registry

@@ -9,10 +9,10 @@ from typing import Any
 from meshwit import events
 from meshwit.ids import PeerId
 from meshwit.lang import program as ir
-from meshwit.lang.checker import compile_script
+from meshwit.lang.check.checker import compile_script
 from meshwit.lang.limits import DEFAULT_LIMITS, JobLimits
-from meshwit.lang.task_packing import pack
-from meshwit.lang.task_unpacking import load_task
+from meshwit.lang.runtime.task_packing import pack
+from meshwit.lang.runtime.task_unpacking import load_task
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.effects import (
     Effect,
@@ -23,10 +23,10 @@ from meshwit.peer.leader.effects import (
     SendToWorker,
     StepOver,
 )
-from meshwit.peer.leader.item_estimates import ItemEstimates
 from meshwit.peer.leader.job_leader import JobLeader
-from meshwit.peer.leader.journal import Answer, Journal
-from meshwit.peer.leader.step_settings import StepSettings
+from meshwit.peer.leader.script.journal import Answer, Journal
+from meshwit.peer.leader.steps.item_estimates import ItemEstimates
+from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.software import ControllerVersion
 from meshwit.peer.protocol.tasks import CancelItems, CloseStep, ReturnItems

@@ -15,11 +15,11 @@ from typing import Any
 from leading import OFFER, LabEstimates
 
 from meshwit.ids import PeerId
-from meshwit.lang.checker import compile_script
+from meshwit.lang.check.checker import compile_script
 from meshwit.lang.control import Failed
 from meshwit.lang.program import Program
-from meshwit.lang.task_packing import pack
-from meshwit.lang.task_unpacking import load_task
+from meshwit.lang.runtime.task_packing import pack
+from meshwit.lang.runtime.task_unpacking import load_task
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.effects import (
     Effect,
@@ -36,7 +36,7 @@ from meshwit.peer.leader.effects import (
     StepOver,
 )
 from meshwit.peer.leader.job_leader import JobLeader
-from meshwit.peer.leader.journal import Answer, Journal
+from meshwit.peer.leader.script.journal import Answer, Journal
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.tasks import CancelItems, CloseStep, HeldBatch, ReturnItems, span
 from meshwit.peer.sched.effects import Assign

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from meshwit.peer.leader.explanations import account_of
+from meshwit.peer.leader.progress.explanations import account_of
 from tests.peer.leader.leading import LedJob, grid
 
 

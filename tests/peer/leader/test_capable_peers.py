@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from meshwit.bench.requirements import parse_requirement
-from meshwit.peer.leader.capable_peers import capable
+from meshwit.peer.leader.steps.capable_peers import capable
 
 GIB = 2**30
 PEERS = {

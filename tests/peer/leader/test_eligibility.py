@@ -11,9 +11,9 @@ from meshwit import events
 from meshwit.ids import PeerId
 from meshwit.outcome import JobState
 from meshwit.peer.leader.effects import EmitEvent, PrepareStep
-from meshwit.peer.leader.ineligibility_messages import PEERS_NAMED_MAX, no_capable_peer
 from meshwit.peer.leader.job_leader import JobLeader
-from meshwit.peer.leader.step_settings import required
+from meshwit.peer.leader.steps.ineligibility_messages import PEERS_NAMED_MAX, no_capable_peer
+from meshwit.peer.leader.steps.step_settings import required
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.plugins import Controller, Int, activity, requires_memory
 from meshwit.plugins.grid import Grid

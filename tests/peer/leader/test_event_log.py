@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from meshwit import events
-from meshwit.peer.leader import event_log
-from meshwit.peer.leader.event_log import EventLog
+from meshwit.peer.leader.progress import event_log
+from meshwit.peer.leader.progress.event_log import EventLog
 
 
 def progressed(step, done):

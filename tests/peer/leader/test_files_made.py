@@ -9,7 +9,7 @@ import msgspec
 from meshwit import events
 from meshwit.blob import Blob
 from meshwit.lang.value_files import file_of
-from meshwit.peer.leader.journal import Journal
+from meshwit.peer.leader.script.journal import Journal
 from tests.peer.leader.leading import LedJob, grid
 
 

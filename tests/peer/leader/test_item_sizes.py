@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from meshwit.codec import Codec
-from meshwit.peer.leader.activity_estimates import ActivityEstimates
+from meshwit.peer.leader.steps.activity_estimates import ActivityEstimates
 
 
 @pytest.mark.parametrize(

@@ -11,8 +11,9 @@ from meshwit import events
 from meshwit.bench.cores import ALL_CORES
 from meshwit.ids import PeerId
 from meshwit.lang.limits import JobLimits
-from meshwit.peer.leader import job_leader, made_wishes
-from meshwit.peer.leader.step_settings import StepSettings
+from meshwit.peer.leader import job_leader
+from meshwit.peer.leader.script import made_wishes
+from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.sched.rate_model import RatePrior
 
 

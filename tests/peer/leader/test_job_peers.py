@@ -8,8 +8,8 @@ from test_job_leader import kinds
 
 from meshwit import events
 from meshwit.ids import PeerId
-from meshwit.peer.leader.explanations import explain
-from meshwit.peer.leader.retries import LOSSES_MAX
+from meshwit.peer.leader.progress.explanations import explain
+from meshwit.peer.leader.steps.retries import LOSSES_MAX
 from meshwit.peer.protocol.software import ControllerVersion
 from meshwit.peer.sched.rate_model import RatePrior
 

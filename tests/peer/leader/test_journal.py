@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from meshwit.lang.control import Failure
-from meshwit.peer.leader.journal import Answer, Journal
+from meshwit.peer.leader.script.journal import Answer, Journal
 
 
 def test_the_first_answer_stands():

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from meshwit.lang.checker import compile_script
+from meshwit.lang.check.checker import compile_script
 from meshwit.lang.program import InvokeControl
-from meshwit.peer.leader.journal import Answer, Journal
+from meshwit.peer.leader.script.journal import Answer, Journal
 from tests.peer.leader.leading import OFFER, LedJob, grid
 
 

@@ -1,7 +1,7 @@
 """A trace that has no room leaves its beginning, and the events before it."""
 
 from meshwit.events import Traced
-from meshwit.peer.leader.event_log import EventLog
+from meshwit.peer.leader.progress.event_log import EventLog
 from meshwit.peer.protocol.event_encoding import decode_event, shortened
 
 

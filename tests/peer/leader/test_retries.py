@@ -6,8 +6,8 @@ import pytest
 
 from meshwit.ids import PeerId
 from meshwit.outcome import TaskFault
-from meshwit.peer.leader.retries import FINAL_KINDS, LOSSES_MAX, Retries
-from meshwit.peer.leader.step_settings import StepSettings
+from meshwit.peer.leader.steps.retries import FINAL_KINDS, LOSSES_MAX, Retries
+from meshwit.peer.leader.steps.step_settings import StepSettings
 
 RAISED = TaskFault("raised", "no")
 DEN = PeerId("den")

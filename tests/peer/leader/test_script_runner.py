@@ -3,8 +3,8 @@
 import pytest
 
 import meshwit
-from meshwit.lang.interpreter import Interpreter
-from meshwit.peer.leader.script_runner import ScriptRunner
+from meshwit.lang.runtime.interpreter import Interpreter
+from meshwit.peer.leader.script.script_runner import ScriptRunner
 
 
 @pytest.mark.parametrize("made", ["Int.Range(0, count)", "Random.Numbers(count)"])

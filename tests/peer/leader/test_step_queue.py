@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from meshwit.peer.leader.step_queue import OPEN_MIN, OPEN_PER_SLOT
+from meshwit.peer.leader.steps.step_queue import OPEN_MIN, OPEN_PER_SLOT
 from tests.peer.leader.leading import LedJob, peer
 
 

@@ -7,9 +7,9 @@ from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.outcome import TaskFault
 from meshwit.peer.blobs.store import BlobStore
-from meshwit.peer.leader.retries import LOSSES_MAX
-from meshwit.peer.leader.step_run import StepRun
-from meshwit.peer.leader.step_settings import StepSettings
+from meshwit.peer.leader.steps.retries import LOSSES_MAX
+from meshwit.peer.leader.steps.step_run import StepRun
+from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.sched.effects import Lost
 from meshwit.peer.sched.rate_model import RatePrior
 

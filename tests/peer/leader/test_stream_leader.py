@@ -10,12 +10,11 @@ import pytest
 from meshwit import events
 from meshwit.codec import Codec
 from meshwit.ids import PeerId
-from meshwit.lang.item_calls import item_call
-from meshwit.lang.task_packing import activities_in, pack
-from meshwit.lang.task_unpacking import load_task
+from meshwit.lang.runtime.item_calls import item_call
+from meshwit.lang.runtime.task_packing import activities_in, pack
+from meshwit.lang.runtime.task_unpacking import load_task
 from meshwit.outcome import JobState, TaskFault
 from meshwit.peer.leader import stream_leader
-from meshwit.peer.leader.activity_estimates import ActivityEstimates
 from meshwit.peer.leader.effects import (
     DeliverOutcomes,
     Effect,
@@ -24,7 +23,8 @@ from meshwit.peer.leader.effects import (
     PrepareStep,
     SendToWorker,
 )
-from meshwit.peer.leader.step_settings import StepSettings, stream_settings
+from meshwit.peer.leader.steps.activity_estimates import ActivityEstimates
+from meshwit.peer.leader.steps.step_settings import StepSettings, stream_settings
 from meshwit.peer.leader.stream_leader import StreamLeader
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.stream_needs import StreamNeeds

@@ -13,7 +13,7 @@ from meshwit import events
 from meshwit.ids import PeerId
 from meshwit.lang.control import Failure
 from meshwit.peer.leader.effects import RecordAnswer, RecordConclusion, RecordResults, RecordSleep, SendToWorker
-from meshwit.peer.leader.journal import Answer, Journal
+from meshwit.peer.leader.script.journal import Answer, Journal
 from meshwit.peer.protocol.tasks import CloseStep, HeldBatch, Span
 from tests.lang.machine import OFFER as WORK
 from tests.lang.machine import Machine, compiled

@@ -8,7 +8,7 @@ import statistics
 
 import pytest
 
-from meshwit.peer.leader.time_left import TimeLeft
+from meshwit.peer.leader.progress.time_left import TimeLeft
 
 
 def seen(*seconds: float) -> TimeLeft:

@@ -7,8 +7,8 @@ import random
 
 import pytest
 
-from meshwit.peer.leader import timeline
-from meshwit.peer.leader.timeline import Timeline
+from meshwit.peer.leader.progress import timeline
+from meshwit.peer.leader.progress.timeline import Timeline
 from meshwit.peer.protocol.timeline import BARS_MAX, DONE, FAILED, SURPLUS, TimelineLane, TimelineWindow
 
 ALL = TimelineWindow()

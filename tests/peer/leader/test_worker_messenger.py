@@ -19,7 +19,7 @@ from meshwit.lang import program as ir
 from meshwit.peer.blobs.store import BlobStore
 from meshwit.peer.leader.effects import PrepareStep
 from meshwit.peer.leader.running_job import RunningJob
-from meshwit.peer.leader.step_settings import StepSettings
+from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.leader.worker_messenger import WorkerMessenger
 from meshwit.peer.protocol.tasks import AssignBatch, CloseStep, OpenStep, Span
 from meshwit.peer.sched.effects import Assign

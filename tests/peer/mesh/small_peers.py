@@ -20,7 +20,7 @@ from meshwit.bench.score_cache import History, default_folder
 from meshwit.bench.scores import Measured
 from meshwit.peer.control.api import MeshEvent, PeerError
 from meshwit.peer.control.options import UpError, UpOptions
-from meshwit.peer.mesh.membership_keeper import MembershipKeeper
+from meshwit.peer.mesh.membership.membership_keeper import MembershipKeeper
 from meshwit.peer.mesh_peer import MeshPeer
 from meshwit.peer.trust.certificates import issue
 from meshwit.peer.trust.membership import found_mesh

@@ -10,8 +10,8 @@ import time
 import pytest
 
 from meshwit.peer.control.api import PeerError
-from meshwit.peer.mesh.admissions import PER_HOST_MAX, Admissions
-from meshwit.peer.mesh.join_conversation import JoinConversation
+from meshwit.peer.mesh.membership.admissions import PER_HOST_MAX, Admissions
+from meshwit.peer.mesh.membership.join_conversation import JoinConversation
 from meshwit.peer.trust.join_effects import Joined, JoinRefused, Show
 from meshwit.peer.trust.join_tokens import read_token
 from meshwit.peer.trust.joiner import Joiner

@@ -17,10 +17,10 @@ from hypothesis import strategies as st
 from zeroconf import DNSIncoming
 
 from meshwit.ids import mesh_id
-from meshwit.peer.mesh import discovery
-from meshwit.peer.mesh.discovery import Discovery, announced_hosts, browse
-from meshwit.peer.mesh.interfaces import Interface, InterfaceKind
-from meshwit.peer.mesh.sightings import (
+from meshwit.peer.mesh.lan import discovery
+from meshwit.peer.mesh.lan.discovery import Discovery, announced_hosts, browse
+from meshwit.peer.mesh.lan.interfaces import Interface, InterfaceKind
+from meshwit.peer.mesh.lan.sightings import (
     ADDRESSES_MAX,
     NEWS_BURST,
     SERVICE,
@@ -172,8 +172,8 @@ def test_an_interface_that_is_not_there_does_no_harm():
 
 PEER = """
 import asyncio, json, sys
-from meshwit.peer.mesh.discovery import Discovery
-from meshwit.peer.mesh.interfaces import current_interfaces
+from meshwit.peer.mesh.lan.discovery import Discovery
+from meshwit.peer.mesh.lan.interfaces import current_interfaces
 
 def tell(*words):
     print(json.dumps(words), flush=True)
@@ -195,7 +195,7 @@ asyncio.run(main())
 """
 BROWSER = """
 import asyncio, json
-from meshwit.peer.mesh.discovery import browse
+from meshwit.peer.mesh.lan.discovery import browse
 found = asyncio.run(browse(10, lambda each: True))
 print(json.dumps([[each.mesh_hash, each.addresses] for each in found]))
 """

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import pytest
 
-from meshwit.peer.mesh.interfaces import (
+from meshwit.peer.mesh.lan.interfaces import (
     VARIABLE,
     Interface,
     InterfaceKind,
@@ -179,7 +179,7 @@ def test_a_bridge_of_containers_is_not_the_network_whatever_its_name(tmp_path, m
     (tmp_path / "eth1").mkdir()
     addresses = dict.fromkeys(("br-shop", "br-idle", "br-lan", "eth1"), LAN)
     monkeypatch.setattr(Linux, "interfaces_folder", tmp_path)
-    monkeypatch.setattr("meshwit.peer.mesh.interfaces.SYSTEM", Linux())
+    monkeypatch.setattr("meshwit.peer.mesh.lan.interfaces.SYSTEM", Linux())
     inner = inner_bridges(addresses)
     assert inner == {"br-shop", "br-idle"}
     found = select_interfaces(addresses, {}, inner_bridges=inner)

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from meshwit.peer.mesh.membership_keeper import MembershipKeeper, hash_of_mesh
+from meshwit.peer.mesh.membership.membership_keeper import MembershipKeeper, hash_of_mesh
 from meshwit.peer.mesh.profile import MemberProfile, encode
 from meshwit.peer.trust.certificates import encode_chain, issue
 from meshwit.peer.trust.errors import TrustError

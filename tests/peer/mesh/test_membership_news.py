@@ -7,8 +7,8 @@ from itertools import pairwise
 import msgspec
 import pytest
 
-from meshwit.peer.mesh import membership_news
-from meshwit.peer.mesh.membership_news import Approve, MembershipNews, Standing
+from meshwit.peer.mesh.membership import membership_news
+from meshwit.peer.mesh.membership.membership_news import Approve, MembershipNews, Standing
 from meshwit.peer.trust.certificates import CertificateKind, issue
 from meshwit.peer.wire.frames import Channel
 from tests.peer.mesh.small_peers import Wired, in_a_mesh, until

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import random
 
-from meshwit.peer.mesh.merge_decision import GATHER_S, GIVE_WAY_S, MESHES_MAX, NEW_S, PAUSES_S, NearbyMeshes
-from meshwit.peer.mesh.sightings import Sighting
+from meshwit.peer.mesh.lan.sightings import Sighting
+from meshwit.peer.mesh.membership.merge_decision import GATHER_S, GIVE_WAY_S, MESHES_MAX, NEW_S, PAUSES_S, NearbyMeshes
 
 LOW, MIDDLE, HIGH = (f"{digit}" * 20 for digit in "159")
 

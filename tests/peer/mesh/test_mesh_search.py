@@ -10,8 +10,8 @@ import msgspec
 import pytest
 
 from meshwit.peer.control.options import UpError, UpOptions
-from meshwit.peer.mesh import mesh_search
-from meshwit.peer.mesh.mesh_search import MeshSearch, enter_open_mesh
+from meshwit.peer.mesh.membership import mesh_search
+from meshwit.peer.mesh.membership.mesh_search import MeshSearch, enter_open_mesh
 from meshwit.peer.trust.certificates import name_fault
 from tests.peer.mesh.small_peers import Owner, Wired, alone_on_this_device, in_a_mesh, until
 from tests.peer.mesh.test_admissions import Door

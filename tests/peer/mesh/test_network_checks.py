@@ -15,9 +15,9 @@ import pytest
 from meshwit.ids import mesh_id
 from meshwit.peer.control.api import Finding, MeshView, PeerView
 from meshwit.peer.mesh.diagnosis import CLOCK_MIN_S, DialOutcome, Observations, SightedPeer, judge
-from meshwit.peer.mesh.interfaces import VARIABLE, Interface, InterfaceKind
+from meshwit.peer.mesh.lan.interfaces import VARIABLE, Interface, InterfaceKind
+from meshwit.peer.mesh.lan.sightings import Sighting, mesh_hash
 from meshwit.peer.mesh.network_checks import diagnose, observe
-from meshwit.peer.mesh.sightings import Sighting, mesh_hash
 from tests.netlab import Netlab, require_netlab
 
 REAL = Interface("eth0", InterfaceKind.REAL, ("192.168.1.7/24", "fd00::7/64"))
@@ -191,7 +191,7 @@ print(msgspec.json.encode(asyncio.run(diagnose(Path(sys.argv[1]), None))).decode
 """
 ANNOUNCE = """
 import asyncio, sys
-from meshwit.peer.mesh.discovery import Discovery
+from meshwit.peer.mesh.lan.discovery import Discovery
 async def main():
     discovery = Discovery(lambda _: None)
     await discovery.start()

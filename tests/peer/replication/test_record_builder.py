@@ -16,7 +16,7 @@ from meshwit.peer.leader.effects import (
     RecordSleep,
     WorkerReport,
 )
-from meshwit.peer.leader.journal import Answer
+from meshwit.peer.leader.script.journal import Answer
 from meshwit.peer.protocol.tasks import TaskResults, span
 from meshwit.peer.replication.durable_reports import DurableReports
 from meshwit.peer.replication.record_batches import append_messages, records_of, sizes_of

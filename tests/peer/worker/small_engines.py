@@ -15,10 +15,10 @@ from typing import Any
 from meshwit import events
 from meshwit.codec import Buffer
 from meshwit.ids import PeerId, peer_id
-from meshwit.lang.checker import compile_script
+from meshwit.lang.check.checker import compile_script
 from meshwit.outcome import Outcome
 from meshwit.peer.engine import JobEngine, PeerSettings
-from meshwit.peer.job_mesh import NoMesh
+from meshwit.peer.jobs.job_mesh import NoMesh
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.route import UNFINISHED_BYTES_MAX
 from meshwit.peer.protocol.tasks import JobMessage

@@ -1,0 +1,87 @@
+"""`meshwit approve`: admit a device that waits, after comparing the two words that both devices show."""
+
+from __future__ import annotations
+
+import json
+import sys
+from typing import Annotated
+
+import msgspec
+
+from meshwit.cli.command_line import Argument, CommandLine, Option
+from meshwit.cli.commands.mine import is_mine
+from meshwit.cli.exit_codes import CommandError
+from meshwit.cli.local_peer import AsJson, Home, On, errors_reported, reach
+from meshwit.cli.output.columns import laid_out
+from meshwit.cli.output.terminal import duration_text
+from meshwit.cli.peer_names import pick, shown
+from meshwit.peer.control.api import PendingView
+
+app = CommandLine()
+
+
+@app.command()
+def approve(
+    name: Annotated[
+        str, Argument(metavar="NAME", help="Name of the device, or its two words joined: otter-violin.")
+    ] = "",
+    mine: Annotated[
+        bool, Option("--mine", help="It is a device of your own: each then runs any code of the other.")
+    ] = False,
+    as_json: AsJson = False,
+    on: On = "",
+    home: Home = None,
+) -> None:
+    """Admit a device that waits to join; without a name, list those that wait."""
+    with errors_reported(as_json):
+        found = reach(home, on)
+        waiting = found.mesh.pending
+        if not name:
+            _list(waiting, as_json=as_json)
+            return
+        if not waiting:
+            raise CommandError("no device waits to join", "on that device: meshwit up")
+        one = pick_waiting(name, waiting)
+        mine = mine or (not (as_json or one.elsewhere) and is_mine(shown(one.name)))
+        answer = found.client.approve(one.id or one.name, mine=mine)
+        if as_json:
+            print(json.dumps({"approved": one.name, "id": one.id, "text": answer}))
+        else:
+            print(answer, file=sys.stderr)
+            if one.elsewhere:
+                there = f"and there: meshwit mine {shown(found.mesh.me.name)}"
+                print(f"if it is yours: meshwit mine {shown(one.name)}, {there}", file=sys.stderr)
+
+
+def pick_waiting(name: str, waiting: list[PendingView]) -> PendingView:
+    """The device with these words or this name. If two devices use the name, only their words tell them apart.
+
+    Raises:
+        CommandError: no device matches, or several do.
+    """
+    words = " ".join(name.casefold().replace("-", " ").split())
+    by_words = [one for one in waiting if one.words.casefold() == words]
+    if len(by_words) == 1:
+        return by_words[0]
+    same = [one for one in waiting if one.name.casefold() == name.casefold()]
+    if len(same) > 1:
+        choices = ", ".join(shown(one.words).replace(" ", "-") for one in same)
+        hint = f"compare their words, and use those of the right one: {choices}"
+        raise CommandError(f"{len(same)} devices that call themselves `{shown(name)}` wait", hint)
+    return pick(name, waiting, "device waits")
+
+
+def _list(waiting: list[PendingView], *, as_json: bool) -> None:
+    if as_json:
+        print(msgspec.json.encode({"pending": waiting}).decode())
+        return
+    if not waiting:
+        print("no device waits to join", file=sys.stderr)
+        return
+    rows = [(shown(one.name), shown(one.words), shown(one.address), duration_text(one.since_s)) for one in waiting]
+    print("\n".join(laid_out(("name", "words", "address", "waits for"), rows)))
+    sys.stdout.flush()
+    print(
+        "if a device shows the same words itself, admit it: meshwit approve NAME, or its words; --mine if it is yours",
+        file=sys.stderr,
+    )

@@ -1,0 +1,95 @@
+"""`meshwit dashboard`: open the page that shows the mesh and its jobs."""
+
+from __future__ import annotations
+
+import json
+import sys
+import webbrowser
+from textwrap import wrap
+from typing import TYPE_CHECKING, Annotated, Final, cast, get_args
+
+import msgspec
+
+from meshwit.cli.command_line import CommandLine, Option
+from meshwit.cli.exit_codes import CommandError
+from meshwit.cli.local_peer import AsJson, Home, On, errors_reported, reach
+from meshwit.cli.output.terminal import count_text, harmless, is_terminal
+from meshwit.lazy import lazy_module
+from meshwit.peer.control.client import ControlClient
+from meshwit.peer.control.views import May
+from meshwit.system import SYSTEM
+
+if TYPE_CHECKING:
+    import segno
+else:
+    segno = lazy_module("segno")
+
+app = CommandLine()
+
+_MAY: Final = {"look": "may look", "steer": "may look, and start and steer jobs", "all": "may do all"}
+_WARNING: Final = """\
+Whoever has this link can use it, in the networks that this device is in, until you take it back.
+The browser warns once that it does not know this device: choose "advanced", then "continue". The certificate that it
+shows has the SHA-256 fingerprint
+  {mark}"""
+
+
+@app.command()
+def dashboard(
+    show: Annotated[bool, Option("--print", help="Print the address, and open no browser.")] = False,
+    behind: Annotated[
+        str, Option(metavar="URL", help="The address at which a proxy such as JupyterHub passes the page on.")
+    ] = "",
+    share: Annotated[str, Option(metavar="NAME", help="Make a link for somebody, for browsers of other devices.")] = "",
+    may: Annotated[
+        str, Option(metavar="WHAT", help="With --share: look; steer, also their own jobs; or all.")
+    ] = "look",
+    unshare: Annotated[str, Option(metavar="NAME", help="Take the link of somebody back.")] = "",
+    shares: Annotated[bool, Option("--shares", help="List who has a link.")] = False,
+    as_json: AsJson = False,
+    on: On = "",
+    home: Home = None,
+) -> None:
+    """Open a page in the browser that shows devices and jobs, and steers them.
+
+    The address works once, within a minute, on this device. A link for others holds until it is taken back.
+    """
+    with errors_reported(as_json):
+        client = reach(home, on).client
+        if share or unshare or shares:
+            _shared(client, share, may, unshare, as_json=as_json)
+            return
+        address = client.page_address(behind)
+    if as_json:
+        print(json.dumps({"address": address}))
+    elif show or behind or not SYSTEM.has_screen() or not webbrowser.open(address):
+        print(address)
+        where = "" if behind else ", in a browser of this device"
+        print(f"open it within a minute{where}; it works once", file=sys.stderr)
+
+
+def _shared(client: ControlClient, share: str, may: str, unshare: str, *, as_json: bool) -> None:
+    """Make a link, take one back, or list them."""
+    if unshare:
+        client.unshare_page(unshare)
+    if share:
+        if may not in get_args(May):
+            raise CommandError(f"--may is one of {', '.join(get_args(May))}, not {may}")
+        link = client.share_page(share, cast(May, may))
+        if as_json:
+            print(msgspec.json.encode(link).decode())
+            return
+        print(link.address)
+        if is_terminal(sys.stdout):
+            segno.make(link.address, error="l").terminal(compact=True)
+        print(_WARNING.format(mark="\n  ".join(wrap(link.fingerprint, 48))), file=sys.stderr)
+        return
+    found = client.page_shares()
+    if as_json:
+        print(msgspec.json.encode(found).decode())
+        return
+    for each in found:
+        started = f", started {count_text(each.jobs, 'job')}" if each.jobs else ""
+        print(f"{harmless(each.name)}: {_MAY[each.may]}{started}")
+    if not found:
+        print("nobody else has a link to the page", file=sys.stderr)

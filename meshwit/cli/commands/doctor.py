@@ -1,0 +1,91 @@
+"""`meshwit doctor`: find out why devices do not see each other, and how to solve it."""
+
+from __future__ import annotations
+
+import asyncio
+import importlib
+import sys
+from pathlib import Path
+from typing import Annotated, Final
+
+import click
+import msgspec
+
+from meshwit.blob import size_text
+from meshwit.cli import bug_report
+from meshwit.cli.command_line import CommandLine, Option
+from meshwit.cli.exit_codes import ExitCode
+from meshwit.cli.local_peer import AsJson, Home, On, Yes, confirmed, errors_reported, reach
+from meshwit.cli.output.terminal import count_text, harmless, painted
+from meshwit.cli.peer_names import shown
+from meshwit.peer.control.api import Finding
+from meshwit.peer.control.client import find_all
+from meshwit.peer.control.runtime_file import home_folder
+
+app = CommandLine()
+
+_COLORS: Final = {"ok": "green", "warn": "yellow", "fail": "red"}
+
+
+@app.command()
+def doctor(
+    bundle: Annotated[
+        Path | None, Option(metavar="FILE", help="Pack what a bug report needs into a zip file; shows it first.")
+    ] = None,
+    yes: Yes = False,
+    as_json: AsJson = False,
+    on: On = "",
+    home: Home = None,
+) -> None:
+    """Find out why devices do not see each other: multicast, firewall, interfaces, clocks, versions."""
+    client = None
+    with errors_reported(as_json):
+        running, silent = find_all(home)
+        if running:
+            found = reach(home, on)
+            print(
+                f"asking {shown(found.mesh.me.name)}, the peer of this device; this takes some seconds", file=sys.stderr
+            )
+            client = found.client
+            findings = client.doctor()
+        else:
+            print("no peer answers here; checking without one takes some seconds", file=sys.stderr)
+            diagnose = importlib.import_module("meshwit.peer.mesh.network_checks").diagnose
+            findings = asyncio.run(diagnose(home_folder(home), None))
+            findings += [Finding(state="fail", what=one.reason, do=f"end its process: {one.pid}") for one in silent]
+    if as_json:
+        print(msgspec.json.encode({"findings": findings}).decode())
+    else:
+        show_findings(findings)
+    if bundle is not None:
+        with errors_reported(as_json):
+            pack(bundle, list(bug_report.parts_of(home, client, findings)), yes)
+    if any(finding.state == "fail" for finding in findings):
+        raise click.exceptions.Exit(ExitCode.FAILED)
+
+
+def pack(bundle: Path, parts: list[tuple[str, str]], yes: bool) -> None:
+    """Show what would be packed, and pack it if the person agrees. Raises CommandError."""
+    for name, text in parts:
+        print(f"{size_text(len(text.encode(errors='replace'))):>9}  {name}", file=sys.stderr)
+    print("names and addresses of devices, names of jobs and of their files, what the peer logged", file=sys.stderr)
+    confirmed(f"pack this into {bundle}?", yes)
+    bug_report.write_bundle(bundle, parts)
+    print(f"{bundle}: look into it before you send it", file=sys.stderr)
+
+
+def show_findings(findings: list[Finding]) -> None:
+    """Print the findings on stdout, each with its state in words first, and a summary on stderr."""
+    for finding in findings:
+        sign = painted(finding.state.ljust(4), _COLORS[finding.state], sys.stdout)
+        print(f"{sign}  {harmless(finding.what)}")
+        for text in (finding.why, f"to do: {finding.do}" if finding.do else ""):
+            for line in harmless(text).splitlines():
+                print(f"      {line}")
+    sys.stdout.flush()
+    failed = sum(finding.state == "fail" for finding in findings)
+    warned = sum(finding.state == "warn" for finding in findings)
+    if failed or warned:
+        print(f"{count_text(failed, 'fault')}, {count_text(warned, 'warning')}", file=sys.stderr)
+    else:
+        print("no problems found", file=sys.stderr)

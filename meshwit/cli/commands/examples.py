@@ -1,0 +1,76 @@
+"""`meshwit examples`: list the example scripts that ship with meshwit, or copy one into a folder."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import sys
+from pathlib import Path
+from typing import Annotated
+
+from meshwit.cli.command_line import Argument, CommandLine, Option
+from meshwit.cli.exit_codes import CommandError, ExitCode
+from meshwit.cli.local_peer import AsJson, errors_reported
+from meshwit.cli.output.columns import laid_out
+from meshwit.cli.output.terminal import harmless, is_terminal
+from meshwit.cli.sources import write_whole
+
+app = CommandLine()
+
+
+@app.command()
+def examples(
+    name: Annotated[str, Argument(metavar="NAME", help="The example to copy. Without it, all are listed.")] = "",
+    folder: Annotated[Path, Option(metavar="FOLDER", help="Folder for the copy.")] = Path(),
+    as_json: AsJson = False,
+) -> None:
+    """List the example scripts, or copy one to run and edit it."""
+    scripts = _find_scripts()
+    if not name:
+        _print_list({each: _read_summary(path) for each, path in scripts.items()}, as_json)
+        return
+    with errors_reported(as_json):
+        source = scripts.get(name.lower().removesuffix(".wit"))
+        if source is None:
+            raise CommandError(f"there is no example `{harmless(name)}`", f"choose one of: {', '.join(scripts)}")
+        target = _copy(source, folder)
+    if as_json:
+        print(json.dumps({"file": str(target)}))
+    else:
+        print(target, flush=True)
+        print(f"next{'' if folder == Path() else ', in that folder'}: meshwit run {target.name}", file=sys.stderr)
+
+
+def _find_scripts() -> dict[str, Path]:
+    """The scripts by name. A wheel has them inside the package, a checkout beside it."""
+    package = Path(__file__).parents[2]
+    folder = package / "examples" if (package / "examples").is_dir() else package.parent / "examples"
+    return {path.stem: path for path in sorted(folder.glob("*.wit"))}
+
+
+def _read_summary(script: Path) -> str:
+    return script.read_text(encoding="utf-8").partition("\n")[0].strip("~ ")
+
+
+def _print_list(summaries: dict[str, str], as_json: bool) -> None:
+    if as_json:
+        print(json.dumps({"examples": [{"name": name, "summary": summary} for name, summary in summaries.items()]}))
+        return
+    width = shutil.get_terminal_size().columns if is_terminal(sys.stdout) else None
+    print("\n".join(laid_out(("name", "summary"), list(summaries.items()), width=width)), flush=True)
+    print("to copy one into this folder: meshwit examples NAME", file=sys.stderr)
+
+
+def _copy(source: Path, folder: Path) -> Path:
+    """Copy a script, with the commands in its comments adapted to the new place. Never replaces a different file."""
+    target = folder / source.name
+    content = source.read_bytes().replace(f"examples/{source.name}".encode(), source.name.encode())
+    try:
+        if not target.exists():
+            folder.mkdir(parents=True, exist_ok=True)
+            write_whole(target, [content])
+        elif target.read_bytes() != content:
+            raise CommandError(f"{target} exists and differs from the example", "rename it, or choose another --folder")
+    except OSError as error:
+        raise CommandError(f"cannot write {target}: {error.strerror}", code=ExitCode.FAILED) from None
+    return target

@@ -1,0 +1,34 @@
+"""`meshwit explain`: the reasons for the state of a job, or for the place of one of its items."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import msgspec
+
+from meshwit.cli.command_line import Argument, CommandLine
+from meshwit.cli.job_names import JobName, find_job
+from meshwit.cli.job_peer import peer_for_jobs
+from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
+from meshwit.cli.output.terminal import harmless
+
+app = CommandLine()
+
+
+@app.command()
+def explain(
+    job: JobName,
+    item: Annotated[int | None, Argument(metavar="[ITEM]", min=0, help="The item's number in its step.")] = None,
+    as_json: AsJson = False,
+    on: On = "",
+    home: Home = None,
+) -> None:
+    """Explain why a job waits, or why an item of its Grid step ran where it did: the peers that could run it, and the
+    choice."""
+    with errors_reported(as_json), peer_for_jobs(home, on) as client:
+        meant = find_job(job, client)
+        lines = client.explain(meant.id, item)
+    if as_json:
+        print(msgspec.json.encode({"job": meant.id, "item": item, "lines": lines}).decode())
+    else:
+        print("\n".join(harmless(line) for line in lines))

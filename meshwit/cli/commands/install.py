@@ -1,0 +1,144 @@
+"""`meshwit install`: put a package with controllers on all devices of the person who types it."""
+
+from __future__ import annotations
+
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Annotated, Final
+
+from meshwit.cli.command_line import Argument, CommandLine
+from meshwit.cli.exit_codes import CommandError, ExitCode
+from meshwit.cli.output.terminal import harmless
+from meshwit.cli.peer_names import shown
+from meshwit.client.executor import Executor
+from meshwit.peer.control.api import PeerError, PeerView
+from meshwit.peer.control.client import first_peer
+from meshwit.plugins.packages import installed_packages
+from meshwit.plugins.wheels import InstallError, built_wheel, controllers_in, install_wheel, try_out
+
+app = CommandLine()
+
+INSTALLED_WITHIN_S: Final = 300.0
+STARTED: Final = "peer.started"
+"""The capability that tells when a peer was started."""
+READY_WITHIN_S: Final = 30.0
+"""Time for peers to start again. One that works does so later."""
+
+
+@app.command()
+def install(
+    package: Annotated[Path, Argument(metavar="PACKAGE", help="Folder of a package with controllers, or its wheel.")],
+) -> None:
+    """Install a package with controllers on this device and on all others that are yours.
+
+    Their peers start again by themselves to use it, as soon as they have no work.
+    """
+    if not package.exists():
+        raise CommandError(f"there is no {package}", "give the folder that `meshwit new controller` has made")
+    client = first_peer()
+    known = [] if client is None else client.peers()
+    peers = [one for one in known if one.state == "alive"]
+    print(f"building and trying {package}; that may need the package index", file=sys.stderr)
+    with tempfile.TemporaryDirectory() as folder:
+        try:
+            wheel = built_wheel(package, Path(folder))
+            controllers = controllers_in(wheel)
+            if not controllers:
+                raise CommandError(f"{package} has no controllers", "they are entry points: see docs/controllers.md")
+            try_out(wheel)
+            lacking = _sent(wheel, [one for one in peers if one.own and not one.me])
+            before = installed_packages()
+            install_wheel(wheel.name, wheel.read_bytes())
+        except InstallError as reason:
+            raise CommandError(f"{package} cannot be installed: {reason}", code=ExitCode.FAILED) from None
+        version = wheel.name.split("-")[1]
+    if client is None:
+        print("installed on this device; no peer runs here, so other devices were not asked", file=sys.stderr)
+    else:
+        wanted = [one for one in peers if (one.own or one.me) and one.name not in lacking]
+        lacking += not_ready(wanted, dict.fromkeys(controllers, version), is_new=installed_packages() != before)
+        if away := [shown(one.name) for one in known if one.own and one.state != "alive"]:
+            print(f"not here now: {', '.join(away)}; type this again when they are", file=sys.stderr)
+        if others := [shown(one.name) for one in peers if not (one.own or one.me)]:
+            print(f"left out, since they are not yours: {', '.join(others)}", file=sys.stderr)
+    if lacking:
+        raise CommandError(f"not ready on {', '.join(map(shown, lacking))}", code=ExitCode.FAILED)
+    for script in sorted(package.glob("*.wit"))[:1]:
+        print(f"next: meshwit run {script}", file=sys.stderr)
+
+
+def _sent(wheel: Path, devices: list[PeerView]) -> list[str]:
+    """Install a wheel on other devices; returns the names of those where that failed, after it has told why."""
+    failed: list[str] = []
+    if not devices:
+        return failed
+    print(f"installing on {', '.join(shown(one.name) for one in devices)}", file=sys.stderr)
+    with Executor() as executor:
+        asked = []
+        for device in devices:
+            quote = "'" if '"' in device.name else '"'
+            there = executor.options(requires=f"peer == {quote}{device.name}{quote}")
+            asked.append((device.name, there.submit(install_wheel, wheel.name, wheel.read_bytes())))
+        for name, future in asked:
+            try:
+                future.result(INSTALLED_WITHIN_S)
+            except Exception as reason:  # of any installer, or of the way there
+                failed.append(name)
+                print(f"{shown(name)}: {harmless(str(reason)) or type(reason).__name__}", file=sys.stderr)
+        if failed:
+            executor.cancel()
+    return failed
+
+
+def not_ready(wanted: list[PeerView], controllers: dict[str, str], *, is_new: bool) -> list[str]:
+    """Wait for a while until the peers use the controllers in their versions, and say which ones do.
+
+    Returns the names of those that will not by themselves, after it has told why.
+    """
+    until = time.monotonic() + READY_WITHIN_S
+    same = {one.id for one in wanted if is_new and controllers.items() <= one.controllers.items()}
+    """Those that had other code of the same version: they are ready when they have started again."""
+    ready: set[str] = set()
+    present: dict[str, PeerView] = {}
+    while len(ready) < len(wanted) and time.monotonic() < until:
+        time.sleep(0.2)
+        present = {one.id: one for one in _peers()}
+        for before in wanted:
+            now = present.get(before.id, before)
+            if controllers.items() <= now.controllers.items() and (before.id not in same or _started(before, now)):
+                ready.add(before.id)
+    names = ", ".join(each.rpartition(":")[2] for each in controllers)
+    devices = ", ".join(sorted(shown(one.name) for one in wanted if one.id in ready))
+    print(f"{names} {next(iter(controllers.values()))} is ready on {devices or 'no device yet'}")
+    lacking = []
+    for one in (each for each in wanted if each.id not in ready):
+        after = present.get(one.id)
+        if after is None:
+            why = "has not come back: look at its `meshwit up`"
+        elif _started(one, after):
+            why = f"cannot run it: it lacks a program or a module that {names} needs"
+        elif one.capabilities.get("os") == "windows":
+            why = "has a peer that does not use it yet: start that again"
+        else:
+            print(f"{shown(one.name)} has work: its peer starts again after it", file=sys.stderr)
+            continue
+        lacking.append(one.name)
+        print(f"{shown(one.name)} {why}", file=sys.stderr)
+    return lacking
+
+
+def _started(before: PeerView, now: PeerView) -> bool:
+    """True if a peer has started again."""
+    return now.capabilities.get(STARTED) != before.capabilities.get(STARTED)
+
+
+def _peers() -> Iterator[PeerView]:
+    """The living peers; none while the own one starts again."""
+    try:
+        running = first_peer()
+        yield from () if running is None else (one for one in running.peers() if one.state == "alive")
+    except PeerError:
+        return

@@ -1,0 +1,81 @@
+"""`meshwit invite`: a short code for the next device, or a long token for devices where nobody types."""
+
+from __future__ import annotations
+
+import sys
+from typing import Annotated
+
+import click
+import msgspec
+
+from meshwit.cli.command_line import CommandLine, Option
+from meshwit.cli.commands.mine import is_mine
+from meshwit.cli.local_peer import AsJson, Home, On, errors_reported, reach
+from meshwit.cli.output.terminal import duration_text, is_terminal, painted
+from meshwit.cli.peer_names import shown
+from meshwit.peer.control.api import InviteView
+
+app = CommandLine()
+
+HOURS_MAX = 24 * 365
+
+
+@app.command()
+def invite(
+    token: Annotated[bool, Option("--token", help="Print a long token, for any number of devices.")] = False,
+    hours: Annotated[
+        float | None,
+        Option(metavar="H", min=0.01, max=HOURS_MAX, help="Hours for which the token is valid; by default 24."),
+    ] = None,
+    mine: Annotated[
+        bool, Option("--mine", help="For devices of your own: each then runs any code of the others.")
+    ] = False,
+    as_json: AsJson = False,
+    on: On = "",
+    home: Home = None,
+) -> None:
+    """Show a code with which another device can join."""
+    if hours is not None and not token:
+        raise click.BadParameter("--hours needs --token; a code is always valid for ten minutes")
+    with errors_reported(as_json):
+        client = reach(home, on).client
+        mine = mine or (not (token or as_json) and is_mine("the new device"))
+        made = client.invite("token" if token else "code", hours or 24.0, mine=mine)
+    if as_json:
+        print(msgspec.json.encode(made).decode())
+    elif token:
+        _show_token(made, mine=mine)
+    else:
+        _show_code(made, mine=mine)
+
+
+def _show_code(made: InviteView, *, mine: bool) -> None:
+    """Print the code on stdout: alone for a program, large for a person."""
+    if not is_terminal(sys.stdout):
+        print(made.text)
+    else:
+        print("\n".join(["", *(f"    {painted(line, 'bold', sys.stdout)}" for line in framed(made.text)), ""]))
+    valid = duration_text(made.expires_in_s)
+    print(f"admits one device{' of yours' if mine else ''} to {shown(made.mesh)} within {valid}", file=sys.stderr)
+    print("on that device run `meshwit up`, and type this code when it asks", file=sys.stderr)
+    if not mine:
+        print("if it is yours, too, use `meshwit invite --mine`: both then run all your programs", file=sys.stderr)
+
+
+def framed(code: str) -> list[str]:
+    """The code with space between its letters, in a frame that every terminal can draw."""
+    spaced = " ".join(code)
+    edge = f"+{'-' * (len(spaced) + 6)}+"
+    return [edge, f"|   {spaced}   |", edge]
+
+
+def _show_token(made: InviteView, *, mine: bool) -> None:
+    print(made.text)
+    sys.stdout.flush()
+    valid = duration_text(made.expires_in_s)
+    devices, do = ("devices of yours", "run any code on them") if mine else ("devices", "join")
+    print(
+        f"admits {devices} to {shown(made.mesh)} within {valid}; keep it secret: everybody who has it can {do}",
+        file=sys.stderr,
+    )
+    print(f"on a device: MESHWIT_INVITE=<token> meshwit up --background{' --mine' if mine else ''}", file=sys.stderr)

@@ -1,0 +1,89 @@
+"""`meshwit jobs`: list the jobs of the mesh that run, and the last that ended."""
+
+from __future__ import annotations
+
+import shutil
+import sys
+import time
+from collections.abc import Sequence
+from typing import Annotated
+
+import msgspec
+
+from meshwit.cli.command_line import Argument, CommandLine
+from meshwit.cli.job_peer import peer_for_jobs
+from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
+from meshwit.cli.output.columns import laid_out
+from meshwit.cli.output.terminal import duration_text, is_terminal, one_line
+from meshwit.cli.peer_names import shown
+from meshwit.peer.control.api import JobView
+from meshwit.peer.control.job_names import out_of_reach
+
+app = CommandLine()
+
+HEADERS = ("id", "job", "state", "done", "time", "started", "leader", "peers", "file")
+RIGHT = ("done", "time")
+DROPPABLE = ("started", "leader", "peers", "time")
+FILE_CHARS_MAX = 60
+PEERS_SHOWN = 4
+
+
+@app.command()
+def jobs(
+    like: Annotated[str, Argument(metavar="[JOB]", help="Only jobs of this name, or whose id begins like this.")] = "",
+    as_json: AsJson = False,
+    on: On = "",
+    home: Home = None,
+) -> None:
+    """List the jobs of the mesh and the last that ended: their progress, their leader, and the peers that run their
+    items."""
+    with errors_reported(as_json), peer_for_jobs(home, on) as client:
+        views = client.jobs_like(like) if like else client.jobs()
+        away = out_of_reach(client)
+    older = max((view.older for view in views), default=0)
+    if away:
+        print(f"{away}: jobs that no other device has are not listed", file=sys.stderr)
+    if as_json:
+        print(msgspec.json.encode({"jobs": views} | ({"older": older} if older else {})).decode())
+        return
+    if not views:
+        none = f"no job has the name `{like}`, or an id that begins like this" if like else "no job has run yet"
+        print(f"{none}: meshwit {'jobs' if like else 'run SCRIPT'}", file=sys.stderr)
+        return
+    width = shutil.get_terminal_size().columns if is_terminal(sys.stdout) else None
+    print("\n".join(job_lines(views, width)))
+    if older:
+        which = "whose id begins so" if like else "of a name or id"
+        print(f"and {older:,} that ended earlier: `meshwit jobs JOB` lists those {which}", file=sys.stderr)
+
+
+def job_lines(views: Sequence[JobView], width: int | None = None) -> list[str]:
+    """The table: one line of headers, then one line per job; `width` is the number of cells per line."""
+    rows = [_cells(one) for one in views]
+    return laid_out(HEADERS, rows, right=RIGHT, width=width, droppable=DROPPABLE)
+
+
+def _cells(job: JobView) -> tuple[str, ...]:
+    return (
+        one_line(job.id, FILE_CHARS_MAX),
+        shown(job.name),
+        _state(job),
+        f"{job.done:,}/{job.total:,}" if job.total else "",
+        duration_text(job.elapsed_s),
+        time.strftime("%Y-%m-%d %H:%M", time.localtime(job.started)),
+        shown(job.leader),
+        peers_text(job.peers),
+        one_line(job.file, FILE_CHARS_MAX),
+    )
+
+
+def peers_text(peers: dict[str, int], most: int = PEERS_SHOWN) -> str:
+    """Items done by each peer, most first: `den 120, otter 80`."""
+    ordered = sorted(peers.items(), key=lambda each: (-each[1], each[0]))
+    texts = [f"{shown(name)} {count:,}" for name, count in ordered[:most]]
+    return ", ".join(texts + ([f"{len(ordered) - most} more"] if len(ordered) > most else []))
+
+
+def _state(job: JobView) -> str:
+    lacks = job.failed and job.state == "completed"
+    return one_line(job.state, 20) + (f", {job.failed:,} {'failed' if job.program else 'skipped'}" if lacks else "")

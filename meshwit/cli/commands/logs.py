@@ -1,0 +1,113 @@
+"""`meshwit logs`: what the tasks of a job printed, and what befell them."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from itertools import islice
+from typing import Annotated
+
+from meshwit import events
+from meshwit.cli.command_line import CommandLine, Option
+from meshwit.cli.job_names import JobName, find_job
+from meshwit.cli.job_peer import peer_for_jobs
+from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
+from meshwit.cli.output.terminal import one_line
+from meshwit.incidents import earlier_run_text
+from meshwit.lang.control import Failure
+from meshwit.peer.control.api import PeerError
+from meshwit.peer.control.client import ControlClient
+from meshwit.peer.control.job_names import RUNS
+from meshwit.peer.protocol.event_encoding import json_printable
+
+IDLE_S = 0.5
+"""Without `--follow` the log ends when nothing has come for so long."""
+
+app = CommandLine()
+
+
+@app.command()
+def logs(
+    job: JobName,
+    follow: Annotated[bool, Option("--follow", "-f", help="Go on until the job ends.")] = False,
+    as_json: AsJson = False,
+    on: On = "",
+    home: Home = None,
+) -> None:
+    """Show what the tasks of a job printed, with item and device, and what befell them.
+
+    The device that leads the job keeps the latest 10,000 events, and the last 128 kB of them with the outcome. With
+    --json each event is an object on a line of its own.
+    """
+    with errors_reported(as_json), peer_for_jobs(home, on) as client:
+        meant = find_job(job, client)
+        is_over = meant.state not in RUNS
+        began = meant.started
+        for event in client.job_events(meant.id, idle_s=None if follow else IDLE_S):
+            if event is None:
+                continue
+            is_over = isinstance(event, events.Completed | events.JobFailed | events.Cancelled | events.JobHeld)
+            if as_json:
+                print(json_printable(event).decode(), flush=True)
+                continue
+            if isinstance(event, events.LeaderChanged) and event.clock:
+                began = event.clock - event.at
+            at = time.strftime("%H:%M:%S", time.localtime(began + event.at))
+            for line in lines(event):
+                print(at, line, flush=True)
+        if follow and not is_over and _goes_on(client, meant.id):
+            hint = f"it may go on elsewhere: meshwit logs {meant.id} --follow"
+            raise PeerError("the log ends before the job: the peer of this device has stopped, or lost the job", hint)
+
+
+def _goes_on(client: ControlClient, job: str) -> bool:
+    """False if the peer knows that a job has ended."""
+    try:
+        return all(each.state in (*RUNS, "interrupted") for each in client.jobs_like(job))
+    except PeerError:
+        return True
+
+
+def lines(event: events.JobEvent) -> Iterator[str]:
+    """The event for people; most have no line."""
+    match event:
+        case events.Printed(text=text, item=item, peer=peer):
+            source = " ".join(
+                filter(None, ("" if item is None else str(item), f"at {one_line(peer, 60)}" if peer else ""))
+            )
+            yield from (f"[{source}] {one_line(line, 10_000)}" for line in text.splitlines())
+        case events.Traced(text=text):
+            yield from (one_line(line, 10_000) for line in text.splitlines())
+        case events.StepStarted(activity=activity, total=total):
+            yield f"{one_line(activity, 60)}: {total:,} items"
+        case events.ItemFailed(failure=failure, retried=retried):
+            yield f"{_failed(failure)}{'; it is tried again' if retried else ''}"
+        case events.WorkerDied(cause=cause, peer=peer):
+            yield f"a worker process died{f' at {one_line(peer, 60)}' if peer else ''}: {one_line(cause, 400)}"
+        case events.PeersLeftOut(activity=activity, peers=peers):
+            for name, reason in peers.items():
+                yield f"{one_line(name, 60)} is left out of {one_line(activity, 60)}: it {one_line(reason, 400)}"
+        case events.WarningFound(line=line, message=message, help=help):
+            yield f"line {line}: {one_line(message, 400)}: {one_line(help, 400)}"
+        case events.FilesRewritten(files=files, count=count):
+            names = ", ".join(one_line(path, 100) for path in islice(files, 5))
+            yield f"written more than once, the last time counts: {names}{', …' if count > 5 else ''}"
+        case events.EarlierRunFound(job=job):
+            yield earlier_run_text(job)
+        case events.LeaderChanged(leader=leader):
+            yield f"{one_line(leader, 60)} leads the job from now on; the last lines before may be missing"
+        case events.JobFailed(failure=failure):
+            yield f"the job failed: {_failed(failure)}"
+        case events.JobHeld(failure=failure):
+            yield f"the job is held: {one_line(failure.message, 400)}"
+        case events.Paused() | events.Resumed() | events.Cancelled() | events.Completed():
+            yield f"the job is {type(event).__name__.lower()}"
+        case _:
+            return
+
+
+def _failed(failure: Failure) -> str:
+    shown = f" ({one_line(failure.item_text, 60)})" if failure.item_text else ""
+    item = "" if failure.item is None else f"item {failure.item}{shown} failed"
+    where = f" at {one_line(failure.peer, 60)}" if failure.peer else ""
+    return f"{item}{where}: {one_line(failure.message, 400)}" if item else one_line(failure.message, 400)

@@ -1,0 +1,64 @@
+"""`meshwit mine`: say which devices are of one person. Each of these runs any code of the others.
+
+A member can call itself as it likes, so a person at a terminal compares the id with the one on the other device.
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+from typing import Annotated
+
+import click
+
+from meshwit.cli.command_line import Argument, CommandLine, Option
+from meshwit.cli.exit_codes import CommandError
+from meshwit.cli.hosting.up_table import offer_texts
+from meshwit.cli.local_peer import AsJson, Home, On, confirmed, errors_reported, reach
+from meshwit.cli.output.terminal import is_terminal
+from meshwit.cli.peer_names import pick, shown
+from meshwit.ids import short
+from meshwit.peer.control.api import OfferView, PeerView
+
+app = CommandLine()
+
+
+@app.command()
+def mine(
+    name: Annotated[
+        str, Argument(metavar="[NAME]", help="Name or id of another device, or the start of one; by default this one.")
+    ] = "",
+    end: Annotated[bool, Option("--end", help="The device is not yours any more.")] = False,
+    as_json: AsJson = False,
+    on: On = "",
+    home: Home = None,
+) -> None:
+    """Say that a device is yours, like this one. Say so on both: each then runs any code of the other."""
+    with errors_reported(as_json):
+        found = reach(home, on)
+        device = pick(name, found.client.peers()) if name else None if end else _asking(found.mesh.offers)
+        if device is not None and device.id == found.mesh.me.id:
+            device = None
+        known = isinstance(device, PeerView) and device.own
+        if device is not None and not (end or known) and sys.stdin.isatty():
+            same = f"does `meshwit peer` on {shown(device.name)} show {short(device.id)}, too?"
+            confirmed(f"{same} Each device then runs any code of the other", False)
+        answer = found.client.mine("" if device is None else device.id, end=end)
+        if as_json:
+            print(json.dumps({"device": found.mesh.me.id if device is None else device.id, "text": answer}))
+        else:
+            print(answer, file=sys.stderr)
+
+
+def _asking(offers: list[OfferView]) -> OfferView | None:
+    """The device that says that it is of the same person; None without any. Raises CommandError if nobody can tell."""
+    if len(offers) > 1 or (offers and not sys.stdin.isatty()):
+        raise CommandError("say which device is yours, too", "\n".join(offer_texts(offers)))
+    return offers[0] if offers else None
+
+
+def is_mine(device: str) -> bool:
+    """Ask whether a device that joins is the owner's; False where nobody sits at a terminal."""
+    if not all(map(is_terminal, (sys.stdin, sys.stdout, sys.stderr))):
+        return False
+    return click.confirm(f"is {device} yours? Each then runs any code of the other", err=True)

@@ -1,0 +1,109 @@
+"""`meshwit render`: the frames of a Blender scene, rendered by all devices and put where the scene wants them."""
+
+from __future__ import annotations
+
+import sys
+from functools import partial
+from pathlib import Path
+from typing import Annotated
+
+import click
+import msgspec
+
+from meshwit.cli.command_line import Argument, CommandLine, Option
+from meshwit.cli.exit_codes import CommandError, ExitCode
+from meshwit.cli.rendering.frame_jobs import frames_of_job, go_on
+from meshwit.cli.rendering.frame_making import CUTS, FrameMaking, Work
+from meshwit.cli.rendering.scene_finding import find_scene
+from meshwit.client.executor import Executor
+from meshwit.peer.control.api import PeerError
+from meshwit.plugins.blender.choice import requirement
+from meshwit.plugins.blender.scene_archive import SHOWN_MAX
+from meshwit.plugins.blender.scene_types import SceneSettingsValue
+
+app = CommandLine()
+
+
+@app.command()
+def render(
+    file: Annotated[Path | None, Argument(metavar="FILE", help="The `.blend` file.")] = None,
+    frames: Annotated[str, Option(metavar="FRAMES", help="Frames: 10-50,80. By default those of the scene.")] = "",
+    every: Annotated[int, Option(min=1, metavar="N", help="Only every Nth of them.")] = 1,
+    again: Annotated[str, Option(metavar="FRAMES", help="Make these again: 17,18, or all.")] = "",
+    scene: Annotated[str, Option(metavar="NAME", help="Another scene of the file than the active one.")] = "",
+    camera: Annotated[str, Option(metavar="NAME", help="Another camera than the scene's.")] = "",
+    samples: Annotated[int, Option(min=0, metavar="N", help="Samples instead of the scene's.")] = 0,
+    percent: Annotated[int, Option(min=1, max=1000, metavar="N", help="Size in percent of the scene's.")] = 100,
+    cut: Annotated[str, Option(metavar="HOW", help="Cut each frame for all devices: tiles or samples.")] = "",
+    trust: Annotated[
+        bool, Option("--trust", help="Run the Python code of the scene, on your own devices only.")
+    ] = False,
+    fast: Annotated[bool, Option("--fast", help="Use all versions of Blender, though frames may differ.")] = False,
+    out: Annotated[Path | None, Option(metavar="FOLDER", help="Put the frames there.")] = None,
+    unsaved: Annotated[
+        Path | None, Option(metavar="COPY", help="Take the content of FILE from there, and remove that.")
+    ] = None,
+    ignore_missing: Annotated[bool, Option("--ignore-missing", help="Render though files of the scene miss.")] = False,
+) -> None:
+    """Render a Blender scene on all devices that have Blender.
+
+    Each frame lies at the place that the scene names as soon as it is finished, in the format of the scene. Called
+    again, it renders only what is missing or was made from another version of the scene.
+
+    The devices go on if the terminal is closed or this device is away. Without FILE the frames that they have finished
+    meanwhile are put to their places; the peer of this device does that when it starts.
+    """
+    if file is None:
+        go_on()
+        return
+    if cut not in ("", *CUTS):
+        raise CommandError(f'frames are not cut into "{cut}"', f"write --cut {' or --cut '.join(CUTS)}")
+    settings = SceneSettingsValue(scene, camera, percent, samples)
+    repeated = None if again == "all" else _numbers(again)
+    wanted = _numbers(frames) or repeated or []
+    try:
+        with Executor() as executor:
+            found = find_scene(executor, file, scene, camera, wanted, ignore_missing=ignore_missing, unsaved=unsaved)
+            plan = found.plan
+            runs_scripts = trust and bool(plan.scripts)
+            if plan.scripts and not trust:
+                shown = ", ".join(plan.scripts[:SHOWN_MAX])
+                print(f"Python code of the scene does not run without --trust: {shown}", file=sys.stderr)
+            if cut and plan.uncut:
+                raise CommandError(f"the frames cannot be cut: {plan.uncut}", "leave out --cut")
+            versions = found.versions if fast else found.versions[:1]
+            devices = found.devices_with(versions, own=runs_scripts)
+            print(f"rendering on {', '.join(devices)}", file=sys.stderr)
+            exact = {"needs": plan.needs} if fast else {"blender": "{}.{}".format(*versions[0])}
+            settings = msgspec.structs.replace(settings, scripts=runs_scripts, **exact)
+            needed = requirement(versions, plan.needs)
+            work = Work(
+                found.source, settings, plan, str(file.absolute()), str(out.absolute()) if out else "",
+                f"mine and ({needed})" if runs_scripts else needed, repeated, every, cut, len(devices),
+            )  # fmt: skip
+            make = None if executor.here else partial(frames_of_job, work)
+            by_frame = not executor.here and not runs_scripts  # code may change which caches a frame reads
+            FrameMaking(executor, work, partial(found.store, by_frame), make).run()
+    except KeyboardInterrupt:
+        print("stopped; called again, it goes on from here", file=sys.stderr)
+        raise click.exceptions.Exit(ExitCode.CANCELLED) from None
+    except PeerError as reason:
+        raise CommandError(reason.message, reason.hint, ExitCode.FAILED) from None
+    except OSError as reason:
+        raise CommandError(f"{reason.filename or file}: {reason.strerror or reason}") from None
+    except (ValueError, RuntimeError) as reason:
+        raise CommandError(str(reason).replace("Render.Scene(path, ignoreMissing: true)", "--ignore-missing")) from None
+    finally:
+        if unsaved is not None:
+            unsaved.unlink(missing_ok=True)
+
+
+def _numbers(text: str) -> list[int]:
+    """Frame numbers of `10-50,80`."""
+    found: dict[int, None] = {}
+    for part in filter(None, text.split(",")):
+        first, dash, last = part.strip().partition("-")
+        if not first.isdecimal() or (dash and not last.isdecimal()) or int(last or first) < int(first):
+            raise CommandError(f'"{text}" names no frames', "write such as 10-50,80")
+        found |= dict.fromkeys(range(int(first), int(last or first) + 1))
+    return list(found)

@@ -1,0 +1,257 @@
+"""`meshwit run`: compile a script, run one of its jobs, show the progress, and write the results.
+
+Options and the parameters of the script share the command line: any option that the command does not have is a
+parameter.
+"""
+
+from __future__ import annotations
+
+import json
+import signal
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import click
+
+from meshwit.bench.cores import usable_cores
+from meshwit.cli.command_line import Argument, CommandLine, Described, Option
+from meshwit.cli.exit_codes import CommandError, ExitCode
+from meshwit.cli.hosting.in_process_peer import in_process_peer
+from meshwit.cli.job_names import ways_back
+from meshwit.cli.output.print_diagnostics import show
+from meshwit.cli.output.run_report import print_report
+from meshwit.cli.output.terminal import harmless
+from meshwit.cli.parameters import PREFIX, list_parameters, split_arguments
+from meshwit.cli.result_options import result_flags
+from meshwit.cli.run_by_peer import explained_by_peers
+from meshwit.cli.run_job import leave_job, pick_job, plan_job, run_job, run_unchecked
+from meshwit.cli.run_options import RunOptions, checked_roots, parse_duration, parse_size
+from meshwit.cli.sources import ScriptSource, read_source
+from meshwit.files.older_files import JobFolder
+from meshwit.lang.diagnostic_output import to_json
+from meshwit.lang.diagnostics import ScriptError
+from meshwit.lang.gc_pause import lasting
+from meshwit.lang.program import CheckedJob
+from meshwit.lazy import lazy_module
+from meshwit.peer.control.activity_notice import first_running
+from meshwit.peer.control.waiting_peers import tell_of_waiting
+
+if TYPE_CHECKING:
+    from meshwit.cli import compiling
+    from meshwit.peer.exec import process_start
+else:  # needed only where no peer runs
+    compiling, process_start = lazy_module("meshwit.cli.compiling"), lazy_module("meshwit.peer.exec.process_start")
+
+app = CommandLine()
+
+EPILOG = """\b
+Parameters of the script:
+  --frames 1:240          1 to 240, both included; 1:240:10 takes every tenth
+  --sizes 1,2,3           a collection; also --sizes 1 2 3, or --sizes '[1, 2, 3]'
+  --scene room.xml        a file, for a Blob, an Image or a Video
+  --fast, --fast false    a Bool
+  --param.json x          a parameter with the name of an option above, here `json`;
+                          everything after a lone -- is a parameter too
+`meshwit run SCRIPT --help` lists the parameters of that script.
+
+\b
+Results:
+  Variables of the job are printed on stdout, messages on stderr. Files (Blob, Image,
+  Video) are written to --out: result.mp4, images/0000.png, ... If a job fails, the
+  finished items of its steps are written to <name>.partial/.
+
+\b
+Ctrl-C cancels the job, a second Ctrl-C kills it. A job that a peer leads continues
+if the terminal is closed: see meshwit attach and meshwit result.
+Exit codes: 0 completed, 1 failed or held, 2 usage, 3 script has errors, 130 cancelled.
+"""
+
+
+class ScriptFirst(Described):
+    """Shows in the usage line that parameters come after the script."""
+
+    def collect_usage_pieces(self, ctx: Any) -> list[str]:
+        """The words after the name of the command."""
+        return ["SCRIPT", "[OPTIONS]", "[--PARAMETER VALUE]..."]
+
+
+@app.command(
+    epilog=EPILOG,
+    cls=ScriptFirst,
+    add_help_option=False,
+    context_settings={"allow_extra_args": True, "ignore_unknown_options": True},
+)
+def run(
+    context: click.Context,
+    script: Annotated[str, Argument(metavar="SCRIPT", help="The script; `-` reads it from stdin.")] = "",
+    job: Annotated[str, Option(metavar="NAME", help="The job to run; by default the first one.")] = "",
+    params: Annotated[
+        Path | None, Option(metavar="FILE", help="Read parameters from a JSON, .toml or .msgpack file.")
+    ] = None,
+    out: Annotated[Path, Option(metavar="FOLDER", help="Folder for results that are files.")] = Path(),
+    only: Annotated[list[str] | None, Option(metavar="NAME", help="Only this result; can be repeated.")] = None,
+    as_json: Annotated[bool, Option("--json", help="Print one JSON object; with --watch, one per event.")] = False,
+    watch: Annotated[bool, Option("--watch", help="Report every event, also without a terminal.")] = False,
+    quiet: Annotated[bool, Option("--quiet", help="Show errors only: no progress, no messages.")] = False,
+    workers: Annotated[
+        int | None,
+        Option(
+            min=1, max=10_000, metavar="N", help="Number of worker processes, by default one per core; implies --here."
+        ),
+    ] = None,
+    here: Annotated[bool, Option("--here", help="Run in this process, on this device alone.")] = False,
+    plan: Annotated[bool, Option("--plan", help="Show how the peers would share the work; run nothing.")] = False,
+    detach: Annotated[bool, Option("--detach", help="Print the job's id and return; the mesh runs the job.")] = False,
+    keep: Annotated[str, Option(metavar="DURATION", help="How long the mesh keeps the results: 12h, 7d.")] = "1d",
+    standbys: Annotated[
+        int,
+        Option(min=0, max=16, metavar="N", help="Number of standbys: peers that take over if the leader fails."),
+    ] = 2,
+    on_end: Annotated[
+        str,
+        Option(
+            metavar="COMMAND", help="Run this when the job has ended; or `notify`, or an http address that is told."
+        ),
+    ] = "",
+    root: Annotated[
+        list[Path] | None,
+        Option(metavar="FOLDER", help="Folder that activities may read and write; by default the current one."),
+    ] = None,
+    time_limit: Annotated[
+        float | None, Option(metavar="S", min=0.001, help="Time limit for one item, in seconds.")
+    ] = None,
+    memory_limit: Annotated[str, Option(metavar="SIZE", help="Memory limit for one worker process: 2GiB.")] = "",
+    show_help: Annotated[
+        bool, Option("--help", help="Show this help, and the parameters of the script if one is given.")
+    ] = False,
+) -> None:
+    """Run a script on the mesh, or on this device alone if it is in no mesh, and write the results to files."""
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # ends like Ctrl-C, with a clean-up
+    if show_help or script == "-h":
+        print(context.get_help())
+        if script not in ("", "-h"):
+            print(f"\n{_script_help(script, job)}")
+        raise click.exceptions.Exit
+    if not script or script.startswith("--"):
+        raise CommandError("a script is needed, before all parameters", "meshwit run SCRIPT [--PARAMETER VALUE]...")
+    options = RunOptions(
+        script=script,
+        job=job,
+        params=params,
+        only=tuple(only or ()),
+        out=out,
+        as_json=as_json,
+        watch=watch,
+        quiet=quiet,
+        workers=workers,
+        roots=checked_roots(root or []),
+        time_limit_s=time_limit,
+        memory_limit_bytes=parse_size(memory_limit, "--memory-limit") if memory_limit else None,
+        arguments=tuple(context.args),
+        here=here,
+        plan=plan,
+        detach=detach,
+        keep_s=parse_duration(keep, "--keep"),
+        standbys=standbys,
+        on_end=on_end,
+        typed=frozenset(
+            each.opts[0][2:].replace("-", "_")
+            for each in context.command.params
+            if context.get_parameter_source(each.name or "") is click.core.ParameterSource.COMMANDLINE
+        ),
+    )
+    if watch and quiet:
+        raise CommandError("--watch and --quiet exclude each other")
+    if watch and detach:
+        raise CommandError("--watch and --detach exclude each other", "follow it afterwards: meshwit attach JOB")
+    if on_end and (options.alone or not first_running()):
+        hint = "start it: meshwit up --background" if not options.alone else "leave out --here and --workers"
+        raise CommandError("--on-end is done by the peer of this device, which outlives this command", hint)
+    try:
+        with in_process_peer() as block:
+            code = run_script(options)
+            block.patient = code is not ExitCode.CANCELLED
+        raise click.exceptions.Exit(code)
+    except CommandError as error:
+        if as_json:
+            state = "refused" if error.code is ExitCode.USAGE else "failed"
+            print(json.dumps({"state": state, "error": {"message": error.message, "hint": error.hint}}))
+        raise
+
+
+def run_script(options: RunOptions) -> ExitCode:
+    """Compile the script, run the job and report its results. Raises CommandError if an option cannot be satisfied."""
+    source = read_source(options.script)
+    if options.alone or not (options.plan or options.detach or first_running()):
+        others = usable_cores() - 1  # one core is busy with the script
+        process_start.start_early(min(options.workers or others, others))
+        if not (options.alone or options.quiet):
+            tell_of_waiting()
+        with lasting():
+            compiling.installed_registry()
+    try:
+        if not (options.plan or options.detach) and (finished := run_unchecked(source, options)) is not None:
+            _tell_of_namesakes(finished[2], options)
+            return print_report(*finished, options, JobFolder(options.roots[0]))
+        program = compiling.compiled(source)
+        if not (options.as_json or options.quiet):
+            show(program.warnings, source)
+        job = pick_job(program, options.job)
+        _tell_of_namesakes(job, options)
+        if options.plan:
+            _print_plan(plan_job(program, job, options), options)
+            return ExitCode.COMPLETED
+        if options.detach:
+            _print_left(leave_job(program, job, options), options)
+            return ExitCode.COMPLETED
+        return print_report(run_job(program, job, options), program, job, options, JobFolder(options.roots[0]))
+    except ScriptError as error:
+        _refuse(error, source, options)
+        return ExitCode.SCRIPT_ERRORS
+
+
+def _tell_of_namesakes(job: CheckedJob, options: RunOptions) -> None:
+    """Warn of an option that may be meant for a parameter of the same name."""
+    given = split_arguments(options.arguments)
+    for name in (one.name for one in job.parameters if one.name in options.typed and one.name not in given):
+        option = f"--{name.replace('_', '-')} is an option of `meshwit run`"
+        print(f"warning: {option}: the parameter `{name}` is set by --{PREFIX}{name}", file=sys.stderr)
+
+
+def _print_plan(lines: list[str], options: RunOptions) -> None:
+    if options.as_json:
+        print(json.dumps({"plan": lines}))
+    else:
+        print("\n".join(harmless(line) for line in lines))
+
+
+def _print_left(job: str, options: RunOptions) -> None:
+    """Print the id of a detached job: on stdout the id alone."""
+    print(json.dumps({"state": "running", "id": job}) if options.as_json else job)
+    if not options.quiet:
+        print("\n".join(ways_back(job, result_flags(options))), file=sys.stderr)
+
+
+def _refuse(error: ScriptError, source: ScriptSource, options: RunOptions) -> None:
+    faults = explained_by_peers(error.diagnostics)
+    if options.as_json:
+        found = [to_json(one, source.text, source.name) for one in faults]
+        print(json.dumps({"state": "refused", "diagnostics": found}))
+    else:
+        show(faults, source)
+
+
+def _script_help(script: str, job: str) -> str:
+    """The parameters of a script's job, for `--help`."""
+    source = read_source(script)
+    try:
+        program = compiling.compiled(source)
+    except ScriptError as error:
+        show(error.diagnostics, source)
+        raise click.exceptions.Exit(ExitCode.SCRIPT_ERRORS) from None
+    picked = pick_job(program, job)
+    lines = list_parameters(picked.parameters, program.offer.types)
+    others = [name for name in program.jobs if name != picked.name]
+    more = [f"Other jobs, for --job: {', '.join(others)}"] if others else []
+    return "\n".join([f"Parameters of {picked.name} in {source.name}:", *(f"  {line}" for line in lines), *more])

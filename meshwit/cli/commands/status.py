@@ -1,0 +1,66 @@
+"""`meshwit status`: the state of one job in a few lines."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+
+import msgspec
+
+from meshwit.cli.command_line import CommandLine
+from meshwit.cli.commands.jobs import peers_text
+from meshwit.cli.followed_job import GOES_ON, decide_hint, question, until_back
+from meshwit.cli.job_names import JobName, find_job
+from meshwit.cli.job_peer import peer_for_jobs
+from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
+from meshwit.cli.output.terminal import duration_text
+from meshwit.peer.control.api import JobView
+
+app = CommandLine()
+
+PEERS_SHOWN = 20
+
+
+@app.command()
+def status(job: JobName, as_json: AsJson = False, on: On = "", home: Home = None) -> None:
+    """Show the state of one job: its progress, leader, standbys, the peers that run its items, and an open question."""
+    with errors_reported(as_json), peer_for_jobs(home, on) as client:
+        meant = find_job(job, client)
+    if as_json:
+        print(msgspec.json.encode(meant).decode())
+    else:
+        print("\n".join(status_lines(meant)))
+
+
+def status_lines(job: JobView) -> list[str]:
+    """The facts about a job, one per line; unknown ones are left out."""
+    named = list(_facts(job))
+    width = max(len(name) for name, _ in named)
+    return [f"{name:<{width}}  {text}" for name, text in named if text]
+
+
+def _facts(job: JobView) -> Iterator[tuple[str, str]]:
+    started = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(job.started))
+    yield "job", f"{job.name} of {job.file}" if job.file else job.name
+    yield "id", job.id
+    yield "state", f"{job.state}, {duration_text(job.elapsed_s)}, started {started}"
+    yield "items", f"{job.done:,} of {job.total:,} of the present step" if job.total else ""
+    if job.failed:
+        where = "the program has their errors" if job.program else f"see: meshwit logs {job.id}"
+        yield "failed", f"{job.failed:,} item{'s' * (job.failed != 1)}; {where}"
+    yield "done by", peers_text(job.peers, PEERS_SHOWN)
+    yield "submitted on", job.submitter
+    yield "leader", "nobody" if job.state == "interrupted" else job.leader
+    yield "standbys", ", ".join(job.standbys)
+    if job.state == "interrupted":
+        yield "note", "a device that is off or out of reach may have gone on with it, or finished it"
+        yield "to do", f"continue it from this device: meshwit resume {job.id}"
+        yield "to do", GOES_ON
+    if job.state == "held":
+        yield "question", question(job)
+        waiting = [
+            until_back(job),
+            f"if that device has left the mesh, also to join anew, end it on {job.leader}: meshwit cancel {job.id}",
+        ]
+        for line in decide_hint(job).splitlines() if job.to_decide else waiting:
+            yield "to do", line

@@ -1,0 +1,84 @@
+"""`meshwit top`: the mesh and its jobs on a terminal, live."""
+
+from __future__ import annotations
+
+import shutil
+import sys
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from meshwit.cli.command_line import CommandLine
+from meshwit.cli.commands.jobs import peers_text
+from meshwit.cli.hosting.up_table import Line, LiveTable, view_lines
+from meshwit.cli.key_presses import key_presses
+from meshwit.cli.local_peer import Home, On, errors_reported, reach
+from meshwit.cli.output.columns import laid_out
+from meshwit.cli.output.terminal import duration_text, is_terminal
+from meshwit.cli.peer_names import shown
+from meshwit.peer.control.api import JobView
+from meshwit.peer.control.job_names import UNFINISHED
+
+app = CommandLine()
+
+EVERY_S: Final = 1.0
+JOBS_SHOWN: Final = 12
+BAR_CELLS: Final = 20
+KEYS: Final = "space freezes this view, q ends it"
+FROZEN: Final = "frozen; space goes on, q ends this view"
+HEADERS: Final = ("job", "state", "", "done", "left", "time", "leader", "peers")
+
+
+@app.command()
+def top(on: On = "", home: Home = None) -> None:
+    """Show devices and jobs as they are now, once a second. Space freezes the view, q ends it.
+
+    Without a terminal it prints the view once.
+    """
+    with errors_reported(False):
+        client = reach(home, on).client
+        if not is_terminal(sys.stdout):
+            for line in (*view_lines(client.mesh(), client.peers(), None), *job_view(client.jobs())):
+                print(line.text)
+            return
+        is_frozen = is_drawn = False
+        with LiveTable(sys.stdout, KEYS) as table, key_presses() as next_key:
+            try:
+                while (key := next_key(EVERY_S if is_drawn else 0.0)).lower() != "q":
+                    if key == " ":
+                        is_frozen = not is_frozen
+                        table.say(FROZEN)
+                    if not is_frozen:
+                        width = shutil.get_terminal_size().columns
+                        table.show(client.mesh(), client.peers(), list(job_view(client.jobs(), width)))
+                        is_drawn = True
+            except KeyboardInterrupt:
+                return
+
+
+def job_view(jobs: Sequence[JobView], width: int | None = None) -> Iterator[Line]:
+    """Unfinished jobs with their progress, one line each."""
+    unfinished = [job for job in jobs if job.state in UNFINISHED]
+    yield Line("")
+    if not unfinished:
+        yield Line("no job runs", "dim")
+        return
+    rows = [_cells(job) for job in unfinished[:JOBS_SHOWN]]
+    header, *lines = laid_out(HEADERS, rows, right=("done", "left", "time"), width=width, droppable=("peers", "leader"))
+    yield Line(header, "dim")
+    yield from map(Line, lines)
+    if len(unfinished) > JOBS_SHOWN:
+        yield Line(f"and {len(unfinished) - JOBS_SHOWN:,} more: meshwit jobs", "dim")
+
+
+def _cells(job: JobView) -> tuple[str, ...]:
+    full = BAR_CELLS * job.done // job.total if job.total else 0
+    return (
+        shown(job.name),
+        job.state,
+        "#" * full + "." * (BAR_CELLS - full) if job.total else "",
+        f"{job.done:,}/{job.total:,}" if job.total else "",
+        duration_text(job.remaining_s) if job.remaining_s is not None else "",
+        duration_text(job.elapsed_s),
+        shown(job.leader),
+        peers_text(job.peers),
+    )

@@ -1,0 +1,258 @@
+"""`meshwit up`: start a peer on this device. The first peer creates the mesh, the next ones join it."""
+
+from __future__ import annotations
+
+import contextlib
+import importlib
+import shlex
+import sys
+import time
+from collections.abc import Callable
+from typing import Annotated, Final, Literal
+
+import msgspec
+
+from meshwit.cli.command_line import CommandLine, Option
+from meshwit.cli.commands.peers import print_table
+from meshwit.cli.exit_codes import CommandError
+from meshwit.cli.hosting.up_background import BackgroundPeer, start_in_background
+from meshwit.cli.hosting.up_child import AskingChildPrompt, Child, ChildPrompt
+from meshwit.cli.hosting.up_join import PlainPrompt, TerminalPrompt
+from meshwit.cli.hosting.up_options import PORT_MAX, read_functions, read_host, read_properties
+from meshwit.cli.hosting.up_run import run_peer
+from meshwit.cli.hosting.up_screens import JsonScreen, LiveScreen, PlainScreen, Screen
+from meshwit.cli.hosting.up_waiting import turn_to_start
+from meshwit.cli.local_peer import Home, errors_reported
+from meshwit.cli.output.terminal import is_terminal
+from meshwit.cli.peer_names import shown
+from meshwit.peer.control.api import PeerError
+from meshwit.peer.control.client import RunningPeer, find_all
+from meshwit.peer.control.options import JoinPrompt, MakePeer, UpOptions
+from meshwit.peer.control.runtime_file import home_folder, profile_folders
+from meshwit.peer.control.waiting_peers import end_waiting
+
+app = CommandLine()
+
+MEET_WITHIN_S: Final = 1.5
+"""Seconds after which a background peer is shown even if it has met no other."""
+
+EPILOG = """\b
+The first device on a network creates the mesh. On the next device the same command
+finds the mesh and asks for the code that `meshwit invite` shows on a member. Or a
+member admits the device with `meshwit approve`. Each device joins only once.
+
+\b
+Ctrl-C stops the peer cleanly, as does `meshwit down` in another terminal.
+"""
+
+
+@app.command(epilog=EPILOG)
+def up(
+    background: Annotated[
+        bool, Option("--background", help="Run in the background; this command ends when the peer is up.")
+    ] = False,
+    name: Annotated[str, Option(metavar="NAME", help="Name of this peer; by default the host name.")] = "",
+    slots: Annotated[
+        int | None,
+        Option(
+            min=1,
+            max=10_000,
+            metavar="N",
+            help="Number of tasks at the same time; by default as before, or one per core.",
+        ),
+    ] = None,
+    property: Annotated[
+        list[str] | None,
+        Option(metavar="KEY=VALUE", help="Property that jobs can require: site=berlin; remembered, '' for none."),
+    ] = None,
+    functions: Annotated[
+        str | None,
+        Option(
+            metavar="PACKAGES",
+            help="Packages whose functions, all of them, members may call by name: numpy,mypackage; remembered, '' for "
+            "none.",
+        ),
+    ] = None,
+    allow_pickle: Annotated[
+        bool,
+        Option(
+            "--allow-pickle",
+            help="Run any code of other people's devices, and load their pickles. Off by default.",
+        ),
+    ] = False,
+    peer: Annotated[
+        list[str] | None,
+        Option(metavar="HOST[:PORT]", help="Address of a member, if none is found automatically."),
+    ] = None,
+    when: Annotated[
+        Literal["always", "idle", "plugged-in"] | None,
+        Option(help="When this device works for others; always, until you choose. Remembered."),
+    ] = None,
+    invite: Annotated[
+        str,
+        Option(metavar="TOKEN", envvar="MESHWIT_INVITE", help="Join with this token of `meshwit invite --token`."),
+    ] = "",
+    open: Annotated[bool, Option("--open", help="Admit every device that asks: for a lab only.")] = False,
+    new: Annotated[bool, Option("--new", help="Create a new mesh even if another one is near.")] = False,
+    mine: Annotated[
+        bool, Option("--mine", help="When it joins: this device is yours, like the one that lets it in.")
+    ] = False,
+    port: Annotated[
+        int,
+        Option(
+            min=0,
+            max=PORT_MAX,
+            metavar="N",
+            default_shown=False,
+            help="Port for other peers; by default the one used before.",
+        ),
+    ] = 0,
+    plain: Annotated[bool, Option("--plain", help="Print lines with their time instead of the live table.")] = False,
+    log: Annotated[bool, Option("--log", help="Write these lines to the file peer.log, and ask nothing.")] = False,
+    as_json: Annotated[
+        bool, Option("--json", help="Print events as JSON lines; with --background one object.")
+    ] = False,
+    home: Home = None,
+    child: Annotated[bool, Option("--child", hidden=True)] = False,
+    asks: Annotated[bool, Option("--asks", hidden=True)] = False,
+) -> None:
+    """Start a peer on this device: join the mesh that is here, or create one."""
+    with errors_reported(as_json):
+        options = UpOptions(
+            home=home,
+            name=name.strip(),
+            slots=slots,
+            properties=read_properties(property),
+            functions=read_functions(functions),
+            allow_pickle=allow_pickle,
+            peers=tuple(read_host(each) for each in peer or ()),
+            when=when,
+            invite=invite.strip(),
+            open=open,
+            new=new,
+            mine=mine,
+            port=port,
+        )
+        if background and (plain or log):
+            raise CommandError("--background always writes a log: leave out --plain and --log")
+        if child:  # the command that started it has the turn
+            _run_with_log(options, lambda: None, child=True, asks=asks)
+            return
+        with turn_to_start(home, lambda: _is_another(options, find_all(home)[0])) as end_turn:
+            _tell_of_dropped(options)
+            if log:
+                _run_with_log(options, end_turn, child=False, asks=asks)
+                return
+            _warn_of_others(options)
+            if not background:
+                run_peer(_make(), options, _prompt(as_json=as_json), _screen(plain=plain, as_json=as_json), end_turn)
+                return
+            started = start_in_background(options, asks=_is_answered(as_json=as_json))
+        _show_started(started, options, as_json=as_json)
+
+
+def _run_with_log(options: UpOptions, end_turn: Callable[[], None], *, child: bool, asks: bool) -> None:
+    inside = Child(home_folder(options.home), started_by_command=child)
+
+    def ready() -> None:
+        end_turn()
+        inside.ready()
+
+    run_peer(_make(), options, AskingChildPrompt(inside) if asks else ChildPrompt(inside), PlainScreen(), ready)
+
+
+def _make() -> MakePeer:
+    """Import the peer late: it brings cryptography, the network and all other parts."""
+    make: MakePeer = importlib.import_module("meshwit.peer.mesh_peer").MeshPeer
+    return make
+
+
+def _prompt(*, as_json: bool) -> JoinPrompt:
+    return TerminalPrompt() if _is_answered(as_json=as_json) else PlainPrompt()
+
+
+def _is_answered(*, as_json: bool) -> bool:
+    """True if a person reads questions and can answer them."""
+    return not as_json and sys.stdin.isatty() and sys.stderr.isatty()
+
+
+def _screen(*, plain: bool, as_json: bool) -> Screen:
+    if as_json:
+        return JsonScreen()
+    return PlainScreen() if plain or not is_terminal(sys.stderr) else LiveScreen()
+
+
+def _warn_of_others(options: UpOptions) -> None:
+    """Warn if another peer runs here. A peer that only waits to join is ended.
+
+    Raises:
+        CommandError: a person starts the same peer twice. Two would share the cores without knowing it, so a second
+            one needs a name, a port or a mesh of its own. Programs know what they do.
+    """
+    if end_waiting(home_folder(options.home)):
+        print("stopped the peer that waited in the background: this one takes its place", file=sys.stderr)
+    running = find_all(options.home)[0]
+    if running:
+        names = ", ".join(shown(one.mesh.me.name) for one in running)
+        verb = "run" if len(running) > 1 else "runs"
+        if not _is_another(options, running) and sys.stdin.isatty() and sys.stderr.isatty():
+            raise CommandError(
+                f"{names} {verb} on this device already",
+                "to see it: meshwit peers; to start it with other options: meshwit down first\n"
+                "for a second peer beside it: meshwit up --name NAME",
+            )
+        print(f"{names} {verb} on this device already: see `meshwit peers`, `meshwit down`", file=sys.stderr)
+        print("starting another peer beside it", file=sys.stderr)
+
+
+def _tell_of_dropped(options: UpOptions) -> None:
+    """Say which remembered properties the given ones replace."""
+    folders = profile_folders(home_folder(options.home)) if options.properties else []
+    if folders and not find_all(options.home)[0]:
+        saved = importlib.import_module("meshwit.peer.mesh.saved_state").load_state(folders[0]).properties
+        if dropped := [f"{name}={value}" for name, value in saved.items() if name not in (options.properties or {})]:
+            print(f"--property replaces all remembered ones: {shown(', '.join(dropped))} is gone", file=sys.stderr)
+
+
+def _is_another(options: UpOptions, running: list[RunningPeer]) -> bool:
+    """True if the options ask for a peer beside those that run."""
+    return bool(options.port or options.new or options.name not in ("", *(one.mesh.me.name for one in running)))
+
+
+def _show_started(started: BackgroundPeer, options: UpOptions, *, as_json: bool) -> None:
+    found = next((one for one in find_all(options.home)[0] if one.client.folder == started.folder), None)
+    if found is not None:
+        found = _settled(found)
+        if options.mine and not found.mesh.me.person:
+            print("this device is nobody's so far: say whose it is with `meshwit mine`", file=sys.stderr)
+    if as_json:
+        print(msgspec.json.encode(_as_json(started, found)).decode())
+        return
+    elsewhere = f" --home {shlex.quote(str(options.home))}" if options.home else ""
+    if found is None:
+        print(
+            f"the peer waits in the background and joins once it is admitted; its log: {started.log}", file=sys.stderr
+        )
+        print(f"`meshwit peers{elsewhere}` shows it after that; stop it: meshwit down{elsewhere}", file=sys.stderr)
+        return
+    print_table(found.mesh, found.client.peers())
+    print(f"the peer runs in the background; its log: {started.log}; stop it: meshwit down{elsewhere}", file=sys.stderr)
+
+
+def _settled(found: RunningPeer) -> RunningPeer:
+    """The peer after it has met others, or after `MEET_WITHIN_S`."""
+    until = time.monotonic() + MEET_WITHIN_S
+    with contextlib.suppress(PeerError):
+        while found.mesh.peers_alive <= 1 and time.monotonic() < until:
+            time.sleep(MEET_WITHIN_S / 10)
+            found = RunningPeer(found.client, found.client.mesh())
+    return found
+
+
+def _as_json(started: BackgroundPeer, found: RunningPeer | None) -> dict[str, object]:
+    answer: dict[str, object] = {
+        "state": "waiting" if found is None else "ready",
+        "pid": started.pid,
+        "log": started.log,
+    }
+    return answer if found is None else {**answer, "mesh": found.mesh, "peers": found.client.peers()}

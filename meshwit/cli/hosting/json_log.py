@@ -1,0 +1,74 @@
+"""Records what a peer does, as JSON lines in its profile folder, for programs and for those who look for a fault.
+
+Each line has `time` (UTC), `level`, `source` (`mesh`, or the module that tells) and `text`. Events of the mesh have
+`kind` and `peer`, too, and errors their `traceback`. Values of jobs, codes and keys are in none.
+"""
+
+from __future__ import annotations
+
+import logging
+import platform
+import traceback
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from meshwit.cli.hosting.log_file import LogFile
+from meshwit.peer.control.api import MeshEvent
+from meshwit.version import __version__
+
+NAME: Final = "events.jsonl"
+BYTES_MAX: Final = 4 * 1024 * 1024
+"""Limit for each of the two files."""
+TEXT_CHARS_MAX: Final = 4000
+LOGGER: Final = "meshwit"
+_log = logging.getLogger(__name__)
+
+
+class JsonLog(logging.Handler):
+    """Takes what the modules of meshwit log, and events of the mesh. Never raises."""
+
+    def __init__(self, folder: Path) -> None:
+        super().__init__(logging.INFO)
+        self._file = LogFile(folder / NAME, BYTES_MAX)
+
+    def emit(self, record: logging.LogRecord) -> None:
+        """Write one record of a logger."""
+        try:
+            fields = {"text": record.getMessage()}
+            if record.exc_info and record.exc_info[1] is not None:
+                fields["traceback"] = "".join(traceback.format_exception(record.exc_info[1]))[-TEXT_CHARS_MAX:]
+            self._write(record.created, record.levelname.lower(), record.name, fields)
+        except Exception:
+            self.handleError(record)
+
+    def event(self, event: MeshEvent) -> None:
+        """Write an event of the mesh."""
+        fields = {"kind": event.kind, "text": event.text} | ({"peer": event.peer} if event.peer else {})
+        self._write(event.time, "info", "mesh", fields)
+
+    def _write(self, time_s: float, level: str, source: str, fields: dict[str, str]) -> None:
+        time = datetime.fromtimestamp(time_s, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+        line = {"time": time, "level": level, "source": source} | fields
+        line["text"] = line["text"][:TEXT_CHARS_MAX]
+        self._file.write(msgspec.json.encode(line).decode() + "\n")
+
+    def begin(self) -> None:
+        """Take all that is logged from now on. Warnings still appear where they did without this log."""
+        logger = logging.getLogger(LOGGER)
+        logger.setLevel(logging.INFO)
+        logger.addHandler(self)
+        if logging.lastResort is not None:
+            logger.addHandler(logging.lastResort)
+        _log.info("meshwit %s starts, on Python %s and %s", __version__, platform.python_version(), platform.platform())
+
+    def end(self) -> None:
+        """Leave the loggers as they were."""
+        _log.info("the peer stops")
+        logger = logging.getLogger(LOGGER)
+        logger.setLevel(logging.NOTSET)
+        for handler in (self, logging.lastResort):
+            if handler is not None:
+                logger.removeHandler(handler)

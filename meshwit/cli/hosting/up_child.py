@@ -1,0 +1,153 @@
+"""The background process of `meshwit up --background`, from the inside.
+
+It reports its progress to the process that started it, as lines of JSON on stdout, until it is ready or waits for a
+person; errors before that go to stderr. Then it closes both, and further output goes to its log.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from meshwit.cli.hosting.log_file import LogFile
+from meshwit.cli.hosting.up_join import LineReader, PlainPrompt, TerminalPrompt, approval_lines
+from meshwit.cli.hosting.up_screens import PlainScreen
+from meshwit.peer.control import waiting_peers
+from meshwit.peer.control.runtime_file import own_folder
+
+LOG_NAME: Final = "peer.log"
+"""File name of the log: in the profile folder, or in the home folder until the profile is known."""
+
+
+LAST_KINDS: Final = ("waits", "ready")
+"""Kinds of message after which no other follows."""
+
+
+class ChildMessage(msgspec.Struct, frozen=True):
+    """A message of the background process.
+
+    Attributes:
+        kind: `say`, `ask` (the answers come through stdin), `waits` (for a person) or `ready`.
+        text: for people.
+        folder: the profile folder, once the peer is ready.
+        log: path of the log from now on.
+    """
+
+    kind: str
+    text: str = ""
+    folder: str = ""
+    log: str = ""
+
+
+class Child:
+    """Reports to the process that started this one, then writes to the log.
+
+    Args:
+        home: the folder of the configuration.
+        started_by_command: a process reads stdout; if not, all output goes to the log at once.
+    """
+
+    def __init__(self, home: Path, *, started_by_command: bool) -> None:
+        self.home = home
+        self.log = LogFile(home / LOG_NAME)
+        self._reports = started_by_command
+        if not started_by_command:
+            self._let_go()
+
+    def say(self, text: str) -> None:
+        """Report progress."""
+        self._tell(ChildMessage("say", text))
+
+    def ask(self, question: str) -> None:
+        """Have the person asked in front of the process that started this one."""
+        self._tell(ChildMessage("ask", question))
+
+    def waits(self, text: str) -> None:
+        """Report that a person has to act first; the process that started this one need not wait for that."""
+        waiting_peers.note(self.home)
+        self._tell(ChildMessage("waits", text, log=str(self.log.path)))
+        self._let_go()
+
+    def ready(self) -> None:
+        """Report that the peer answers."""
+        waiting_peers.forget(self.home)
+        folder = own_folder(self.home)
+        if folder is not None:
+            self.log.move(folder / LOG_NAME)
+        self._tell(ChildMessage("ready", folder=str(folder or ""), log=str(self.log.path)))
+        self._let_go()
+
+    def _tell(self, message: ChildMessage) -> None:
+        if not self._reports:
+            if message.text:
+                PlainScreen().say(message.text)
+            return
+        with contextlib.suppress(OSError):  # the reader has gone, and that is harmless
+            print(msgspec.json.encode(message).decode(), flush=True)
+
+    def _let_go(self) -> None:
+        """Redirect the standard streams to the log, and their descriptors to the null device."""
+        self._reports = False
+        if sys.stderr is self.log:
+            return
+        for stream in (sys.stdout, sys.stderr):
+            with contextlib.suppress(OSError, ValueError):
+                stream.flush()
+        sys.stdout = sys.stderr = self.log
+        nowhere = os.open(os.devnull, os.O_RDWR)
+        for descriptor in (0, 1, 2):
+            os.dup2(nowhere, descriptor)
+        os.close(nowhere)
+
+
+class ChildPrompt(PlainPrompt):
+    """Cannot ask for a code, since nobody types here: a member has to approve."""
+
+    def __init__(self, child: Child) -> None:
+        self._child = child
+
+    def words(self, words: str, name: str) -> None:
+        """Report the words, and that a member has to approve; this may take long."""
+        lines = approval_lines(words, name)
+        self._child.waits("\n".join([*lines, "or run `meshwit up` without --background, to type a code instead"]))
+
+    def wrong_code(self, message: str) -> None:
+        """Report why the code is wrong."""
+        self._child.say(message)
+
+    def say(self, text: str) -> None:
+        """Report progress."""
+        self._child.say(text)
+
+
+class AskingChildPrompt(TerminalPrompt):
+    """Asks the person in front of the process that started this one, until that process closes stdin."""
+
+    def __init__(self, child: Child) -> None:
+        super().__init__()
+        self._child = child
+        self._lines = LineReader(0, self._nobody_answers)
+
+    def tell_found(self, text: str) -> None:
+        """Report the text, and that nobody has to wait."""
+        super().tell_found(text)
+        self.say("an empty line lets it wait in the background")
+
+    def _nobody_answers(self) -> None:
+        if self._questions:
+            self._questions.clear()
+            self._child.waits("")
+
+    def _show(self, text: str) -> None:
+        self._child.say(text)
+        if self._questions:
+            self._ask_soon()
+
+    def _ask(self) -> None:
+        if self._questions:
+            self._child.ask(self._questions[-1])

@@ -1,0 +1,186 @@
+"""Runs a peer in this process until a signal or a command stops it, and keeps its screen up to date."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+import sys
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from types import FrameType
+from typing import Any, Final, NoReturn
+
+from meshwit.cli.exit_codes import CommandError, ExitCode
+from meshwit.cli.hosting.json_log import JsonLog
+from meshwit.cli.hosting.up_screens import Screen
+from meshwit.cli.rendering.awaited_frames import go_on_in_background
+from meshwit.peer.control.api import MeshEvent, PeerError
+from meshwit.peer.control.options import JoinPrompt, MakePeer, RunnablePeer, UpError, UpOptions
+from meshwit.peer.control.runtime_file import home_folder, own_folder
+from meshwit.peer.system.cycle_search import CYCLES
+from meshwit.system import SYSTEM
+
+REDRAW_AFTER_S: Final = 2.0
+"""Seconds between redraws for loads alone. They change all the time, and an idle peer must not be busy drawing them."""
+SWITCH_S: Final = 0.0005
+"""Wait of the loop for a thread that computes, after each of its calls of the system. With Python's 5 ms, ten reads
+take as long as a turn may; lower, and two such threads mostly wake each other."""
+REDRAW_PAUSE_S: Final = 0.2
+SUBSCRIBE_AGAIN_AFTER_S: Final = 0.5
+
+SIGNALS: Final = [
+    getattr(signal, name) for name in ("SIGINT", "SIGTERM", "SIGBREAK", "SIGHUP") if hasattr(signal, name)
+]
+
+
+def run_peer(
+    make: MakePeer, options: UpOptions, prompt: JoinPrompt, screen: Screen, ready: Callable[[], None] = lambda: None
+) -> None:
+    """Run a peer until Ctrl-C, `meshwit down` or the like. One that has to start again takes the place of this process.
+
+    Args:
+        make: makes the peer.
+        options: its settings.
+        prompt: asks the person while the peer is not a member yet.
+        screen: shows the peer once it is a member.
+        ready: called when the control API of the peer answers.
+
+    Raises:
+        CommandError: the peer could not start, or could not continue.
+    """
+    SYSTEM.use_one_arena()
+    sys.setswitchinterval(SWITCH_S)
+    try:
+        if asyncio.run(_run(make, options, prompt, screen, ready)):
+            start_again()
+    except (UpError, PeerError) as error:
+        raise CommandError(error.message, error.hint, ExitCode.FAILED) from None
+    except KeyboardInterrupt:
+        raise CommandError("stopped at once, without a goodbye", code=ExitCode.CANCELLED) from None
+
+
+async def _run(
+    make: MakePeer, options: UpOptions, prompt: JoinPrompt, screen: Screen, ready: Callable[[], None]
+) -> bool:
+    """Run a peer; True if it is to start again."""
+    peer = make(options, prompt)
+    showing: list[asyncio.Task[None]] = []
+    logs: list[JsonLog] = []
+
+    def up(running: RunnablePeer) -> None:
+        ready()
+        if folder := own_folder(home_folder(options.home)):
+            logs.append(JsonLog(folder))
+            logs[0].begin()
+            showing.append(asyncio.create_task(_follow(running, logs[0].event)))
+        go_on_in_background(home_folder(options.home))
+        CYCLES.take_over()
+        screen.begin(running.mesh(), running.peers())
+        showing.append(asyncio.create_task(_show(running, screen)))
+
+    run = asyncio.ensure_future(peer.run(up))
+
+    def stop() -> None:
+        for task in showing:
+            task.cancel()  # while this peer stops, all others seem to leave
+        run.cancel()
+        with contextlib.suppress(OSError):  # the terminal was closed
+            screen.say("stopping (Ctrl-C again stops at once)")
+
+    with _stopped_by_signals(stop) as stopped:
+        try:
+            await run
+        except asyncio.CancelledError:
+            if not stopped():
+                raise
+        finally:
+            for task in showing:
+                task.cancel()
+            await asyncio.gather(*showing, return_exceptions=True)
+            for log in logs:
+                log.end()
+            with contextlib.suppress(OSError):
+                screen.end()
+    return peer.starts_again
+
+
+def start_again() -> NoReturn:
+    """Put a new process with the same command in the place of this one: it keeps its terminal and its number."""
+    for stream in (sys.stdout, sys.stderr):
+        with contextlib.suppress(OSError, ValueError):
+            stream.flush()
+    os.environ.pop("MESHWIT_INVITE", None)
+    os.execv(sys.executable, [sys.executable, *as_member(sys.orig_argv[1:])])
+
+
+def as_member(arguments: Sequence[str]) -> list[str]:
+    """The arguments of `meshwit up` without those for a device that is in no mesh yet."""
+    kept, rest = [], iter(arguments)
+    for each in rest:
+        if each == "--invite":
+            next(rest, None)
+        elif each != "--new" and not each.startswith("--invite="):
+            kept.append(each)
+    return kept
+
+
+@contextlib.contextmanager
+def _stopped_by_signals(stop: Callable[[], None]) -> Iterator[Callable[[], bool]]:
+    """The first signal stops the peer, which says goodbye to the others; the next one ends the process."""
+    loop = asyncio.get_running_loop()
+    count = 0
+
+    def counted(number: int, frame: FrameType | None) -> None:
+        nonlocal count
+        count += 1
+        if count > 1:
+            raise KeyboardInterrupt
+        loop.call_soon_threadsafe(stop)
+
+    heard = [
+        one for one in SIGNALS if signal.getsignal(one) != signal.SIG_IGN
+    ]  # nohup ignores SIGHUP, and that must stay so
+    before: dict[signal.Signals, Any] = {one: signal.signal(one, counted) for one in heard}
+    try:
+        yield lambda: count > 0
+    finally:
+        for one, handler in before.items():
+            signal.signal(one, handler)
+
+
+async def _show(peer: RunnablePeer, screen: Screen) -> None:
+    """Keep the screen up to date until it is cancelled."""
+    changed = asyncio.Event()
+
+    def tell(event: MeshEvent) -> None:
+        screen.event(event)
+        changed.set()
+
+    following = asyncio.create_task(_follow(peer, tell))
+    try:
+        while screen.redraws:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(REDRAW_AFTER_S):
+                    await changed.wait()
+            changed.clear()
+            with contextlib.suppress(PeerError):  # the peer is stopping
+                screen.show(peer.mesh(), peer.peers())
+            await asyncio.sleep(REDRAW_PAUSE_S)
+        await following
+    finally:
+        following.cancel()
+        await asyncio.gather(following, return_exceptions=True)
+
+
+async def _follow(peer: RunnablePeer, tell: Callable[[MeshEvent], None]) -> None:
+    while True:
+        async for event in _events(peer):
+            tell(event)
+        await asyncio.sleep(SUBSCRIBE_AGAIN_AFTER_S)  # the events ended: too many waited, or the peer stops
+
+
+async def _events(peer: RunnablePeer) -> AsyncIterator[Any]:
+    with contextlib.suppress(PeerError):
+        async for event in peer.subscribe():
+            yield event

@@ -1,0 +1,69 @@
+"""Has `meshwit up` and the peers of commands take turns: side by side the device would be two members.
+
+A command has the turn as long as its peer runs, see `hosting.in_process_peer`; `meshwit up` has it until its peer
+answers.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Final
+
+from meshwit.cli.hosting.in_process_peer import member_folder
+from meshwit.cli.hosting.peer_thread import TURN_FILE
+from meshwit.peer.control import runtime_file
+from meshwit.peer.trust.errors import TrustError
+from meshwit.peer.trust.file_lock import LOCK_FILE, FileLock
+
+LOOK_EVERY_S: Final = 0.1
+
+
+@contextlib.contextmanager
+def turn_to_start(home: Path | None, is_another: Callable[[], bool]) -> Iterator[Callable[[], None]]:
+    """A block in which no command starts a peer; it begins when none has one, and yields what ends the turn sooner.
+
+    Args:
+        is_another: tells whether the new peer is meant to run beside those that run now; then it waits for none.
+    """
+    until = time.monotonic() + runtime_file.STARTS_WITHIN_S  # a start that waits for an answer keeps the turn
+    with contextlib.ExitStack() as stack:
+        with contextlib.suppress(TrustError):  # the peer names what is wrong with its folder
+            while time.monotonic() < until and (folder := member_folder(home)):
+                if commands := _commands_as_peers(home):
+                    if is_another():
+                        break
+                    _wait_for(commands)
+                    until = time.monotonic() + runtime_file.STARTS_WITHIN_S
+                if turn := FileLock.take(folder / TURN_FILE):
+                    stack.callback(turn.release)
+                    break
+                time.sleep(LOOK_EVERY_S)
+        yield stack.close
+
+
+def _commands_as_peers(home: Path | None) -> dict[Path, int]:
+    """The processes of commands that have a peer of their own, by its profile folder."""
+    running = runtime_file.running(home)
+    return {folder: found.pid for folder, found in running if found.for_command and _is_held_by_command(folder)}
+
+
+def _wait_for(commands: dict[Path, int]) -> None:
+    """Return when these commands have freed their profiles."""
+    for folder, pid in commands.items():
+        print(
+            f"a command (process {pid}) is the peer of this device while it runs: this one starts after it\n"
+            "to start it now: meshwit down, in another terminal; jobs of scripts go on, programs go on alone",
+            file=sys.stderr,
+            flush=True,
+        )
+        while _is_held_by_command(folder):
+            time.sleep(LOOK_EVERY_S)
+
+
+def _is_held_by_command(folder: Path) -> bool:
+    found = runtime_file.read(folder)  # a peer that stops removes it before it frees the profile
+    return (found is None or found.for_command) and not FileLock.is_free(folder / LOCK_FILE)

@@ -1,0 +1,1 @@
+"""What commands print: tables, progress, results and diagnostics, as text or JSON."""

@@ -1,0 +1,36 @@
+"""Notes the incidents of a job that a command follows."""
+
+from __future__ import annotations
+
+from meshwit import events
+from meshwit.cli.output.terminal import one_line
+from meshwit.cli.output.watching import Watcher
+from meshwit.incidents import JobIncidents, earlier_run_text
+
+
+class Incidents(JobIncidents):
+    """Notes the incidents of one job, and passes its events on to a watcher.
+
+    Args:
+        names_left_out: the watcher is also told at once which peers are left out of a step, and why.
+        names_earlier_runs: and of runs that may write the same files, while there is time to end them.
+    """
+
+    def __init__(self, watching: Watcher, *, names_left_out: bool = False, names_earlier_runs: bool = False) -> None:
+        super().__init__()
+        self._names_left_out = names_left_out
+        self._names_earlier_runs = names_earlier_runs
+        self.say = watching.say
+        self.lost = watching.lost
+        self._watching = watching
+
+    def __call__(self, event: events.JobEvent) -> None:
+        """Note the event, then show it."""
+        if self._names_left_out and isinstance(event, events.PeersLeftOut):
+            for name, reason in sorted(event.peers.items()):
+                if self.left_out.get((name, event.activity)) != reason:
+                    self.say(f"{one_line(event.activity, 60)} without {one_line(name, 60)}: {one_line(reason, 300)}")
+        if self._names_earlier_runs and isinstance(event, events.EarlierRunFound):
+            self.say(earlier_run_text(event.job))
+        self.note(event)
+        self._watching(event)

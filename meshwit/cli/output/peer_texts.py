@@ -1,0 +1,105 @@
+"""The texts about a peer for people: the cells of its row in tables, and its details."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+
+from meshwit.bench.sizes import rough_size
+from meshwit.cli.output.columns import laid_out
+from meshwit.cli.output.terminal import count_text, duration_text, one_line
+from meshwit.cli.peer_names import shown
+from meshwit.peer.control.api import MeshView, PeerView
+
+HEADERS = ("name", "score", "share", "cores", "memory", "GPU", "load", "round trip", "seen", "person", "note")
+RIGHT = ("score", "share", "cores", "memory", "load", "round trip")
+DROPPABLE = ("GPU", "round trip", "memory", "share", "cores", "note", "person", "score")
+NOTE_CHARS_MAX = 160
+PERSON_CHARS_MAX = 80
+NOW_S = 5.0
+"""A peer heard within this time counts as present now."""
+_MAKERS = ("NVIDIA ", "AMD ", "Intel(R) ", "Apple ")
+
+
+def peer_lines(peers: Sequence[PeerView], width: int | None = None, *, keep: str = "") -> list[str]:
+    """The table of peers: one line of headers, then one line per peer, living ones first.
+
+    Args:
+        peers: in any order.
+        width: cells of a line; None for as many as needed.
+        keep: a column that stays even if the table has to be narrow.
+    """
+    rows = [peer_cells(peer) for peer in in_order(peers)]
+    droppable = [name for name in DROPPABLE if name != keep]
+    return laid_out(HEADERS, rows, right=RIGHT, width=width, droppable=droppable)
+
+
+def in_order(peers: Sequence[PeerView]) -> list[PeerView]:
+    """This peer first, then the living ones, fastest first, then those that are gone."""
+    return sorted(peers, key=lambda peer: (not peer.me, peer.state not in ("alive", "suspect"), -peer.score, peer.name))
+
+
+def peer_cells(peer: PeerView) -> tuple[str, ...]:
+    """The texts of a peer's row, in the order of HEADERS; `-` if unknown."""
+    here = peer.state in ("alive", "suspect")
+    return (
+        shown(peer.name),
+        f"{peer.score:,.0f}" if peer.score else "-",
+        f"{peer.share:.0%}" if here and peer.share else "-",
+        str(peer.cores or "-"),
+        rough_size(peer.memory) if peer.memory else "-",
+        gpu_text(peer.gpus),
+        load_text(peer) if here else "-",
+        round_trip_text(peer) if here else "-",
+        seen_text(peer),
+        one_line(peer.person, PERSON_CHARS_MAX),
+        one_line(peer.note, NOTE_CHARS_MAX),
+    )
+
+
+def gpu_text(gpus: Sequence[str]) -> str:
+    """`2 x GeForce RTX 4090`; empty without a GPU."""
+    counted = Counter(one_line(name, 60) for name in gpus)
+    names = []
+    for name, count in counted.items():
+        for maker in _MAKERS:
+            name = name.removeprefix(maker)
+        names.append(f"{count} x {name}" if count > 1 else name)
+    return ", ".join(names)
+
+
+def load_text(peer: PeerView) -> str:
+    """Share of the cores that is busy, with any program."""
+    return f"{min(peer.busy_cores / peer.cores, 1):.0%}" if peer.cores and peer.load_known else "-"
+
+
+def round_trip_text(peer: PeerView) -> str:
+    """`2.1 ms`."""
+    if peer.me or peer.round_trip_s is None:
+        return "-"
+    millis = peer.round_trip_s * 1000
+    return f"{millis:.1f} ms" if millis < 10 else f"{millis:,.0f} ms"
+
+
+def seen_text(peer: PeerView) -> str:
+    """The presence of a peer: `now`, or how long ago it was heard."""
+    if peer.me:
+        return "this peer"
+    since = "" if peer.seen_s is None else f"{duration_text(peer.seen_s)} ago"
+    if peer.state != "alive":
+        return f"{one_line(peer.state, 12)}, {since}" if since else one_line(peer.state, 12)
+    return "now" if peer.seen_s is None or peer.seen_s < NOW_S else since
+
+
+def mesh_text(mesh: MeshView) -> str:
+    """The heading of a table of peers."""
+    alive = f"{mesh.peers_alive:,} of {count_text(mesh.peers_known, 'peer')} alive"
+    return f"{shown(mesh.name)}: {alive}, this is {shown(mesh.me.name)}"
+
+
+def power_text(peer: PeerView) -> str:
+    """`80 %, on battery`; empty if the device reports nothing."""
+    parts = [] if peer.battery is None else [f"{peer.battery:.0%}"]
+    if peer.plugged_in is not None:
+        parts.append("plugged in" if peer.plugged_in else "on battery")
+    return ", ".join(parts)

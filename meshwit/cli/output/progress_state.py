@@ -1,0 +1,221 @@
+"""The state of a followed job, built from its events, and its texts. Prints nothing."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+
+import msgspec
+
+from meshwit import events
+from meshwit.cli.output.terminal import duration_text, harmless, one_line
+from meshwit.incidents import gist_of
+from meshwit.lang.control import Failure
+
+_NOTE_CHARS = 2000
+_NAME_CHARS = 80
+_STEPS_KEPT = 200
+_NOTES_COUNTED = 10_000
+_NOTING = ("Image.", "Table.Read", "Files.Taken")
+
+
+class ShownStep(msgspec.Struct):
+    """A Grid step; `failed` of its `done` items were skipped.
+
+    `started_at` and `ended_at` are seconds since the job started; `ended_at` is None while the step runs.
+    """
+
+    activity: str
+    line: int
+    total: int
+    started_at: float
+    done: int = 0
+    failed: int = 0
+    rate: float = 0.0
+    estimate: str = ""
+    ended_at: float | None = None
+
+    @property
+    def took_s(self) -> float:
+        """Seconds that the step ran; 0 while it runs."""
+        return 0.0 if self.ended_at is None else max(0.0, self.ended_at - self.started_at)
+
+
+class ProgressState(msgspec.Struct):
+    """The job as its events describe it.
+
+    Attributes:
+        job: its name, empty before it starts.
+        steps: by number, in the order in which they began.
+        lanes: the activity of each worker process.
+        now_doing: the latest statement, or the text of a wait.
+        paused: tasks are held back.
+        alike_told: items that are told of those that fail with the same error and are tried again.
+        failures: how many there were, by their error.
+        notes: how often each note on a picture or table came.
+    """
+
+    job: str = ""
+    steps: dict[int, ShownStep] = msgspec.field(default_factory=dict)
+    lanes: tuple[events.Lane, ...] = ()
+    now_doing: str = ""
+    paused: bool = False
+    alike_told: int = 3
+    failures: Counter[str] = msgspec.field(default_factory=Counter)
+    notes: Counter[str] = msgspec.field(default_factory=Counter)
+
+    def fold(self, event: events.JobEvent) -> str:
+        """Apply an event; returns a text if the event deserves a line of its own, else an empty one."""
+        match event:
+            case events.JobStarted():
+                self.job = one_line(event.job, _NAME_CHARS)
+            case events.StatementReached():
+                self.now_doing = f"line {event.line}: {one_line(event.text, 80)}"
+            case events.Waited():
+                why = one_line(event.text, 60)
+                self.now_doing = f"waiting {duration_text(event.duration_ms / 1000)}" + (f": {why}" if why else "")
+            case events.StepStarted():
+                self._begin(event)
+            case events.Progressed():
+                self._progressed(event)
+            case events.LanesChanged():
+                self.lanes = event.lanes
+            case events.LeaderChanged():
+                self._lead_on()
+                return f"{one_line(event.leader, _NAME_CHARS)} leads the job now"
+            case events.Paused() | events.Resumed():
+                self.paused = isinstance(event, events.Paused)
+                return "paused" if self.paused else "resumed"
+            case events.Traced():
+                return shortened(event.text)
+            case events.Printed():
+                return self._printed(event)
+            case events.ItemFailed():
+                return self._failed(event)
+            case events.WorkerDied():
+                return f"worker {event.worker} died ({harmless(event.cause)}) and is replaced"
+            case _:
+                pass
+        return ""
+
+    def _printed(self, event: events.Printed) -> str:
+        """The lines of an activity. A note that is the same for a whole folder is told a few times only."""
+        told = []
+        for line in shortened(event.text).splitlines():
+            gist = gist_of(event.activity, line)
+            if event.activity.startswith(_NOTING) and len(self.notes) < _NOTES_COUNTED:
+                self.notes[gist] += 1
+            if (count := self.notes[gist]) <= self.alike_told:
+                last = "; further such notes are not shown" * (count == self.alike_told)
+                told.append(f"[{_source(event)}] {line}{last}")
+        return "\n".join(told)
+
+    def _failed(self, event: events.ItemFailed) -> str:
+        """A failed item. Of those that are tried again with the same error only the first ones are told."""
+        text = failure_text(event.failure)
+        if not event.retried:
+            return f"{text}; giving up"
+        self.failures[event.failure.message] += 1
+        count = self.failures[event.failure.message]
+        if count > self.alike_told:
+            return ""
+        return f"{text}; retrying{'; further ones are counted at the end' if count == self.alike_told else ''}"
+
+    def _lead_on(self) -> None:
+        """Drop unfinished steps: the new leader reports them again, perhaps under other numbers."""
+        self.steps = {number: step for number, step in self.steps.items() if step.ended_at is not None}
+        self.lanes = ()
+
+    def _begin(self, event: events.StepStarted) -> None:
+        self.steps.pop(event.step, None)  # a step that is reported again moves to the end
+        self.steps[event.step] = ShownStep(one_line(event.activity, _NAME_CHARS), event.line, event.total, event.at)
+        if len(self.steps) > _STEPS_KEPT:
+            ended = (number for number, step in self.steps.items() if step.ended_at is not None)
+            self.steps.pop(next(ended, event.step))
+
+    def _progressed(self, event: events.Progressed) -> None:
+        step = self.steps.get(event.step)
+        if step is None:
+            return
+        step.done, step.failed, step.total, step.rate = event.done, event.failed, event.total, event.rate
+        step.estimate = estimate_text(event.remaining_s, event.remaining_low_s, event.remaining_high_s)
+        if event.done >= event.total and step.ended_at is None:
+            step.ended_at = event.at
+            step.estimate = ""
+
+
+def part_done(step: ShownStep, lanes: Iterable[events.Lane]) -> float:
+    """The items of a step that are done, with what its running ones say of themselves."""
+    running = sum(lane.fraction or 0 for lane in lanes if lane.activity == step.activity)
+    return min(step.done + running, step.total)
+
+
+def step_text(step: ShownStep) -> str:
+    """A step in words: `120 of 240 Renderer.RenderFrame, 9.8/s, about 12 s (11 to 15 s)`."""
+    parts = [f"{step.done} of {step.total} {step.activity}"]
+    if step.failed:
+        parts.append(f"{step.failed} failed")
+    if step.ended_at is not None:
+        parts.append(f"took {duration_text(step.took_s)}")
+    elif step.rate:
+        parts.append(rate_text(step.rate))
+    if step.estimate:
+        parts.append(step.estimate)
+    return ", ".join(parts)
+
+
+def rate_text(rate: float) -> str:
+    """Items per second, or per minute or hour for slow steps: `9.8/s`, `4.5/min`."""
+    for scale, unit in ((1, "s"), (60, "min")):
+        if rate * scale >= 1:
+            return f"{rate * scale:,.0f}/{unit}" if rate * scale >= 100 else f"{rate * scale:.1f}/{unit}"
+    return f"{rate * 3600:.1f}/h"
+
+
+def estimate_text(remaining_s: float | None, low_s: float | None, high_s: float | None) -> str:
+    """The remaining time: `about 40 s (35 to 50 s)`; empty if unknown."""
+    if remaining_s is None:
+        return ""
+    about = duration_text(remaining_s)
+    if low_s is None or high_s is None:
+        return f"about {about}"
+    low, high = duration_text(low_s), duration_text(high_s)
+    if low == high:
+        return f"about {about}"
+    (low_number, _, low_unit), (_, _, high_unit) = low.partition(" "), high.partition(" ")
+    return f"about {about} ({low_number if low_unit == high_unit else low} to {high})"
+
+
+def failure_text(failure: Failure) -> str:
+    """A failure in one line: the activity, the item and the reason."""
+    where = one_line(failure.activity, _NAME_CHARS) or "the job"
+    if failure.item is not None:
+        where += f", item {failure.item}"
+    if failure.item_text:
+        where += f" ({one_line(failure.item_text, 60)})"
+    return f"{where}: {one_line(failure.message, 300)}"
+
+
+def lane_place(lane: events.Lane) -> str:
+    """The worker process, or the other device."""
+    return one_line(lane.peer, _NAME_CHARS) or f"worker {lane.worker}"
+
+
+def lane_text(lane: events.Lane) -> str:
+    """The activity of a worker process in words."""
+    if lane.state != "running":
+        return one_line(lane.state, _NAME_CHARS)
+    item = [] if lane.item is None else [f"item {lane.item}"]
+    done = [] if lane.fraction is None else [f"{lane.fraction:.0%}"]
+    return ", ".join([one_line(lane.activity, _NAME_CHARS), *item, *done])
+
+
+def shortened(text: str) -> str:
+    """A text from a script or an activity, without control characters and limited in length."""
+    text = text.rstrip("\n")
+    return harmless(text) if len(text) <= _NOTE_CHARS else f"{harmless(text[:_NOTE_CHARS])}… ({len(text):,} characters)"
+
+
+def _source(event: events.Printed) -> str:
+    activity = one_line(event.activity, _NAME_CHARS)
+    return activity if event.item is None else f"{activity}, item {event.item}"

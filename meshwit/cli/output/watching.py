@@ -1,0 +1,102 @@
+"""Chooses the watcher of a job's events: a live view, lines for a log, JSON lines, or silence."""
+
+from __future__ import annotations
+
+import sys
+import threading
+from contextlib import AbstractContextManager, nullcontext
+from typing import Final, Protocol
+
+import msgspec
+
+from meshwit.cli.output.plain_progress import QUIET_S, WATCH_S, PlainProgress
+from meshwit.cli.output.show_progress import LiveProgress
+from meshwit.cli.output.terminal import is_terminal
+from meshwit.cli.result_options import ShownOptions
+from meshwit.events import ItemFailed, JobEvent, LeaderChanged, Printed, StatementReached, WorkerDied
+
+_NEWS: Final = (ItemFailed, Printed, StatementReached, WorkerDied)
+
+
+class Watcher(Protocol):
+    """Follows one job. Called from another thread than the one that made it."""
+
+    def __call__(self, event: JobEvent) -> None:
+        """Receive an event."""
+
+    def say(self, text: str) -> None:
+        """Tell the person something about the run itself."""
+
+    def lost(self) -> bool:
+        """True if nobody reads the output any more, so that the job should be cancelled."""
+        ...
+
+
+class Silence:
+    """Shows only messages about the run itself."""
+
+    def __call__(self, event: JobEvent) -> None:
+        """Ignore the event."""
+
+    def say(self, text: str) -> None:
+        """Print to stderr."""
+        print(text, file=sys.stderr, flush=True)
+
+    def lost(self) -> bool:
+        """False: silence needs no reader."""
+        return False
+
+
+class EventLines(Silence):
+    """Prints every event as a line of JSON on stdout."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._lost = False
+
+    def __call__(self, event: JobEvent) -> None:
+        """Print the event, unless the reader has gone."""
+        line = msgspec.json.encode(event).decode()
+        with self._lock:
+            if self._lost:
+                return
+            try:
+                print(line, flush=True)
+            except OSError:
+                self._lost = True
+
+    def lost(self) -> bool:
+        """True once writing has failed, as with `| head`."""
+        return self._lost
+
+
+class SinceThen:
+    """Shows the events of a job from some time on; of earlier ones only what its state or its results need.
+
+    Args:
+        watching: the watcher that shows them.
+        at: seconds since the job started.
+    """
+
+    def __init__(self, watching: Watcher, at: float) -> None:
+        self.say = watching.say
+        self.lost = watching.lost
+        self._watching = watching
+        self._at = at
+        self._news = _NEWS if isinstance(watching, EventLines) else (*_NEWS, LeaderChanged)
+
+    def __call__(self, event: JobEvent) -> None:
+        """Pass the event on, unless it is old news."""
+        if event.at >= self._at or not isinstance(event, self._news):
+            self._watching(event)
+
+
+def watcher(options: ShownOptions) -> AbstractContextManager[Watcher]:
+    """The watcher for these options and this terminal."""
+    if options.as_json and options.watch:
+        return nullcontext(EventLines())
+    if options.quiet:
+        return nullcontext(Silence())
+    if is_terminal(sys.stderr):
+        return LiveProgress()
+    return nullcontext(PlainProgress(WATCH_S, statements=True) if options.watch else PlainProgress(QUIET_S))

@@ -1,0 +1,236 @@
+"""Has the frames of a scene made, and puts each at its place as soon as it is finished; makes films of them."""
+
+from __future__ import annotations
+
+import shutil
+import sys
+import time
+from collections.abc import Callable, Generator, Sequence
+from concurrent.futures import Future, as_completed
+from contextlib import closing
+from itertools import pairwise
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from meshwit.blob import size_text
+from meshwit.cli.exit_codes import CommandError, ExitCode
+from meshwit.cli.output.terminal import duration_text
+from meshwit.cli.rendering.scene_finding import result_of, said
+from meshwit.cli.result_files import write_blob
+from meshwit.client.executor import Executor
+from meshwit.client.task_errors import TaskError
+from meshwit.peer.blobs.store import BlobStore, user_folder
+from meshwit.plugins.blender.blenders import close_blender
+from meshwit.plugins.blender.frame_places import FramePlaces, MadeFrames
+from meshwit.plugins.blender.scene_types import SceneFileValue, ScenePlanValue, SceneSettingsValue
+from meshwit.plugins.blender.stored_scenes import StoredScene
+
+CUTS = ("tiles", "samples")
+"""How a large frame is cut, so that all devices work on it."""
+PARTS_EACH = 4
+"""Parts of a frame for each device: with fewer the slowest one decides, with more each opens the scene more often."""
+FAILED_MAX = 3
+"""Frames that fail before any other is finished: then the scene is at fault, and the rest is not tried."""
+TELL_EVERY_S = 5.0
+
+Calls = Generator[tuple[int, "Future[Any]"], None, None]
+"""Frames with the ended calls that made them, in the order in which they end."""
+
+
+class PlaceError(CommandError):
+    """A finished frame cannot be put to its place."""
+
+
+class Work(msgspec.Struct, frozen=True):
+    """What is to be made.
+
+    Attributes:
+        source: a text that is equal for equal scenes with equal files.
+        blend: the `.blend` file.
+        out: folder for the frames; empty for those of the scene.
+        requires: requirement for the devices.
+        again: frames to make again; None for all.
+        every: make only every Nth frame of the plan.
+        cut: one of `CUTS`, or empty for whole frames.
+        devices: number of those that can render it.
+    """
+
+    source: str
+    settings: SceneSettingsValue
+    plan: ScenePlanValue
+    blend: str
+    out: str
+    requires: str
+    again: list[int] | None
+    every: int
+    cut: str
+    devices: int
+
+    @property
+    def parts(self) -> int:
+        """Number of parts of a frame that is cut."""
+        rows = self.plan.height * self.settings.percent // 100
+        samples = self.settings.samples or self.plan.samples or 1
+        return max(1, min(self.devices * PARTS_EACH, samples if self.cut == "samples" else rows))
+
+
+class FrameMaking:
+    """One run of a work.
+
+    Args:
+        store: sends the scene on its way.
+        make: has frames made; None for calls of the executor.
+        numbers: of the frames to make, whatever is there; None for those that are missing.
+    """
+
+    def __init__(
+        self,
+        executor: Executor,
+        work: Work,
+        store: Callable[[], StoredScene],
+        make: Callable[[StoredScene, Sequence[int]], Calls] | None = None,
+        numbers: Sequence[int] | None = None,
+    ) -> None:
+        self._executor = executor.options(requires=work.requires)
+        self._work = work
+        self._store = store
+        self._make = make or (self._in_parts if work.cut else self._whole)
+        self._numbers = numbers
+        blend = Path(work.blend)
+        self._places = FramePlaces(blend.parent, work.plan.folders, Path(work.out) if work.out else None, blend.stem)
+
+    def run(self) -> None:
+        """Make all. Raises CommandError."""
+        if self._work.plan.film:
+            self._make_film()
+        else:
+            self._make_frames()
+
+    def _made_in(self, folder: Path) -> MadeFrames:
+        """What was made from this scene with these settings in a folder."""
+        return MadeFrames(folder, f"{self._work.source} {self._work.settings}")
+
+    def _make_film(self) -> None:
+        """Render the frames of a film into a folder beside it, then the film of them."""
+        numbers = self._work.plan.frames[:: self._work.every]
+        steps = {after - before for before, after in pairwise(numbers)} or {1}
+        if len(steps) > 1 or min(steps) < 1:
+            raise CommandError("the frames of a film have equal distances", "write such as --frames 10-50 --every 2")
+        film = self._places.place(self._work.plan.folders[0], self._work.plan.film)
+        known = self._made_in(film.parent)
+        if known.is_made(film) and self._work.again == []:
+            print(f"{film} is there already", file=sys.stderr)
+            return
+        self._places.frames = film.with_name(f".{film.name}.frames")
+        files = self._make_frames()
+        blobs = BlobStore(user_folder())
+        frames, stored = [blobs.put_file(each, "image/png") for each in files], self._store()
+        made = self._executor.submit(
+            "Render.Film", stored.scene, frames, numbers[0], min(steps), self._work.plan.scene, stored.files
+        )
+        write_blob(result_of(made), film)
+        known.made(film)
+        shutil.rmtree(self._places.frames)
+        print(film, flush=True)
+
+    def _make_frames(self) -> list[Path]:
+        """Render the missing frames, and put each at its place as soon as it is finished. Returns all of them."""
+        named = list(zip(self._work.plan.frames, self._work.plan.names, strict=True))[:: self._work.every]
+        shots = {number: self._places.place(self._work.plan.folders[0], name) for number, name in named}
+        folder = next(iter(shots.values())).parent
+        known = self._made_in(folder)
+        wanted = self._numbers or [
+            number
+            for number, path in shots.items()
+            if self._work.again is None
+            or number in self._work.again
+            or not (known.is_made(path) or (path.is_file() and not self._work.plan.overwrite))
+        ]
+        if len(wanted) < len(shots):
+            print(f"{len(shots) - len(wanted):,} of {len(shots):,} frames are there already", file=sys.stderr)
+        if not wanted:
+            return list(shots.values())
+        stored, began = self._store(), time.monotonic()
+        close_blender()  # it waits for questions, and takes the memory of a scene
+        failed: dict[int, str] = {}
+        told = began
+        with closing(self._make(stored, _first_to_see(wanted))) as calls:
+            for count, (number, future) in enumerate(calls, start=1):
+                try:
+                    size = self._deliver(future.result())
+                except TaskError as reason:
+                    failed[number] = said(reason)
+                    print(f"frame {number} failed: {failed[number]}", file=sys.stderr)
+                    if count == len(failed) >= FAILED_MAX:
+                        self._executor.cancel()
+                        break
+                    continue
+                known.made(shots[number])
+                if count in (1, 3) or time.monotonic() > told + TELL_EVERY_S:
+                    told = time.monotonic()
+                    _tell(count, len(wanted), time.monotonic() - began, size, folder)
+        if failed:
+            raise CommandError(
+                f"{len(failed):,} of {len(wanted):,} frames failed",
+                "called again, it tries them again",
+                ExitCode.FAILED,
+            )
+        print(f"{len(wanted):,} frames in {duration_text(time.monotonic() - began)}", file=sys.stderr)
+        return list(shots.values())
+
+    def _whole(self, stored: StoredScene, numbers: Sequence[int]) -> Calls:
+        """Frames with their ended calls, as they end."""
+        calls = {
+            self._executor.submit("Render.SceneFrame", stored.scene, number, self._work.settings, stored.files): number
+            for number in numbers
+        }
+        yield from ((calls[each], each) for each in as_completed(calls))
+
+    def _in_parts(self, stored: StoredScene, numbers: Sequence[int]) -> Calls:
+        """The same for frames of which each device makes a part."""
+        count, rest = self._work.parts, (self._work.settings, stored.files, self._work.cut == "samples")
+        calls = {
+            number: [
+                self._executor.submit("Render.ScenePart", stored.scene, number, part, count, *rest)
+                for part in range(count)
+            ]
+            for number in numbers
+        }
+        for number, parts in calls.items():
+            failed = next((each for each in parts if each.exception()), None)
+            made = failed or self._executor.submit(
+                "Render.SceneOfParts", stored.scene, number, [each.result() for each in parts], *rest
+            )
+            yield number, made
+
+    def _deliver(self, files: Sequence[SceneFileValue]) -> int:
+        """Put the files of a frame at their places. Returns their size."""
+        for each in files:
+            path = self._places.place(each.folder, each.name)
+            try:
+                path.parent.mkdir(parents=True, exist_ok=True)
+                write_blob(each.content, path)
+            except OSError as reason:
+                hint = "finished frames stay; called again, it goes on from here"
+                raise PlaceError(f"cannot write {path}: {reason.strerror}", hint, ExitCode.FAILED) from None
+            if not self._work.plan.film:
+                print(path, flush=True)
+        return sum(each.content.size for each in files)
+
+
+def _tell(count: int, total: int, took_s: float, size: int, folder: Path) -> None:
+    """Say what time and disk the rest takes, and if there is no room for it."""
+    left = total - count
+    time_left, disk_left = duration_text(took_s / count * left), size_text(size * left)
+    print(f"{count:,} of {total:,} frames; the others take about {time_left} and {disk_left}", file=sys.stderr)
+    room = shutil.disk_usage(folder).free
+    if size * left > room:
+        print(f"the disk has only {size_text(room)}", file=sys.stderr)
+
+
+def _first_to_see(numbers: Sequence[int]) -> list[int]:
+    """The first, middle and last frame before the others: they show whether all is well."""
+    early = dict.fromkeys(numbers[at] for at in (0, len(numbers) // 2, -1)) if numbers else {}
+    return [*early, *(each for each in numbers if each not in early)]

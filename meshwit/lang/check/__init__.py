@@ -1,0 +1,1 @@
+"""Syntax tree to checked program: resolves names, types and arguments, and reports errors."""

@@ -1,0 +1,187 @@
+"""What a script writes for the syntax of other languages: `for x in xs {`, `n ** 2`, `{"a": 1}`.
+
+The parser reports where it could not read on. If a form of another language stands there, the report names that.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from meshwit.lang.diagnostics import Diagnostic
+from meshwit.lang.hints.foreign_rewrites import REWRITES
+from meshwit.lang.lines import LineIndex
+
+LINE_CHARS_MAX = 1000
+"""Longer lines are not searched: nobody typed them."""
+REWRITTEN_CHARS_MAX = 300
+"""Likewise; each is searched for each of many forms."""
+
+
+class ForeignForm(NamedTuple):
+    """A form of another language: how to find it, why it cannot be read, and how a script has it."""
+
+    pattern: re.Pattern[str]
+    reason: str
+    instead: str
+
+
+def _form(pattern: str, reason: str, instead: str) -> ForeignForm:
+    return ForeignForm(re.compile(pattern), reason, instead)
+
+
+_COLLECTION = "a collection has a type of one word", "IntCollection:xs = [1, 2];"
+_MAP = "a map is a call with names", "Map:m = Map(Name: 1);"
+_POWER = "there is no operator for powers", "Double:p = Math.Pow(n, 2);"
+
+FORMS = (
+    _form(
+        r"^\s*(\w+\s*:\s*)?\w+\s*,\s*(\w+\s*:\s*)?\w+\s*=[^=]",
+        "a declaration has one name",
+        "Tuple:both = Tuple(n, 2); Trace(both.Item1 + both.Item2);",
+    ),
+    _form(
+        r"(?i)^\s*(if|elseif|elif|else|while|for|foreach|loop|try|catch)\b.*:\s*(~[^~]*~\s*)?$",
+        "a block stands in braces",
+        "If(n == 1) { Trace(n); }",
+    ),
+    _form(r"\w\s*<-\s*\S", "a value is assigned with `=`", "Int:m = 12;"),
+    _form(r"\[[^\]\[]*;[^\]]*\]", "rows of a matrix are arrays", "Matrix:m = [[1, 2], [3, 4]];"),
+    _form(
+        r"=>[^;{]*,\s*\w+\s*:\s*\w+",
+        "options stand in the parentheses before `=>`",
+        "IntCollection:ys = Transform.Sort(x in xs, descending: true) => x;",
+    ),
+    _form(
+        r"\s-(eq|ne|gt|lt|ge|le|and|or|not|like|match)\b",
+        "comparisons are signs: `==` `!=` `<` `<=` `>` `>=`, joined by `&&` `||`",
+        "If(n > 3 && n != 5) { Trace(n); }",
+    ),
+    _form(r"(?i)^\s*dim\s+\w+.*", "a declaration is its type and name", "Double:area = 24.5;"),
+    _form(r"\bawait\b", "each call waits for its result", "IntCollection:ys = Grid.ForEach(x in xs) => x * 2;"),
+    _form(
+        r"\[[^\]]*\bfor\b[^\]]*\]?",
+        "a loop does not stand in brackets",
+        "IntCollection:ys = ForEach(x in xs) => x * 2;",
+    ),
+    _form(
+        r"^\s*for(each)?\b[\s(]*([\w:]+\s+)*?\w+\s+(in|of)\b",
+        "a loop has parentheses",
+        "ForEach(x in xs) { Trace(x); }",
+    ),
+    _form(r"(?i)^\s*(el(se)?)?if\s+[^(\s]", "a condition has parentheses", "If(n == 1) { Trace(n); }"),
+    _form(r"(?i)^\s*while\s+[^(\s]", "a condition has parentheses", "While(n < 3) { n = n + 1; }"),
+    _form(
+        r"\b([Ss]witch|match|[Cc]ase)\b",
+        "a choice is a row of conditions",
+        "If(n == 1) { Trace(1); } ElseIf(n == 2) { Trace(2); }",
+    ),
+    _form(
+        r"(?i)^\s*(def|func(tion)?|fn|sub|proc|void|async)\s+\w+",
+        "a function is a job beside the others",
+        "Job:Twice(Int:n) { Return(n * 2); }",
+    ),
+    _form(r"^\s*(class|struct|record)\s+\w+", "scripts declare no types: a map holds values by name", _MAP[1]),
+    _form(
+        r"^\s*(import|using|include|from|require)\b",
+        "nothing is imported: all activities are there",
+        "Double:r = Math.Sqrt(n);",
+    ),
+    _form(
+        r"(?i)\bcatch\s*\(\s*\w+\s+\w+",
+        "a failure comes as a text",
+        "Try { Trace(1 / n); } Catch(String:error) { Trace(error); }",
+    ),
+    _form(r"^\s*(throw|raise)\b", "a failure is a call", 'Trace("reason", true);'),
+    _form(r"^\s*(print|echo|puts)\s", "an output is a call", "Trace(n);"),
+    _form(r"(\w+|\))\s*(\*\*|\^)", *_POWER),
+    _form(r"(\$|\b[fF])\"", "a text holds no values: `+` joins them", 'Trace("n is " + n);'),
+    _form(r"\"\s*\.\s*[\"\w]|\w\s+\.\s+[\"\w]", "`+` joins texts", 'Trace("n is " + n);'),
+    _form(r"\b\w+\s*<\s*\w+\s*>\s*[:\w]", *_COLLECTION),
+    _form(r"\b\w+\s*\[\s*\]\s*[:\w]", *_COLLECTION),
+    _form(r"=\s*\{[^{}:=]+\}", "a collection stands in brackets", "IntCollection:ys = [1, 2];"),
+    _form(r"=\s*\{", *_MAP),
+    _form(r"\bnew\s+\w*(List|Array|Set|Collection)\b", "a new collection is `[]`", "IntCollection:ys = [];"),
+    _form(r"\bnew\s+\w+", "a value is made without `new`", _MAP[1]),
+    _form(r"\bMap\(\s*\"[^\"]*\"\s*:", *_MAP),
+    _form(
+        r"\w\[[^\]:]*:[^\]]*\]", "a part of a collection is a call", "Trace(Transform.Take(Transform.Skip(xs, 1), 2));"
+    ),
+    _form(
+        r"[(,]\s*(\w+|\([\w\s,]*\))\s*[=-]>|\blambda\b",
+        "items are named in the parentheses, and what is done with each stands behind them",
+        "Trace(ForEach(x in xs) => x * 2);",
+    ),
+    _form(r"[\w\"\])]\s+not\s+in\s+\w", "a search is a call", "Bool:missing = !Transform.Contains(xs, 1);"),
+    _form(
+        r"\.\s*\w+\([^()]*\)\s*\.\s*\w+\(",
+        "calls stand within one another",
+        'Trace(Text.Lower(Text.Replace("A b", " ", "")));',
+    ),
+)
+"""`instead` is a statement that can stand in a job with an `Int:n` and an `IntCollection:xs`, or a job."""
+
+_VAGUE = {f"WIT{code}" for code in (101, 102, 105, 106, 107, 108, 110, 130, 133, 136, 137, 140, 141)}
+"""Reports that a form of another language may cause."""
+
+
+_REWRITTEN = _VAGUE | {f"WIT{code}" for code in (103, 113, 114, 116, 123, 131, 132, 135, 139)}
+"""Reports that a form which can be put into the script's own words may cause."""
+
+
+def explained(faults: Iterable[Diagnostic], text: str) -> list[Diagnostic]:
+    """The syntax faults, with those that a form of another language causes as one per line that names it."""
+    index = LineIndex(text)
+    faults = list(faults)
+    found = _rewritten(faults, index)
+    lines = {index.locate(fault.span[0])[0] for fault in found}
+    for fault in faults:
+        line, column = index.locate(fault.span[0])
+        if line in lines:
+            continue
+        if fault.code in _VAGUE and (meant := _form_at(index.line(line), column - 1)):
+            form, (start, end) = meant
+            begin = fault.span[0] - column + 1
+            lines.add(line)
+            help = f"write it as in `{form.instead}`"
+            fault = Diagnostic("WIT135", form.reason, (begin + start, begin + end), help=help)
+        found.append(fault)
+    return sorted(found, key=lambda fault: fault.span)
+
+
+def _rewritten(faults: Iterable[Diagnostic], index: LineIndex) -> list[Diagnostic]:
+    """One report for each line of faults that `REWRITES` can put into words of the script."""
+    columns: dict[tuple[int, int], list[int]] = {}
+    """Where the faults of a line are, by its number and the offset at which it begins."""
+    for fault in faults:
+        line, column = index.locate(fault.span[0])
+        if fault.code in _REWRITTEN and len(index.line(line)) <= REWRITTEN_CHARS_MAX:
+            columns.setdefault((line, fault.span[0] - column + 1), []).append(column - 1)
+    found = (_rewritten_line(index.line(line), begin, places) for (line, begin), places in columns.items())
+    return [one for one in found if one is not None]
+
+
+def _rewritten_line(text: str, begin: int, columns: Sequence[int]) -> Diagnostic | None:
+    """The report for a line with faults at these columns."""
+    plain = text.replace('\\"', "  ")
+    for form in REWRITES:
+        for match in form.pattern.finditer(text):
+            start = match.end() - len(match[0].lstrip())
+            is_code = not (plain.count('"', 0, start) % 2 or plain.count("~", 0, start) % 2)
+            is_there = is_code and any(start <= column <= match.end() + 1 for column in columns)
+            if is_there and (meant := form.written(match)):
+                return Diagnostic("WIT135", form.reason, (begin + start, begin + match.end()), help=f"write `{meant}`")
+    return None
+
+
+def _form_at(line: str, column: int) -> tuple[ForeignForm, tuple[int, int]] | None:
+    """The form of another language at a column, with its place; its reason may show just behind it."""
+    if len(line) > LINE_CHARS_MAX:
+        return None
+    for form in FORMS:
+        for match in form.pattern.finditer(line):
+            start = match.end() - len(match[0].lstrip())
+            if start <= column <= match.end() + 1:
+                return form, (start, match.end())
+    return None

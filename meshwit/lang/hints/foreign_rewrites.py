@@ -1,0 +1,118 @@
+"""What a script writes in the syntax of other languages, put into that of scripts with its own words: `n // 2`.
+
+`hints.foreign_forms` knows the forms for which only an example can be given.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+
+class Rewrite(NamedTuple):
+    """A form of another language: how to find it, why it cannot be read, and what it is in a script.
+
+    `meant` has `\\1` for the groups of the pattern, or makes the text of a match; empty if that is no such form.
+    """
+
+    pattern: re.Pattern[str]
+    reason: str
+    meant: str | Callable[[re.Match[str]], str]
+
+    def written(self, match: re.Match[str]) -> str:
+        """What to write for a match."""
+        return match.expand(self.meant) if isinstance(self.meant, str) else self.meant(match)
+
+
+def _rewrite(pattern: str, reason: str, meant: str | Callable[[re.Match[str]], str]) -> Rewrite:
+    return Rewrite(re.compile(pattern), reason, meant)
+
+
+def _counted(match: re.Match[str]) -> str:
+    """`For i = 1 To 10` as a loop that goes up to 10."""
+    last = match[3]
+    stop = str(int(last) + 1) if last.isdecimal() else f"{last} + 1"
+    return f"ForEach({match[1]} in Int.Range({match[2]}, {stop})) {{ … }}"
+
+
+def _part(match: re.Match[str]) -> str:
+    """`s[1:3]` for a text and for a collection."""
+    name, first, stop = match[1], int(match[2] or 0), int(match[3])
+    items = f"Transform.Skip({name}, {first})" if first else name
+    return f"Text.Part({name}, {first}, {stop - first})` for a text, `Transform.Take({items}, {stop - first})"
+
+
+def _quotes(match: re.Match[str]) -> str:
+    """A text with doubled quotes, with `\\"` for each."""
+    inside = match[0][1:-1]
+    return '"' + inside.replace('""', '\\"') + '"' if '""' in inside else ""
+
+
+_VALUE: Final = r"(?<![\w.])((?:[\w.]++|\[[^\[\]]*+\]|\([^()]*+\))++|\"[^\"]*+\")"
+"""A name, number, text, member, item or call."""
+
+REWRITES: Final = (
+    _rewrite(rf"{_VALUE}\s*=!\s*{_VALUE}", "`=!` is no comparison", r"\1 != \2"),
+    _rewrite(rf"{_VALUE}\s*=<\s*{_VALUE}", "`=<` is no comparison", r"\1 <= \2"),
+    _rewrite(r"(?:\b(?i:if|while)\s*\(\s*|[=&|]\s+)([\w.]+)\s*=>\s*(\d[\d.]*)", "`=>` is no comparison", r"\1 >= \2"),
+    _rewrite(rf"{_VALUE}\s+is\s+not\s+(?i:null|none|nil|nothing)\b", "a comparison is a sign", r"\1 != NULL"),
+    _rewrite(rf"{_VALUE}\s+is\s+(?i:null|none|nil|nothing)\b", "a comparison is a sign", r"\1 == NULL"),
+    _rewrite(rf"{_VALUE}\s+is\s+not\s+{_VALUE}", "a comparison is a sign", r"\1 != \2"),
+    _rewrite(rf"{_VALUE}\s+is\s+{_VALUE}", "a comparison is a sign", r"\1 == \2"),
+    _rewrite(rf"{_VALUE}\s+(?i:mod)\s+{_VALUE}", "the remainder is a sign", r"\1 % \2"),
+    _rewrite(rf"{_VALUE}\s+(?i:div)\s+{_VALUE}", "a quotient of whole numbers is whole", r"\1 / \2"),
+    _rewrite(rf"{_VALUE}\s*//\s*{_VALUE}(?=\s*[;),])", "a quotient of whole numbers is whole", r"\1 / \2"),
+    _rewrite(
+        r"^\s*(?:\w+:)?(\w+)\s*=\s*(.+?)\s+if\s+(.+?)\s+else\s+([^;]+)",
+        "a choice has blocks, and no value: declare the variable before it",
+        r"If(\3) { \1 = \2; } Else { \1 = \4; }",
+    ),
+    _rewrite(r"^\s*(\w[\w.]*\([^;]*\))\s+if\s+([^;]+)", "a condition comes first", r"If(\2) { \1; }"),
+    _rewrite(r"^\s*(?i:for)\s+(\w+)\s*=\s*(\w+)\s+(?i:to)\s+(\w+)", "a loop goes through items", _counted),
+    _rewrite(
+        r"\b(?i:foreach|for)\s*\(\s*(\w+)\s+of\s+([^:;{}]+)\)",
+        "`in` stands before the items",
+        r"ForEach(\1 in \2) { … }",
+    ),
+    _rewrite(
+        r"^\s*(?i:foreach|for)\s+(\w+)\s+(?:in|of)\s+([^:;{}]*[^:;{}\s])",
+        "a loop has parentheses",
+        r"ForEach(\1 in \2) { … }",
+    ),
+    _rewrite(r"(Job:\w+\([^()]*\))\s*(?:->|:)\s*\w+", "a job has no type of its own", r"\1"),
+    _rewrite(
+        r"^\s*(?:const|final|let|var|static|public|private|readonly)\s+(\w+:\w+)",
+        "a declaration begins with its type",
+        r"\1",
+    ),
+    _rewrite(
+        r"^\s*(\w+):(\w+)\s*=\s*([^,;()\[\]]+),\s*(\w+)\s*=",
+        "a declaration has one name",
+        r"\1:\2 = \3; \1:\4 = …;",
+    ),
+    _rewrite(r"((?:\w+:)?\w+)\s*:=\s*([^;]+)", "a value is assigned with `=`", r"\1 = \2"),
+    _rewrite(r"^\s*(\w+:\w+)[- ](\w+)(?=\s*[=;])", "a name has letters, digits and `_`", r"\1_\2"),
+    _rewrite(r"^\s*(Trace|Return|Pause|[A-Z]\w*\.[A-Z]\w*)\[([^\[\]]*)\](?=\s*;)", "a call has parentheses", r"\1(\2)"),
+    _rewrite(r"((?:TimeSpan|DateTime):\w+\s*=\s*)(\d{1,2}:\d{2}(?::\d{2})?)", "a time is a text", r'\1"\2"'),
+    _rewrite(r"(\w+:\w+\s*=\s*-?\d+),(\d\d?|\d{4,})(?=\s*[,)])", "a number has a point", r"\1.\2"),
+    _rewrite(r"(=\s*|\bin\s+)\(([^()]*,[^()]*)\)", "a collection stands in brackets", r"\1[\2]"),
+    _rewrite(
+        r"(?<![\w.\]])([\w.\[\]]*[\w\]])\.(\w+) (\w+)\b(?!\s*\()",
+        "a name with a blank stands in brackets",
+        r'\1["\2 \3"]',
+    ),
+    _rewrite(
+        r"(?<![\w.])(?!(?i:if|elseif|while|for)\()([\w.]+\([^();]*?)\s*;\s*([^();]*\))",
+        "a comma stands between arguments",
+        r"\1, \2",
+    ),
+    _rewrite(r"(\"[^\"]*\")\.(?i:join)\(([^()]*)\)", "values have no activities of their own", r"Text.Join(\1, \2)"),
+    _rewrite(
+        r"([\w.]+)\.(Trim|Lower|Upper)\(\)\.(Trim|Lower|Upper)\(\)",
+        "values have no activities of their own",
+        r"Text.\3(Text.\2(\1))",
+    ),
+    _rewrite(r"(\w+)\[(\d*):(\d+)\]", "a part is a call", _part),
+    _rewrite(r"\"(?:[^\"]|\"\")*\"", 'a quote within a text is `\\"`', _quotes),
+)

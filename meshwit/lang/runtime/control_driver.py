@@ -1,0 +1,243 @@
+"""Drives control activities: performs the operations that their generators yield, one after the other.
+
+Operations are counted, and the count is part of the path of everything that an operation runs.
+"""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Callable, Generator
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from meshwit.lang import program as ir
+from meshwit.lang.control import (
+    Apply,
+    Emit,
+    Evaluate,
+    Fail,
+    Failed,
+    Leave,
+    Run,
+    RunAll,
+    RunStatements,
+    Sleep,
+    Spread,
+    Text,
+)
+from meshwit.lang.runtime.expression_compiler import Code, fail_with
+from meshwit.lang.runtime.frames import BREATHE, Branch, BranchGroup, Fork, Frame, Waiting
+from meshwit.lang.runtime.meter import Meter
+from meshwit.lang.runtime.wishes import ItemFailure, Leaving, Path, SleepWish, StepWish, Tracing, called_in, failed_at
+from meshwit.lang.syntax.tree import Span
+from meshwit.lang.value_text import short_text
+from meshwit.long_lists import empty_in_parts
+
+
+class CompiledBody(NamedTuple):
+    """A compiled block of a composite: as a whole, or by statement if its statements are branches."""
+
+    item_slot: int | None
+    block: Code
+    statements: list[Code]
+
+
+class ControlParts(NamedTuple):
+    """The compiled parts of a control activity.
+
+    `captured` are the variables that `task` needs. `owned` are the variables that only one branch touches, each as
+    (branch, hops, slot).
+    """
+
+    lazies: list[Code]
+    bodies: list[CompiledBody]
+    arrow: Code | None
+    task: ir.StepTask
+    captured: list[Code]
+    owned: list[tuple[int, int, int]]
+
+
+class ControlDriver:
+    """Drives the generator of one control activity, with one instance for each place in the script."""
+
+    def __init__(
+        self,
+        node: ir.InvokeControl,
+        meter: Meter,
+        text: Callable[[Any, Span], str],
+        line_of: Callable[[Span], int],
+        parts: ControlParts,
+    ) -> None:
+        """`text` turns a value into text for people, `line_of` gives the line of a place in the script."""
+        self.node = node
+        self.meter = meter
+        self.text = text
+        self.line_of = line_of
+        self.lazies = parts.lazies
+        self.bodies = parts.bodies
+        self.arrow = parts.arrow
+        self.task = parts.task
+        self.captured = parts.captured
+        self.owned = parts.owned
+
+    def drive_transform(self, frame: Frame, control: Generator[Any, Any, Any]) -> Waiting:
+        """The same for a transform, which collects the results of its arrow."""
+        results: list[Any] = []
+        with self.meter.held.within(results):
+            value = yield from self.drive(frame, control, results)
+        empty_in_parts(results)
+        return value
+
+    def drive(self, frame: Frame, control: Generator[Any, Any, Any], results: list[Any] | None = None) -> Waiting:
+        """Runs the control activity to its end; returns its signal or value."""
+        node, meter = self.node, self.meter
+        span, site = node.span, node.site
+        count = 0
+        last_sleep: Path | None = None
+        answer: Any = None
+        failed: Failed | None = None
+        while True:
+            try:
+                operation = control.send(answer) if failed is None else control.throw(failed)
+            except StopIteration as stop:
+                return stop.value
+            except (ValueError, ArithmeticError, LookupError, TypeError) as reason:
+                raise fail_with(reason, span, node.activity.name) from reason
+            answer = failed = None
+            count += 1
+            meter.step(span)
+            if meter.steps >= meter.breath:
+                yield BREATHE
+            path = (*frame.path, site, count)
+            try:
+                match operation:
+                    case Run():
+                        compiled = self.bodies[operation.body.index]
+                        if compiled.item_slot is not None:
+                            frame.slots[compiled.item_slot] = operation.item
+                        inner = Frame(frame.slots, frame.parent, path, frame.branch, frame.depth)
+                        block = compiled.block
+                        answer = (yield from block.run(inner)) if block.waits else block.run(inner)
+                    case Evaluate():
+                        code = self.lazies[operation.lazy.index]
+                        inner = Frame(frame.slots, frame.parent, path, frame.branch, frame.depth)
+                        answer = (yield from code.run(inner)) if code.waits else code.run(inner)
+                        if answer is None:
+                            raise failed_at(span, "a condition must be a Bool, this is NULL")
+                    case Sleep(duration_ms=duration, text=text, since_last=since):
+                        yield SleepWish(path, duration, text, last_sleep if since else None, span)
+                        last_sleep = path
+                    case Text(value=value):
+                        answer = self.text(value, span)
+                    case Emit(text=text):
+                        yield Tracing(path, text, span)
+                    case Fail(message=message):
+                        raise failed_at(span, message, node.activity.name)
+                    case Leave(values=values):
+                        raise Leaving(values)
+                    case _:
+                        answer = yield from _HANDLERS[type(operation)](self, operation, frame, path)
+                        if results is not None:
+                            results.append(answer)
+            except Failed as reason:
+                failed = reason
+
+    def _run_all(self, operation: RunAll, frame: Frame, path: Path) -> Waiting:
+        compiled, size, items = self.bodies[operation.body.index], self.node.branch_space_size, operation.items
+
+        def start(index: int) -> Waiting:
+            inner = frame.below(size, (*path, index), Branch(group, index, frame.branch))
+            if compiled.item_slot is not None:
+                inner.slots[compiled.item_slot] = items[index]
+            return self._branch(compiled.block, inner)
+
+        group = BranchGroup(len(items), start, many=True)
+        return (yield Fork(group))
+
+    def _run_statements(self, operation: RunStatements, frame: Frame, path: Path) -> Waiting:
+        codes, size = self.bodies[operation.body.index].statements, self.node.branch_space_size
+
+        def start(index: int) -> Waiting:
+            inner = frame.below(size, (*path, index), Branch(group, index, frame.branch))
+            return self._branch(codes[index], inner)
+
+        saved = []
+        for index, hops, slot in self.owned:
+            slots = frame.above(hops).slots
+            saved.append((index, slots, slot, slots[slot]))
+        group = BranchGroup(len(codes), start, many=False, saved=saved)
+        return (yield Fork(group))
+
+    def _branch(self, code: Code, frame: Frame) -> Waiting:
+        with self.meter.held.within(frame.slots):
+            return (yield from code.run(frame)) if code.waits else code.run(frame)
+
+    def _apply(self, operation: Apply, frame: Frame, path: Path) -> Waiting:
+        assert self.arrow is not None
+        assert self.node.arrow is not None
+        # An arrow counts as a branch in messages about branches, though it runs alone.
+        alone = Branch(BranchGroup(1, lambda index: iter(()), many=True), 0, frame.branch)  # type: ignore[arg-type, return-value]
+        inner = frame.below(self.node.arrow.space_size, path, alone, operation.item)
+        return (yield from self.arrow.run(inner)) if self.arrow.waits else self.arrow.run(inner)
+
+    def _spread(self, operation: Spread, frame: Frame, path: Path) -> Waiting:
+        node, part, arrow = self.node, self.node.arrow, self.arrow
+        assert part is not None
+        assert arrow is not None
+        items = operation.items if type(operation.items) is list else list(operation.items)
+        if self.task.call is not None:
+            if self.task.numbered:
+                first = zlib.crc32(repr(path).encode())
+                items = list(zip(range(first, first + len(items)), items, strict=True))
+            captured = [code.run(frame) for code in self.captured]
+            try:
+                results = yield StepWish(path, self.task.call, items, captured, operation.options, node.type, node.span)
+            except Failed as reason:
+                inside_job = reason.failure.span != node.span
+                raise called_in(reason, self.line_of(node.span)) if inside_job else reason from None
+            self.meter.made(results, node.span, parts=True)
+            return results
+
+        def attempt(index: int, number: int) -> Waiting:
+            place = (*path, index, -number) if number else (*path, index)
+            inner = frame.below(part.space_size, place, Branch(group, index, frame.branch), items[index])
+            return _as_generator(arrow, inner)
+
+        def start(index: int) -> Waiting:
+            return _of_item((*path, index), index, items[index], operation.options, attempt)
+
+        group = BranchGroup(len(items), start, many=True)
+        with self.meter.held.within(group.outcomes):
+            return (yield Fork(group))
+
+
+_HANDLERS: Final[dict[type, Callable[[ControlDriver, Any, Frame, Path], Waiting]]] = {
+    RunAll: ControlDriver._run_all,
+    RunStatements: ControlDriver._run_statements,
+    Apply: ControlDriver._apply,
+    Spread: ControlDriver._spread,
+}
+
+
+def _of_item(path: Path, index: int, item: Any, options: Any, attempt: Callable[[int, int], Waiting]) -> Waiting:
+    """Runs an item of a Grid step at the leader, with the same retries, skips and failure details as on a worker."""
+    retries, skip = (options.retries, options.on_error == "Skip") if options is not None else (0, False)
+    for number in range(retries + 1):
+        try:
+            return (yield from attempt(index, number))
+        except Failed as reason:
+            failure = reason.failure
+        if failure.item is None:
+            failure = msgspec.structs.replace(failure, item=index, item_text=short_text(item))
+        if number < retries or skip:
+            yield ItemFailure(path, failure, number < retries)
+    if skip:
+        return None
+    raise Failed(failure)
+
+
+def _as_generator(code: Code, frame: Frame) -> Waiting:
+    if code.waits:
+        return (yield from code.run(frame))
+    return code.run(frame)

@@ -1,0 +1,431 @@
+"""Compiles expressions to Python closures.
+
+An expression that needs no answer from outside becomes a plain function of the frame; any other becomes a generator
+function. The compiler decides this, so plain arithmetic does not pay for a generator.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import datetime
+import zlib
+from collections.abc import Callable, Sequence
+from functools import partial
+from itertools import islice
+from typing import Any, Protocol
+
+from meshwit.lang import program as ir
+from meshwit.lang.control import Failed
+from meshwit.lang.equality import same
+from meshwit.lang.hints.run_warnings import RunWarnings
+from meshwit.lang.map_names import changes_by_name, changing
+from meshwit.lang.offer import Offer
+from meshwit.lang.runtime.frames import BREATHE, Frame, Waiting
+from meshwit.lang.runtime.meter import Meter
+from meshwit.lang.runtime.wishes import failed_at
+from meshwit.lang.syntax.tree import Span
+from meshwit.lang.types import COLLECTION_ITEMS_MAX, OBJECT, ScriptType, describe
+from meshwit.lang.value_text import text_of
+from meshwit.long_lists import PLAIN_TYPES
+
+Plain = Callable[[Frame], Any]
+PART_ITEMS = 640_000
+"""Items of a collection that are copied at once, in some milliseconds. The parts count as many steps as the whole: this
+is a multiple of `ITEMS_PER_STEP`."""
+_LONG_TEXT = 64
+"""Shorter texts are not counted against the limit of what a job holds: there cannot be enough of them."""
+NULL_HAS_NO_VALUE = (
+    "NULL has no value to compute with: it comes from an empty cell, a skipped item, or a job without `Return`; "
+    "`x != NULL && …` passes it over"
+)
+
+
+class Code:
+    """A compiled expression or statement.
+
+    Attributes:
+        waits: `run` is a generator function.
+        is_new: its value is a list that nothing else refers to.
+    """
+
+    __slots__ = ("is_new", "run", "waits")
+
+    def __init__(self, run: Callable[[Frame], Any], *, waits: bool = False, is_new: bool = False) -> None:
+        self.run = run
+        self.waits = waits
+        self.is_new = is_new
+
+
+class CallCompiler(Protocol):
+    """Compiles calls: the interpreter to wishes, a worker process to plain function calls."""
+
+    def compile_call(self, node: ir.Invoke | ir.InvokeJob | ir.InvokeControl | ir.RunJob) -> Code:
+        """The code of a call."""
+        ...
+
+
+class ExpressionCompiler:
+    """Compiles expressions."""
+
+    def __init__(self, offer: Offer, calls: CallCompiler, warnings: RunWarnings, meter: Meter | None = None) -> None:
+        """With a meter, operations on large values count as steps. Tasks in worker processes have a time limit."""
+        self.offer = offer
+        self.calls = calls
+        self.warnings = warnings
+        self.meter = meter
+
+    def compile(self, node: ir.Expression, *, is_borrowed: bool = False) -> Code:
+        """The code of an expression; `is_borrowed` if only a part of its value is wanted."""
+        self.warnings.meant_whole(node)
+        match node:
+            case ir.Constant(value=value):
+                return Code(lambda frame: value)
+            case ir.Load():
+                return Code(load(node))
+            case ir.Temporary(index=index):
+                return Code(partial(_temporary, index))
+            case ir.CallSeed(site=site):
+                return Code(lambda frame: zlib.crc32(repr((*frame.path, site)).encode()))
+            case ir.Invoke() | ir.InvokeJob() | ir.InvokeControl() | ir.RunJob():
+                return self.calls.compile_call(node)
+            case ir.Convert():
+                kind = self.offer.types[node.type]
+                convert = self.counted(lambda value: _convert(kind, value), node.type, node.span)
+                return self.combine([node.operand], convert, node.span)
+            case ir.Operate(left=None):
+                apply = node.apply or self._dynamic_sign(node.symbol)
+                signed = self.counted(lambda right: apply(None, right), node.type, node.span)
+                return self.combine([node.right], signed, node.span)
+            case ir.Operate():
+                assert node.left is not None
+                both = node.apply or self._dynamic_operator(node.symbol, node.left.type, node.right.type)
+                if node.apply is None:
+                    both = self.warnings.operation(node, both)
+                    both = self._with_written_date(both, node.symbol, node.left, node.right)
+                both = self.warnings.any_operation(node, both)
+                if changes_by_name(node):
+                    both = self.warnings.changed_map(node, changing(both))
+                if self.may_be_large(node.left.type) or self.may_be_large(node.right.type):
+                    both = self._weighed(both, node.span)
+                return self.combine([node.left, node.right], both, node.span)
+            case ir.Logic():
+                return self._logic(node)
+            case ir.MemberOf():
+                get = node.get or self._dynamic_member(node.name)
+                target = self.compile(node.target, is_borrowed=True)
+                return self.combine([target], lambda value: get(_not_null(value)), node.span)
+            case ir.ItemAt():
+                return self._item_at(node, is_borrowed=is_borrowed)
+            case ir.MakeArray():
+                return self.combine(node.items, self.counted(lambda *items: list(items), node.type, (0, 0)), (0, 0))
+        raise AssertionError(f"{type(node).__name__} cannot be evaluated")
+
+    def combine(
+        self, parts: Sequence[ir.Expression | Code], function: Callable[..., Any], span: Span, activity: str = ""
+    ) -> Code:
+        """Code that evaluates the parts in order and passes them to a function, whose errors fail the script."""
+        codes = [part if isinstance(part, Code) else self.compile(part) for part in parts]
+        if any(code.waits for code in codes):
+            return Code(_combined_waiting(codes, function, span, activity), waits=True)
+        return Code(_combined([code.run for code in codes], function, span, activity))
+
+    def may_be_large(self, type: str) -> bool:
+        """True if values of a type have any length."""
+        return type in ("String", OBJECT) or self.offer.types[type].element is not None
+
+    def _weighed(self, function: Callable[[Any, Any], Any], span: Span) -> Callable[[Any, Any], Any]:
+        meter = self.meter
+        if meter is None:
+            return function
+
+        def weighed(left: Any, right: Any) -> Any:
+            meter.weigh(left, span)
+            meter.weigh(right, span)
+            result = function(left, right)
+            kind = type(result)
+            if kind not in PLAIN_TYPES or (kind is str and len(result) >= _LONG_TEXT):
+                meter.made(result, span)
+            return result
+
+        return weighed
+
+    def counted(self, function: Callable[..., Any], type: str, span: Span) -> Callable[..., Any]:
+        """The function, with its results counted against the limit of what a job holds."""
+        meter = self.meter
+        if meter is None or not self.may_be_large(type):
+            return function
+
+        def counted(*values: Any) -> Any:
+            result = function(*values)
+            meter.made(result, span)
+            return result
+
+        return counted
+
+    def _logic(self, node: ir.Logic) -> Code:
+        left, right = self.compile(node.left), self.compile(node.right)
+        decisive = node.symbol == "||"
+        if not (left.waits or right.waits):
+            first, second = left.run, right.run
+            if decisive:
+                return Code(lambda frame: _truth(first(frame), node.span) or _truth(second(frame), node.span))
+            return Code(lambda frame: _truth(first(frame), node.span) and _truth(second(frame), node.span))
+
+        def run(frame: Frame) -> Waiting:
+            value = (yield from left.run(frame)) if left.waits else left.run(frame)
+            if _truth(value, node.span) is decisive:
+                return decisive
+            value = (yield from right.run(frame)) if right.waits else right.run(frame)
+            return _truth(value, node.span)
+
+        return Code(run, waits=True)
+
+    # --- types known only from the values ------------------------------------------------------------------------
+
+    def _dynamic_operator(self, symbol: str, left_type: str, right_type: str) -> Callable[[Any, Any], Any]:
+        offer = self.offer
+
+        def apply(left: Any, right: Any) -> Any:
+            a, b = self._operand(left_type, left, right_type), self._operand(right_type, right, left_type)
+            if symbol in ("==", "!="):
+                return _equal(offer, left, right, a, b) is (symbol == "==")
+            for types in ((a.name, b.name), (a.name, OBJECT), (OBJECT, b.name)):
+                found = offer.operator(symbol, *types)
+                if found is not None and found.apply is not None:
+                    return found.apply(left, right)
+            if left is None or right is None:
+                raise ValueError(NULL_HAS_NO_VALUE)
+            raise ValueError(f"`{symbol}` does not work between {describe(left)} and {describe(right)}")
+
+        return apply
+
+    def _with_written_date(
+        self, both: Callable[[Any, Any], Any], symbol: str, left: ir.Expression, right: ir.Expression
+    ) -> Callable[[Any, Any], Any]:
+        """The operator, with a text literal beside an Object read as a date if the other side turns out to be one."""
+        if OBJECT not in (left.type, right.type) or "String" not in (left.type, right.type):
+            return both
+        literal, other = (left, right) if left.type == "String" else (right, left)
+        if not isinstance(literal, ir.Constant) or other.type != OBJECT:
+            return both
+
+        of_dates = self._dynamic_operator(symbol, OBJECT, OBJECT)
+
+        def apply(one: Any, two: Any) -> Any:
+            value, text = (two, one) if literal is left else (one, two)
+            if isinstance(value, datetime.date | datetime.timedelta):
+                with contextlib.suppress(ValueError):
+                    date = self.offer.type_of(value).literal(text)
+                    return of_dates(date, value) if literal is left else of_dates(value, date)
+            return both(one, two)
+
+        return apply
+
+    def _operand(self, type: str, value: Any, other: str) -> ScriptType:
+        """The declared type, else the type of the other side if that holds the value. A whole number is a Long."""
+        if type != OBJECT:
+            return self.offer.types[type]
+        if other != OBJECT and value is not None and self.offer.types[other].holds(value):
+            return self.offer.types[other]
+        found = self.offer.type_of(value)
+        return self.offer.types["Long"] if found.name == "Int" else found
+
+    def _dynamic_sign(self, symbol: str) -> Callable[[Any, Any], Any]:
+        offer = self.offer
+
+        def apply(_: Any, right: Any) -> Any:
+            found = offer.operators.get((symbol, "", offer.type_of(right).name))
+            if found is None or found.apply is None:
+                raise ValueError(f"`{symbol}` does not work on {describe(right)}")
+            return found.apply(None, right)
+
+        return apply
+
+    def _dynamic_member(self, name: str) -> Callable[[Any], Any]:
+        offer = self.offer
+
+        def get(value: Any) -> Any:
+            kind = offer.type_of(value)
+            found = kind.member(name)
+            if found is None:
+                raise ValueError(f"{describe(value)} has no member `{name}`")
+            return found.get(value)
+
+        return get
+
+    def _item_at(self, node: ir.ItemAt, *, is_borrowed: bool) -> Code:
+        offer, type = self.offer, node.target_type
+        declared = offer.types[type]
+
+        def item(value: Any, index: int) -> Any:
+            kind = offer.type_of(_not_null(value)) if type == OBJECT else declared
+            if kind.element is None:
+                raise ValueError(f"{describe(value)} cannot be indexed")
+            if kind.index != "Int":
+                return kind.item(value, index)
+            if not isinstance(index, int) or index < 0:
+                last = "; the last item is `xs[xs.Count - 1]`" if index == -1 else ""
+                raise ValueError(f"an index counts from 0, it is {describe(index)}{last}")
+            try:
+                return (kind.borrowed_item if is_borrowed else kind.item)(_not_null(value), index)
+            except IndexError:
+                size = len(value)
+                there = f"there are {size} items, 0 to {size - 1}" if size else "there are no items"
+                raise ValueError(f"index {index} is outside: {there}") from None
+
+        return self.combine([self.compile(node.target, is_borrowed=True), node.index], item, node.span)
+
+    def text(self, value: Any, span: Span) -> str:
+        """The text of a value in the form of its script type, as far as the value reveals its type."""
+        try:
+            text = text_of(value, self._text_in)
+        except ValueError as reason:
+            raise failed_at(span, str(reason)) from None
+        if self.meter is not None:
+            self.meter.weigh(text, span)
+        return text
+
+    def _text_in(self, value: Any) -> str:
+        return self.offer.type_of(value).text(value)
+
+    def walk(self, type: str, value: Any, span: Span, *, is_new: bool) -> Waiting:
+        """The items of the source in `item in source`, as a list of their own, with turns for other jobs while a long
+        one is copied."""
+        if value is None:
+            raise failed_at(span, "NULL cannot be iterated over")
+        kind = self.offer.type_of(value) if type == OBJECT else self.offer.types[type]
+        if kind.element is None or kind.name == OBJECT:
+            raise failed_at(span, f"{describe(value)} cannot be iterated over")
+        meter = self.meter
+        source = iter(kind.items(value))
+        items: list[Any] = []
+        for part in [value] if is_new else iter(lambda: list(islice(source, PART_ITEMS)), []):
+            if items:
+                items += part
+            else:
+                items = part
+            if len(items) > COLLECTION_ITEMS_MAX:
+                raise failed_at(span, f"at most {COLLECTION_ITEMS_MAX:,} items can be iterated over")
+            if meter is not None:
+                meter.weigh(part, span)
+                if len(part) >= PART_ITEMS and meter.steps >= meter.breath:
+                    yield BREATHE
+        return items
+
+
+def _temporary(index: int, frame: Frame) -> Any:
+    value = frame.temporaries[index]
+    if isinstance(value, Failed):
+        raise value
+    return value
+
+
+def load(node: ir.Load) -> Plain:
+    """Code that reads a variable."""
+    slot, hops, name, span = node.slot, node.hops, node.name, node.span
+    if hops == 0 and not node.checked:
+        return lambda frame: frame.slots[slot]
+
+    def run(frame: Frame) -> Any:
+        for _ in range(hops):
+            assert frame.parent is not None
+            frame = frame.parent
+        value = frame.slots[slot]
+        if value is ir.UNSET:
+            raise failed_at(span, f"`{name}` is read before it has a value")
+        return value
+
+    return run
+
+
+def fail_with(reason: BaseException, span: Span, activity: str) -> Failed:
+    """The failure at a place of the script that an exception stands for."""
+    if isinstance(reason, MemoryError):
+        return failed_at(span, "there is not enough memory for the result", activity)
+    if isinstance(reason, SystemExit):
+        return failed_at(span, f"SystemExit: the activity called sys.exit({reason.code})", activity)
+    if isinstance(reason, (ValueError, ArithmeticError, LookupError, OSError)):
+        return failed_at(span, str(reason) or type(reason).__name__, activity)
+    return failed_at(span, f"{type(reason).__name__}: {reason}", activity)
+
+
+def _why(reason: BaseException, values: list[Any], span: Span, activity: str) -> Failed:
+    if isinstance(reason, TypeError | AttributeError) and any(value is None for value in values):
+        return failed_at(span, NULL_HAS_NO_VALUE, activity)
+    return fail_with(reason, span, activity)
+
+
+def _combined(parts: list[Plain], function: Callable[..., Any], span: Span, activity: str) -> Plain:
+    match parts:
+        case [only]:
+
+            def run(frame: Frame) -> Any:
+                value = only(frame)
+                try:
+                    return function(value)
+                except (Exception, SystemExit) as reason:
+                    if value is None and not isinstance(reason, ValueError):
+                        raise failed_at(span, NULL_HAS_NO_VALUE, activity) from reason
+                    raise fail_with(reason, span, activity) from reason
+
+        case [left, right]:
+
+            def run(frame: Frame) -> Any:
+                a, b = left(frame), right(frame)
+                try:
+                    return function(a, b)
+                except (Exception, SystemExit) as reason:
+                    # An activity that takes NULL gives its own reason; an operator cannot.
+                    if (a is None or b is None) and not (activity and isinstance(reason, ValueError)):
+                        raise failed_at(span, NULL_HAS_NO_VALUE, activity) from reason
+                    raise fail_with(reason, span, activity) from reason
+
+        case _:
+
+            def run(frame: Frame) -> Any:
+                values = [part(frame) for part in parts]
+                try:
+                    return function(*values)
+                except (Exception, SystemExit) as reason:
+                    raise _why(reason, values, span, activity) from reason
+
+    return run
+
+
+def _combined_waiting(
+    codes: list[Code], function: Callable[..., Any], span: Span, activity: str
+) -> Callable[[Frame], Waiting]:
+    def run(frame: Frame) -> Waiting:
+        values = []
+        for code in codes:
+            values.append((yield from code.run(frame)) if code.waits else code.run(frame))
+        try:
+            return function(*values)
+        except (Exception, SystemExit) as reason:
+            raise _why(reason, values, span, activity) from reason
+
+    return run
+
+
+def _convert(kind: ScriptType, value: Any) -> Any:
+    return None if value is None else kind.coerce(value)
+
+
+def _not_null(value: Any) -> Any:
+    if value is None:
+        raise ValueError("NULL has no members and no items")
+    return value
+
+
+def _truth(value: Any, span: Span) -> bool:
+    if isinstance(value, bool):
+        return value
+    raise failed_at(span, f"a condition must be a Bool, this is {describe(value)}")
+
+
+def _equal(offer: Offer, left: Any, right: Any, a: ScriptType, b: ScriptType) -> bool:
+    if left is None or right is None:
+        return left is right
+    if a is b or offer.widens(b.name, a.name):
+        return a.equals(left, right)
+    return b.equals(left, right) if offer.widens(a.name, b.name) else same(left, right)

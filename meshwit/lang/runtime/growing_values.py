@@ -1,0 +1,103 @@
+"""Statements that make a text, collection or map longer, `xs = xs + [x];`, without a copy of it each time.
+
+A value that nothing else refers to is extended in place. So the variable lets go of it for that moment. Otherwise a
+value that grows in a loop would cost the square of its length.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections import ChainMap
+from collections.abc import Callable
+from copy import copy
+from typing import Any
+
+from meshwit.lang import program as ir
+from meshwit.lang.map_names import changes_by_name
+from meshwit.lang.runtime.frames import Frame
+from meshwit.lang.runtime.meter import Meter
+from meshwit.lang.types import COLLECTION_ITEMS_MAX, STRING_CHARS_MAX
+from meshwit.long_lists import PART_ITEMS, chained, one_by_one
+from meshwit.long_texts import joined_texts
+
+Added = tuple[Callable[[Any, Any], Any], Callable[[Frame], Any]]
+"""The function that joins one more part, and the code of that part."""
+
+
+def added_parts(node: ir.Store) -> list[ir.Operate]:
+    """The operations of `text = text + a + b;`, in order; empty for any other statement."""
+    parts: list[ir.Operate] = []
+    value = node.value
+    if value is None or not value.type.endswith(("String", "Array", "Collection", "Map")):
+        return []
+    kind = value.type
+    while isinstance(value, ir.Operate) and value.symbol == "+" and value.type == kind and value.apply is not None:
+        if changes_by_name(value):
+            return []
+        parts.append(value)
+        value = value.left
+    grows = isinstance(value, ir.Load) and value.variable == node.variable and value.type == kind and not node.hops
+    return parts[::-1] if grows else []
+
+
+def growing_store(
+    node: ir.Store, parts: list[Added], whole: Callable[[Frame], Any], meter: Meter
+) -> Callable[[Frame], None]:
+    """Code of the statement. `whole` computes the new value by itself, wherever this cannot."""
+    slot, span = node.slot, node.span
+
+    def store(frame: Frame) -> None:
+        meter.step(span)
+        slots = frame.slots
+        value = slots[slot]
+        limit = _LIMITS.get(type(value), 0)
+        more = _joined(parts, frame, type(value)) if limit else None
+        if more is None or len(value) + len(more) > limit:
+            slots[slot] = whole(frame)
+            return
+        meter.weigh(more, span)
+        meter.made(more, span)
+        is_shared = sys.getrefcount(value) > _REFERENCES
+        if is_shared:
+            meter.weigh(value, span)  # it is copied
+            meter.made(value, span)
+            value = chained(value) if type(value) is list else copy(value)
+        slots[slot] = None
+        if type(value) is dict:
+            value |= more
+        elif type(value) is list:
+            value += more if len(more) <= PART_ITEMS else one_by_one(more)
+        elif is_shared or len(more) > _APPENDED_CHARS_MAX:
+            value = joined_texts("", (value, more))
+        else:
+            value += more
+        slots[slot] = value
+
+    return store
+
+
+_APPENDED_CHARS_MAX = 16_000_000
+"""More would hold up other threads; so few of them fit into a text that a copy in parts for each costs little."""
+_LIMITS: dict[type, int] = {str: STRING_CHARS_MAX, list: COLLECTION_ITEMS_MAX, dict: COLLECTION_ITEMS_MAX}
+
+
+def _joined(parts: list[Added], frame: Frame, kind: type) -> Any:
+    """The text or items that are added; None if something fails, which `whole` then reports at its place."""
+    empty = kind()
+    try:
+        pieces = [join(empty, code(frame)) for join, code in parts]
+    except Exception:
+        return None
+    if kind is str:
+        return pieces[0] if len(pieces) == 1 else joined_texts("", pieces)
+    return chained(*pieces) if kind is list else dict(ChainMap(*reversed(pieces)))
+
+
+def _references() -> int:
+    """The references that Python counts for a value in one slot and one local variable."""
+    slots = ["".join(["a", "b"])]
+    text = slots[0]
+    return sys.getrefcount(text)
+
+
+_REFERENCES = _references()

@@ -1,0 +1,118 @@
+"""Calls of jobs as tasks: a worker process runs the whole job of an item of `Grid.ForEach(x in xs) => OwnJob(x)`.
+
+Not every job can leave its leader. Files, texts for watchers, waits and steps of its own belong to the device that
+leads. Such a job is led there, and each of its calls goes to the device that suits it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+import msgspec
+
+from meshwit.lang import program as ir
+from meshwit.lang.check.job_analysis import names_used, nodes_of
+from meshwit.lang.check.shared_variables import children
+from meshwit.lang.offer import Activity
+from meshwit.lang.runtime.task_packing import task_arrow
+from meshwit.lang.syntax.tree import Span
+
+GRID: Final = "Grid.ForEach"
+OWN: Final = "meshwit.plugins."
+
+
+def grid_tasks(program: ir.Program, job: str) -> list[tuple[ir.Expression, Span]]:
+    """The tasks of the possible Grid steps of a job and of the jobs it calls, in source order, with their spans.
+
+    Excludes arrows that must run at the leader.
+    """
+    steps = (
+        (step_task(program, node.arrow).call, node.span)
+        for node in nodes_of(program, job)
+        if isinstance(node, ir.InvokeControl) and node.activity.name == GRID and node.arrow is not None
+    )
+    return [(task, span) for task, span in steps if task is not None]
+
+
+def step_task(program: ir.Program, arrow: ir.ArrowPart) -> ir.StepTask:
+    """The task of a Grid step."""
+    if arrow.task is not None:
+        return ir.StepTask(arrow.task, arrow.captured)
+    numbered = _draws(program, arrow.call)
+    return ir.StepTask(*task_arrow(arrow.call, lambda call: _whole_job(program, call), numbered=numbered), numbered)
+
+
+def led_calls(program: ir.Program) -> Iterator[tuple[ir.InvokeJob, str]]:
+    """Calls of jobs behind `Grid.ForEach`, in all jobs, that only the leader can run; each with an activity that is the
+    reason."""
+    for job in program.jobs:
+        for node in nodes_of(program, job, called_too=False):
+            if not (isinstance(node, ir.InvokeControl) and node.activity.name == GRID and node.arrow is not None):
+                continue
+            call = node.arrow.call
+            if isinstance(call, ir.InvokeJob) and step_task(program, node.arrow).call is None:
+                stays = (
+                    each.name for each in nodes_of(program, call.job) if isinstance(each, Activity) and _stays(each)
+                )
+                if name := next(stays, ""):
+                    yield call, name
+
+
+def _draws(program: ir.Program, call: ir.Expression) -> bool:
+    """True if a job in a call draws random numbers without a seed: each item needs others then."""
+    pending = [call]
+    while pending:
+        node = pending.pop()
+        if isinstance(node, ir.InvokeJob) and any(isinstance(one, ir.CallSeed) for one in nodes_of(program, node.job)):
+            return True
+        pending += children(node)
+    return False
+
+
+def _stays(activity: Activity) -> bool:
+    """True if an activity needs the leader, or may: a control activity of somebody else.
+
+    One with requirements or limits of its own is better placed by itself, and may never be reached.
+    """
+    foreign = any(form.control for form in activity.forms) and not activity.controller.startswith(OWN)
+    of_leader = activity.local or activity.once or activity.leader or activity.parallel
+    special = activity.requires or activity.missing or activity.timeout_s or activity.memory_max_bytes
+    return bool(of_leader or foreign or special)
+
+
+def _whole_job(program: ir.Program, call: ir.InvokeJob) -> ir.RunJob | None:
+    """The call as one that a worker process can run by itself; None if it cannot."""
+    if call.job not in program.whole_jobs:
+        program.whole_jobs[call.job] = _made(program, call.job)
+    made = program.whole_jobs[call.job]
+    return None if made is None else msgspec.structs.replace(made, arguments=call.arguments, span=call.span)
+
+
+def _made(program: ir.Program, job: str) -> ir.RunJob | None:
+    jobs = {job}
+    calls: dict[str, ir.Invoke] = {}
+    for node in nodes_of(program, job):
+        match node:
+            case Activity() if _stays(node):
+                return None
+            case ir.Invoke(activity=activity):
+                calls[activity.name] = msgspec.structs.replace(node, arguments=())
+            case ir.InvokeJob(job=called):
+                jobs.add(called)
+    names = tuple(sorted(names_used(program, job)))
+    return ir.RunJob(job, _text_with(program, jobs), (), tuple(calls.values()), names, "Object", (0, 0))
+
+
+def _text_with(program: ir.Program, jobs: set[str]) -> str:
+    """The script with these jobs alone, each at its place, so that places in it stay the same."""
+    text, end = "", 0
+    for name, job in program.jobs.items():
+        start, stop = job.span
+        text += _blank(program.text[end:start]) + (program.text[start:stop] if name in jobs else "")
+        end = stop if name in jobs else start
+    return text.rstrip()
+
+
+def _blank(text: str) -> str:
+    return "\n".join(" " * len(line) for line in text.split("\n"))

@@ -1,0 +1,80 @@
+"""Counts the steps of a running job against its limits.
+
+A statement is one step. An operation on large values counts as more, in proportion to their size and so to its time.
+Only the size counts, so that a replay counts the same.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from meshwit.lang.limits import JobLimits
+from meshwit.lang.runtime.held_values import HeldValues
+from meshwit.lang.runtime.wishes import Exceeded
+from meshwit.lang.syntax.tree import Span
+
+FOR_MANY: Final = "many items are for `Grid.ForEach(x in xs) => …`, or `Transform.Sum(x in xs) => …` and the like"
+CHARACTERS_PER_STEP: Final = 8192
+ITEMS_PER_STEP: Final = 64
+NEW_ITEMS_PER_STEP: Final = 16
+"""To make an item takes longer than to read it. This counts only for the turn."""
+
+
+class Meter:
+    """The steps of one job. At `breath` steps it lets other jobs have a turn."""
+
+    __slots__ = ("breath", "held", "limits", "steps", "steps_max", "weighed")
+
+    def __init__(self, limits: JobLimits) -> None:
+        self.limits = limits
+        self.steps = 0
+        self.steps_max = limits.steps
+        self.breath = limits.steps_per_turn
+        self.weighed = 0
+        """Steps that were counted for the size of values."""
+        self.held = HeldValues(limits)
+
+    def start_again(self) -> None:
+        """Counts from 0, for another run of the same code."""
+        self.steps = self.weighed = 0
+        self.breath = self.limits.steps_per_turn
+        self.held = HeldValues(self.limits)
+
+    def must_exceed(self, rounds: int, statements: int) -> bool:
+        """True if a loop with so many statements must reach the limit, which would take a minute."""
+        return self.steps + rounds * (1 + statements) > self.steps_max and statements > 0
+
+    def too_many_rounds(self, rounds: int, span: Span) -> Exceeded:
+        """The failure of such a loop before it begins."""
+        message = f"{rounds:,} rounds of a loop are more than the {self.limits.steps:,} steps of a job at the leader"
+        return Exceeded(f"{message}: {FOR_MANY}", span)
+
+    def step(self, span: Span) -> None:
+        """Counts a statement or operation; raises Exceeded."""
+        self.steps += 1
+        if self.steps > self.steps_max:
+            reason = f"does a loop never end? {FOR_MANY}"
+            if self.weighed > self.steps_max // 2:
+                reason = (
+                    f"most of them for long values, which count one step for {CHARACTERS_PER_STEP:,} characters or "
+                    f"{ITEMS_PER_STEP} items each time that they are used"
+                )
+            raise Exceeded(f"the job took more than {self.limits.steps:,} steps at the leader: {reason}", span)
+
+    def weigh(self, value: Any, span: Span) -> None:
+        """Counts the work of going through a value once; raises Exceeded."""
+        kind = type(value)
+        if kind is str or kind is bytes:
+            weight = len(value) // CHARACTERS_PER_STEP
+        elif kind is list or kind is tuple or kind is dict:
+            weight = len(value) // ITEMS_PER_STEP
+        else:
+            return
+        if weight:
+            self.weighed += weight
+            self.steps += weight - 1
+            self.step(span)
+
+    def made(self, value: Any, span: Span, *, parts: bool = False) -> None:
+        """Counts a new value against the limit of what a job holds, see `HeldValues.made`, and against the turn."""
+        self.breath -= self.held.made(value, self.steps - self.weighed, span, parts=parts) // NEW_ITEMS_PER_STEP

@@ -1,0 +1,1 @@
+"""Source text to syntax tree: the lexer, the parser and the formatter."""

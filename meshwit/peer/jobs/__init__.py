@@ -1,0 +1,1 @@
+"""The jobs of a peer: submits, lists and resumes them, and connects leader, worker and replication."""

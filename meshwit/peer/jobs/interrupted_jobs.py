@@ -1,0 +1,147 @@
+"""Leads jobs on that a power cut interrupted on all devices at once, as soon as enough devices are back. Shell.
+
+A job that a person paused, cancelled or has to decide about stays as it is. One that waits for the files of the device
+that submitted it goes on there, as soon as that device is back. Any peer that has records of a job may lead
+it on: nothing but its latest results can be missing, and those are computed again. If two begin at the same moment, the
+failover of jobs leaves one of them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import random
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final, Protocol
+
+import msgspec
+
+from meshwit.peer.control.api import JobView, PeerError
+from meshwit.peer.jobs.known_jobs import HELD, INTERRUPTED
+from meshwit.peer.trust.errors import TrustError
+from meshwit.peer.trust.private_files import write_private
+
+FILE: Final = "resumed.json"
+TIMES_MAX: Final = 3
+"""A job that brings its devices down must not do so for ever: after that a person resumes it."""
+OFFER_AFTER_S: Final = 3.0
+OFFERED_MAX: Final = 5
+LOOK_EVERY_S: Final = 0.5
+REST_S: Final = 5.0
+"""Pause between two looks while no job is interrupted."""
+SETTLE_S: Final = 1.5
+"""Time for which enough devices are back before a job goes on: each says at once which jobs it leads."""
+ALONE_S: Final = 300.0
+"""Time after which missing devices are not waited for any more."""
+OTHERS_FIRST_S: Final = 6.0
+"""Longest lead of the device that submitted a job: it has the job's files. Others draw a part of it."""
+
+
+class ResumableJobs(Protocol):
+    """The jobs of this peer; `JobRequests` in the product."""
+
+    def interrupted(self) -> list[JobView]:
+        """Stored jobs that have not ended and that no known peer leads."""
+
+    async def needs_person(self, job: str) -> bool:
+        """True if a person paused the job, or has to decide about it. Raises PeerError."""
+
+    async def resume(self, job: str, again: bool | None) -> str:
+        """Lead a job on that no peer leads. Raises PeerError."""
+
+
+class InterruptedJobs:
+    """See the module.
+
+    Args:
+        name: of this peer, as jobs name their submitter.
+        enough: returns true if enough devices are back.
+        tell: shows an event to people: kind and text.
+        folder: of the profile, where the attempts are counted.
+    """
+
+    def __init__(
+        self,
+        jobs: ResumableJobs,
+        name: str,
+        enough: Callable[[], bool],
+        tell: Callable[[str, str], None],
+        folder: Path,
+    ) -> None:
+        self._jobs = jobs
+        self._name = name
+        self._enough = enough
+        self._tell = tell
+        self._file = folder / FILE
+        self._started_at = asyncio.get_running_loop().time()
+        self._enough_since: float | None = None
+        self._due: dict[str, float] = {}
+
+    async def run(self) -> None:
+        """Look after the jobs until cancelled. Those that do not go on at once are shown."""
+        offering = asyncio.create_task(self._offer())
+        try:
+            while True:
+                found = await self.look()
+                await asyncio.sleep(LOOK_EVERY_S if found else REST_S)
+        finally:
+            offering.cancel()
+
+    async def _offer(self) -> None:
+        await asyncio.sleep(OFFER_AFTER_S)
+        for job in self._jobs.interrupted()[:OFFERED_MAX]:
+            how = "it waits for you"
+            with contextlib.suppress(PeerError):
+                if self._may_go_on(job) and not await self._waits_for_person(job.id):
+                    how = "it goes on when half of the devices are back, or at once"
+            text = f"the job {job.id} ({job.name} of {job.file}) was interrupted; {how}: meshwit resume {job.id}"
+            self._tell("interrupted", text)
+
+    async def look(self) -> bool:
+        """Lead on the jobs that are due. Returns True if there are jobs to look after."""
+        now = asyncio.get_running_loop().time()
+        found = {view.id: view for view in self._jobs.interrupted() if self._may_go_on(view)}
+        self._due = {job: due for job, due in self._due.items() if job in found}
+        if found and self._is_time(now):
+            await self._lead_on_due(found, now)
+        return bool(found)
+
+    def _may_go_on(self, view: JobView) -> bool:
+        return view.state == INTERRUPTED or (view.state == HELD and view.submitter == self._name)
+
+    def _is_time(self, now: float) -> bool:
+        """True if enough devices have been back for a moment, or if they were waited for long enough."""
+        if not self._enough():
+            self._enough_since = None
+            return now - self._started_at > ALONE_S
+        if self._enough_since is None:
+            self._enough_since = now
+        return now - self._enough_since >= SETTLE_S
+
+    async def _lead_on_due(self, found: dict[str, JobView], now: float) -> None:
+        for job, view in found.items():
+            later = 0.0 if view.submitter in ("", self._name) else random.uniform(OTHERS_FIRST_S / 3, OTHERS_FIRST_S)
+            if now >= self._due.setdefault(job, now + later):
+                self._due[job] = float("inf")  # one attempt for each time that it is interrupted
+                with contextlib.suppress(PeerError):
+                    await self._lead_on(view)
+
+    async def _lead_on(self, view: JobView) -> None:
+        if await self._waits_for_person(view.id):
+            return
+        times = self._times()
+        with contextlib.suppress(TrustError):  # a full disk
+            counted = dict([*times.items(), (view.id, times.get(view.id, 0) + 1)][-1000:])
+            write_private(self._file, msgspec.json.encode(counted))
+        await self._jobs.resume(view.id, None)
+        self._tell("resumed", f"the job {view.id} ({view.name} of {view.file}) was interrupted and goes on here")
+
+    async def _waits_for_person(self, job: str) -> bool:
+        return self._times().get(job, 0) >= TIMES_MAX or await self._jobs.needs_person(job)
+
+    def _times(self) -> dict[str, int]:
+        try:
+            return msgspec.json.decode(self._file.read_bytes(), type=dict[str, int])
+        except (OSError, msgspec.MsgspecError, UnicodeDecodeError):
+            return {}

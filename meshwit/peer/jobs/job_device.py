@@ -1,0 +1,96 @@
+"""This device as its jobs need it: worker processes, blobs, a disk, a clock, and ways to other peers.
+
+`JobEngine` gives real ones, simulations their own; `JobServices` is put together from either.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Protocol
+
+import msgspec
+
+from meshwit.blob import Blob
+from meshwit.codec import Buffer, Codec
+from meshwit.ids import PeerId
+from meshwit.lang import program as ir
+from meshwit.peer.leader.steps.step_settings import StepSettings
+from meshwit.peer.protocol.messages import PeerMessage
+from meshwit.peer.protocol.software import ControllerVersion
+from meshwit.peer.protocol.tasks import BlobRef
+from meshwit.peer.worker.worker_service import TaskPool
+from meshwit.plugins.registry import Registry
+
+if TYPE_CHECKING:
+    from meshwit.peer.replication.job_store import JobStorage
+    from meshwit.peer.replication.past_jobs import PastJobs
+
+
+class JobBlobs(Protocol):
+    """Blobs of this device, and those of others."""
+
+    async def fetch(self, blobs: Sequence[BlobRef], holders: Sequence[PeerId]) -> str:
+        """Fetches blobs from peers that hold them; returns why that failed, or an empty text."""
+
+    def put(self, data: Buffer) -> Blob:
+        """Stores these bytes. Raises OSError."""
+
+    def view(self, name: str) -> Buffer:
+        """The bytes of a blob that is here. Raises OSError."""
+
+    def stored(self) -> None:
+        """Evicts blobs if the store is too large."""
+
+    def pin(self, hash: str) -> None:
+        """Protects a blob from eviction until `unpin` was called as often."""
+
+    def unpin(self, hash: str) -> None:
+        """Undoes one `pin`."""
+
+    def let_go(self) -> None:
+        """Allows eviction of blobs that are not pinned: all that stored jobs need are pinned now."""
+
+
+class JobDevice(msgspec.Struct, frozen=True):
+    """See the module.
+
+    Attributes:
+        me: the id of this peer.
+        name: its name for people.
+        owners: the controller of each activity here.
+        capabilities: what requirements are checked against; None fits all.
+        controllers: versions of those whose activities can run here; None for all.
+        send: sends a message to a linked peer.
+        linked_peers: the peers that there is a link to.
+        compile_script: compiles the text of a script with this file name. Raises ScriptError.
+        defaults: settings of steps, from a job's own limits of time and memory.
+        open_store: opens the store of jobs, and raises StoreError; None stores no jobs.
+        past: remembers jobs when their results are gone; None remembers none.
+        find_file: the file of a blob with this hash and size, if it is here.
+        wall: seconds since 1970.
+        functions: packages whose functions tasks may call by name.
+        allow_pickle: tasks may bring pickles, which is any code.
+        package_change: how the packages of these controllers changed since they were loaded; empty if they did not.
+    """
+
+    me: PeerId
+    name: str
+    registry: Registry
+    codec: Codec
+    owners: Mapping[str, ControllerVersion]
+    capabilities: Mapping[str, object] | None
+    pool: TaskPool
+    blobs: JobBlobs
+    send: Callable[[PeerId, PeerMessage, Sequence[Buffer]], None]
+    linked_peers: Callable[[], list[PeerId]]
+    compile_script: Callable[[str, str], ir.Program]
+    defaults: Callable[[float | None, int | None], StepSettings]
+    open_store: Callable[[], JobStorage] | None
+    wall: Callable[[], float]
+    functions: Sequence[str] = ()
+    allow_pickle: bool = False
+    controllers: Mapping[str, str] | None = None
+    package_change: Callable[[Sequence[str]], str] = lambda _: ""
+    past: PastJobs | None = None
+    find_file: Callable[[str, int], Path | None] = lambda *_: None

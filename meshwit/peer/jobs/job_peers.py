@@ -1,0 +1,100 @@
+"""Peers for the jobs led here: workers with their expected speeds, and candidates for standbys. Shell.
+
+All of it follows from the records that members publish. A peer works for the jobs of this one while it is linked and
+its member record is known; a change of its slots, capabilities, controllers or load reaches the jobs at once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from meshwit.ids import PeerId, short
+from meshwit.peer.jobs.job_services import JobServices
+from meshwit.peer.leader.worker_peer import WorkerPeer
+from meshwit.peer.mesh import profile
+from meshwit.peer.mesh.roster import Roster
+from meshwit.plugins.registry import OWN
+
+
+class JobPeers:
+    """See the module.
+
+    Args:
+        linked_peers: the peers that there is a link to.
+        knows_me: true for devices of this one's person that know it.
+    """
+
+    def __init__(
+        self,
+        services: JobServices,
+        roster: Roster,
+        linked_peers: Callable[[], list[PeerId]],
+        knows_me: Callable[[PeerId], bool] = lambda _: False,
+    ) -> None:
+        self._services = services
+        self._roster = roster
+        self._linked_peers = linked_peers
+        self._knows_me = knows_me
+
+    def link_up(self, peer: PeerId) -> None:
+        """A peer is linked."""
+        self._offer(peer)
+        self._rank_standbys()
+
+    def link_down(self) -> None:
+        """The link to a peer has ended."""
+        self._rank_standbys()
+
+    def record_changed(self, owner: PeerId, topic: str) -> None:
+        """Use a new record of a peer."""
+        if topic in (profile.MEMBER, profile.LOAD, profile.SCORE, profile.RATES):
+            self._offer(owner)
+            if topic != profile.RATES:
+                self._rank_standbys()
+
+    def _offer(self, peer: PeerId) -> None:
+        """Tell jobs what a peer can do now, if it may work for them."""
+        member = self._roster.member(peer)
+        if member is None:
+            return
+        known = self._roster.known_peer(peer)
+        leader_service = self._services.leader_service
+        speeds = leader_service.speeds
+        cores = member.capabilities.get("cpu.cores")
+        per_slot = known.scores.get("score", 0.0) / cores if isinstance(cores, int) and cores > 0 else 0.0
+        benchmarks = {activity: per_s for activity, (per_s, _) in known.rates.items()}
+        speeds.report(peer, score=per_slot, benchmarks=benchmarks)
+        if peer == self._services.me or peer not in self._linked_peers():
+            return
+        # A resting peer gets no new tasks, but it may finish those that it runs.
+        resting = known.load is not None and bool(known.load.resting)
+        leader_service.worker_changed(
+            WorkerPeer(
+                peer, member.name or short(peer), 0 if resting else member.slots, member.capabilities,
+                member.controllers, partial(speeds.prior, peer), own=self._knows_me(peer),
+            )
+        )  # fmt: skip
+
+    def _rank_standbys(self) -> None:
+        """Rank candidates for standbys: other devices first, then those with the same controllers, so that a step
+        keeps to one version, then those on mains power that work for others, then the fastest."""
+        if self._services.replicated is None:
+            return
+        own = self._roster.member(self._services.me)
+        ranked: list[tuple[bool, bool, bool, float, PeerId]] = []
+        for peer in self._linked_peers():
+            member = self._roster.member(peer)
+            if member is not None and member.meshwit:
+                known = self._roster.known_peer(peer)
+                load = known.load
+                steady = load is None or (not load.resting and load.plugged_in is not False)
+                apart = own is None or member.device != own.device
+                alike = own is None or _others(member) == _others(own)
+                ranked.append((not apart, not alike, not steady, -known.scores.get("score", 0.0), peer))
+        self._services.replicated.replication.rank([peer for *_, peer in sorted(ranked)])
+
+
+def _others(member: profile.MemberProfile) -> dict[str, str]:
+    """The versions of a member's controllers that do not ship with meshwit."""
+    return {name: version for name, version in member.controllers.items() if not name.startswith(OWN)}

@@ -1,0 +1,422 @@
+"""Jobs of the mesh for the owner of this peer: submit, list, follow, resume, explain. Shell.
+
+It also stores the speeds of peers and the durations of items that jobs have shown.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+import shutil
+from collections.abc import Callable, Collection
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from meshwit.bench.score_cache import default_folder, write_whole
+from meshwit.codec import Codec, CodecError
+from meshwit.events import JobEvent, PeersLeftOut, Printed, StreamEvent
+from meshwit.ids import PeerId
+from meshwit.lang import program as ir
+from meshwit.lang.check.checker import compile_script
+from meshwit.lang.check.job_analysis import activities_used
+from meshwit.lang.runtime.item_calls import item_call
+from meshwit.lang.runtime.job_tasks import grid_tasks
+from meshwit.lang.runtime.task_packing import activities_in
+from meshwit.outcome import Outcome
+from meshwit.peer.control.api import JobView, PeerError, Submission
+from meshwit.peer.control.job_messages import OpenStream
+from meshwit.peer.control.job_outline import outline_of
+from meshwit.peer.control.job_results import ResultView
+from meshwit.peer.control.options import UpOptions
+from meshwit.peer.control.typed_jobs import CheckedScript, TypedJob, TypedScript
+from meshwit.peer.engine import JobEngine, PeerSettings
+from meshwit.peer.jobs.earlier_runs import expected_line, last_run
+from meshwit.peer.jobs.job_peers import JobPeers
+from meshwit.peer.jobs.known_jobs import HELD, INTERRUPTED
+from meshwit.peer.jobs.led_stream import LedStream
+from meshwit.peer.jobs.typed_scripts import checked, submission
+from meshwit.peer.leader.job_leader import JobLeader
+from meshwit.peer.leader.progress.plan_preview import intended_shares, plan_lines
+from meshwit.peer.leader.running_job import OnOutcomes
+from meshwit.peer.leader.stream_leader import StreamLeader
+from meshwit.peer.mesh.profile import MEMBER
+from meshwit.peer.mesh.roster import Roster
+from meshwit.peer.protocol.job_script import JobScript
+from meshwit.peer.protocol.stream_needs import StreamNeeds
+from meshwit.peer.protocol.timeline import TimelineView, TimelineWindow
+from meshwit.peer.rates.item_durations import ActivityDurations
+from meshwit.peer.remote_jobs.followed_job import FollowedJob
+from meshwit.peer.remote_jobs.local_jobs import OutcomeTooLargeError
+from meshwit.peer.replication.job_store import StoreError
+from meshwit.peer.replication.safety import Safety
+from meshwit.peer.sched.rate_model import ObservedPace
+from meshwit.peer.wire.frames import Channel
+from meshwit.peer.wire.links import Link, Links
+from meshwit.surroundings import Surroundings
+
+EXPERIENCE_FILE: Final = "seen_of_jobs.msgpack"
+_FILE_BYTES_MAX: Final = 16 * 1024 * 1024
+
+
+class JobExperience(msgspec.Struct, frozen=True):
+    """Speeds of peers at activities, and durations of items, as observed in jobs."""
+
+    speeds: dict[str, ObservedPace] = {}
+    lengths: dict[str, ActivityDurations] = {}
+
+
+class JobRequests:
+    """See the module.
+
+    Args:
+        engine: entered and left by its owner.
+        roster: records of the mesh's members.
+        folder: folder for the observed speeds; None for the user's cache.
+
+    Attributes:
+        known_jobs: all jobs that this peer knows without asking others.
+        refuses: the peer ends to start again, and starts nothing that this would cut off.
+    """
+
+    def __init__(self, engine: JobEngine, roster: Roster, folder: Path | None = None) -> None:
+        self.engine = engine
+        self.refuses = False
+        self._compiling = 0
+        self.known_jobs = engine.services.known_jobs
+        self._remote_jobs = engine.services.remote_jobs
+        self._peers = JobPeers(engine.services, roster, engine.linked_peers, engine.mesh.knows_me)
+        self._file = (folder or default_folder()) / EXPERIENCE_FILE
+        self._stored = b""
+        experience = _read(self._file)
+        engine.leader_service.speeds.remember(experience.speeds)
+        engine.leader_service.lengths.remember(experience.lengths)
+
+    @property
+    def codec(self) -> Codec:
+        """Codec for the types of all installed controllers."""
+        return self.engine.codec
+
+    @property
+    def untold(self) -> int:
+        """Number of jobs that have ended and whose outcome its clients are still being sent."""
+        return self._remote_jobs.untold
+
+    # --- the mesh ----------------------------------------------------------------------------------------------------
+
+    def listen(self, links: Links) -> None:
+        """Take the frames of the channels for jobs, for blobs, and for memory shared within a device."""
+        links.on_frame(Channel.JOB, lambda link, payload: self.engine.job_frame(link.peer, payload))
+        links.on_long_frame(Channel.JOB, lambda link, begun, missing: self.engine.job_target(link.peer, begun, missing))
+        links.on_message(Channel.BLOB, lambda link, payload: self.engine.blob_frame(link.peer, payload))
+        links.on_message(Channel.DEVICE, lambda link, payload: self.engine.device_frame(link.peer, payload))
+
+    def link_up(self, link: Link) -> None:
+        """A peer is linked."""
+        self.engine.linked(link.peer, link)
+        self._peers.link_up(link.peer)
+
+    def link_down(self, peer: PeerId) -> None:
+        """The link to a peer has ended."""
+        self.engine.unlinked(peer)
+        self._peers.link_down()
+
+    def record_changed(self, owner: PeerId, topic: str) -> None:
+        """Use a new record of a peer."""
+        self._peers.record_changed(owner, topic)
+
+    def person_changed(self, peer: PeerId) -> None:
+        """Use that a device has become one of this one's person, or is one no more."""
+        if not self.engine.mesh.is_own(peer):
+            self.engine.services.worker_service.disown(peer)
+        self._peers.record_changed(peer, MEMBER)
+
+    # --- the owner ---------------------------------------------------------------------------------------------
+
+    async def submit(self, asked: Submission, on_event: Callable[[JobEvent], None]) -> FollowedJob:
+        """Lead a new job, and follow it. Raises PeerError."""
+        program = await self._compiled(asked)
+        name = asked.job or next(iter(program.jobs))
+        if name not in program.jobs:
+            raise PeerError(f"there is no job `{name}` in {asked.filename}")
+        arguments, parameters = asked.arguments, program.jobs[name].parameters
+        if asked.unchecked and not arguments and all(one.optional for one in parameters):
+            arguments = [one.default for one in parameters]
+        if len(arguments) != len(parameters):
+            raise PeerError(f"`{name}` takes {len(parameters)} values, not {len(arguments)}")
+        outline = await asyncio.to_thread(outline_of, program, name) if asked.unchecked else None
+        self._check_takes_work()
+        self.engine.mesh.need_rates(activities_used(program, name))
+        job = self.engine.start(
+            program, name, arguments, on_event,
+            roots=asked.roots, time_limit_s=asked.time_limit_s, memory_max_bytes=asked.memory_max_bytes,
+            safety=Safety(asked.keep_s, asked.standbys),
+        )  # fmt: skip
+        if asked.surroundings is not None:  # its first step reaches the worker in a later turn of the loop
+            self.surround(job.id, asked.surroundings)
+        followed = self._remote_jobs.follow(job.id, on_event, job)
+        followed.outline = outline
+        return followed
+
+    def open_stream(
+        self, asked: OpenStream, on_outcomes: OnOutcomes, on_event: Callable[[StreamEvent], None]
+    ) -> LedStream:
+        """Lead a new stream."""
+        self._check_takes_work()
+        task = item_call(self.engine.registry.offer, asked.activity, asked.arguments)
+        self.engine.mesh.need_rates([task.activity.name])
+        job = self.engine.open_stream(
+            task,
+            on_outcomes,
+            needs=StreamNeeds(asked.requires, asked.retries, max(0, asked.cores), max(0, asked.memory_bytes)),
+            roots=(),
+            calling=asked.calling,
+        )
+        assert isinstance(job.leader, StreamLeader)
+        stream = LedStream(self.engine.leader_service, job, job.leader)
+
+        def tell(event: JobEvent) -> None:
+            if isinstance(event, Printed) and event.peer == self.engine.leader_service.name:
+                on_event(msgspec.structs.replace(event, peer=stream.device))
+            elif isinstance(event, Printed | PeersLeftOut):
+                on_event(event)
+
+        if asked.calling is not None:
+            job.feed.watch(tell, after=0)  # the first ones came as it started
+            self.known_jobs.programs.opened(job)
+        return stream
+
+    def _check_takes_work(self) -> None:
+        if self.refuses:
+            raise PeerError("the peer starts again, to use what was installed", "try again in some seconds")
+
+    async def check(self, asked: TypedScript) -> CheckedScript:
+        """The faults of a script, its jobs and their parameters."""
+        return await asyncio.to_thread(checked, asked, self.engine.registry.offer)
+
+    async def typed(self, asked: TypedJob) -> Submission:
+        """A job to submit, from texts that a person typed."""
+        return await asyncio.to_thread(submission, asked, self.engine.registry.offer, self.engine.blobs)
+
+    async def _compiled(self, asked: Submission) -> ir.Program:
+        """Compile and analyse a script on another thread, so that a long one does not hold up this peer."""
+
+        def compiled() -> ir.Program:
+            program = compile_script(asked.text, self.engine.registry.offer, asked.filename)
+            name = asked.job or next(iter(program.jobs))
+            if name in program.jobs:
+                activities_used(program, name)  # the program keeps what it finds, and its lines
+            program.line_of((0, 0))
+            return program
+
+        self._compiling += 1
+        try:
+            return await asyncio.to_thread(compiled)
+        finally:
+            self._compiling -= 1
+
+    async def plan(self, asked: Submission) -> list[str]:
+        """Describe how each Grid step of a job would be shared among the peers, and what time and disk it took last."""
+        program = await self._compiled(asked)
+        job = asked.job or next(iter(program.jobs))
+        leader_service = self.engine.leader_service
+        lines: list[str] = []
+        for task, span in grid_tasks(program, job):
+            activities = [call.activity for call in activities_in(task)]
+            shares, left_out = intended_shares(leader_service.workers.values(), activities, leader_service.owners)
+            lines += plan_lines(program.line_of(span), activities, shares, left_out)
+        last = last_run(self.known_jobs.views(job), asked.filename, job)
+        free = shutil.disk_usage(self.engine.blobs.folder).free
+        stored = 0 if last is None else await asyncio.to_thread(self._stored_bytes, last.id)
+        expected = expected_line(last, stored, free)
+        return [*(lines or ["this job has no Grid step: it runs on this device"]), expected]
+
+    def _stored_bytes(self, job: str) -> int:
+        """Size of the files that are stored here for a job."""
+        if self.engine.replicated is None:
+            return 0
+        names = self.engine.replicated.replication.stored_jobs.pins.of(job)
+        return sum(path.stat().st_size for path in map(self.engine.blobs.find, names) if path is not None)
+
+    async def jobs(self, like: str = "") -> list[JobView]:
+        """Jobs of the whole mesh, the newest first."""
+        remote = await self._remote_jobs.jobs(like)
+        return await self.known_jobs.listed(like, [view for _, view in remote])
+
+    async def attach(self, job: str, on_event: Callable[[JobEvent], None], after: int | None = None) -> FollowedJob:
+        """Follow a job of the mesh."""
+        await asyncio.to_thread(self.engine.blobs.secure)
+        ended = await self._ended_here(job)
+        leader = self.known_jobs.leader(job)
+        reachable = {*self.engine.linked_peers(), self.engine.me}
+        if ended is None and leader not in reachable:
+            await self.engine.mesh.find_leader(job)
+        kept = await self.known_jobs.stored_events(job, after) if ended is not None and after is not None else ()
+        followed = self._remote_jobs.follow(job, on_event, after=after)
+        if ended is not None:
+            for event in kept:
+                on_event(event)
+            followed.set_outcome(*ended)
+        try:
+            await followed.found()
+        except BaseException:
+            followed.detach()
+            raise
+        return followed
+
+    async def _ended_here(self, job: str) -> tuple[JobScript, Outcome] | None:
+        if self.known_jobs.running(job) is not None:
+            return None
+        try:
+            return await self.known_jobs.stored_outcome(job)
+        except OutcomeTooLargeError:
+            raise
+        except PeerError:
+            return None
+
+    def surround(self, job: str, surroundings: Surroundings) -> None:
+        """See `JobsApi.surround`."""
+        self.engine.services.worker_service.programs.surround(job, surroundings)
+
+    async def resume(self, job: str, again: bool | None, items: Collection[int] | None = None) -> str:
+        """Lead a job on that no peer leads. Raises PeerError."""
+        replicated = self.engine.replicated
+        if replicated is None:
+            raise PeerError("this peer stores no jobs")
+        self._check_takes_work()
+        await replicated.resume(job, again, items)
+        return job
+
+    async def needs_person(self, job: str) -> bool:
+        """True if a person paused a job that is stored here and that no peer leads, or has to decide about it. Raises
+        PeerError."""
+        if self.engine.replicated is None:
+            raise PeerError("this peer stores no jobs")
+        replication = self.engine.replicated.replication
+        try:
+            _, _, replay = await replication.replay(job)
+            if replay.paused and self.known_jobs.is_held(job):  # the holder's records tell whether it knew that
+                await replication.gather(job)
+                _, _, replay = await replication.replay(job)
+        except (StoreError, LookupError, CodecError) as reason:
+            raise PeerError(str(reason)) from None
+        if self.engine.me in replay.paused_at:  # others may have gone on without knowing that
+            return True
+        # A job is held for its files only while it is not paused; the record that says so may not be here.
+        return bool(replay.journal.undecided()) if self.known_jobs.is_held(job) else replay.paused
+
+    async def abandon(self, job: str) -> bool:
+        """Record a job that no peer leads as cancelled; False if a peer leads it. Raises PeerError."""
+        if self.engine.replicated is None:
+            raise PeerError("this peer stores no jobs")
+        is_ended = await self.engine.replicated.abandon(job)
+        for view in self.known_jobs.views(job) if is_ended else ():
+            self.engine.mesh.job_changed(view.id, view.name, view.state)
+        return is_ended
+
+    async def explain(self, job: str, item: int | None) -> list[str]:
+        """Explain which peers ran a job, or one item of its Grid steps, and why."""
+        if self.known_jobs.programs.ended(job) is not None:
+            raise PeerError(
+                "that was a Python program: its calls are explained only while it runs", "see: meshwit jobs"
+            )
+        with contextlib.suppress(PeerError):
+            return self.known_jobs.explain(job, item)
+        with contextlib.suppress(LookupError, StoreError):
+            return await self.known_jobs.explain_stored(job, item)
+        return await self._remote_jobs.explain(await self._leader_of(job), job, item)
+
+    async def timeline(self, job: str, window: TimelineWindow) -> TimelineView:
+        """A part of the timeline of a job."""
+        with contextlib.suppress(PeerError):
+            return self.known_jobs.timeline(job, window)
+        with contextlib.suppress(LookupError, StoreError):
+            return await self.known_jobs.timeline_stored(job, window)
+        return await self._remote_jobs.timeline(await self._leader_of(job), job, window)
+
+    async def _leader_of(self, job: str) -> PeerId:
+        """A peer that leads or led a job. Raises PeerError."""
+        leader = self.known_jobs.leader(job)
+        if leader is None or leader not in set(self.engine.linked_peers()):
+            leaders = [peer for peer, view in await self._remote_jobs.jobs(job) if view.id == job and view.done]
+            leader = leaders[0] if leaders else None
+        if leader is None:
+            raise PeerError(f"no peer that is online has led the job {job}", "list all jobs: meshwit jobs")
+        return leader
+
+    async def pictures(self, job: str) -> list[ResultView]:
+        """The small pictures that are kept of a job, here or on another peer, as results."""
+        found = await self.known_jobs.pictures.results(job)
+        if not found and (data := await self._remote_jobs.pictures(job)):
+            with contextlib.suppress(msgspec.MsgspecError):
+                return msgspec.msgpack.decode(data, type=list[ResultView])
+        return found
+
+    async def picture(self, hash: str, size: int) -> bytes:
+        """A small picture of a file among the results of a job, made where the file is; empty if there is none."""
+        return await self.known_jobs.pictures.of(hash, size) or await self._remote_jobs.picture(hash, size)
+
+    async def file(self, hash: str, size: int) -> Path:
+        """A file among the results of a job, fetched from other peers if it is not here."""
+        if re.fullmatch(r"[0-9a-f]{64}", hash) is None or size < 0:
+            raise PeerError("a file is named by its hash, 64 hex digits, and its size")
+        here = self.engine.blobs.find(hash, size)
+        if here is None:
+            why = await self.engine.services.blobs.fetch([(hash, size)], self.engine.linked_peers())
+            here = self.engine.blobs.find(hash, size)
+            if here is None:
+                raise PeerError(f"the file is on no device that is here: {why}")
+        return here
+
+    def interrupted(self) -> list[JobView]:
+        """Stored jobs that have not ended and that no known peer leads."""
+        return [view for view in self.known_jobs.views() if view.state in (INTERRUPTED, HELD)]
+
+    @property
+    def is_busy(self) -> bool:
+        """True if this peer reads a script, leads a job or works for one."""
+        return bool(self._compiling or self.engine.services.busy_jobs)
+
+    @property
+    def leads_any(self) -> bool:
+        """True if this peer leads a job. Streams do not count, since they may go on for ever."""
+        return any(isinstance(job.leader, JobLeader) for job in self.engine.leader_service.jobs)
+
+    def stop_takeovers(self) -> None:
+        """Take over no more jobs. To be called before the links close, since that looks like the death of all
+        others."""
+        if self.engine.replicated is not None:
+            self.engine.replicated.replication.stop_takeovers()
+
+    # --- experience --------------------------------------------------------------------------------------------------
+
+    async def save_experience(self) -> None:
+        """Write observed speeds and durations to the disk, if they have changed."""
+        leader_service = self.engine.leader_service
+        data = msgspec.msgpack.encode(JobExperience(dict(leader_service.speeds.seen), leader_service.lengths.known))
+        if data != self._stored and len(data) <= _FILE_BYTES_MAX:
+            self._stored = data
+            await asyncio.to_thread(write_whole, self._file, data)
+
+
+def settings_of(slots: int, options: UpOptions, journal: Path | None = None) -> PeerSettings:
+    """Settings of the engine for a peer of a mesh. It has no roots, since each job names its own."""
+    return PeerSettings(
+        workers=slots,
+        properties=dict(options.properties or {}),
+        functions=options.functions or (),
+        allow_pickle=options.allow_pickle,
+        journal=journal,
+    )
+
+
+def _read(file: Path) -> JobExperience:
+    """Stored experience; empty if the file is missing or damaged, since jobs can do without it."""
+    try:
+        if file.stat().st_size <= _FILE_BYTES_MAX:
+            return msgspec.msgpack.decode(file.read_bytes(), type=JobExperience)
+    except (OSError, msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        pass
+    return JobExperience()

@@ -1,0 +1,158 @@
+"""Resumes stored jobs that no peer leads: interrupted, held, failed, or completed without some items. Shell."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import stat
+import time
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from meshwit.codec import Buffer, Codec, CodecError
+from meshwit.lang import program as ir
+from meshwit.lang.check.job_analysis import names_used
+from meshwit.lang.diagnostics import Diagnostic
+from meshwit.lang.runtime.retracing import Retracer
+from meshwit.outcome import JobState
+from meshwit.peer.blobs.store import BlobStore, user_folder
+from meshwit.peer.control.api import PeerError
+from meshwit.peer.leader.script.recovered_work import KeptWork
+from meshwit.peer.leader.script.resume_plan import JobFiles, ResumePlan, outdated_inputs, plan_resume
+from meshwit.peer.protocol.replication import Term
+from meshwit.peer.protocol.tasks import span
+from meshwit.peer.replication.job_store import StoreError
+from meshwit.peer.replication.records import DecisionRecord, JobSpec
+from meshwit.peer.replication.replay import Replay
+from meshwit.peer.replication.replication_service import ReplicationService
+from meshwit.peer.replication.takeover_handler import CannotLeadError, TakenOverJob
+from meshwit.plugins import file_patterns
+from meshwit.plugins.context import Context
+
+REPEATED_NAMED_MAX: Final = 3
+LOOK_S: Final = 2.0
+"""An interrupted job waits at most so long for the look at its inputs."""
+_log = logging.getLogger(__name__)
+
+
+class JobResumer:
+    """See the module.
+
+    Args:
+        compiled: compiles the script of a job.
+    """
+
+    def __init__(
+        self, replication: ReplicationService, codec: Codec, compiled: Callable[[JobSpec], Awaitable[ir.Program]]
+    ) -> None:
+        self._replication = replication
+        self._codec = codec
+        self._compiled = compiled
+        self._kept: dict[str, tuple[Term | None, KeptWork]] = {}
+
+    async def resume(self, job: str, again: bool | None, items: Collection[int] | None) -> None:
+        """Lead a job on. With `again`, work runs again that may have run and must not twice; with False it fails. Of a
+        completed job the skipped `items` run again, or all. Raises PeerError."""
+        kept = KeptWork()
+
+        async def plan() -> ResumePlan:
+            nonlocal kept
+            made = await self._plan(job, items)
+            if made.repeated and not again:
+                raise _would_repeat(job, made.repeated)
+            kept = made.kept
+            return made
+
+        try:
+            if await self._replication.resume(job, None if again is None else partial(_decisions, again), plan=plan):
+                self._kept[job] = self._replication.term(job), kept
+        except CannotLeadError as reason:
+            raise PeerError(
+                f"this device cannot lead the job {job} on: it {reason}",
+                f"resume it on one that can, or end it: meshwit cancel {job}",
+            ) from None
+        except (StoreError, LookupError, CodecError) as reason:
+            raise PeerError(str(reason)) from None
+
+    def take_kept(self, job: str, term: Term) -> KeptWork:
+        """The work that stays, for the leader of that term."""
+        planned_for, kept = self._kept.pop(job, (None, KeptWork()))
+        return kept if planned_for == term else KeptWork()
+
+    async def outdated(self, taken: TakenOverJob, program: ir.Program) -> list[Diagnostic]:
+        """Warnings of files that have changed since an interrupted job of this device read them."""
+        spec, folder = taken.spec, next(iter(taken.roots), "")
+        if spec.submitter != self._replication.me or not await asyncio.to_thread(_has_files, program, spec.name):
+            return []
+        script = await asyncio.to_thread(self._retracer, program, spec, taken.arguments)
+        look = partial(outdated_inputs, script, taken.replay.journal, _files(folder, spec, time.time()))
+        try:
+            return await asyncio.wait_for(asyncio.to_thread(look), LOOK_S)
+        except Exception as reason:  # the job must go on
+            _log.warning("the inputs of the job %s were not compared: %r", spec.id, reason)
+            return []
+        finally:
+            script.is_stopped = True
+
+    def _retracer(self, program: ir.Program, spec: JobSpec, buffers: Sequence[Buffer]) -> Retracer:
+        return Retracer(program, spec.name, self._codec.decode(spec.arguments.header, buffers))
+
+    async def _plan(self, job: str, items: Collection[int] | None) -> ResumePlan:
+        spec, buffers, replay = await self._replication.replay(job)
+        if replay.end is None or replay.end.state not in (JobState.FAILED, JobState.COMPLETED):
+            raise LookupError("it has ended")
+        folder = next(iter(await self._replication.stored_jobs.roots(job)), "")
+        program = await self._compiled(spec)
+        if spec.submitter != self._replication.me and _has_files(program, spec.name):
+            raise PeerError(f"the job works on files of {spec.submitter_name}", f"there: meshwit resume {job}")
+        return await asyncio.to_thread(
+            plan_resume,
+            partial(self._retracer, program, spec, buffers),
+            replay.journal,
+            _files(folder, spec, replay.end.ended_at),
+            has_failed=replay.end.state is JobState.FAILED,
+            items=items,
+        )
+
+
+def _has_files(program: ir.Program, job: str) -> bool:
+    used = names_used(program, job)
+    return any(each.local and each.name in used for each in program.offer.activities.values())
+
+
+def _files(folder: str, spec: JobSpec, ended_at: float) -> JobFiles:
+    return JobFiles(folder, partial(_changed_at, folder), spec.started_at, ended_at, partial(_matching, folder))
+
+
+def _changed_at(folder: str, name: str) -> float:
+    """When a file was written, or put there with its older date; 0 if there is none."""
+    try:
+        found = Path(folder, name).stat()
+    except (OSError, ValueError):
+        return 0.0
+    # A date in the future, which cameras with a wrong clock leave, tells nothing.
+    written = found.st_mtime if found.st_mtime <= time.time() else 0.0
+    return max(written, found.st_ctime) if folder and stat.S_ISREG(found.st_mode) else 0.0
+
+
+def _matching(folder: str, pattern: str) -> list[str]:
+    try:
+        return file_patterns.matching_files(Context(BlobStore(user_folder()), [Path(folder)], Path(folder)), pattern)
+    except (OSError, ValueError):  # its folder is gone
+        return []
+
+
+def _would_repeat(job: str, repeated: list[str]) -> PeerError:
+    more = len(repeated) - REPEATED_NAMED_MAX
+    named = ", ".join(repeated[:REPEATED_NAMED_MAX]) + (f" and {more} more" if more > 0 else "")
+    return PeerError(
+        f"the job may change again what it has changed already: {named}",
+        f"to do so anyway: meshwit resume {job} --again",
+    )
+
+
+def _decisions(again: bool, replay: Replay) -> list[DecisionRecord]:
+    """Records of a person's decision about all intended items that the job stopped with."""
+    return [DecisionRecord(path, span(items), again) for path, items, _ in replay.journal.undecided()]

@@ -1,0 +1,179 @@
+"""Services of a peer for jobs, and their connections: leading, working, replication, and following remote jobs. Shell.
+
+There is one way to put it together: real peers give a `JobDevice` of processes, files and sockets, simulated ones a
+device in virtual time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, NamedTuple
+
+from meshwit.codec import Buffer
+from meshwit.ids import PeerId
+from meshwit.lazy import lazy_module
+from meshwit.peer.jobs.job_device import JobDevice
+from meshwit.peer.jobs.job_mesh import JobMesh
+from meshwit.peer.jobs.job_pictures import JobPictures
+from meshwit.peer.jobs.known_jobs import KnownJobs
+from meshwit.peer.jobs.mailbox import Mailbox
+from meshwit.peer.jobs.message_router import MessageRouter
+from meshwit.peer.leader.leader_service import LeaderService
+from meshwit.peer.leader.running_job import RunningJob
+from meshwit.peer.leader.worker_peer import WorkerPeer
+from meshwit.peer.protocol.messages import PeerMessage
+from meshwit.peer.protocol.replication import Term
+from meshwit.peer.protocol.software import installed
+from meshwit.peer.remote_jobs.client import RemoteJobsClient
+from meshwit.peer.worker.worker_service import WorkerService
+
+if TYPE_CHECKING:
+    from meshwit.peer.jobs import replicated_jobs
+    from meshwit.peer.jobs.replicated_jobs import ReplicatedJobs
+    from meshwit.peer.replication import replication_service
+    from meshwit.peer.replication.replication_service import ReplicationService
+    from meshwit.peer.replication.takeover_handler import TakeoverHandler
+else:  # a peer in no mesh stores no jobs
+    replicated_jobs = lazy_module("meshwit.peer.jobs.replicated_jobs")
+    replication_service = lazy_module("meshwit.peer.replication.replication_service")
+
+
+class ServiceTypes(NamedTuple):
+    """Constructors of the services. Simulations give types that are watched while they work."""
+
+    worker: Callable[..., WorkerService] = WorkerService
+    leader: Callable[..., LeaderService] = LeaderService
+    replicated: Callable[..., ReplicatedJobs] = lambda *given: replicated_jobs.ReplicatedJobs(*given)
+    replication: Callable[..., ReplicationService] = lambda *given: replication_service.ReplicationService(*given)
+
+
+class JobServices:
+    """See the module. To be made on the running loop.
+
+    Attributes:
+        worker_service: works for leaders.
+        leader_service: leads jobs.
+        replicated: jobs led here that outlive this peer; None if this peer stores no jobs.
+        remote_jobs: follows jobs that other peers lead.
+        known_jobs: all jobs that this peer knows without asking others.
+        router: takes the messages of other peers.
+        blobs: of this device, and those of others.
+    """
+
+    def __init__(self, device: JobDevice, mesh: JobMesh, types: ServiceTypes = ServiceTypes()) -> None:  # noqa: B008
+        self._device = device
+        self._mesh = mesh
+        self._types = types
+        self.me = device.me
+        self.mailbox = Mailbox(device.me, device.send, lambda *message: self.router.received(*message))
+        self.say = self.mailbox.say
+        blobs = self.blobs = device.blobs
+        self.worker_service = types.worker(
+            device.me, device.pool, device.codec, device.registry, installed(device.owners), blobs.fetch, self.say,
+            functions=device.functions, pickles=device.allow_pickle, bytes_of=blobs.view,
+            package_change=device.package_change, is_own=mesh.is_own,
+        )  # fmt: skip
+        self.leader_service = types.leader(
+            device.me, device.name, device.registry, device.codec, self.say, blobs.fetch, self.worker_service.lanes,
+            blobs, blobs.stored, device.owners, device.wall,
+        )  # fmt: skip
+        self.leader_service.on_change = self._job_changed
+        self.replicated: ReplicatedJobs | None = None
+        if device.open_store is not None:
+            self.replicated = types.replicated(
+                device, self.leader_service, self._term_changed, self._job_over, self._make_replication
+            )  # fmt: skip
+        replication = self.replicated.replication if self.replicated is not None else None
+        self._pictures = JobPictures(device.find_file, replication)
+        self.known_jobs = KnownJobs(
+            device.me, device.name, self.leader_service, self.replicated, self._name_of, self._pictures
+        )
+        self.remote_jobs = RemoteJobsClient(
+            device.me, device.codec, self.say, device.linked_peers, blobs.fetch, mesh.find_leader, self.known_jobs
+        )  # fmt: skip
+        self.router = MessageRouter(
+            device.me, self.say, self.worker_service, self.leader_service, replication, self.remote_jobs, device.wall
+        )  # fmt: skip
+        speeds = self.leader_service.speeds
+        own = WorkerPeer(
+            device.me, device.name, device.pool.size, device.capabilities, device.controllers,
+            speed_at=partial(speeds.prior, device.me), home=True, own=True,
+        )  # fmt: skip
+        self.leader_service.worker_changed(own)
+
+    def _name_of(self, peer: PeerId) -> str:
+        return self._device.name if peer == self.me else self._mesh.name_of(peer)
+
+    def _make_replication(self, handler: TakeoverHandler) -> ReplicationService:
+        device = self._device
+        assert device.open_store is not None
+        return self._types.replication(
+            device.me, device.open_store, device.codec, self.say, device.blobs.fetch, device.linked_peers, handler,
+            device.blobs, device.wall, device.past, lambda peer: peer == device.me or self._mesh.is_own(peer),
+        )  # fmt: skip
+
+    async def open(self) -> None:
+        """Read the jobs that are stored here."""
+        if self.replicated is not None:
+            await self.replicated.replication.open()
+
+    async def close(self) -> None:
+        """End jobs that would end with this peer; others go on with the rest."""
+        self._pictures.close()
+        self.remote_jobs.close()
+        if self.replicated is not None:
+            await self.replicated.close()
+        self.leader_service.close()
+        self.worker_service.close()
+        self.router.close()
+
+    # --- links -------------------------------------------------------------------------------------------------------
+
+    def linked(self, peer: PeerId) -> None:
+        """There is a link to a peer."""
+        self.router.linked(peer)
+
+    def unlinked(self, peer: PeerId) -> None:
+        """The link to a peer has ended: what it ran runs elsewhere, what it led is led by others or ends."""
+        self.leader_service.worker_left(peer)
+        self.worker_service.leader_left(peer)
+        if self.replicated is not None:
+            self.replicated.replication.unlinked(peer)
+        self.remote_jobs.unlinked(peer)
+
+    def spoke(self, peer: PeerId) -> None:
+        """A peer sent something, a piece of a large file included."""
+        if self.replicated is not None:
+            self.replicated.replication.spoke(peer)
+
+    def received(self, peer: PeerId, message: PeerMessage, buffers: Sequence[Buffer]) -> None:
+        """Take a message of another peer."""
+        self.router.received(peer, message, buffers)
+
+    def _job_changed(self, job: RunningJob) -> None:
+        begun = "continued" if job.epoch > 1 else "started"
+        self._mesh.job_changed(job.id, job.name, begun if job.ended_at is None else job.leader.state.value)
+
+    def _job_over(self, job: str) -> None:
+        self.worker_service.job_over(job)
+        running = self.known_jobs.running(job)
+        if running is not None:
+            self._pictures.keep(running, self.known_jobs.outcome, self.remote_jobs.picture)
+
+    def _term_changed(self, job: str, term: Term, took_over: bool) -> None:
+        self.router.term_changed(job, term, took_over)
+        self.remote_jobs.led_by(job, term.leader)
+        self._mesh.leader_changed(job, term.leader, term.epoch)
+
+    # --- load --------------------------------------------------------------------------------------------------------
+
+    @property
+    def free_slots(self) -> int:
+        """Number of free slots."""
+        return self.worker_service.host.free_slots
+
+    @property
+    def busy_jobs(self) -> int:
+        """Number of jobs that this peer leads or works for."""
+        return len({(self.me, job.id) for job in self.leader_service.jobs} | self.worker_service.host.jobs())

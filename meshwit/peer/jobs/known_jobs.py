@@ -1,0 +1,382 @@
+"""Jobs that a peer knows without asking others: those that it leads or led, and those in its store. Shell."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from meshwit.codec import CodecError
+from meshwit.events import Cancelled, JobEvent, Progressed
+from meshwit.ids import PeerId
+from meshwit.lang.lines import LineIndex
+from meshwit.lazy import lazy_module
+from meshwit.outcome import JobError, JobState, Outcome
+from meshwit.peer.control.api import JobView, PeerError, PictureView
+from meshwit.peer.control.job_names import OF_A_PROGRAM
+from meshwit.peer.jobs.job_pictures import JobPictures
+from meshwit.peer.jobs.program_runs import ProgramRuns
+from meshwit.peer.leader.job_leader import JobLeader
+from meshwit.peer.leader.leader_service import LeaderService
+from meshwit.peer.leader.progress.event_log import EventLog
+from meshwit.peer.leader.progress.recorded_events import recorded_events
+from meshwit.peer.leader.running_job import RunningJob
+from meshwit.peer.protocol.event_encoding import decode_event
+from meshwit.peer.protocol.job_account import JobAccount
+from meshwit.peer.protocol.job_script import JobScript
+from meshwit.peer.protocol.timeline import TimelineView, TimelineWindow
+
+if TYPE_CHECKING:
+    from meshwit.peer.jobs.replicated_jobs import ReplicatedJobs
+    from meshwit.peer.replication import job_store
+    from meshwit.peer.replication.past_jobs import PastJob
+    from meshwit.peer.replication.records import JobSpec
+    from meshwit.peer.replication.tracked_job import TrackedJob
+else:  # a peer in no mesh stores no jobs
+    job_store = lazy_module("meshwit.peer.replication.job_store")
+
+VIEWS_MAX: Final = 256
+"""Limit for the ended jobs in a list; the latest ones are shown. Jobs that have not ended are always shown."""
+INTERRUPTED: Final = "interrupted"
+HELD: Final = "held"
+UNFINISHED: Final = ("running", "paused", INTERRUPTED, HELD)
+
+
+class KnownJobs:
+    """See the module; a `remote_jobs.local_jobs.LocalJobs`.
+
+    Args:
+        name_of: returns the name of a peer for people.
+        pictures: small pictures of results.
+    """
+
+    def __init__(
+        self,
+        me: PeerId,
+        name: str,
+        leader_service: LeaderService,
+        replicated: ReplicatedJobs | None,
+        name_of: Callable[[PeerId], str],
+        pictures: JobPictures,
+    ) -> None:
+        self.pictures = pictures
+        self._me = me
+        self._name = name
+        self._leader_service = leader_service
+        self._replicated = replicated
+        self._name_of = name_of
+        self.programs = ProgramRuns()
+
+    def views(self, like: str = "") -> list[JobView]:
+        """Views of the jobs, the newest first; with `like` only those whose id begins with it, or whose name it is."""
+        like = like.strip().casefold()
+        leader_service = self._leader_service
+        jobs = (*leader_service.ended, *leader_service.jobs)  # of a job that was led here twice the later view counts
+        led = list({job.id: self._view(job) for job in jobs if self._is_job(job)}.values())
+        ids = {view.id for view in led}
+        specs = self._replicated.replication.stored_jobs.specs.values() if self._replicated is not None else ()
+        stored = [self._stored_view(spec) for spec in specs if spec.id not in ids]
+        ids |= {view.id for view in stored}
+        remembered = self._replicated.replication.remembered.past if self._replicated is not None else None
+        past = remembered.listed if remembered is not None else ()
+        stored += [
+            _recorded_view(each.spec, each.account, each.state.value, each.ended_at)
+            for each in past
+            if each.spec.id not in ids
+        ]
+        views = sorted([*led, *stored, *self.programs.views(self._name)], key=lambda view: -view.started)
+        if like:
+            views = [view for view in views if view.id.startswith(like) or view.name.casefold() == like]
+        ended = [at for at, view in enumerate(views) if view.state not in UNFINISHED]
+        older = set(ended[VIEWS_MAX:])
+        if older:
+            last = ended[VIEWS_MAX - 1]
+            views[last] = msgspec.structs.replace(views[last], older=len(older))
+        return [view for at, view in enumerate(views) if at not in older]
+
+    async def listed(self, like: str, others: list[JobView]) -> list[JobView]:
+        """The `views` with those of other peers, and for `like` with jobs that ended long ago."""
+        like = like.strip()
+        own = self.views(like)
+        found, count = await self._past(like)
+        ids = {view.id for view in own}  # a job that was resumed is remembered with its earlier end
+        past = [view for view in found if view.id not in ids]
+        views = merged(own, [*others, *past])
+        unlisted = count - (len(found) if like else VIEWS_MAX)
+        older = max([0, unlisted, *(view.older - len(past) for view in (*own, *others))])
+        last = next((view for view in reversed(views) if view.state not in UNFINISHED), None)
+        return [msgspec.structs.replace(view, older=older if view is last else 0) for view in views]
+
+    async def _past(self, like: str) -> tuple[list[JobView], int]:
+        """Views of the latest remembered jobs whose id begins so or whose name it is, and the number of all such."""
+        with contextlib.suppress(LookupError):
+            if self._replicated is not None:
+                remembered = self._replicated.replication.remembered
+                if not like:  # the plain list does not wait for the disk
+                    return [], remembered.past.total if remembered.past else 0
+                found, count = await remembered.ask(lambda past: (past.search(like), past.count(like)))
+                return [_recorded_view(one.spec, one.account, one.state.value, one.ended_at) for one in found], count
+        return [], 0
+
+    def running(self, job: str) -> RunningJob | None:
+        """A job that this peer leads, or that has ended here and whose values are still in memory."""
+        found = self._led(job)
+        return found if found is not None and not found.released else None
+
+    def _led(self, job: str) -> RunningJob | None:
+        leader_service, job = self._leader_service, self.programs.stream(job)
+        led = (*leader_service.jobs, *reversed(leader_service.ended))  # of a job that ended here twice, the later run
+        return next((each for each in led if each.id == job and not self._goes_on(each)), None)
+
+    def leader(self, job: str) -> PeerId | None:
+        """Leader of the highest known term of a job."""
+        term = self._replicated.replication.term(job) if self._replicated is not None else None
+        return None if term is None else term.leader
+
+    def is_followed(self, job: str) -> bool:
+        """True if another peer could lead on a job that this one leads."""
+        return self._replicated is not None and self._replicated.replication.core.jobs.is_followed(job)
+
+    def is_held(self, job: str) -> bool:
+        """True if a job stopped with a question, here or on another peer."""
+        tracked = self._tracked(job)
+        return tracked is not None and tracked.outcome is JobState.HELD
+
+    @property
+    def closing_count(self) -> int:
+        """Number of jobs that have ended here and whose standbys lack some of their records."""
+        return self._replicated.replication.core.jobs.closing_count if self._replicated is not None else 0
+
+    async def stored_outcome(self, job: str) -> tuple[JobScript, Outcome]:
+        """Script and outcome of an ended job, read from the store. Raises PeerError.
+
+        Long after the end only the script, the state and a failure are left.
+        """
+        if (run := self.programs.ended(job)) is not None:
+            return JobScript("", run.name, run.name), Outcome(JobState(run.state), {}, [], [OF_A_PROGRAM], None)
+        if self._replicated is None:
+            raise PeerError("this peer stores no jobs")
+        try:
+            return await self._replicated.outcome(job)
+        except PeerError:
+            if job in self._replicated.replication.stored_jobs.specs:
+                raise
+            with contextlib.suppress(LookupError):
+                return _past_outcome(await self._replicated.replication.remembered.find(job))
+            raise
+
+    def outcome(self, job: RunningJob) -> Outcome:
+        """Outcome of a job that this peer has led to its end."""
+        return self._leader_service.outcome(job)
+
+    def steer(self, job: str, what: str, by: PeerId) -> None:
+        """Pause, resume or cancel a job that this peer leads, at the request of the peer `by`; of a program all that it
+        calls. Raises PeerError."""
+        for stream in self.programs.streams(job):
+            self._steer(stream, what, by)
+
+    def _steer(self, job: str, what: str, by: PeerId) -> None:
+        running = self.running(job)
+        if running is None:
+            raise PeerError("this peer does not lead that job now", "try again in a moment")
+        if by not in (self._me, running.submitter):
+            who = f"{self._name}, which leads the job"
+            if running.submitter not in (None, self._me):
+                who = f"{self._name_of(running.submitter)}, which submitted the job, or {who}"
+            raise PeerError(f"only {who}, may {what} it")
+        leader_service = self._leader_service
+        if running.leader.state is JobState.RUNNING:
+            match what:
+                case "pause":
+                    leader_service.pause(running)
+                case "resume":
+                    leader_service.resume(running)
+                case "cancel":
+                    leader_service.cancel(running)
+                case _:
+                    raise PeerError(f"a job cannot be asked to {what[:40]}")
+
+    def explain(self, job: str, item: int | None) -> list[str]:
+        """Explain which peers run a job that is led here, or one item of it, and why. Raises PeerError."""
+        running = self._led(job)
+        if running is None:
+            raise PeerError("this peer has not led that job")
+        return self._leader_service.explain(running, item)
+
+    def timeline(self, job: str, window: TimelineWindow) -> TimelineView:
+        """A part of the timeline of a job that is or was led here. Raises PeerError."""
+        running = self._led(job)
+        if running is None or running.leader.timeline is None:
+            raise PeerError("this peer has not led that job")
+        return running.leader.timeline.view(self._view(running).elapsed_s, window)
+
+    async def timeline_stored(self, job: str, window: TimelineWindow) -> TimelineView:
+        """The same from the records of a job that has ended. Raises LookupError and StoreError."""
+        if self._replicated is None:
+            raise LookupError("this peer stores no jobs")
+        record = (await self._replicated.replication.remembered.account(job)).timeline
+        if record is None:
+            raise LookupError("no timeline was kept of that job")
+        return record.view(window)
+
+    async def stored_events(self, job: str, after: int) -> list[JobEvent]:
+        """The events with higher numbers that were kept with the end of a job; none if it is not stored here."""
+        if (run := self.programs.ended(job)) is not None:
+            return run.feed.log.after(after)
+        if self._replicated is None:
+            return []
+        try:
+            account = await self._replicated.replication.remembered.account(job)
+            encoded = account.events or await self._recorded_events(job)
+        except (LookupError, job_store.StoreError, CodecError):
+            return []
+        found = map(decode_event, encoded)
+        return [event for event in found if event is not None and event.number > after]
+
+    async def explain_stored(self, job: str, item: int | None) -> list[str]:
+        """Explain the same from the records of a job that has ended. Raises LookupError and StoreError."""
+        if self._replicated is None:
+            raise LookupError("this peer stores no jobs")
+        return (await self._replicated.replication.remembered.account(job)).explain(item)
+
+    # --- inside ------------------------------------------------------------------------------------------------------
+
+    async def _recorded_events(self, job: str) -> list[bytes]:
+        """The events in the records of a job that was cancelled while nobody led it, and then that end."""
+        assert self._replicated is not None
+        spec, _, replay = await self._replicated.replication.replay(job)
+        term = self._replicated.replication.term(job)
+        if replay.end is None or replay.end.state is not JobState.CANCELLED or term is None:
+            return []
+        log = EventLog()
+        await asyncio.to_thread(lambda: log.resume(recorded_events(replay.events)))
+        log.add(Cancelled(at=replay.end.ended_at - spec.started_at), term.epoch)
+        return log.lasting()
+
+    def _is_job(self, job: RunningJob) -> bool:
+        return isinstance(job.leader, JobLeader) and not self._goes_on(job)
+
+    def _tracked(self, job: str) -> TrackedJob | None:
+        return self._replicated.replication.core.jobs.get(job) if self._replicated is not None else None
+
+    def _goes_on(self, job: RunningJob) -> bool:
+        """True if a job that has ended or was held here is led on, here or on another peer."""
+        tracked, state = self._tracked(job.id), job.leader.state
+        if tracked is None or state is JobState.RUNNING:
+            return False
+        return tracked.outcome is not JobState.HELD if state is JobState.HELD else tracked.term.epoch > job.epoch
+
+    def _view(self, job: RunningJob) -> JobView:
+        state = job.leader.state
+        shown = "paused" if job.leader.paused and state is JobState.RUNNING else state.value
+        progress = job.progress
+        until = job.ended_at if job.ended_at is not None else time.time()
+        tracked = self._tracked(job.id)
+        failure, file = job.leader.failure, job.latest_file
+        done, total, done_by = (progress.done, progress.total, progress.peers) if progress is not None else (0, 0, {})
+        expected = {}
+        if state is JobState.RUNNING:
+            if progress is not None:
+                expected = _expected(progress, until - job.started)
+        elif isinstance(job.leader, JobLeader):
+            counted = job.leader.counted
+            done, total, done_by, expected = counted.done, counted.total, counted.done_by, {"failed": counted.failed}
+        return JobView(
+            id=job.id,
+            name=job.name,
+            state=shown,
+            file=job.leader.program.filename,
+            started=job.started,
+            done=done,
+            total=total,
+            leader=self._name,
+            peers=dict(done_by),
+            elapsed_s=until - job.started,
+            standbys=[] if tracked is None else [self._name_of(peer) for peer in tracked.standbys],
+            submitter="" if job.submitter is None else self._name_of(job.submitter),
+            held_question=failure.message if state is JobState.HELD and failure is not None else "",
+            to_decide=isinstance(job.leader, JobLeader) and bool(job.leader.questions),
+            picture=None if file is None else PictureView(file.hash, file.size, file.media_type),
+            **expected,
+        )
+
+    def _stored_view(self, spec: JobSpec) -> JobView:
+        assert self._replicated is not None
+        replication = self._replicated.replication
+        tracked = self._tracked(spec.id)
+        outcome = tracked.outcome if tracked is not None else None
+        ended_at = replication.stored_jobs.ended_at(spec.id)
+        state = outcome.value if outcome is not None else INTERRUPTED
+        account = replication.stored_jobs.listed_account(spec.id)
+        if outcome is None and replication.core.jobs.goes_on(spec.id):
+            state = JobState.RUNNING.value
+        view = _recorded_view(spec, account, state, ended_at or time.time())
+        if spec.submitter == self._me:
+            view = msgspec.structs.replace(view, submitter=self._name)  # it may have been renamed since
+        if tracked is None:
+            return view
+        standbys = [self._name_of(peer) for peer in tracked.standbys]
+        return msgspec.structs.replace(view, leader=self._name_of(tracked.term.leader), standbys=standbys)
+
+
+def _recorded_view(spec: JobSpec, account: JobAccount, state: str, until: float) -> JobView:
+    """What the records of a job tell of it, whether its results are still there or not."""
+    return JobView(
+        id=spec.id,
+        name=spec.name,
+        state=state,
+        file=spec.filename,
+        started=spec.started_at,
+        done=account.done,
+        total=account.total,
+        peers=account.done_by,
+        elapsed_s=max(0.0, until - spec.started_at),
+        failed=account.failed,
+        submitter=spec.submitter_name,
+    )
+
+
+def _past_outcome(past: PastJob) -> tuple[JobScript, Outcome]:
+    spec, failure = past.spec, past.failure
+    error = None
+    if failure is not None:
+        line = LineIndex(spec.text).locate(failure.span[0])[0] if failure.span != (0, 0) else 0
+        error = JobError(failure.message, line, failure, spec.filename)
+    gone = "The results of this job are no longer kept. `meshwit run --keep 30d` keeps those of a job for longer."
+    return JobScript(spec.text, spec.filename, spec.name), Outcome(past.state, {}, [], [gone], error)
+
+
+def _expected(progress: Progressed, elapsed_s: float) -> dict[str, Any]:
+    """When the step ends, counted from now; nothing if it should have ended long ago."""
+    passed_s, latest_s = max(0.0, elapsed_s - progress.at), progress.remaining_high_s
+    if progress.remaining_s is None or (latest_s is not None and latest_s < passed_s):
+        return {"failed": progress.failed}
+    names = ("remaining_s", "remaining_low_s", "remaining_high_s")
+    times = {name: time_s for name in names if (time_s := getattr(progress, name)) is not None}
+    return {"failed": progress.failed, **{name: max(0.0, time_s - passed_s) for name, time_s in times.items()}}
+
+
+def merged(own: list[JobView], others: list[JobView]) -> list[JobView]:
+    """One view of each job, the newest first: the leader's, else one of a peer that knows how the job ended."""
+    best: dict[str, JobView] = {}
+    for view in (*own, *others):
+        earlier = best.get(view.id)
+        if earlier is None or _rank(view) > _rank(earlier):
+            best[view.id] = view
+    return sorted(best.values(), key=lambda view: -view.started)
+
+
+def _rank(view: JobView) -> tuple[int, bool, int]:
+    """Rank of a view by its state, the best first: paused, running, ended, held, interrupted."""
+    if view.state == "paused":  # only the leader knows that
+        state = 4
+    elif view.state == "running":
+        state = 3
+    else:
+        state = 0 if view.state == INTERRUPTED else 1 if view.state == HELD else 2
+    # For a held job the view with the question is better, for a running one the leader's, which has numbers.
+    return state, bool(view.held_question), view.done + bool(view.peers)

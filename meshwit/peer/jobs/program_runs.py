@@ -1,0 +1,133 @@
+"""Runs of Python programs whose calls this peer leads or led lately, as jobs to list. Shell.
+
+A program opens a stream for each kind of call, and anew when its code changes. People see one job for all of them. It
+is kept in memory only, with its events: its results are with the program.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from typing import Final
+
+import msgspec
+
+from meshwit import events
+from meshwit.outcome import JobState
+from meshwit.peer.control.api import JobView
+from meshwit.peer.leader.progress.job_feed import JobFeed
+from meshwit.peer.leader.running_job import RunningJob
+
+KEPT_MAX: Final = 32
+"""Runs that are listed; the oldest that have ended go first."""
+WHOLE_MAX: Final = 8
+"""Runs that ended last, and keep all that an event log holds; the others keep its lasting events."""
+
+
+class ProgramRun:
+    """One run of a program."""
+
+    def __init__(self, job: RunningJob, name: str) -> None:
+        self.id = job.id
+        self.name = name
+        self.started = job.started
+        self.ended_at = 0.0
+        self.is_cut = False
+        """True if calls were given up: the program was stopped."""
+        self.open: dict[str, RunningJob] = {}
+        self.progress: dict[str, events.Progressed] = {}
+        self.feed = JobFeed()
+        self.is_whole = True
+        """False once only the lasting events are kept: see `WHOLE_MAX`."""
+
+    def add(self, job: RunningJob) -> None:
+        """Add a stream; its events become those of the run."""
+        self.open[job.id] = job
+        self.is_whole = True
+        job.shown = self.feed
+        self.feed.log.drop_end()
+        late_s = job.started - self.started
+
+        def tell(event: events.JobEvent) -> None:
+            match event:
+                case events.JobStarted() if job.id != self.id:
+                    return
+                case events.JobStarted():
+                    event = msgspec.structs.replace(event, job=self.name)
+                case events.Progressed():
+                    self.progress[job.id] = event
+                case events.Completed() | events.JobFailed() | events.Cancelled():
+                    last = self.progress.get(job.id)
+                    is_short = last is not None and last.done < last.total
+                    self.is_cut |= is_short and not isinstance(event, events.Completed)
+                    self.open.pop(job.id, None)
+                    self.ended_at = time.time()
+                    if isinstance(event, events.JobFailed):
+                        self.feed.tell(events.Printed(
+                            at=event.at + late_s, activity=job.name, item=None, worker=-1, text=event.failure.message
+                        ))  # fmt: skip
+                    if self.open:
+                        return
+                    event = (events.Cancelled if self.is_cut else events.Completed)(at=event.at)
+            self.feed.tell(msgspec.structs.replace(event, at=event.at + late_s))
+
+        job.feed.watch(tell, after=0)
+
+    @property
+    def state(self) -> str:
+        """As of a job."""
+        if self.open:
+            return "paused" if any(each.leader.paused for each in self.open.values()) else JobState.RUNNING.value
+        return (JobState.CANCELLED if self.is_cut else JobState.COMPLETED).value
+
+    def view(self, leader: str) -> JobView:
+        """The run as a job."""
+        peers: Counter[str] = Counter()
+        for each in self.progress.values():
+            peers.update(each.peers)
+        return JobView(
+            id=self.id, name=self.name, state=self.state,
+            started=self.started, elapsed_s=(time.time() if self.open else self.ended_at) - self.started,
+            done=sum(each.done for each in self.progress.values()),
+            total=sum(each.total for each in self.progress.values()),
+            failed=sum(each.failed for each in self.progress.values()),
+            leader=leader, submitter=leader, peers=dict(peers), program=True,
+        )  # fmt: skip
+
+
+class ProgramRuns:
+    """See the module."""
+
+    def __init__(self) -> None:
+        self._runs: dict[str, ProgramRun] = {}
+
+    def opened(self, job: RunningJob) -> None:
+        """Note a stream of a program."""
+        assert job.calling is not None
+        program = job.calling.tenant.partition("-")[0]
+        run = self._runs.get(program) or ProgramRun(job, job.calling.name or "program")
+        self._runs[program] = run
+        run.add(job)
+        for each in sorted(self._runs.values(), key=lambda each: each.ended_at)[:-WHOLE_MAX]:
+            if not each.open and each.is_whole:
+                each.feed.log.shorten()
+                each.is_whole = False
+        over = [key for key, each in self._runs.items() if not each.open]
+        for key in over[: max(0, len(self._runs) - KEPT_MAX)]:
+            del self._runs[key]
+
+    def views(self, leader: str) -> list[JobView]:
+        """All that have made a call."""
+        return [run.view(leader) for run in self._runs.values() if run.progress]
+
+    def ended(self, id: str) -> ProgramRun | None:
+        """The run with this id, if it is over."""
+        return next((run for run in self._runs.values() if run.id == id and not run.open), None)
+
+    def streams(self, id: str) -> list[str]:
+        """All open streams of a run; the id itself if it is no run's."""
+        return next((list(run.open) for run in self._runs.values() if run.id == id and run.open), [id])
+
+    def stream(self, id: str) -> str:
+        """The stream that stands for a run: the last one that is open; the id itself if it is no run's."""
+        return self.streams(id)[-1]

@@ -1,0 +1,438 @@
+"""Jobs led here that outlive this peer: starts them, takes them over, steps down. Shell between `LeaderService` and
+`ReplicationService`.
+
+`ReplicationService` records what a leader learns. It hands over jobs to be led on, and results that other peers have,
+which go to the leader here.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Callable, Collection, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+import meshwit
+from meshwit import events
+from meshwit.codec import Buffer, CodecError
+from meshwit.ids import PeerId
+from meshwit.lang import program as ir
+from meshwit.lang.check.job_analysis import names_used
+from meshwit.lang.diagnostics import ScriptError
+from meshwit.outcome import Outcome
+from meshwit.peer.control.api import PeerError
+from meshwit.peer.jobs.earlier_runs import same_runs
+from meshwit.peer.jobs.job_device import JobDevice
+from meshwit.peer.jobs.job_resumer import JobResumer
+from meshwit.peer.jobs.stored_outcomes import StoredOutcomes
+from meshwit.peer.jobs.value_release import release_values
+from meshwit.peer.leader.effects import RecordEffect, RecordIntent, WorkerReport
+from meshwit.peer.leader.job_leader import JobLeader
+from meshwit.peer.leader.leader_service import LeaderService, new_id
+from meshwit.peer.leader.progress.explanations import account_of
+from meshwit.peer.leader.progress.job_feed import OnEvent
+from meshwit.peer.leader.running_job import RunningJob
+from meshwit.peer.leader.script.recovered_work import KeptWork
+from meshwit.peer.protocol.job_script import JobScript
+from meshwit.peer.protocol.replication import Term
+from meshwit.peer.protocol.software import installed, unlike, wanted_for
+from meshwit.peer.protocol.tasks import HeldBatches, KeptResults
+from meshwit.peer.replication.job_store import StoreError
+from meshwit.peer.replication.record_builder import content_of
+from meshwit.peer.replication.records import EndRecord, JobSpec
+from meshwit.peer.replication.replay import Replay
+from meshwit.peer.replication.replication_service import ReplicationService
+from meshwit.peer.replication.safety import Safety
+from meshwit.peer.replication.takeover_handler import CannotLeadError, TakenOverJob, TakeoverHandler
+
+SETTLE_S: Final = 0.1
+"""Time for short tasks to end before this peer stops: the next leader would run them again, and they may have changed
+files."""
+RELEASE_S: Final = 2.0
+"""Time after a job's end until its values leave memory. Its watchers have them by then; later requests read them from
+disk. A longer time holds the values of more jobs in memory at once."""
+FETCH_S: Final = 3.0
+"""Longest wait of a job that was taken over for images and files that workers hold; later ones come while it runs."""
+LONG_SCRIPT_CHARS: Final = 10_000
+"""A shorter script is compiled on the loop, which takes up to 20 ms."""
+PREPARED_S: Final = 60.0
+"""A program that was compiled for a takeover is dropped after this time: another peer may lead the job by then."""
+_log = logging.getLogger(__name__)
+
+
+class ReplicatedJobs:
+    """See the module. To be made on the running loop.
+
+    Args:
+        on_term: called with every new term of a job, and with True if its leader asks workers what they hold.
+        on_end: called with jobs that ended here: this peer's worker can drop all that it holds of them.
+        replication: makes the service that replicates the jobs.
+    """
+
+    def __init__(
+        self,
+        device: JobDevice,
+        leader_service: LeaderService,
+        on_term: Callable[[str, Term, bool], None],
+        on_end: Callable[[str], None],
+        replication: Callable[[TakeoverHandler], ReplicationService],
+    ) -> None:
+        self.replication = replication(self)
+        self._me = device.me
+        self._name = device.name
+        self._leader_service = leader_service
+        self._software = installed(leader_service.owners)
+        self._codec = device.codec
+        self._compile_script = device.compile_script
+        self._wall = device.wall
+        self._fetch = device.blobs.fetch
+        self._defaults = device.defaults
+        self._on_term = on_term
+        self._on_end = on_end
+        self._loop = asyncio.get_running_loop()
+        self._jobs: dict[str, RunningJob] = {}
+        self._prepared: dict[str, ir.Program | ScriptError] = {}
+        self._tasks: set[asyncio.Task[Any]] = set()
+        self._resumer = JobResumer(self.replication, device.codec, self._prepared_program)
+        self._outcomes = StoredOutcomes(
+            self.replication, leader_service, device.codec, self._prepared_program, self._software
+        )
+
+    async def close(self) -> None:
+        """Stop leading: standbys take over the jobs that run."""
+        for task in self._tasks:
+            task.cancel()
+        self._outcomes.close()
+        if self._jobs:
+            for running in self._jobs.values():
+                running.leader.begin_paused(self._loop.time())
+                self._leader_service.perform(running, running.leader.tick(self._loop.time()))
+            await asyncio.sleep(SETTLE_S)
+        await self.replication.close()
+        for running in list(self._jobs.values()):
+            self._leader_service.step_down(running)
+
+    # --- jobs --------------------------------------------------------------------------------------------------------
+
+    def start(
+        self,
+        program: ir.Program,
+        job: str,
+        arguments: Sequence[Any],
+        on_event: OnEvent | None,
+        *,
+        roots: tuple[Path, ...] = (),
+        time_limit_s: float | None = None,
+        memory_max_bytes: int | None = None,
+        safety: Safety = Safety(),  # noqa: B008 - frozen
+    ) -> RunningJob:
+        """Lead a new job that outlives this peer. Raises CodecError if its arguments cannot be encoded."""
+        content, buffers = content_of(self._codec, list(arguments))
+        spec = JobSpec(
+            id=new_id(),
+            text=program.text,
+            filename=program.filename,
+            name=job,
+            arguments=content,
+            submitter=self._me,
+            submitter_name=self._name,
+            started_at=self._wall(),
+            time_limit_s=time_limit_s,
+            memory_max_bytes=memory_max_bytes,
+            keep_s=safety.keep_s,
+            standbys=safety.standbys,
+            software=wanted_for(names_used(program, job), self._leader_service.owners)
+            | {"meshwit": meshwit.__version__},
+        )
+        return self.begin(spec, program, arguments, buffers, on_event, roots)
+
+    def begin(
+        self,
+        spec: JobSpec,
+        program: ir.Program,
+        arguments: Sequence[Any],
+        buffers: Sequence[Buffer],
+        on_event: OnEvent | None = None,
+        roots: tuple[Path, ...] = (),
+    ) -> RunningJob:
+        """Lead a new job by its specification; `buffers` are those of the arguments."""
+        defaults = self._defaults(spec.time_limit_s, spec.memory_max_bytes)
+        leader = self._leader_service.leader_of(program, spec.name, arguments, defaults, replicated_id=spec.id)
+        running = self._add_job(
+            spec, leader, roots, self.replication.begin(spec, buffers, [str(root) for root in roots])
+        )
+        if on_event is not None:
+            running.feed.watch(on_event)
+        _log.info("leads the job %s, %s", spec.id, spec.name)
+        for job in same_runs(self.replication.stored_jobs.specs.values(), spec):
+            led = self._jobs.get(job)
+            if not self.replication.is_over(job) and (led is None or led.epoch > 1 or led.leader.paused):
+                running.tell(events.EarlierRunFound(job, at=0.0))
+        self._leader_service.run(running)
+        return running
+
+    def _add_job(self, spec: JobSpec, leader: JobLeader, roots: tuple[Path, ...], term: Term) -> RunningJob:
+        running = self._jobs[spec.id] = RunningJob(
+            spec.id, leader, None, roots, name=spec.name, recorder=self
+        )  # fmt: skip
+        running.started = spec.started_at
+        running.submitter = spec.submitter
+        running.epoch, running.rank = term.epoch, term.rank
+        assert leader.timeline is not None
+        self.replication.follow_news(spec.id, leader.timeline.news, running.feed.recorded.news)
+        return running
+
+    async def resume(self, job: str, again: bool | None, items: Collection[int] | None = None) -> None:
+        """See `JobResumer.resume`. Raises PeerError."""
+        await self._resumer.resume(job, again, items)
+
+    async def abandon(self, job: str) -> bool:
+        """Record a job that no peer leads as cancelled; False if a peer leads it. Raises PeerError."""
+        try:
+            return await self.replication.resume(job, to_end=True)
+        except (StoreError, LookupError) as reason:
+            raise PeerError(str(reason)) from None
+
+    async def outcome(self, job: str) -> tuple[JobScript, Outcome]:
+        """Script and outcome of a job that has ended and is stored here. Raises PeerError."""
+        return await self._outcomes.of(job)
+
+    # --- as a `TakeoverHandler` --------------------------------------------------------------------------------------
+
+    async def prepare(self, spec: JobSpec) -> None:
+        """Compile a long script on another thread, for the next `check_leadable` or `lead_on`."""
+        if len(spec.text) < LONG_SCRIPT_CHARS:
+            return
+        try:
+            self._prepared[spec.id] = await asyncio.to_thread(self._compile_script, spec.text, spec.filename)
+        except ScriptError as reason:
+            self._prepared[spec.id] = reason.with_traceback(None)
+        self._loop.call_later(PREPARED_S, self._prepared.pop, spec.id, None)
+
+    async def _prepared_program(self, spec: JobSpec) -> ir.Program:
+        """Compile the script of a job, a long one on another thread. Raises ScriptError."""
+        await self.prepare(spec)
+        return self._compiled(spec)
+
+    def _compiled(self, spec: JobSpec) -> ir.Program:
+        """The program of a job. Raises ScriptError."""
+        prepared = self._prepared.pop(spec.id, None)
+        if isinstance(prepared, ScriptError):
+            raise prepared
+        return prepared or self._compile_script(spec.text, spec.filename)
+
+    def check_leadable(self, spec: JobSpec) -> ir.Program:
+        """Compile the script of a job. Raises CannotLeadError if the job cannot be led here."""
+        if why := unlike(self._software, spec.software or {}, or_newer=True):
+            raise CannotLeadError(why)
+        try:
+            return self._compiled(spec)
+        except ScriptError as reason:
+            raise CannotLeadError(f"cannot read its script: {reason}") from None
+
+    def lead_on(self, taken: TakenOverJob) -> None:
+        """Lead a job on that was taken over."""
+        spec = taken.spec
+        try:
+            program = self.check_leadable(spec)
+            arguments = self._codec.decode(spec.arguments.header, taken.arguments)
+        except (CannotLeadError, CodecError) as reason:
+            _log.error("the job %s cannot be led on: %s", spec.id, reason)
+            self.replication.give_up(spec.id)
+            return
+        leader = self._leader_service.leader_of(
+            program, spec.name, arguments, self._defaults(spec.time_limit_s, spec.memory_max_bytes),
+            journal=taken.replay.journal, replicated_id=spec.id,
+            files_at="" if spec.submitter == self._me else spec.submitter_name,
+        )  # fmt: skip
+        _log.info("leads the job %s on, %s of %s", spec.id, spec.name, spec.submitter_name)
+        roots = tuple(Path(root) for root in taken.roots)
+        running = self._add_job(spec, leader, roots, taken.term)
+        running.feed.resume(taken.replay.events)
+        kept = self._resumer.take_kept(spec.id, taken.term)
+        leader.keep(kept)
+        running.failed_before = kept.failed
+        self._learn(running, leader, taken.replay)
+        self._spawn(self._run(running, taken, is_planned=bool(kept.failed or kept.answers or kept.results)))
+
+    async def _run(self, running: RunningJob, taken: TakenOverJob, *, is_planned: bool) -> None:
+        """Start a job that was taken over, after a wait for the blobs that workers hold: results that are being fetched
+        must not be computed again."""
+        began = self._loop.time()
+        fetches = [self._take_handover(running, *report) for report in taken.reports]
+        fetching = [task for task in fetches if task is not None]
+        if fetching:
+            await asyncio.wait(fetching, timeout=FETCH_S)
+        assert isinstance(running.leader, JobLeader)
+        if not is_planned:  # the plan of a resume has such warnings
+            running.leader.keep(KeptWork(warnings=await self._resumer.outdated(taken, running.leader.program)))
+        if self._jobs.get(running.id) is not running:
+            return  # another peer leads it by now
+        self._update_workers(running)
+        assert running.leader.timeline is not None
+        running.leader.timeline.resume(taken.replay.timeline)
+        if taken.replay.paused or taken.replay.cancelled:
+            running.leader.begin_paused(self._loop.time())
+        self._leader_service.run(running, taken.elapsed + self._loop.time() - began)
+        if taken.replay.paused:
+            self._leader_service.pause(running)
+        at = running.leader.elapsed(self._loop.time())
+        running.tell(events.LeaderChanged(at=at, leader=self._name, clock=time.time()))
+        if taken.replay.cancelled:
+            self._leader_service.cancel(running)
+
+    def _update_workers(self, running: RunningJob) -> None:
+        """Give a leader the present workers: some may have come or gone since it was made."""
+        assert isinstance(running.leader, JobLeader)
+        now, workers = self._loop.time(), self._leader_service.workers
+        for worker in workers.values():
+            self._leader_service.perform(running, running.leader.worker_joined(worker, now))
+        for peer in [peer for peer in running.leader.names if peer not in workers]:
+            self._leader_service.perform(running, running.leader.worker_left(peer, now))
+
+    def learn(self, job: str, replay: Replay) -> None:
+        """Take records of other leaders for a job that is led here."""
+        running = self._jobs.get(job)
+        if running is not None and isinstance(running.leader, JobLeader):
+            self._learn(running, running.leader, replay)
+            if replay.cancelled and running in self._leader_service.jobs:
+                self._leader_service.cancel(running)
+
+    def paused_apart(self, job: str) -> None:
+        """Pause a job that is led here: a person did so at another leader while the two were apart."""
+        if (running := self._jobs.get(job)) in self._leader_service.jobs and running is not None:
+            self._leader_service.pause(running)
+
+    def _learn(self, running: RunningJob, leader: JobLeader, replay: Replay) -> None:
+        now = self._loop.time()
+        running.limits = replay.limits
+        for path, numbers, values in replay.results:
+            self._leader_service.perform(running, leader.learned(path, numbers, values, now))
+        for path, answer in replay.answers:
+            self._leader_service.perform(running, leader.answer_learned(path, answer, now))
+
+    def handover_received(
+        self, job: str, peer: PeerId, message: HeldBatches | KeptResults, buffers: Sequence[Buffer]
+    ) -> None:
+        """Take batches or results that a worker holds of a job that is led here."""
+        running = self._jobs.get(job)
+        if running is not None:
+            self._take_handover(running, peer, message, buffers)
+
+    def _take_handover(
+        self, running: RunningJob, peer: PeerId, message: HeldBatches | KeptResults, buffers: Sequence[Buffer]
+    ) -> asyncio.Task[None] | None:
+        """Give the leader what a worker holds. Returns a task if blobs of the results are fetched first."""
+        assert isinstance(running.leader, JobLeader)
+        if not self._is_usable(running, peer, message):
+            return None
+        if isinstance(message, HeldBatches):
+            sane = [batch for batch in message.batches if batch.items.sane]
+            self._leader_service.perform(running, running.leader.held(peer, message.path, sane, self._loop.time()))
+        elif message.blobs and peer != self._me:
+            return self._spawn(self._take_results_with_blobs(running, peer, message, buffers))
+        else:
+            self._take_results(running, message, buffers)
+        return None
+
+    def _is_usable(self, running: RunningJob, peer: PeerId, message: HeldBatches | KeptResults) -> bool:
+        """True if the batches or results belong to a wish that this leader makes too."""
+        if isinstance(message, KeptResults) and not message.items.sane:
+            return False
+        log = (message.epoch, PeerId(message.leader))
+        if log == (running.epoch, self._me):
+            return running.leader.given(message.path, peer)
+        # Beyond the limit they rest on answers that were lost, and this leader may have got others.
+        return 0 <= message.since <= running.limits.get(log, -1)
+
+    async def _take_results_with_blobs(
+        self, running: RunningJob, peer: PeerId, message: KeptResults, buffers: Sequence[Buffer]
+    ) -> None:
+        if not await self._fetch(message.blobs, [peer]):
+            self._take_results(running, message, buffers)
+
+    def _take_results(self, running: RunningJob, message: KeptResults, buffers: Sequence[Buffer]) -> None:
+        assert isinstance(running.leader, JobLeader)
+        numbers = message.items.numbers
+        try:
+            values = self._codec.decode(message.header, buffers)
+        except CodecError:
+            return
+        if isinstance(values, list) and len(values) == len(numbers):
+            self._leader_service.perform(
+                running, running.leader.learned(message.path, numbers, values, self._loop.time())
+            )  # fmt: skip
+
+    def intended(self, job: str, intent: RecordIntent) -> None:
+        """Send the items of an intent, which is durable now."""
+        running = self._jobs.get(job)
+        if running is not None and isinstance(running.leader, JobLeader):
+            now = self._loop.time()
+            effects = running.leader.intended(intent.step, intent.peer, intent.numbers, now)
+            self._leader_service.perform(running, effects)
+
+    def step_down(self, job: str, term: Term, over: bool) -> None:
+        """Stop leading a job: another peer leads it by `term`, or has led it to its end."""
+        running = self._jobs.pop(job, None)
+        if running is not None:
+            self._leader_service.step_down(running, over=over)
+
+    def replicated(self, job: str) -> None:
+        """Release a job that has ended: disk and standbys have all of it."""
+        self._on_end(job)
+        self._loop.call_later(RELEASE_S, self._release, job)
+
+    def _release(self, job: str) -> None:
+        for running in self._leader_service.ended:
+            if running.id == job and isinstance(running.leader, JobLeader):
+                running.released = True
+                self._spawn(release_values(running.leader))
+
+    def term_changed(self, job: str, term: Term, took_over: bool) -> None:
+        """Pass a new term of a job on."""
+        self._on_term(job, term, took_over)
+
+    # --- as a `JobRecorder` ------------------------------------------------------------------------------------------
+
+    def record(self, running: RunningJob, effect: RecordEffect, report: WorkerReport | None) -> None:
+        """Record what became known, with the worker's report that brought it."""
+        self.replication.record(running.id, effect, report)
+        if reason := self.replication.overflow(running.id):
+            self._loop.call_soon(self._leader_service.fail, running, reason)
+
+    def secured(self, running: RunningJob) -> asyncio.Future[None]:
+        """A future that ends when all that is recorded outlives this peer, or cannot."""
+        return self.replication.secured(running.id)
+
+    def backlog(self, running: RunningJob) -> asyncio.Future[None] | None:
+        """If the disk is far behind the job, a future that ends when it has caught up."""
+        return self.replication.backlog(running.id)
+
+    def nothing_new(self, running: RunningJob, report: WorkerReport) -> None:
+        """Handle a report that brought nothing to record."""
+        self.replication.nothing_new(running.id, report.done.step, report.peer, report.done.number)
+
+    def paused(self, running: RunningJob, paused: bool) -> None:
+        """Record that a job was paused or resumed."""
+        self.replication.paused(running.id, paused)
+
+    def ended(self, running: RunningJob) -> None:
+        """Record the outcome of a job."""
+        if self._jobs.pop(running.id, None) is not None:
+            leader = running.leader
+            assert isinstance(leader, JobLeader)
+            account = msgspec.structs.replace(account_of(leader), events=running.feed.log.lasting())
+            end = EndRecord(leader.state, running.ended_at or self._wall(), leader.failure, account)
+            _log.info("the job %s, %s, is %s", running.id, running.name, end.state.value)
+            self.replication.ended(running.id, end)
+            self._loop.call_soon(self._on_end, running.id)  # after the messages to this peer's own worker
+
+    def _spawn(self, work: Any) -> asyncio.Task[None]:
+        task: asyncio.Task[None] = self._loop.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task

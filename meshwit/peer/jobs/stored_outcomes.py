@@ -1,0 +1,115 @@
+"""Outcomes of jobs that have ended, from the records that are stored here. Shell.
+
+Records hold what tasks and waits gave, not the values of variables: the script runs again with those answers. A long
+loop of the script runs again too, so all of it runs on threads, and a slow outcome is read once for all who ask.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any, Final, TypeAlias
+
+from meshwit.codec import Codec, CodecError
+from meshwit.lang import program as ir
+from meshwit.lang.argument_texts import argument_texts
+from meshwit.lang.diagnostics import ScriptError
+from meshwit.outcome import JobState, Outcome
+from meshwit.peer.control.api import PeerError
+from meshwit.peer.leader.leader_service import LeaderService
+from meshwit.peer.leader.progress.explanations import outcome_of
+from meshwit.peer.leader.steps.step_settings import StepSettings
+from meshwit.peer.protocol.job_script import JobScript
+from meshwit.peer.protocol.replication import Term
+from meshwit.peer.protocol.software import unlike
+from meshwit.peer.remote_jobs.local_jobs import OutcomeTooLargeError
+from meshwit.peer.replication.job_store import StoreError
+from meshwit.peer.replication.records import JobSpec
+from meshwit.peer.replication.replay import RecordsTooLargeError
+from meshwit.peer.replication.replication_service import ReplicationService
+
+SLOW_S: Final = 1.0
+KEPT_S: Final = 60.0
+"""Time for which an outcome stays in memory that took longer than `SLOW_S` to read."""
+_Read: TypeAlias = tuple[JobScript, Outcome]
+
+
+class StoredOutcomes:
+    """See the module. To be made on the running loop.
+
+    Args:
+        compiled: compiles the script of a job. Raises ScriptError.
+        software: versions of the packages here.
+    """
+
+    def __init__(
+        self,
+        replication: ReplicationService,
+        leader_service: LeaderService,
+        codec: Codec,
+        compiled: Callable[[JobSpec], Awaitable[ir.Program]],
+        software: Mapping[str, str],
+    ) -> None:
+        self._replication = replication
+        self._leader_service = leader_service
+        self._codec = codec
+        self._compiled = compiled
+        self._software = software
+        self._loop = asyncio.get_running_loop()
+        self._reading: dict[tuple[str, Term | None], asyncio.Task[_Read]] = {}
+
+    def close(self) -> None:
+        """Read no more."""
+        for task in self._reading.values():
+            task.cancel()
+
+    async def of(self, job: str) -> _Read:
+        """Script and outcome of a job. Raises PeerError."""
+        key = job, self._replication.term(job)
+        if key not in self._reading:
+            began = self._loop.time()
+            task = self._reading[key] = self._loop.create_task(self._read(job))
+
+            def keep(_: asyncio.Task[Any]) -> None:
+                if self._loop.time() - began < SLOW_S:
+                    self._reading.pop(key, None)
+                else:
+                    self._loop.call_later(KEPT_S, self._reading.pop, key, None)
+
+            task.add_done_callback(keep)
+        return await asyncio.shield(self._reading[key])
+
+    async def _read(self, job: str) -> _Read:
+        try:
+            if not self._replication.is_over(job):
+                raise LookupError("it has not ended, as far as this device knows")
+            spec, buffers, replay = await self._replication.replay(job)
+            roots = await self._replication.stored_jobs.roots(job)
+            if replay.end is None:
+                raise LookupError("it has not ended, as far as this device knows")
+            if not replay.whole:
+                raise LookupError("some of its records are missing here")
+            program = await self._compiled(spec)
+            arguments = self._codec.decode(spec.arguments.header, buffers)
+        except RecordsTooLargeError as reason:
+            raise OutcomeTooLargeError(str(reason)) from None
+        except (StoreError, LookupError, CodecError, ScriptError) as reason:
+            raise PeerError(f"the outcome of the job {job} is not available on this device: {reason}") from None
+        texts = argument_texts(program.jobs[spec.name].parameters, arguments)
+        script = JobScript(spec.text, spec.filename, spec.name, texts, roots[0] if roots else "")
+        leader = self._leader_service.leader_of(
+            program, spec.name, arguments, StepSettings(), journal=replay.journal, replicated_id=spec.id
+        )
+        await asyncio.to_thread(leader.begin_replay, self._loop.time())
+        while leader.wants_turn:
+            await asyncio.to_thread(leader.turn, self._loop.time())
+        outcome = outcome_of(leader)
+        end = replay.end
+        if end.state is JobState.COMPLETED and leader.state is not JobState.COMPLETED:
+            raise PeerError(
+                f"the outcome of the job {job} is not available on this device: its script ends differently with the "
+                f"software here; this device {unlike(self._software, spec.software or {}, or_newer=True) or 'differs'}"
+            )
+        if end.state is not leader.state:  # cancelled, or failed for a reason that a replay does not repeat
+            outcome = outcome_of(leader, end.state, end.failure)
+        return script, outcome

@@ -1,0 +1,72 @@
+"""Reads jobs that a person typed: the faults of a script, the values of its parameters."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from meshwit.lang.check.checker import compile_script
+from meshwit.lang.diagnostic_output import to_json
+from meshwit.lang.diagnostics import ScriptError
+from meshwit.lang.lines import LineIndex
+from meshwit.lang.offer import Offer
+from meshwit.lang.program import Program
+from meshwit.parameter_texts import read_texts, usage_text
+from meshwit.parameters import bind_parameters, named_job
+from meshwit.peer.blobs.store import BlobStore
+from meshwit.peer.control.api import PeerError, Submission
+from meshwit.peer.control.typed_jobs import CheckedScript, ParameterView, TypedJob, TypedJobView, TypedScript
+
+
+def checked(asked: TypedScript, offer: Offer) -> CheckedScript:
+    """The faults of a script, its jobs and their parameters."""
+    program: Program | None = None
+    try:
+        program = compile_script(asked.text, offer, asked.filename)
+        found = program.warnings
+    except ScriptError as error:
+        found = error.diagnostics
+    index = LineIndex(asked.text)
+    diagnostics = [to_json(each, asked.text, asked.filename, index=index) for each in found]
+    return CheckedScript(diagnostics, _jobs(program, offer) if program is not None else [])
+
+
+def _jobs(program: Program, offer: Offer) -> list[TypedJobView]:
+    return [
+        TypedJobView(
+            name,
+            [
+                ParameterView(each.name, each.type, not each.optional, usage_text(each, offer.types.get(each.type)))
+                for each in job.parameters
+            ],
+        )
+        for name, job in program.jobs.items()
+    ]
+
+
+def submission(asked: TypedJob, offer: Offer, blobs: BlobStore) -> Submission:
+    """The job with the values that the texts describe; files are read. Raises PeerError."""
+    folder = Path(asked.folder)
+    if asked.folder and not (folder.is_absolute() and folder.is_dir()):
+        raise PeerError(f"there is no folder {asked.folder}", "give its whole path, or none")
+    try:
+        program = compile_script(asked.text, offer, asked.filename)
+        job = named_job(program, asked.job or None)
+        types = {each.name: offer.types[each.type] for each in job.parameters}
+        named = next((name for name in asked.parameters if name in types and types[name].media), None)
+        if named is not None and not asked.files:
+            raise PeerError(f"`{named}` is a file: this link gives no access to those of this device")
+        values = {
+            name: read_texts([[text]], types[name]) if name in types else text
+            for name, text in asked.parameters.items()
+        }
+        arguments = bind_parameters(job, (), values, offer, blobs)
+    except ScriptError as error:
+        raise PeerError(f"the script has errors: {error.diagnostics[0].message}") from None
+    except ValueError as reason:  # includes ParameterError
+        raise PeerError(str(reason)) from None
+    # With its folder in the name, a script can be started again as it was.
+    return Submission(
+        text=asked.text, filename=str(folder / asked.filename) if asked.folder else asked.filename,
+        job=job.name, arguments=arguments,
+        roots=(folder,) if asked.folder else (),
+    )  # fmt: skip

@@ -1,0 +1,184 @@
+"""Progress reports of a job: its statement, its steps and how far they are, failed items, peers left out. Core."""
+
+from __future__ import annotations
+
+import itertools
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final
+
+from meshwit import events
+from meshwit.ids import PeerId
+from meshwit.lang import program as ir
+from meshwit.lang.syntax.tree import Span
+from meshwit.lang.value_files import are_plain, file_of
+from meshwit.long_lists import picked
+from meshwit.outcome import TaskFault
+from meshwit.peer.leader.progress.step_progress import StepProgress
+from meshwit.peer.leader.steps.step_run import StepRun
+from meshwit.peer.protocol.job_account import JobAccount
+
+REPORT_INTERVAL_S: Final = 0.1
+"""Between two reports of progress, at least."""
+EXPLAINED_MAX: Final = 16
+"""Grid steps that are kept to explain where their items ran; their ledgers take some ten bytes an item."""
+FILES_MAX: Final = 1_000
+"""Files in one event."""
+LEFT_OUT_MAX: Final = 32
+"""Peers named that were left out of a step."""
+PLANNED_MAX: Final = 64
+"""Peers whose planned share is named, the largest first."""
+
+
+class ProgressReporter:
+    """Emits the events of one job. Of single calls it reports the statement only.
+
+    Args:
+        program: of the job.
+        tell: emits an event.
+        elapsed: seconds since the job started, at a time.
+        name_of: name of a peer.
+
+    Attributes:
+        due: time of the next report of progress.
+        explanations: the latest Grid steps by their place in the job, to explain where items ran.
+        total: items of all Grid steps that are over; `done` of them are finished, `done_by` by the names of peers, and
+            `failed` have no result.
+    """
+
+    def __init__(
+        self,
+        program: ir.Program,
+        tell: Callable[[events.JobEvent], None],
+        elapsed: Callable[[float], float],
+        name_of: Callable[[PeerId], str],
+    ) -> None:
+        self.due: float | None = None
+        self.explanations: dict[int, StepRun] = {}
+        self.done = self.total = self.failed = 0
+        self.done_by: Counter[str] = Counter()
+        self._calls_by: Counter[str] = Counter()
+        self._program = program
+        self._line = 0
+        self._tell = tell
+        self._elapsed = elapsed
+        self._name_of = name_of
+        self._places = itertools.count(1)
+        self._progress: dict[int, StepProgress] = {}
+        self._over: list[StepRun] = []
+
+    def reached(self, span: Span, now: float) -> None:
+        """Report the statement at a place of the script, if it is another one than before."""
+        line = self._program.line_of(span)
+        if line != self._line:
+            self._line = line
+            text = self._program.text[span[0] : span[1]].split("\n", 1)[0][:200]
+            self._tell(events.StatementReached(at=self._elapsed(now), line=line, text=text))
+
+    # --- steps -------------------------------------------------------------------------------------------------
+
+    def passed(self) -> None:
+        """Count a Grid step that was over before this leader."""
+        next(self._places)
+
+    def began(self, step: StepRun, span: Span, planned: dict[str, float], now: float) -> None:
+        """Report that a Grid step begins, with the `planned` share of each peer, and which peers are left out of it."""
+        place = next(self._places)
+        self._progress[step.number] = StepProgress(place, now, step.done)
+        self.explanations[place] = step
+        if len(self.explanations) > EXPLAINED_MAX:
+            del self.explanations[next(iter(self.explanations))]
+        at, line = self._elapsed(now), self._program.line_of(span)
+        planned = dict(itertools.islice(planned.items(), PLANNED_MAX))
+        self._tell(
+            events.StepStarted(at=at, step=place, activity=step.activity, line=line, total=step.total, planned=planned)
+        )
+        self.left_out(step, now)
+        if step.done:
+            self.finished(step, [item for item in range(step.total) if step.settled(item)], now)
+
+    def finished(self, step: StepRun, items: Sequence[int], now: float) -> None:
+        """Report the results of items that are files."""
+        values = step.values
+        if are_plain(picked(values, items)):
+            return
+        files = [
+            events.ItemFile(item, file.hash, file.size, file.media_type)
+            for item in items
+            if (file := file_of(values[item])) is not None
+        ]
+        if files:
+            at, place = self._elapsed(now), self._progress[step.number].number
+            for first in range(0, len(files), FILES_MAX):
+                self._tell(events.FilesMade(at=at, step=place, files=tuple(files[first : first + FILES_MAX])))
+
+    def left_out(self, step: StepRun, now: float) -> None:
+        """Report the peers that are left out of a Grid step."""
+        if step.left_out and not step.single:
+            peers = dict(itertools.islice(step.left_out.items(), LEFT_OUT_MAX))
+            self._tell(events.PeersLeftOut(at=self._elapsed(now), activity=step.activity, peers=peers))
+
+    def item_failed(
+        self,
+        step: StepRun,
+        item: int,
+        fault: TaskFault,
+        peer: str,
+        now: float,
+        *,
+        retried: bool,
+        repeated: bool = False,
+    ) -> None:
+        """Report a failed item of a Grid step; `peer` is the name of the one that ran it."""
+        if not step.single:
+            failure = step.failure(item, fault, peer)
+            at = self._elapsed(now)
+            self._tell(events.ItemFailed(at=at, failure=failure, retried=retried, repeated=repeated))
+
+    def over(self, step: StepRun) -> None:
+        """Stop reporting a step."""
+        done_by = {self._name_of(peer): count for peer, count in step.done_by.items()}
+        if step.single:
+            self._calls_by.update(done_by)
+        elif self._progress.pop(step.number, None) is not None:
+            self._over.append(step)
+            self.done += step.done
+            self.total += step.total
+            self.failed += step.failed
+            self.done_by.update(done_by)
+
+    @property
+    def counted(self) -> JobAccount:
+        """Items of all Grid steps that are over; without any, the peers have their single calls."""
+        return JobAccount(self.done, self.total, dict(self.done_by or self._calls_by), failed=self.failed)
+
+    def take_spent(self) -> list[object]:
+        """Take items and results out of the steps that are over; explanations do without them."""
+        over, self._over = self._over, []
+        return [values for step in over for values in step.take_values()]
+
+    def release(self) -> None:
+        """Drop the notes on items of the steps that are kept for explanations."""
+        for step in self.explanations.values():
+            step.release()
+
+    # --- progress ----------------------------------------------------------------------------------------------
+
+    def soon(self, now: float) -> None:
+        """Schedule a report of progress."""
+        if self.due is None:
+            self.due = now + REPORT_INTERVAL_S
+
+    def tick(self, steps: Iterable[StepRun], now: float) -> None:
+        """Report the progress of these steps if that is due."""
+        if self.due is not None and self.due <= now:
+            self.due = None
+            for step in steps:
+                self.progress(step, now)
+
+    def progress(self, step: StepRun, now: float) -> None:
+        """Report how far a Grid step is."""
+        progress = self._progress.get(step.number)
+        if progress is not None:
+            done_by = {self._name_of(peer): count for peer, count in step.done_by.items()}
+            self._tell(progress.event(step, done_by, self._elapsed(now), now))

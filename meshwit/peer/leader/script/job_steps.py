@@ -1,0 +1,220 @@
+"""Steps of a job from the script's wish to its answer: opened, recorded, ended. Core.
+
+The dispatcher spreads a step that is open over the workers. A step fails at once, whatever `OnError` says, if no worker
+can run it, since then no item ever could.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+import msgspec
+
+from meshwit.ids import PeerId
+from meshwit.lang.control import Failure
+from meshwit.lang.runtime.wishes import CallWish, Path, StepWish
+from meshwit.lang.value_sizes import NO_SIZE, ValueSize
+from meshwit.outcome import TaskFault
+from meshwit.peer.leader.progress.plan_preview import planned_shares
+from meshwit.peer.leader.progress.progress_reporter import ProgressReporter
+from meshwit.peer.leader.script.journal import Answer
+from meshwit.peer.leader.script.journal_effects import JournalEffects
+from meshwit.peer.leader.script.questions import SKIPPED
+from meshwit.peer.leader.script.wish_answers import WishAnswers
+from meshwit.peer.leader.steps.dispatcher import Dispatcher
+from meshwit.peer.leader.steps.ineligibility_messages import no_eligible_worker, none_left
+from meshwit.peer.leader.steps.item_estimates import ItemEstimates
+from meshwit.peer.leader.steps.step_factory import activities_of, call_step, grid_step
+from meshwit.peer.leader.steps.step_run import StepOutcomes, StepRun
+from meshwit.peer.leader.steps.step_settings import StepSettings
+
+
+class StepAnswer(msgspec.Struct, frozen=True):
+    """The answer to the wish at a path; with `concludes` that of a Grid step whose results are recorded."""
+
+    path: Path
+    answer: Answer
+    concludes: bool = False
+    size: ValueSize = NO_SIZE
+
+
+class JobSteps:
+    """Steps of one job.
+
+    Args:
+        peer: name of this peer, for messages.
+        numbers: gives step numbers, unique within the peer.
+        defaults: settings of steps that the script does not set.
+    """
+
+    def __init__(
+        self,
+        peer: str,
+        dispatcher: Dispatcher,
+        answers: WishAnswers,
+        journal_effects: JournalEffects,
+        reporter: ProgressReporter,
+        numbers: itertools.count[int],
+        defaults: StepSettings,
+        estimates: ItemEstimates,
+    ) -> None:
+        self._peer = peer
+        self._dispatcher = dispatcher
+        self._answers = answers
+        self._journal_effects = journal_effects
+        self._reporter = reporter
+        self._numbers = numbers
+        self._defaults = defaults
+        self._estimates = estimates
+        self._by_path: dict[Path, int] = {}
+        self._given_up: list[tuple[StepRun, dict[int, TaskFault]]] = []
+
+    def at(self, path: Path) -> StepRun | None:
+        """The running step of a wish."""
+        return self._dispatcher.steps.get(self._by_path.get(path, 0))
+
+    def slots_of(self, path: Path) -> int:
+        """Slots of all peers that may run the step of a wish; 0 if it does not run."""
+        step = self.at(path)
+        if step is None:
+            return 0
+        return sum(each.slots for each in self._dispatcher.workers.values() if each.name not in step.left_out)
+
+    # --- opening -----------------------------------------------------------------------------------------------
+
+    def open(self, wish: CallWish | StepWish, now: float) -> StepAnswer | None:
+        """Open the step of a wish; return its answer if it has ended already."""
+        step = self._made(wish)
+        step.since = self._journal_effects.since(wish.path)
+        activities = activities_of(wish)
+        self._skip(step, now)
+        eligible = self._dispatcher.eligible(step, activities)
+        if not eligible and not step.ended:
+            workers = self._dispatcher.workers.values()
+            return self._failed(
+                step, no_eligible_worker(workers, activities, step.settings.requires, step.left_out)
+            )  # fmt: skip
+        if not step.single:
+            self._reporter.began(step, wish.span, dict(planned_shares(eligible, step.activity)), now)
+            self._tell_given_up(step, now)
+        self._by_path[step.path] = step.number
+        self._dispatcher.open(step, activities, eligible, now)
+        return self._end(step, now) if step.ended else None
+
+    def _made(self, wish: CallWish | StepWish) -> StepRun:
+        if isinstance(wish, CallWish):
+            return call_step(wish, next(self._numbers), self._defaults)
+        recorded, recovered = self._answers.take_results(wish)
+        step = grid_step(wish, next(self._numbers), self._defaults, self._estimates, recorded | recovered)
+        self._answers.record_recovered(step, list(recovered))
+        return step
+
+    def _skip(self, step: StepRun, now: float) -> None:
+        """Fail the items that a person decided to skip."""
+        skipped = [item for item in self._answers.journal.skipped(step.path) if 0 <= item < step.total]
+        if skipped and step.settings.once:
+            step.fail(skipped, SKIPPED, now)
+            for item in skipped:
+                self._reporter.item_failed(step, item, SKIPPED, "", now, retried=False)
+
+    def _tell_given_up(self, step: StepRun, now: float) -> None:
+        """Report the items that earlier leaders gave up, for those who follow the job since."""
+        for item, reason in self._answers.journal.given_up(step.path).items():
+            if 0 <= item < step.total and step.settled(item) and step.values[item] is None:
+                step.failed += 1
+                fault = TaskFault("given up", reason)
+                self._reporter.item_failed(step, item, fault, "", now, retried=False, repeated=True)
+
+    # --- outcomes of items -------------------------------------------------------------------------------------
+
+    def recorded(
+        self, step: StepRun, recorded: StepOutcomes, faults: dict[int, TaskFault], peer: PeerId, name: str, now: float
+    ) -> None:
+        """Handle outcomes that a step has recorded from a peer of that name; `faults` by item."""
+        if not step.single:
+            self._answers.record_results(step, recorded.fresh, peer)
+            self._answers.record_given_up(step, {item: faults[item] for item in recorded.final}, peer)
+        for item in (*recorded.retried, *recorded.final):
+            self._reporter.item_failed(step, item, faults[item], name, now, retried=item in recorded.retried)
+        if not step.single:
+            self._reporter.finished(step, recorded.fresh, now)
+            self._reporter.soon(now)
+        if not step.ended:
+            self._dispatcher.carry_out(step, recorded.effects, now)
+            self._dispatcher.replace_resting(step, now)
+            if self._dispatcher.bar(step, recorded.barred, now):
+                self._reporter.left_out(step, now)
+
+    def learned(self, step: StepRun, numbers: Sequence[int], values: Sequence[Any], now: float) -> None:
+        """Take results of a Grid step that a worker kept or another leader recorded."""
+        fresh, effects = step.learned(numbers, values, now)
+        self._answers.record_results(step, fresh, PeerId(""))
+        self._dispatcher.carry_out(step, effects, now)
+        self._reporter.finished(step, fresh, now)
+        self._reporter.soon(now)
+
+    def give_up(self, step: StepRun, faults: dict[int, TaskFault]) -> None:
+        """Note items that were given up with a lost peer, for the next `take_ended`."""
+        self._given_up.append((step, faults))
+
+    # --- ending ------------------------------------------------------------------------------------------------
+
+    def take_ended(self, now: float) -> Iterator[StepAnswer]:
+        """Close the steps that have ended, and yield their answers."""
+        while self._given_up:
+            step, faults = self._given_up.pop()
+            if step.number in self._dispatcher.steps:
+                self._answers.record_given_up(step, faults, PeerId(""))
+                for item, fault in faults.items():
+                    self._reporter.item_failed(step, item, fault, "", now, retried=False)
+        for step in [step for step in self._dispatcher.steps.values() if step.ended]:
+            yield self._end(step, now)
+
+    def _end(self, step: StepRun, now: float) -> StepAnswer:
+        self._reporter.progress(step, now)
+        if step.fault is not None:
+            number, fault = step.fault
+            answer = Answer(failure=step.failure(number, fault, self._peer))
+        else:
+            answer = Answer(step.values[0] if step.single else step.values)
+        self.close(step, cancel=step.fault is not None)
+        return StepAnswer(step.path, answer, concludes=not step.single, size=NO_SIZE if step.fault else step.size)
+
+    def refused(self, number: int, peer: PeerId, reason: str, now: float) -> StepAnswer | None:
+        """Take a step from a worker that refuses it; return the step's failure if no other can run it."""
+        step = self._dispatcher.steps.get(number)
+        if step is None or not self._dispatcher.refused(number, peer, reason, now):
+            return None
+        self._reporter.left_out(step, now)
+        if step.workers or step.away or step.ended:
+            return None
+        self.close(step, cancel=True)
+        refusals = {self._dispatcher.names.get(each, ""): why for each, why in step.refused.items()}
+        return self._failed(step, none_left(step.activity, refusals))
+
+    def _failed(self, step: StepRun, message: str) -> StepAnswer:
+        return StepAnswer(step.path, Answer(failure=Failure(message, step.span, step.activity, peer=self._peer)))
+
+    def close(self, step: StepRun, *, cancel: bool) -> None:
+        """Drop a step, and tell its workers; with `cancel` they kill its tasks."""
+        del self._by_path[step.path]
+        self._reporter.over(step)
+        self._dispatcher.close(step, cancel=cancel)
+
+    def close_all(self) -> None:
+        """Cancel all steps."""
+        for step in list(self._dispatcher.steps.values()):
+            self.close(step, cancel=True)
+
+    def forget_all(self) -> None:
+        """Drop all steps without telling anybody: another peer leads them now."""
+        self._dispatcher.steps.clear()
+        self._by_path.clear()
+
+    def check(self) -> None:
+        """Assert the invariants."""
+        for step in self._dispatcher.steps.values():
+            step.check()
+            assert self._by_path[step.path] == step.number

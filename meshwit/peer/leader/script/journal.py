@@ -1,0 +1,199 @@
+"""Journal of a job, in memory: answers to its wishes, results of items, waits, and intents. Core.
+
+Answers lie under the path of their wish, results of a Grid step under path and item. A replay of the script asks the
+journal first. `replication.replay` fills it from records on disk.
+"""
+
+from __future__ import annotations
+
+from array import array
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+import msgspec
+
+from meshwit.lang.control import Failure
+from meshwit.lang.runtime.wishes import Path, StepWish, Wish
+from meshwit.long_lists import PART_ITEMS
+
+
+class Answer(msgspec.Struct, frozen=True):
+    """The answer to a wish: a value, or a failure."""
+
+    value: Any = None
+    failure: Failure | None = None
+
+
+class Journal:
+    """The journal of one job."""
+
+    def __init__(self) -> None:
+        self._used: list[Path] = []
+        self._dropped: list[object] = []
+        self._spent: set[Path] = set()
+        """Wishes whose answers were used and have been taken out."""
+        self._answers: dict[Path, Answer] = {}
+        self._items: dict[Path, dict[int, Any]] = {}
+        self._latest: dict[Path, list[tuple[array[int], list[Any]]]] = {}
+        """Numbers and values that are in `_items` once somebody asks: that takes three times the memory. In parts,
+        since a long list is copied when it grows."""
+        self._concluded: dict[Path, Failure | None] = {}
+        self._sleeps: dict[Path, float] = {}
+        self._intents: dict[Path, dict[int, str]] = {}
+        self._decisions: dict[Path, dict[int, bool]] = {}
+        self._given_up: dict[Path, dict[int, str]] = {}
+
+    # --- answers and results -----------------------------------------------------------------------------------
+
+    def answer(self, path: Path) -> Answer | None:
+        """Answer to a wish; for a Grid step that was only concluded, see `conclusion`."""
+        return self._answers.get(path)
+
+    def answer_to(self, wish: Wish) -> Answer | None:
+        """Answer to a wish of any kind; a Grid step without items needs no record."""
+        assert wish.path not in self._spent, "a wish was made twice"
+        answer = self._answers.get(wish.path)
+        if answer is None and isinstance(wish, StepWish):
+            return self.conclusion(wish.path, len(wish.items)) if wish.items else Answer([])
+        return answer
+
+    def record(self, path: Path, answer: Answer) -> None:
+        """Record the answer to a wish; the first one stands. The single results of an answered step are dropped."""
+        if path not in self._spent and self._answers.setdefault(path, answer).failure is None:
+            self._drop_items(path)
+
+    def drop_unfinished(self) -> None:
+        """Drop the results of all Grid steps that have not ended well."""
+        for path in list(self._items):
+            self._drop_items(path)
+
+    def _drop_items(self, path: Path) -> None:
+        if path in self._items:
+            self._dropped += [self._items.pop(path), self._latest.pop(path, None)]
+
+    def used(self, path: Path) -> None:
+        """Note that the script has got an answer. It makes no wish twice."""
+        self._used.append(path)
+
+    def take_spent(self) -> list[object]:
+        """Take out the values that this run of the script needs no more: a loop over files would pile them all up."""
+        spent, self._dropped = self._dropped, []
+        for path in self._used:
+            if path in self._answers and self._answers[path].failure is None:
+                spent.append(self._answers.pop(path).value)
+                self._spent.add(path)
+        self._used.clear()
+        return spent
+
+    def values(self) -> list[Any]:
+        """The values of all answers."""
+        return [answer.value for answer in self._answers.values()]
+
+    def items(self, path: Path) -> dict[int, Any]:
+        """Results of a Grid step so far, by item; see `record_items`."""
+        results = self._items.get(path, {})
+        for part in self._latest.pop(path, ()):
+            for number, value in zip(*part, strict=True):
+                results.setdefault(number, value)
+        return results
+
+    def record_items(self, path: Path, numbers: Sequence[int], values: Sequence[Any]) -> None:
+        """Record results of items of a Grid step; the first one of an item stands."""
+        answer = self._answers.get(path)
+        if path in self._spent or (answer is not None and answer.failure is None):
+            return
+        if len(numbers) != len(values):
+            raise ValueError(f"{len(numbers)} items with {len(values)} results")
+        try:
+            added = array("q", numbers)
+        except OverflowError:  # no step has such items: another peer made them up
+            return
+        self._items.setdefault(path, {})
+        parts = self._latest.setdefault(path, [])
+        if not parts or len(parts[-1][1]) >= PART_ITEMS:
+            parts.append((array("q"), []))
+        parts[-1][0].extend(added)
+        parts[-1][1].extend(values)
+
+    def give_up(self, path: Path, numbers: Iterable[int], reason: str) -> None:
+        """Record why items of a Grid step have no results."""
+        if reasons := dict.fromkeys(numbers, reason):
+            self._given_up.setdefault(path, {}).update(reasons)
+
+    def given_up(self, path: Path) -> dict[int, str]:
+        """Items of a Grid step that earlier leaders gave up, with the reason."""
+        return self._given_up.get(path, {})
+
+    def conclude(self, path: Path, failure: Failure | None = None) -> None:
+        """Record the end of a Grid step, whose answer is the list of its results, or the failure."""
+        self._concluded.setdefault(path, failure)
+
+    def conclusion(self, path: Path, count: int) -> Answer | None:
+        """Answer to a concluded Grid step of `count` items; items without a result are None in it."""
+        if path not in self._concluded:
+            return None
+        failure = self._concluded[path]
+        if failure is not None:
+            return Answer(failure=failure)
+        items = self.items(path)
+        return Answer([items.get(number) for number in range(count)])
+
+    def settled(self, path: Path) -> bool:
+        """True if a wish has its answer."""
+        return path in self._answers or path in self._concluded or path in self._spent
+
+    def unfinished(self) -> dict[Path, dict[int, Any]]:
+        """Results of Grid steps that have not ended."""
+        return {path: items for path in self._items if (items := self.items(path))}
+
+    # --- waits -------------------------------------------------------------------------------------------------
+
+    def sleep(self, path: Path, until: float) -> None:
+        """Record the end of a wait, in seconds after the start of the job."""
+        self._sleeps.setdefault(path, until)
+
+    def until(self, path: Path) -> float | None:
+        """End of a wait, past or future; None if it never began."""
+        return self._sleeps.get(path)
+
+    # --- items that must not run twice -------------------------------------------------------------------------
+
+    def intend(self, path: Path, numbers: Iterable[int], peer: str) -> None:
+        """Record that items were about to go to the peer of that name; earlier decisions about them are void."""
+        intents, decisions = self._intents.setdefault(path, {}), self._decisions.get(path, {})
+        for number in numbers:
+            intents[number] = peer
+            decisions.pop(number, None)
+
+    def decide(self, path: Path, numbers: Iterable[int], *, again: bool) -> None:
+        """Record a person's decision on items that may have run: they run again, or count as failed."""
+        self._decisions.setdefault(path, {}).update(dict.fromkeys(numbers, again))
+
+    def runs_again(self, path: Path, number: int) -> bool:
+        """True if a person decided to run an item again."""
+        return self._decisions.get(path, {}).get(number, False)
+
+    def begun(self, path: Path) -> list[int]:
+        """Items that must not run twice and were sent to a worker, without a result."""
+        results = self.items(path)
+        return sorted(number for number in self._intents.get(path, {}) if number not in results)
+
+    def doubtful(self, path: Path) -> dict[int, str]:
+        """Items that may have run, with the name of the peer: neither a result nor a decision is known."""
+        if self.settled(path):
+            return {}
+        results, decided = self.items(path), self._decisions.get(path, {})
+        intents = self._intents.get(path, {})
+        return {number: peer for number, peer in intents.items() if number not in results and number not in decided}
+
+    def undecided(self) -> list[tuple[Path, list[int], str]]:
+        """All items that may have run: path, items, and the name of the peer."""
+        found: dict[tuple[Path, str], list[int]] = {}
+        for path in self._intents:
+            for number, peer in sorted(self.doubtful(path).items()):
+                found.setdefault((path, peer), []).append(number)
+        return [(path, numbers, peer) for (path, peer), numbers in found.items()]
+
+    def skipped(self, path: Path) -> list[int]:
+        """Items that count as failed by a person's decision."""
+        return [number for number, again in self._decisions.get(path, {}).items() if not again]

@@ -1,0 +1,79 @@
+"""Recording of a replicated job: hands out answers, results and intents as they become known. Core.
+
+Only what this leader found out is handed out; answers from the journal are recorded already. Each record says how many
+answers this leader had recorded when the wish was made, so that its reader knows which answers the wish rests on.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from meshwit.ids import PeerId
+from meshwit.lang.runtime.wishes import Path
+from meshwit.peer.leader.effects import Effect, RecordAnswer, RecordConclusion, RecordIntent, RecordResults, RecordSleep
+from meshwit.peer.leader.script.journal import Answer
+
+
+class JournalEffects:
+    """Records of one job.
+
+    Args:
+        effects: the leader's list, to which effects are appended.
+        on: the job is replicated; else nothing is recorded.
+
+    Attributes:
+        answers: count of answers handed out so far.
+    """
+
+    def __init__(self, effects: list[Effect], *, on: bool) -> None:
+        self.on = on
+        self.answers = 0
+        self._effects = effects
+        self._since: dict[Path, int] = {}
+
+    # --- open wishes -------------------------------------------------------------------------------------------
+
+    def wished(self, path: Path, since: int) -> None:
+        """Add a wish that the journal does not answer, made after `since` answers."""
+        self._since[path] = since
+
+    def since(self, path: Path) -> int:
+        """Count of answers before a wish was made."""
+        return self._since.get(path, 0)
+
+    def waits(self, path: Path) -> bool:
+        """True if a wish is open."""
+        return path in self._since
+
+    def withdrawn(self, path: Path) -> None:
+        """Drop a wish."""
+        self._since.pop(path, None)
+
+    # --- records -----------------------------------------------------------------------------------------------
+
+    def answered(self, path: Path, answer: Answer, *, concludes: bool = False) -> None:
+        """Record the answer to a wish; with `concludes`, the end of a Grid step whose results are recorded."""
+        since = self._since.pop(path, None)
+        if self.on and since is not None:
+            self.answers += 1
+            self._effects.append(
+                RecordConclusion(path, since, answer.failure) if concludes else RecordAnswer(path, since, answer)
+            )
+
+    def results(
+        self, path: Path, step: int, peer: PeerId, numbers: Sequence[int], values: Sequence[Any], given_up: str = ""
+    ) -> None:
+        """Record results of items of a Grid step; `peer` reported them, or is empty. `given_up` tells why there are
+        none."""
+        if self.on and numbers:
+            self._effects.append(RecordResults(path, self._since.get(path, 0), step, peer, numbers, values, given_up))
+
+    def slept(self, path: Path, until: float) -> None:
+        """Record the end of a wait that began, in seconds after the start of the job."""
+        if self.on:
+            self._effects.append(RecordSleep(path, self._since.get(path, 0), until))
+
+    def intended(self, path: Path, step: int, peer: PeerId, numbers: Sequence[int]) -> None:
+        """Record that items which must not run twice are about to go to a worker."""
+        self._effects.append(RecordIntent(path, self._since.get(path, 0), step, peer, numbers))

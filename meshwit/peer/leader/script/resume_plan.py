@@ -1,0 +1,228 @@
+"""Plan for resuming a job that has ended: which work is done again, and which stays. Core.
+
+The script is retraced twice over its journal. The first time shows what failed. The second time those answers are
+withheld: the wishes that it still makes do not rest on them, and keep their answers. All others are made again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Container, Iterator, Sequence
+from functools import cached_property
+from typing import Final, NamedTuple
+
+import msgspec
+
+from meshwit.lang.diagnostics import Diagnostic, Severity
+from meshwit.lang.runtime.file_uses import FileAccess, FileUse, changed_inputs, file_uses, targets_of
+from meshwit.lang.runtime.retracing import Retracer, Trail
+from meshwit.lang.runtime.wishes import CallWish, Path, SleepWish, StepWish, Wish
+from meshwit.lang.syntax.tree import Span
+from meshwit.peer.leader.script.journal import Answer, Journal
+from meshwit.peer.leader.script.recovered_work import KeptWork
+from meshwit.peer.leader.steps.step_factory import activities_of
+
+_READING: Final = (FileAccess.LOOK, FileAccess.READ)
+
+
+class ResumePlan(msgspec.Struct, frozen=True):
+    """See the module.
+
+    Attributes:
+        failed: wishes that run again.
+        stale: calls of failed items that run again, since they read a file which has changed.
+        skipped: items of Grid steps that run again.
+        begun: items of failed wishes that must not run twice, and may have run.
+        repeated: files that would be changed a second time, and activities that must not run twice and would.
+    """
+
+    failed: set[Path]
+    stale: set[Path]
+    skipped: dict[Path, list[int]]
+    kept: KeptWork = msgspec.field(default_factory=KeptWork)
+    begun: dict[Path, list[int]] = {}
+    repeated: list[str] = []
+
+
+class JobFiles(NamedTuple):
+    """The files of a job.
+
+    Attributes:
+        folder: where its paths begin.
+        changed_at: when a file was last changed, in seconds since 1970; 0 if there is none.
+        began_at, ended_at: the same of the job.
+        matching: the files that a pattern matches now.
+    """
+
+    folder: str
+    changed_at: Callable[[str], float]
+    began_at: float
+    ended_at: float
+    matching: Callable[[str], Collection[str]]
+
+
+class _EndedRun:
+    """The job as it ran.
+
+    Attributes:
+        failures: the message of each wish that failed.
+        given_up: the skipped items of Grid steps that ran on workers.
+        answered: all wishes with an answer.
+    """
+
+    def __init__(self, script: Retracer, journal: Journal, files: JobFiles) -> None:
+        self._files = files
+        self.failures: dict[Path, str] = {}
+        self.given_up: dict[Path, list[int]] = {}
+        self._uses: dict[Path, list[FileUse]] = {}
+        self.answered: set[Path] = set()
+        self._targets: set[str] = set()
+        self._calls: set[Path] = set()
+        self._spans: dict[Path, Span] = {}
+        self._lists: list[tuple[CallWish, list[str]]] = []
+        self._once: dict[Path, list[str]] = {}
+        for wish in script.requests():
+            if isinstance(wish, CallWish):  # also without an answer: it may have been under way
+                written = (file for how, file in file_uses(wish, files.folder) if how not in _READING)
+                self._targets.update(written, targets_of(wish))
+            if isinstance(wish, Wish) and (answer := journal.answer_to(wish)) is not None:
+                self._note(wish, answer, journal)
+                script.answer(wish.path, answer.value, answer.failure)
+
+    def _note(self, wish: Wish, answer: Answer, journal: Journal) -> None:
+        path = wish.path
+        self.answered.add(path)
+        if answer.failure is not None:
+            self.failures[path] = answer.failure.message
+        if not isinstance(wish, SleepWish) and (once := [each.name for each in activities_of(wish) if each.once]):
+            self._once[path] = once
+        if isinstance(wish, StepWish):
+            results, reasons = journal.items(path), journal.given_up(path)
+            missing = {item for item in reasons if results.get(item) is None}
+            if missing and answer.failure is None:
+                self.given_up[path] = sorted(missing)
+            if missing or answer.failure is not None:  # only the other items have done their work
+                done = [each for item, each in enumerate(wish.items) if item in results and item not in missing]
+                wish = msgspec.structs.replace(wish, items=done)
+        elif isinstance(wish, SleepWish) or answer.failure is not None:
+            return
+        elif wish.call.activity.name == "Files.Glob":
+            self._lists.append((wish, answer.value))
+        if uses := file_uses(wish, self._files.folder):
+            self._uses[path], self._spans[path] = uses, wish.span
+            self._calls.update([path] if isinstance(wish, CallWish) else ())
+
+    @cached_property
+    def _own(self) -> set[str]:
+        return self._targets | {file for uses in self._uses.values() for how, file in uses if how not in _READING}
+
+    def _is_changed(self, file: str) -> bool:
+        _, changed_at, began_at, ended_at, _ = self._files
+        return changed_at(file) > (ended_at if file in self._own else began_at)
+
+    def _changed_reads(self, path: Path) -> list[str]:
+        """The files that a wish read and somebody else than the job has changed."""
+        return [file for access, file in self._uses[path] if access in _READING and self._is_changed(file)]
+
+    def causes(self, trails: Sequence[Trail]) -> Iterator[Path]:
+        """The failed wishes that failures came from: all attempts, but none that the script has coped with."""
+        for failure, wishes in trails:
+            for path in filter(self.failures.__contains__, wishes):
+                if path == wishes[-1] or self.failures[path] == failure.message:
+                    yield path
+
+    def stale(self, trails: Sequence[Trail]) -> set[Path]:
+        """The calls before failures that read a file which was changed since."""
+        return set(filter(self._changed_reads, self._calls & {path for trail in trails for path in trail.wishes}))
+
+    def outdated(self, kept: Container[Path]) -> Iterator[Diagnostic]:
+        """A warning for each place of the script whose kept work has read files that were changed since."""
+        read: dict[Span, dict[str, None]] = {}
+        for path in filter(kept.__contains__, self._uses):
+            read.setdefault(self._spans[path], {}).update(dict.fromkeys(self._changed_reads(path)))
+        for span, named in read.items():
+            if changed := list(named):
+                more = f" (and {len(changed) - 1} more)" if len(changed) > 1 else ""
+                message = f'"{changed[0]}"{more} has changed since the job began, and counts as it was read here'
+                help = "to read it again, run the script anew"
+                yield Diagnostic("WIT906", message, span, help=help, severity=Severity.WARNING)
+        latest = {(wish.span, wish.arguments[0]): (wish, found) for wish, found in self._lists if wish.path in kept}
+        others = {wish.span: each for wish, found in latest.values() for each in self._other(wish, found)}
+        for span, message in others.items():
+            help = "to list the files again, run the script anew"
+            yield Diagnostic("WIT906", message, span, help=help, severity=Severity.WARNING)
+
+    def _other(self, wish: CallWish, found: list[str]) -> Iterator[str]:
+        """How the files of a pattern differ by now, except by what the job did itself."""
+        now = {*self._files.matching(wish.arguments[0])}
+        if gone := {*found} - now - self._own:
+            yield f'"{min(gone)}" is gone since it was listed here, and still counts'
+        if new := [file for file in now - {*found} if self._is_changed(file)]:
+            yield f'"{min(new)}" has come since the files were listed here, and does not count'
+
+    def repeated(self, kept: KeptWork, skipped: Collection[Path]) -> list[str]:
+        """See `ResumePlan.repeated`; the `skipped` items of a step may have failed after such an activity."""
+        once = (name for path, names in self._once.items() if path not in kept or path in skipped for name in names)
+        files = changed_inputs(use for path, uses in self._uses.items() if path not in kept for use in uses)
+        return [*files, *dict.fromkeys(once)]
+
+
+def outdated_inputs(script: Retracer, journal: Journal, files: JobFiles) -> list[Diagnostic]:
+    """Warnings of files that have changed since an interrupted job read or listed them."""
+    run = _EndedRun(script, journal, files)
+    return [] if script.is_stopped else [*run.outdated(run.answered)]
+
+
+def plan_resume(
+    make_script: Callable[[], Retracer],
+    journal: Journal,
+    files: JobFiles,
+    *,
+    has_failed: bool,
+    items: Collection[int] | None = None,
+) -> ResumePlan:
+    """Plan a job that has failed, or has completed without some items. Raises LookupError if nothing is to be done.
+
+    Args:
+        items: of those that were skipped, the ones that run again; None for all.
+    """
+    script = make_script()
+    run = _EndedRun(script, journal, files)
+    plan = ResumePlan(set(run.causes(script.uncaught)), run.stale(script.uncaught), {})
+    # A job that has failed by itself keeps its skipped items, or all its later work would be lost.
+    if not (plan.failed or plan.stale) or any("NULL" in each.failure.message for each in script.uncaught):
+        trails = [trail for item, trail in script.skipped if items is None or item in items]
+        plan.failed.update(run.causes(trails))
+        plan.stale.update(run.stale(trails))
+        for path, numbers in run.given_up.items():
+            if chosen := [each for each in numbers if items is None or each in items]:
+                plan.skipped[path] = chosen
+        if not (has_failed or plan.failed or plan.stale or plan.skipped):
+            if trails:
+                raise LookupError("it has ended, and its skipped items would fail as before: run the script anew")
+            if items is not None or not run.failures:
+                raise LookupError("it has ended, and no item was skipped")
+            plan.failed.update(run.failures)  # a loop with `Try` skips items in its own way
+    _keep(make_script(), journal, plan)
+    plan.kept.failed.update(run.failures)
+    plan.kept.warnings.extend(run.outdated(plan.kept))
+    begun = {path: items for path in plan.failed if (items := journal.begun(path))}
+    return msgspec.structs.replace(plan, begun=begun, repeated=run.repeated(plan.kept, [*plan.skipped, *begun]))
+
+
+def _keep(script: Retracer, journal: Journal, plan: ResumePlan) -> None:
+    """Put the work that stays into the plan."""
+    kept = plan.kept
+    for wish in script.requests():
+        if not isinstance(wish, Wish):
+            continue
+        path = wish.path
+        is_withheld = path in plan.failed or path in plan.stale or path in plan.skipped
+        answer = None if is_withheld else journal.answer_to(wish)
+        if isinstance(wish, StepWish):
+            again = set(plan.skipped.get(path, ()))
+            kept.results[path] = {item: value for item, value in journal.items(path).items() if item not in again}
+            kept.given_up[path] = {item: why for item, why in journal.given_up(path).items() if item not in again}
+        if answer is not None:
+            if answer.failure is not None or not isinstance(wish, StepWish):
+                kept.answers[path] = answer
+            script.answer(path, answer.value, answer.failure)

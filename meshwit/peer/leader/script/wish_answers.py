@@ -1,0 +1,119 @@
+"""Answers to the wishes of a job's script: found in the journal, or recorded there as they become known. Core.
+
+A wish has its answer from the journal if an earlier run of the script got it; else from `script.recovered_work`, if the
+leader before or a worker had it; else a step computes it. Each new answer and result enters the journal and goes out
+for recording.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+from meshwit.ids import PeerId
+from meshwit.lang import program as ir
+from meshwit.lang.runtime.wishes import Path, SleepWish, StepWish
+from meshwit.long_lists import picked
+from meshwit.outcome import TaskFault
+from meshwit.peer.leader.script.journal import Answer, Journal
+from meshwit.peer.leader.script.journal_effects import JournalEffects
+from meshwit.peer.leader.script.recovered_work import KeptWork, RecoveredWork
+from meshwit.peer.leader.steps.step_run import StepRun
+
+REASON_CHARS_MAX: Final = 1_000
+"""Of the failure of an item that a step goes on without."""
+
+
+class WishAnswers:
+    """Answers of one job.
+
+    Attributes:
+        journal: answers and results known so far.
+    """
+
+    def __init__(self, journal: Journal, effects: JournalEffects, recovered: RecoveredWork) -> None:
+        self.journal = journal
+        self._effects = effects
+        self._recovered = recovered
+        self._withdrawn: set[Path] = set()
+
+    def record(self, path: Path, answer: Answer, *, concludes: bool = False) -> None:
+        """Record the answer to a wish; with `concludes` it is that of a Grid step whose results are recorded."""
+        self.journal.record(path, answer)
+        self.journal.used(path)
+        self._recovered.forget(path)
+        self._effects.answered(path, answer, concludes=concludes)
+
+    def keep(self, work: KeptWork) -> None:
+        """Take the work that stays of a job that is resumed, as far as the journal lacks it."""
+        for path, reasons in work.given_up.items():
+            for item, reason in reasons.items():
+                self.journal.give_up(path, [item], reason)
+        self._recovered.keep(work, self.journal.settled)
+
+    def withdraw(self, path: Path) -> None:
+        """Drop a wish that the script withdrew."""
+        self._withdrawn.add(path)
+        self._recovered.forget(path)
+        self._effects.withdrawn(path)
+
+    def may_be_wished(self, path: Path) -> bool:
+        """True if the script may still make the wish: it is neither withdrawn, nor open, nor answered."""
+        return not (path in self._withdrawn or self._effects.waits(path) or self.journal.settled(path))
+
+    def end_of_wait(self, wish: SleepWish, at: float) -> float:
+        """The end of a wait, in seconds after the start of the job; it is recorded. It counts from the end of the wait
+        before, not from when that was noticed, so that every leader reckons the same end."""
+        since = None if wish.since is None else self.journal.until(wish.since)
+        latest = max(at, (at if since is None else since) + wish.duration_ms / 1000)
+        until = self.journal.until(wish.path)
+        if until is None:
+            until = latest
+            self.journal.sleep(wish.path, until)
+            self._effects.slept(wish.path, until)
+        return min(latest, until)
+
+    # --- Grid steps --------------------------------------------------------------------------------------------
+
+    def take_results(self, wish: StepWish) -> tuple[dict[int, Any], dict[int, Any]]:
+        """Results of a Grid step by item: those in the journal, and recovered ones, which are still to be recorded."""
+        count = len(wish.items)
+        recorded = self._single_answers(wish)
+        recorded |= {item: value for item, value in self.journal.items(wish.path).items() if 0 <= item < count}
+        recovered = self._recovered.take_results(wish.path).items()
+        return recorded, {item: value for item, value in recovered if 0 <= item < count and item not in recorded}
+
+    def _single_answers(self, wish: StepWish) -> dict[int, Any]:
+        """Results that release 2eb2695 recorded as answers to single calls: there, `local` activities made no step."""
+        task = wish.task
+        if not isinstance(task, ir.Invoke) or not task.activity.local:
+            return {}
+        answers = ((item, self.journal.answer((*wish.path, item, task.site))) for item in range(len(wish.items)))
+        return {item: answer.value for item, answer in answers if answer is not None and answer.failure is None}
+
+    def record_results(self, step: StepRun, items: Sequence[int], peer: PeerId) -> None:
+        """Record results of items of a Grid step; `peer` reported all of them at once, or is empty."""
+        if items:
+            values = picked(step.values, items)
+            self.journal.record_items(step.path, items, values)
+            self._effects.results(step.path, step.number, peer, items, values)
+
+    def record_recovered(self, step: StepRun, items: Sequence[int]) -> None:
+        """Record the results that a Grid step begins with and the journal lacks; skipped items keep their reason."""
+        reasons = self.journal.given_up(step.path)
+        skipped = {item: reasons[item] for item in items if item in reasons and step.values[item] is None}
+        self.record_results(step, [item for item in items if item not in skipped], PeerId(""))
+        self._record_reasons(step, skipped, PeerId(""))
+
+    def record_given_up(self, step: StepRun, faults: Mapping[int, TaskFault], peer: PeerId) -> None:
+        """Record failed items that a Grid step goes on without, so that the next leader does not run them either."""
+        if step.settings.skip_failed and not step.single:
+            reasons = {item: fault.message[:REASON_CHARS_MAX] or fault.kind for item, fault in faults.items()}
+            self._record_reasons(step, reasons, peer)
+
+    def _record_reasons(self, step: StepRun, reasons: Mapping[int, str], peer: PeerId) -> None:
+        by_reason: dict[str, list[int]] = {}
+        for item, reason in reasons.items():
+            by_reason.setdefault(reason, []).append(item)
+        for reason, items in by_reason.items():
+            self._effects.results(step.path, step.number, peer, items, [None] * len(items), reason)

@@ -1,0 +1,120 @@
+"""Estimates items from what activities say, from earlier runs, from a sample of items, and from known blobs."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Sequence
+from typing import Any, Final
+
+import msgspec
+
+from meshwit.codec import Codec, CodecError
+from meshwit.ids import PeerId
+from meshwit.lang import program as ir
+from meshwit.long_messages import extent
+from meshwit.peer.leader.long_values import LONG_PARTS, is_long
+from meshwit.peer.leader.steps.item_estimates import ItemEstimates
+from meshwit.peer.rates.item_durations import ITEMS_MAX, ItemDurations
+from meshwit.peer.sched.config import LINK_BYTES_PER_S
+from meshwit.peer.sched.data_locality import DataLocality
+from meshwit.plugins.registry import Registry
+
+NEAR_ITEMS_MAX: Final = 5_000
+"""The data of steps with more items are not located, since that costs the leader time for each item."""
+NEAR_BYTES_MIN: Final = 1024 * 1024
+"""The place of smaller data does not matter: they are moved in no time."""
+_PARTS_SEEN: Final = 16
+HASHED_BYTES_MAX: Final = 4 * 1024 * 1024
+"""For the items of a step together."""
+
+
+class ActivityEstimates(ItemEstimates):
+    """Estimates the items of steps.
+
+    Args:
+        lengths: durations learned in earlier runs.
+        holders: peers that have a blob.
+    """
+
+    def __init__(
+        self, registry: Registry, codec: Codec, lengths: ItemDurations, holders: Callable[[str], frozenset[PeerId]]
+    ) -> None:
+        self._registry = registry
+        self._codec = codec
+        self._lengths = lengths
+        self._holders = holders
+
+    def learned_works(self, activity: str, items: Sequence[Any]) -> list[float] | None:
+        if activity not in self._lengths or len(items) > ITEMS_MAX:
+            return None
+        prints = fingerprints(self._codec, items)
+        return None if prints is None else self._lengths.recall(activity, prints)
+
+    def work(self, call: ir.Invoke, item: Any) -> float | None:
+        work = self._registry.implementations[call.activity.name, call.form].work
+        if work is None:
+            return None
+        try:
+            return float(work(item))
+        except Exception:
+            return None  # a failed estimate costs a good order, never the job
+
+    def item_bytes(self, items: Sequence[Any]) -> float:
+        sample = [items[0], items[len(items) // 2], items[-1]] if len(items) > 3 else items
+        try:
+            return sum(self._bytes(each, 2) for each in sample) / len(sample) if sample else 0.0
+        except (CodecError, OSError):
+            return 0.0
+
+    def _bytes(self, value: Any, levels: int) -> float:
+        """Long values are estimated: to encode them would hold up the loop."""
+        if not is_long([value]):
+            header, buffers = self._codec.encode(value)
+            return len(header) + sum(buffer.nbytes for buffer in buffers)
+        items, size = extent(value, LONG_PARTS)
+        if items <= LONG_PARTS or not levels:
+            return size + 8 * (items - 1)
+        if isinstance(value, msgspec.Struct):
+            value = msgspec.structs.astuple(value)
+        parts = list(value.values()) if isinstance(value, dict) else value
+        sizes = sorted(self._bytes(each, levels - 1) for each in parts[:: 1 + len(parts) // _PARTS_SEEN])
+        return sum(sizes) + (len(parts) - len(sizes)) * sizes[len(sizes) // 2]
+
+    def near(self, items: Sequence[Any]) -> DataLocality | None:
+        if len(items) > NEAR_ITEMS_MAX or not any(self._blobs(each) for each in (items[:1], items[-1:])):
+            return None
+        peers: dict[int, frozenset[PeerId]] = {}
+        move_s: dict[int, float] = {}
+        for number, item in enumerate(items):
+            blobs = self._blobs(item)
+            size = sum(size for _, size in blobs)
+            if size >= NEAR_BYTES_MIN:
+                peers[number] = frozenset.intersection(*(self._holders(name) for name, _ in blobs))
+                move_s[number] = size / LINK_BYTES_PER_S
+        return DataLocality(peers, move_s) if peers else None
+
+    def _blobs(self, item: Any) -> list[tuple[str, int]]:
+        try:
+            return [] if is_long([item]) else self._codec.encode_with_blobs(item)[2]
+        except (CodecError, OSError):
+            return []
+
+
+def fingerprints(codec: Codec, items: Sequence[Any]) -> list[bytes] | None:
+    """Hashes of the encoded items; None if one cannot be encoded, or they are so large that hashing costs more
+    than it gives."""
+    may_be_long = is_long([items])
+    prints = []
+    size = 0
+    for item in items:
+        if size > HASHED_BYTES_MAX or (may_be_long and is_long([item])):
+            return None
+        try:
+            header, buffers = codec.encode(item)
+        except (CodecError, OSError):
+            return None
+        if buffers:
+            return None
+        size += len(header)
+        prints.append(hashlib.blake2b(header, digest_size=8).digest())
+    return prints

@@ -1,0 +1,27 @@
+"""Capable peers: compares the capabilities of peers with a requirement. Pure.
+
+A module of its own, so that commands which list peers load neither the language nor the scheduler.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TypeVar
+
+from meshwit.bench.requirements import Requirement
+from meshwit.bench.unmet_requirements import unmet_conditions
+
+P = TypeVar("P")
+
+
+def capable(requirement: Requirement, peers: Mapping[P, Mapping[str, object]]) -> tuple[list[P], dict[P, list[str]]]:
+    """Return the peers that meet a requirement, and what each of the others lacks, both in the given order.
+
+    Args:
+        requirement: from `steps.step_settings.required`, or as a person wrote it.
+        peers: their capabilities, by any key.
+    """
+    lacks = {peer: unmet_conditions(requirement, capabilities) for peer, capabilities in peers.items()}
+    return [peer for peer, lacking in lacks.items() if not lacking], {
+        peer: lacking for peer, lacking in lacks.items() if lacking
+    }

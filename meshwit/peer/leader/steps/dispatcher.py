@@ -1,0 +1,440 @@
+"""Dispatcher: spreads the running steps of one job over its workers. Core.
+
+Each step's scheduler decides which items go where; the dispatcher turns that into effects. It offers a worker that
+joins to every step that it can run, and takes one that leaves, freezes, rests or refuses away from them. While the job
+is paused all workers count as having no slots: items that have not begun come back, running ones end. A worker that
+holds batches for the leader before keeps them.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, Protocol, assert_never
+
+import msgspec
+
+from meshwit.bench.cores import ALL_CORES
+from meshwit.ids import PeerId
+from meshwit.lang.offer import Activity
+from meshwit.lang.runtime.wishes import Path
+from meshwit.outcome import TaskFault
+from meshwit.peer.leader.effects import Effect, PrepareStep, SendToWorker, StepOver
+from meshwit.peer.leader.script.journal_effects import JournalEffects
+from meshwit.peer.leader.script.recovered_work import RecoveredBatch, RecoveredWork
+from meshwit.peer.leader.steps.barred_peers import BarredPeers
+from meshwit.peer.leader.steps.eligibility import eligible_workers
+from meshwit.peer.leader.steps.pending_intents import PendingIntents
+from meshwit.peer.leader.steps.step_run import StepRun
+from meshwit.peer.leader.steps.step_settings import StepSettings
+from meshwit.peer.leader.worker_peer import WorkerPeer
+from meshwit.peer.protocol.software import ControllerVersion
+from meshwit.peer.protocol.tasks import CancelItems, CloseStep, ReturnItems, span
+from meshwit.peer.rates.peer_speeds import BENCHMARK_ERROR
+from meshwit.peer.sched import effects as sched
+
+
+class GiveUpItems(Protocol):
+    """Handles items that are given up because peers were lost while they ran, with the fault of each."""
+
+    def __call__(self, step: StepRun, faults: dict[int, TaskFault]) -> None: ...
+
+
+class Dispatcher:
+    """Spreads the steps of one job.
+
+    Args:
+        effects: the leader's list, to which effects are appended.
+        owners: the controller of each activity here.
+        journal_effects: records intents for items that must not run twice.
+        give_up: called with items that are given up with a lost peer.
+
+    Attributes:
+        steps: those that run, by number.
+        workers: the peers, by id.
+        names: of all peers that ever joined.
+        recovered: batches that peers hold for the leader before.
+    """
+
+    def __init__(
+        self,
+        effects: list[Effect],
+        owners: Mapping[str, ControllerVersion],
+        journal_effects: JournalEffects,
+        give_up: GiveUpItems,
+    ) -> None:
+        self.steps: dict[int, StepRun] = {}
+        self.workers: dict[PeerId, WorkerPeer] = {}
+        self.names: dict[PeerId, str] = {}
+        self.recovered = RecoveredWork()
+        self._journal_effects = journal_effects
+        self._give_up = give_up
+        self._pending_intents = PendingIntents()
+        self._barred = BarredPeers()
+        self._effects = effects
+        self._owners = owners
+        self._activities: dict[int, Sequence[Activity]] = {}
+        self._calls: Counter[PeerId] = Counter()
+        """Open single calls by the peer that has them."""
+        self.paused = False
+
+    # --- steps -------------------------------------------------------------------------------------------------
+
+    def eligible(self, step: StepRun, activities: Sequence[Activity]) -> list[WorkerPeer]:
+        """Workers that can run a step, the best first, and note in the step why the others cannot.
+
+        A single call stays with the peer that has it. A new one goes to the leader's own device while that has a slot
+        for it, else to the peer where it waits least.
+        """
+        willing = (each for each in self.workers.values() if each.id not in step.refused)
+        eligible, step.left_out = eligible_workers(willing, activities, step.settings, self._owners)
+        step.left_out |= {self.names.get(peer, peer): reason for peer, reason in step.refused.items()}
+        if not step.single:
+            return eligible
+        holders = self.recovered.holders(step.path)
+        if any(each.home for each in eligible):
+            holders = list(step.workers) or holders
+        return sorted(
+            (each for each in eligible if each.id in holders), key=lambda each: holders.index(each.id)
+        ) or self._least_busy(eligible, step.activity)
+
+    def _least_busy(self, eligible: Sequence[WorkerPeer], activity: str) -> list[WorkerPeer]:
+        """The peer for one more call; all of them if the leader's own device is none: the scheduler chooses then."""
+        if not any(each.home for each in eligible):
+            return list(eligible)
+
+        def wait(worker: WorkerPeer) -> tuple[bool, bool, float]:
+            calls, slots = self._calls[worker.id], max(1, worker.slots)
+            is_free = worker.home and calls < slots
+            rests = not (worker.slots or worker.home)
+            return rests, not is_free, (calls + 1) / slots / max(1e-9, worker.speed_at(activity).per_s)
+
+        return [min(eligible, key=wait)]
+
+    def add_other(self, step: StepRun, peer: PeerId, now: float) -> None:
+        """Let one more peer try a call whose peer fails or rests: the leader's own, whose failure counts, or any."""
+        failed_at = self.workers.get(peer)
+        if failed_at is not None and failed_at.home:
+            return
+        willing = (
+            each for each in self.workers.values() if each.id not in step.workers and each.id not in step.refused
+        )
+        others, _ = eligible_workers(willing, self._activities[step.number], step.settings, self._owners)
+        if others:
+            other = next((each for each in others if each.home), None) or self._least_busy(others, step.activity)[0]
+            if other.home:
+                step.judge = other.id
+            self._join(step, other, now)
+
+    def held_items(self, path: Path, activities: Sequence[Activity], settings: StepSettings) -> set[int]:
+        """Items of a future step that eligible peers hold already."""
+        eligible, _ = eligible_workers(self.workers.values(), activities, settings, self._owners)
+        batches = [batch for worker in eligible for batch in self.recovered.batches(path, worker.id)]
+        return {number for batch in batches for number in batch.items.numbers}
+
+    def open(self, step: StepRun, activities: Sequence[Activity], workers: Iterable[WorkerPeer], now: float) -> None:
+        """Start a step on these workers."""
+        self.steps[step.number] = step
+        self._activities[step.number] = activities
+        if step.fault is None:
+            for worker in workers:
+                self._join(step, worker, now)
+            self.carry_out(step, step.scheduler.start(now), now)
+
+    def close(self, step: StepRun, *, cancel: bool) -> None:
+        """Drop a step, and tell its workers."""
+        del self.steps[step.number]
+        if step.single:
+            self._calls.subtract(step.workers.keys())
+        del self._activities[step.number]
+        self._pending_intents.forget(step.number)
+        self._barred.forget(step.number)
+        for peer in sorted(step.opened):
+            self._effects.append(SendToWorker(peer, CloseStep(step.number, cancel)))
+        seen = step.scheduler.seen()
+        self._effects.append(StepOver(step.number, step.activity, seen, step.items, step.lengths(), step.idle))
+
+    def pause(self, paused: bool, now: float) -> None:
+        """Stop starting tasks, or start them again."""
+        self.paused = paused
+        for step in list(self.steps.values()):
+            for peer, slots in list(step.workers.items()):
+                self._set_slots(step, peer, slots, now)
+
+    # --- workers -----------------------------------------------------------------------------------------------
+
+    def joined(self, worker: WorkerPeer, now: float) -> None:
+        """Add a worker, or update what it can do."""
+        before = self.workers.get(worker.id)
+        self.workers[worker.id] = worker
+        self.names[worker.id] = worker.name
+        changed = before is not None and (
+            (before.capabilities, before.controllers) != (worker.capabilities, worker.controllers)
+        )
+        for step in list(self.steps.values()):
+            if changed:
+                step.refused.pop(worker.id, None)
+            if worker.id in step.workers:
+                if before is not None and before.slots != worker.slots:
+                    self.granted(step.number, worker.id, worker.slots, now)
+                    if step.single and not worker.slots:
+                        self.add_other(step, worker.id, now)
+            elif worker in self.eligible(step, self._activities[step.number]):
+                self._join(step, worker, now)
+            self.replace_resting(step, now)
+
+    def replace_resting(self, step: StepRun, now: float) -> None:
+        """In a step for a limited number of peers, one that rests gives up its place when its tasks have ended."""
+        for peer in list(step.workers) if step.settings.peers_max and not step.single else ():
+            if self.workers[peer].slots or step.scheduler.has_batches(peer):
+                continue
+            if any(w.slots and w.id not in step.workers for w in self.eligible(step, self._activities[step.number])):
+                if peer in step.opened:
+                    self._effects.append(SendToWorker(peer, CloseStep(step.number, False)))
+                self._leave(step, peer, now)
+
+    def left(self, peer: PeerId, now: float) -> None:
+        """Remove a worker that is gone."""
+        self.workers.pop(peer, None)
+        self.recovered.left(peer)
+        for step in list(self.steps.values()):
+            step.refused.pop(peer, None)
+            if peer in step.workers:
+                step.away.add(peer)
+            self._leave(step, peer, now)
+
+    def refused(self, number: int, peer: PeerId, reason: str, now: float) -> bool:
+        """Take a step from a worker that refuses it; False if it did not have the step."""
+        step = self.steps.get(number)
+        if step is None or peer not in step.workers:
+            return False
+        step.refused[peer] = step.left_out[self.names.get(peer, peer)] = reason
+        step.opened.discard(peer)
+        self._leave(step, peer, now)
+        return True
+
+    def granted(self, number: int, peer: PeerId, slots: int, now: float) -> None:
+        """Update the slots that a worker grants to a step."""
+        step = self.steps.get(number)
+        if step is None or peer not in step.workers:
+            return
+        step.workers[peer] = slots
+        self._set_slots(step, peer, slots, now)
+
+    def _set_slots(self, step: StepRun, peer: PeerId, slots: int, now: float) -> None:
+        self.carry_out(step, step.scheduler.slots_changed(peer, self._usable(step, peer, slots), now), now)
+
+    def _usable(self, step: StepRun, peer: PeerId, slots: int) -> int:
+        """Slots of a worker that a step may use now."""
+        return 0 if self.paused or (step.number, peer) in self._barred else step.slots_of(slots)
+
+    def bar(self, step: StepRun, errors: Mapping[PeerId, str], now: float) -> bool:
+        """Leave peers out of a step for a while: each failed items that others finished, with that error.
+
+        Returns:
+            True if one of them was not left out before.
+        """
+        news = False
+        for peer, error in errors.items():
+            if peer in step.workers and (step.number, peer) not in self._barred:
+                news = True
+                seconds = self._barred.bar(step.number, peer, now)
+                step.left_out[self.names.get(peer, peer)] = (
+                    f"fails items that other devices finish ({error}); it is tried again in {seconds:.0f} s"
+                )
+                self._set_slots(step, peer, step.workers[peer], now)
+        self._keep_one(step, now)
+        return news
+
+    def _keep_one(self, step: StepRun, now: float) -> None:
+        """Give barred peers another chance where only such are left."""
+        if step.workers and all((step.number, peer) in self._barred for peer in step.workers):
+            for peer in list(step.workers):
+                self._lift(step, peer, now)
+
+    def _lift(self, step: StepRun, peer: PeerId, now: float) -> None:
+        self._barred.lift(step.number, peer)
+        step.left_out.pop(self.names.get(peer, peer), None)
+        if peer in step.workers:
+            self._set_slots(step, peer, step.workers[peer], now)
+
+    def heard(self, peer: PeerId, now: float) -> None:
+        """Note a sign of life."""
+        for step in list(self.steps.values()):
+            if peer in step.workers:
+                self.carry_out(step, step.scheduler.heard(peer, now), now)
+
+    def _join(self, step: StepRun, worker: WorkerPeer, now: float) -> None:
+        peers_max = step.settings.peers_max
+        if peers_max and len(step.workers) >= peers_max:
+            return
+        if step.single and worker.id not in step.workers:
+            self._calls[worker.id] += 1
+        step.workers[worker.id] = worker.slots
+        step.away.discard(worker.id)
+        usable = self._usable(step, worker.id, worker.slots)
+        prior = worker.speed_at(step.activity)
+        if step.settings.cores >= ALL_CORES and prior.error >= BENCHMARK_ERROR:  # measured for one core
+            prior = msgspec.structs.replace(prior, per_s=prior.per_s * max(1, worker.slots))
+        held = self.recovered.take_batches(step.path, worker.id)
+        if not held:
+            self.carry_out(step, step.scheduler.peer_joined(worker.id, usable, prior, now), now)
+            return
+        # No slots yet: else the scheduler would add new items before those that the worker holds.
+        self.carry_out(step, step.scheduler.peer_joined(worker.id, 0, prior, now), now)
+        self._adopt(step, worker.id, held, now)
+        self.carry_out(step, step.scheduler.slots_changed(worker.id, usable, now), now)
+
+    def _leave(self, step: StepRun, peer: PeerId, now: float) -> None:
+        if step.workers.pop(peer, None) is None:
+            return
+        if step.single:
+            self._calls[peer] -= 1
+        step.opened.discard(peer)
+        self._withdraw_intents(step, peer, now)
+        self.carry_out(step, step.scheduler.peer_left(peer, now), now)
+        for worker in self.workers.values():  # one beyond the limit may take its place
+            missing = (step.settings.peers_max or step.single) and worker.id not in step.workers
+            if missing and worker in self.eligible(step, self._activities[step.number]):
+                self._join(step, worker, now)
+        self._keep_one(step, now)
+
+    # --- batches held for the leader before --------------------------------------------------------------------
+
+    def held(self, step: StepRun, peer: PeerId, now: float) -> None:
+        """Adopt the batches that a worker holds of a running step, unless it has been given the step already."""
+        if peer in step.workers:
+            held = self.recovered.take_batches(step.path, peer)
+            if held and peer not in step.opened:
+                self._adopt(step, peer, held, now)
+
+    def _adopt(self, step: StepRun, peer: PeerId, held: Sequence[RecoveredBatch], now: float) -> None:
+        """Leave a worker those items that no other peer has; it drops the rest."""
+        adopted: list[tuple[int, int]] = []
+        unwanted: list[int] = []
+        for batch in held:
+            numbers = [number for number in dict.fromkeys(batch.items.numbers) if step.pending(number)]
+            number = step.scheduler.adopt(peer, numbers, batch.begun, now) if numbers else None
+            if number is not None:
+                adopted.append((batch.batch, number))
+                unwanted += set(batch.items.numbers) - set(numbers)
+        self._prepare(step, peer, adopted)
+        if unwanted:
+            self._effects.append(SendToWorker(peer, CancelItems(step.number, span(unwanted))))
+
+    def _prepare(self, step: StepRun, peer: PeerId, adopted: list[tuple[int, int]]) -> None:
+        step.opened.add(peer)
+        step.given_to.add(peer)
+        self._effects.append(
+            PrepareStep(
+                peer, step.number, step.task, step.captured, step.settings, step.path, step.since, adopted
+            )
+        )  # fmt: skip
+
+    # --- reports -----------------------------------------------------------------------------------------------
+
+    def begun(self, number: int, peer: PeerId, batches: Iterable[int], now: float) -> None:
+        """Note that a worker began batches."""
+        step = self.steps.get(number)
+        if step is not None:
+            for batch in batches:
+                self.carry_out(step, step.scheduler.batch_started(peer, batch, now), now)
+
+    def given_back(self, number: int, peer: PeerId, items: Sequence[int], now: float) -> None:
+        """Take back items that a worker had not begun."""
+        step = self.steps.get(number)
+        if step is not None:
+            self.carry_out(step, step.scheduler.taken_back(peer, items, now), now)
+            self.replace_resting(step, now)
+
+    def tick(self, now: float) -> None:
+        """Run the schedulers that are due, and end the bars of peers that are over."""
+        for number, peer in self._barred.over(now):
+            self._lift(self.steps[number], peer, now)
+        for step in list(self.steps.values()):
+            due = step.scheduler.next_deadline()
+            if due is not None and due <= now:
+                for peer in self._pending_intents.peers(step.number):  # silent, since nothing was sent to it yet
+                    self.carry_out(step, step.scheduler.heard(peer, now), now)
+                self.carry_out(step, step.scheduler.tick(now), now)
+
+    def next_deadline(self) -> float | None:
+        """Time at which `tick` is due."""
+        earliest = self._barred.next_end()
+        for step in self.steps.values():
+            due = step.scheduler.next_deadline()
+            if due is not None and (earliest is None or due < earliest):
+                earliest = due
+        return earliest
+
+    # --- what schedulers decide --------------------------------------------------------------------------------
+
+    def carry_out(self, step: StepRun, effects: Sequence[sched.Effect], now: float) -> None:
+        """Turn effects of a step's scheduler into the leader's."""
+        further: list[sched.Effect] = []  # after the rest: what is set aside may just have been assigned again
+        returned: list[tuple[PeerId, list[int]]] = []
+        for effect in effects:
+            match effect:
+                case sched.Assign():
+                    self._assign(step, effect)
+                case sched.TakeBack(peer=peer, items=numbers):
+                    unsent, sent = self._split_unsent(step, peer, numbers)
+                    if sent or not unsent:
+                        self._effects.append(SendToWorker(peer, ReturnItems(step.number, span(sent))))
+                    returned.append((peer, unsent))
+                case sched.Drop(peer=peer, items=numbers):
+                    unsent, sent = self._split_unsent(step, peer, numbers)
+                    if sent or not unsent:
+                        self._effects.append(SendToWorker(peer, CancelItems(step.number, span(sent))))
+                case sched.Lost(peer=peer):
+                    faults, dropped = step.lost(effect, self.names.get(peer, peer), now)
+                    if faults:
+                        self._give_up(step, faults)
+                    further += dropped
+                case sched.StepDone():
+                    pass  # the step counts its outcomes itself
+                case _:
+                    assert_never(effect)
+        for peer, unsent in returned:
+            further += step.scheduler.taken_back(peer, unsent, now) if unsent else []
+        if further:
+            self.carry_out(step, further, now)
+
+    def _assign(self, step: StepRun, decided: sched.Assign) -> None:
+        """Send a batch to a worker; one of items that must not run twice, when that is recorded."""
+        if decided.peer not in step.opened:
+            self._prepare(step, decided.peer, [])
+        items = _picked(step.items, decided.numbers)
+        assign = msgspec.structs.replace(decided, step=step.number, items=items)
+        if step.settings.once and self._journal_effects.on:
+            self._pending_intents.hold(assign)
+            self._journal_effects.intended(step.path, step.number, assign.peer, assign.numbers)
+        else:
+            self._effects.append(assign)
+
+    def intended(self, number: int, peer: PeerId, items: Sequence[int]) -> None:
+        """Send the batch whose intent is recorded now, unless all of its items are settled."""
+        step = self.steps.get(number)
+        assign = self._pending_intents.release(number, peer, items)
+        if step is not None and assign is not None and not all(step.settled(item) for item in assign.numbers):
+            self._effects.append(assign)
+
+    def _withdraw_intents(self, step: StepRun, peer: PeerId, now: float) -> None:
+        """Return batches that were held back for a lost peer to the scheduler: they did not begin there."""
+        numbers = self._pending_intents.withdraw(step.number, peer)
+        if numbers:
+            effects = step.scheduler.slots_changed(peer, 0, now)
+            effects += step.scheduler.taken_back(peer, numbers, now)
+            asked = [each for each in effects if isinstance(each, sched.TakeBack) and each.peer == peer]
+            self.carry_out(step, [each for each in effects if each not in asked], now)
+
+    def _split_unsent(self, step: StepRun, peer: PeerId, numbers: Sequence[int]) -> tuple[list[int], Sequence[int]]:
+        """Withdraw the items that were held back for a peer; return those, and the items that were sent."""
+        unsent = self._pending_intents.withdraw(step.number, peer, set(numbers)) if step.settings.once else []
+        return unsent, [number for number in numbers if number not in unsent] if unsent else numbers
+
+
+def _picked(items: list[Any], numbers: Sequence[int]) -> list[Any]:
+    if isinstance(numbers, range) and numbers.step == 1:
+        return items[numbers.start : numbers.stop]
+    return [items[number] for number in numbers]

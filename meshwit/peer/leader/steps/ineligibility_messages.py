@@ -1,0 +1,89 @@
+"""Messages that tell people why no peer can run a step; `steps.eligibility` decides that. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
+
+from meshwit.bench.requirements import Requirement, parse_requirement
+from meshwit.lang.offer import Activity
+from meshwit.peer.leader.steps.capable_peers import capable
+from meshwit.peer.leader.worker_peer import WorkerPeer
+
+PEERS_NAMED_MAX: Final = 8
+_NAME_CHARS_MAX: Final = 40
+_LACKS_CHARS_MAX: Final = 400
+
+
+def no_eligible_worker(
+    workers: Iterable[WorkerPeer],
+    activities: Sequence[Activity],
+    requirement: Requirement,
+    left_out: Mapping[str, str],
+) -> str:
+    """Say why none of a job's workers can run a step.
+
+    Args:
+        activities: those that its task calls, the outermost first.
+        requirement: of the activities and the script.
+        left_out: the reason for each peer, by name, as `eligible_workers` gave it.
+    """
+    local = any(each.local for each in activities)
+    peers = {each.name: offered for each in workers if (each.home or not local) and (offered := each.offered)}
+    message = no_capable_peer(activities, requirement, peers)
+    if message:
+        return message
+    named = f"`{activities[0].name}`" if activities else "this step"
+    reasons = "; ".join(f"{name} {reason}" for name, reason in list(left_out.items())[:PEERS_NAMED_MAX])
+    return f"no peer can run {named}: {reasons or 'there is no peer'}"
+
+
+def none_left(activity: str, refusals: Mapping[str, str]) -> str:
+    """Say that all workers of a step have refused it, with their reasons by name; the last ones are named."""
+    last = list(refusals.items())[-PEERS_NAMED_MAX:]
+    each = (f"{_shown(name or 'this device', _NAME_CHARS_MAX)} refuses it: {reason}" for name, reason in last)
+    return f"no peer can run `{activity}`; {'; '.join(each)}"
+
+
+def no_capable_peer(
+    activities: Sequence[Activity], requirement: Requirement, peers: Mapping[str, Mapping[str, object]]
+) -> str:
+    """Say which requirements the peers lack for a step; empty if one of them meets all.
+
+    At most `PEERS_NAMED_MAX` peers are named, those that lack least first.
+
+    Args:
+        activities: those that its task calls, the outermost first.
+        requirement: of the activities and the script.
+        peers: their capabilities, by name.
+    """
+    able, lacks_by_peer = capable(requirement, peers)
+    if able:
+        return ""
+    lacking = sorted(lacks_by_peer.items(), key=lambda each: len(each[1]))
+    named = [
+        f"{_shown(name or 'this peer', _NAME_CHARS_MAX)} {_joined(lacks)}" for name, lacks in lacking[:PEERS_NAMED_MAX]
+    ]
+    if len(lacking) > PEERS_NAMED_MAX:
+        named.append(f"and {len(lacking) - PEERS_NAMED_MAX} more")
+    return f"no peer can run {_culprit(activities, peers)}: {'; '.join(named) or 'there is no peer'}"
+
+
+def _culprit(activities: Sequence[Activity], peers: Mapping[str, Mapping[str, object]]) -> str:
+    """The first activity that no peer can run; the outermost if only their sum, or the script's own wish, is at
+    fault."""
+    for one in activities:
+        own = parse_requirement(one.requires)
+        if not any(own.met_by(capabilities) for capabilities in peers.values()):
+            return f"`{one.name}`"
+    return f"`{activities[0].name}`" if activities else "this step"
+
+
+def _joined(lacks: Sequence[str]) -> str:
+    return _shown(" and ".join(lacks), _LACKS_CHARS_MAX)
+
+
+def _shown(text: str, chars_max: int) -> str:
+    """A text that another peer sent, without control characters and cut to a length."""
+    shown = "".join(one if one.isprintable() else "?" for one in text[:chars_max])
+    return shown if len(text) <= chars_max else f"{shown}…"

@@ -1,0 +1,49 @@
+"""Estimates of the items of a Grid step before they run: their work, size and place. Core."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from meshwit.lang import program as ir
+from meshwit.lang.runtime.wishes import StepWish
+from meshwit.peer.sched.data_locality import DataLocality
+
+
+class ItemEstimates:
+    """Estimates nothing; `ActivityEstimates` does better."""
+
+    def work(self, call: ir.Invoke, item: Any) -> float | None:
+        """Work of an item, as the activity estimates it; None if it does not."""
+        return None
+
+    def learned_works(self, activity: str, items: Sequence[Any]) -> list[float] | None:
+        """Work of each item as measured in an earlier run; None if unknown."""
+        return None
+
+    def item_bytes(self, items: Sequence[Any]) -> float:
+        """Mean size of an item in a message; 0 if unknown."""
+        return 0.0
+
+    def near(self, items: Sequence[Any]) -> DataLocality | None:
+        """Peers that have the data of the items; None if unknown, or if it does not matter."""
+        return None
+
+
+def expected_works(estimates: ItemEstimates, activity: str, wish: StepWish) -> list[float] | None:
+    """Work of each item of a step, estimated or learned; None if neither is known. Long tasks must not start last."""
+    return _estimated_works(estimates, wish) or estimates.learned_works(activity, wish.items)
+
+
+def _estimated_works(estimates: ItemEstimates, wish: StepWish) -> list[float] | None:
+    if not isinstance(wish.task, ir.Invoke):
+        return None
+    if not (len(wish.task.arguments) == 1 and isinstance(wish.task.arguments[0], ir.Load)):
+        return None
+    works: list[float] = []
+    for item in wish.items:
+        work = estimates.work(wish.task, item)
+        if work is None or not 0 < work < float("inf"):
+            return None
+        works.append(work)
+    return works

@@ -1,0 +1,53 @@
+"""Retries: decides whether an item that failed, or was lost with its peer, is tried again or given up. Core."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from meshwit.ids import PeerId
+from meshwit.outcome import TaskFault
+from meshwit.peer.leader.steps.step_settings import StepSettings
+
+LOSSES_MAX: Final = 3
+"""An item that was running on so many peers when they were lost is taken for the cause, and given up."""
+FINAL_KINDS: Final = frozenset({"killed", "unloadable", "unencodable"})
+"""Kinds of faults that another attempt would only repeat."""
+
+
+class Retries:
+    """Attempts and losses of the items of one step."""
+
+    def __init__(self, settings: StepSettings) -> None:
+        self._settings = settings
+        self._attempts: dict[int, int] = {}
+        self._losses: dict[int, set[PeerId]] = {}
+
+    def again(self, item: int, fault: TaskFault) -> bool:
+        """Count an attempt that failed; True if the item is to be tried again."""
+        attempts = self._attempts[item] = self._attempts.get(item, 0) + 1
+        return attempts <= self._settings.retries and not self._settings.once and fault.kind not in FINAL_KINDS
+
+    def lost(self, item: int, peer: PeerId, name: str, *, final: bool) -> TaskFault | None:
+        """Count a peer that was lost while it ran an item; return the fault if the item is given up.
+
+        Args:
+            name: of the peer, for the message.
+            final: the item must not run twice, and may have run.
+        """
+        losses = self._losses.setdefault(item, set())
+        losses.add(peer)
+        if final:
+            return TaskFault("killed", f"{name} was lost while it ran this, and it must not run twice", peer=name)
+        if len(losses) >= LOSSES_MAX:
+            return TaskFault("killed", f"{len(losses)} peers were lost while they ran this, {name} the last", peer=name)
+        return None
+
+    def forget(self, item: int) -> None:
+        """Drop the counts of an item that is settled."""
+        self._attempts.pop(item, None)
+        self._losses.pop(item, None)
+
+    def clear(self) -> None:
+        """Drop all counts: the step has ended."""
+        self._attempts.clear()
+        self._losses.clear()

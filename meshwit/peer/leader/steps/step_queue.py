@@ -1,0 +1,91 @@
+"""Step queue: holds back steps of parallel branches while more of their kind are open than workers can use. Core.
+
+Reports of workers concern all open steps, and workers accept a limited number of them. So of each kind only so many are
+open as keep the slots busy; the others wait, in the order of their wishes. Kinds do not wait for each other, since
+their steps may run on other peers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Final, TypeAlias
+
+from meshwit.lang.runtime.wishes import CallWish, Path, StepWish
+from meshwit.peer.leader.steps.step_factory import activities_of
+
+OPEN_MIN: Final = 16
+"""Open steps of a kind, however few slots there are. Lower, and worker processes wait for calls that take a moment."""
+OPEN_PER_SLOT: Final = 4
+"""Open steps of a kind for each slot: one runs, one is at the worker process, and two are on their way."""
+
+MadeWish: TypeAlias = tuple[CallWish | StepWish, int]
+"""A wish, and the count of answers that were recorded when the script made it."""
+StepKind: TypeAlias = tuple[str, str, int]
+"""Outermost activity, requirement and priority of a step."""
+
+
+class StepQueue:
+    """The steps of one job, open and waiting.
+
+    Args:
+        slots_of: slots of all peers that may run the open step of a wish.
+    """
+
+    def __init__(self, slots_of: Callable[[Path], int]) -> None:
+        self._slots_of = slots_of
+        self._kinds: dict[Path, StepKind] = {}
+        self._open: dict[StepKind, dict[Path, None]] = {}
+        self._waiting: dict[StepKind, dict[Path, MadeWish]] = {}
+
+    def add(self, wish: CallWish | StepWish, since: int) -> None:
+        """Add a step that the script wishes for."""
+        kind = self._kinds[wish.path] = _kind_of(wish)
+        self._waiting.setdefault(kind, {})[wish.path] = wish, since
+
+    @property
+    def due(self) -> bool:
+        """True if a step that waits may begin."""
+        return any(self._has_room(kind) for kind in self._waiting)
+
+    def take_due(self) -> Iterator[MadeWish]:
+        """Yield the steps that may begin now; each must be open or over before the next one is taken."""
+        for kind in list(self._waiting):
+            while kind in self._waiting and self._has_room(kind):
+                path, made = next(iter(self._waiting[kind].items()))
+                self._drop(self._waiting, kind, path)
+                self._open.setdefault(kind, {})[path] = None
+                yield made
+
+    def over(self, path: Path) -> None:
+        """Remove a step whose wish was answered or withdrawn."""
+        kind = self._kinds.pop(path, None)
+        if kind is not None:
+            self._drop(self._open, kind, path)
+            self._drop(self._waiting, kind, path)
+
+    def clear(self) -> None:
+        """Remove all steps."""
+        for each in (self._kinds, self._open, self._waiting):
+            each.clear()
+
+    def _has_room(self, kind: StepKind) -> bool:
+        count = len(self._open.get(kind, ()))
+        return count < OPEN_MIN or count < OPEN_PER_SLOT * self._slots_of(next(reversed(self._open[kind])))
+
+    @staticmethod
+    def _drop(
+        steps: dict[StepKind, dict[Path, None]] | dict[StepKind, dict[Path, MadeWish]], kind: StepKind, path: Path
+    ) -> None:
+        """Remove a step from the open or the waiting ones."""
+        of_kind = steps.get(kind)
+        if of_kind is not None:
+            of_kind.pop(path, None)
+            if not of_kind:
+                del steps[kind]
+
+
+def _kind_of(wish: CallWish | StepWish) -> StepKind:
+    if isinstance(wish, CallWish):
+        return wish.call.activity.name, "", 0
+    activities = activities_of(wish)
+    return activities[0].name if activities else "", wish.options.requires, wish.options.priority

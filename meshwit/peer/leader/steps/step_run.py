@@ -1,0 +1,403 @@
+"""One step of a job while it runs: takes its outcomes, and knows when it has ended. Core.
+
+A Grid step has many items; a call of an activity is a step of one. The step's scheduler decides where items run,
+`steps.retries` and `steps.fault_attribution` whether a failed item is tried again. The first outcome of an item counts,
+whichever peer sends it.
+"""
+
+from __future__ import annotations
+
+from collections import ChainMap
+from collections.abc import Iterable, Sequence, Set
+from typing import Any, Final
+
+import msgspec
+
+from meshwit.bench.cores import ALL_CORES
+from meshwit.blob import Blob
+from meshwit.ids import PeerId
+from meshwit.lang import program as ir
+from meshwit.lang.control import Failure
+from meshwit.lang.runtime.wishes import Path
+from meshwit.lang.syntax.tree import Span
+from meshwit.lang.value_sizes import NO_SIZE
+from meshwit.lang.value_text import short_text
+from meshwit.lazy import lazy_pattern
+from meshwit.outcome import TaskFault
+from meshwit.peer.leader.progress.time_left import TimeLeft
+from meshwit.peer.leader.steps.fault_attribution import FaultAttribution
+from meshwit.peer.leader.steps.retries import Retries
+from meshwit.peer.leader.steps.step_settings import StepSettings
+from meshwit.peer.sched.config import SchedulerConfig
+from meshwit.peer.sched.data_locality import DataLocality
+from meshwit.peer.sched.effects import Effect, Lost
+from meshwit.peer.sched.grid import GridScheduler
+from meshwit.peer.sched.ledger import ItemState
+
+SAMPLES_PER_BATCH: Final = 64
+LENGTHS_ITEMS_MAX: Final = 5_000
+"""Steps with more items, or with estimates, do not note how long each item took; the others do, for the next run."""
+SCHEDULING: Final = SchedulerConfig(beats=True, silence_min_s=1.0)
+"""Peers send heartbeats four times a second; a hiccup of a second costs less than a peer wrongly taken for frozen."""
+_BLOB: Final = lazy_pattern(r"<blob [^<>]*>")
+_NAMED_AMONG: Final = 10_000
+"""Values of a task among which the blobs of a message are looked for."""
+
+
+class StepRun:
+    """A step that runs.
+
+    Attributes:
+        number: of the step within its peer; its batches carry it.
+        since: number of answers that the leader had recorded when the script wished for the step.
+        single: the step is a call: its answer is the one value, not a list.
+        scheduler: decides who runs what.
+        values: results by item, None if there is none yet; it ends with the last item that is settled.
+        done: count of items with an outcome, `failed` of them without a value.
+        fault: the item that ended the step, and why.
+        workers: peers that may run it, with the slots that they grant; `away`, those of them that were lost.
+        opened: peers that know of the step; `given_to`, those that ever got items.
+        done_by: count of items by the peer whose outcome counted.
+        left_out: peers that may not run it, by name, and why.
+        refused: those of them that refused it themselves, by id.
+        judge: the device of the Python program whose calls these are, see `steps.fault_attribution`; empty without one.
+    """
+
+    def __init__(
+        self,
+        number: int,
+        path: Path,
+        task: ir.Expression,
+        captured: list[Any],
+        items: list[Any],
+        settings: StepSettings,
+        *,
+        activity: str,
+        span: Span,
+        single: bool,
+        works: Sequence[float] | None = None,
+        results: dict[int, Any] | None = None,
+        config: SchedulerConfig = SCHEDULING,
+        near: DataLocality | None = None,
+        complete: bool = True,
+    ) -> None:
+        """`results` are those from before, by item; a step that is not `complete` gets more items by `append`."""
+        self.number = number
+        self.since = 0
+        self.path = path
+        self.task = task
+        self.captured = captured
+        self.items = items
+        self._captured_blobs: dict[str, Blob] | None = None
+        self.settings = settings
+        self.activity = activity
+        self.span = span
+        self.single = single
+        self.scheduler = GridScheduler(
+            settings.strategy, len(items), works,
+            complete=complete, config=config, once=settings.once, known=results or (), near=near,
+        )  # fmt: skip
+        self.remaining = TimeLeft()
+        self.values: list[Any] = []
+        self._total = 0
+        self._settled = bytearray()
+        self.failed = 0
+        self.fault: tuple[int, TaskFault] | None = None
+        self.workers: dict[PeerId, int] = {}
+        self.away: set[PeerId] = set()
+        self.opened: set[PeerId] = set()
+        self.given_to: set[PeerId] = set()
+        self.done_by: dict[PeerId, int] = {}
+        self.left_out: dict[str, str] = {}
+        self.refused: dict[PeerId, str] = {}
+        self.judge = PeerId("")
+        self._retries = Retries(settings)
+        self._attribution = FaultAttribution()
+        noted = LENGTHS_ITEMS_MAX if works is None and complete and not single else 0
+        self.size = NO_SIZE  # of the results that workers have reported
+        self._took: list[tuple[PeerId, float] | None] = [None] * len(items) if len(items) <= noted else []
+        for item, value in (results or {}).items():
+            self._settle(item, value)
+        self.done = len(results or {})
+
+    # --- items -------------------------------------------------------------------------------------------------
+
+    def append(self, items: Sequence[Any], now: float) -> list[Effect]:
+        """Add items to a step that is not complete; return the scheduler's effects."""
+        self.items += items
+        return self.scheduler.append(len(items), None, now)
+
+    def forget(self, numbers: Iterable[int]) -> None:
+        """Drop settled items and their values, which were delivered."""
+        for number in numbers:
+            self.items[number] = self.values[number] = None
+            self._retries.forget(number)
+            self._attribution.forget(number)
+
+    def take_values(self) -> list[object]:
+        """Take the items, values and captured values out of a step that has ended."""
+        self._total = self.total
+        taken: list[object] = [self.items, self.values, self.captured]
+        self.items, self.values, self.captured = [], [], []
+        self._captured_blobs = None
+        return taken
+
+    def release(self) -> None:
+        """Drop them, and the notes on each item."""
+        self.take_values()
+        self._took = []
+        self._retries.clear()
+        self._attribution.clear()
+
+    @property
+    def total(self) -> int:
+        """Count of all items."""
+        return self._total or len(self.items)
+
+    @property
+    def slots(self) -> int:
+        """Slots of all its peers, at least 1."""
+        return max(1, sum(self.workers.values()))
+
+    @property
+    def ended(self) -> bool:
+        """True if every item has its outcome, or one has failed for good."""
+        return self.fault is not None or self.done == self.total
+
+    def slots_of(self, granted: int) -> int:
+        """Slots that this step may use, of those that a peer granted."""
+        alone = self.settings.one_at_a_time or self.settings.exclusive or self.settings.cores >= ALL_CORES
+        return min(granted, 1) if alone else granted
+
+    @property
+    def idle(self) -> list[PeerId]:
+        """The peers that could have run items of a Grid step, and got none."""
+        return [] if self.single or not self.done_by else [peer for peer in self.workers if peer not in self.given_to]
+
+    def settled(self, number: int) -> bool:
+        """True if an item has its outcome."""
+        return number < len(self._settled) and bool(self._settled[number])
+
+    def pending(self, number: int) -> bool:
+        """True if the item exists, no peer has it, and it has no outcome."""
+        return 0 <= number < len(self.items) and self.scheduler.ledger.states[number] == ItemState.PENDING
+
+    # --- outcomes ----------------------------------------------------------------------------------------------
+
+    def record(
+        self,
+        peer: PeerId,
+        numbers: Sequence[int],
+        values: Sequence[Any],
+        seconds: Sequence[float],
+        faults: dict[int, TaskFault],
+        now: float,
+    ) -> StepOutcomes:
+        """Record outcomes that a peer reported: for each number a value (None if it failed) and a duration."""
+        every_second = seconds
+        if not faults and self._take_range(numbers, values):
+            fresh: Sequence[int] = numbers
+        else:
+            first = {number: place for place, number in reversed(list(enumerate(numbers)))}  # one may be named twice
+            places = sorted(
+                place for number, place in first.items() if 0 <= number < len(self.items) and not self.settled(number)
+            )
+            fresh = [numbers[place] for place in places]
+            for place in places:
+                if numbers[place] not in faults:
+                    self._settle(numbers[place], values[place])
+            seconds = [seconds[place] for place in places]
+        if not faults:
+            self._done_on(peer, len(fresh))
+            self.done += len(fresh)
+            self._measure(peer, fresh, seconds)
+            barred = self._attribution.finished(peer, fresh, self.done_by)
+            return StepOutcomes(fresh, [], [], self.scheduler.finished(peer, numbers, every_second, now), barred)
+        return self._record_faults(peer, fresh, seconds, faults, now)
+
+    def _settle(self, number: int, value: Any) -> None:
+        self._make_room(number + 1)
+        self.values[number] = value
+        self._settled[number] = 1
+
+    def _make_room(self, count: int) -> None:
+        """Places for values are made as they are needed: millions at once would hold the loop."""
+        self.values += [None] * (count - len(self.values))
+        self._settled += bytes(max(0, count - len(self._settled)))
+
+    def _done_on(self, peer: PeerId, count: int) -> None:
+        self.done_by[peer] = self.done_by.get(peer, 0) + count
+
+    def _take_range(self, numbers: Sequence[int], values: Sequence[Any]) -> bool:
+        """Take the values of a whole range at once; False if some of it was settled before."""
+        if not (isinstance(numbers, range) and numbers.step == 1 and len(values) == len(numbers)):
+            return False
+        first, stop = numbers.start, numbers.stop
+        if not 0 <= first <= stop <= len(self.items) or self._settled.find(1, first, stop) >= 0:
+            return False
+        self._make_room(first)
+        self.values[first:stop] = values
+        self._settled[first:stop] = b"\1" * len(numbers)
+        return True
+
+    def _record_faults(
+        self, peer: PeerId, fresh: Sequence[int], seconds: Sequence[float], faults: dict[int, TaskFault], now: float
+    ) -> StepOutcomes:
+        good = [(number, took) for number, took in zip(fresh, seconds, strict=True) if number not in faults]
+        retried: list[int] = []
+        final: list[int] = []
+        for number in fresh:
+            if number in faults:
+                (retried if self._tried_again(number, peer, faults[number]) else final).append(number)
+        barred = self._attribution.finished(peer, [number for number, _ in good], self.done_by)
+        self._done_on(peer, len(good) + len(final))
+        effects: list[Effect] = []
+        if good:
+            self.done += len(good)
+            self._measure(peer, [number for number, _ in good], [took for _, took in good])
+            effects += self.scheduler.finished(peer, [number for number, _ in good], [took for _, took in good], now)
+        if retried:
+            effects += self.scheduler.try_elsewhere(peer, retried, self._unfit, now)
+        if final:
+            effects += self.scheduler.failed(peer, final, False, now)
+            self._give_up(final, faults)
+        return StepOutcomes([number for number, _ in good], retried, final, effects, barred)
+
+    def _tried_again(self, number: int, peer: PeerId, fault: TaskFault) -> bool:
+        """Decide whether an item that failed on a peer is tried again, by the step's retries or on another device."""
+        self._attribution.failed(number, peer, fault)  # also beside a second run: else two peers pass it to and fro
+        if peer != self.judge and self.scheduler.runs_elsewhere(number, peer):
+            return True
+        if self._retries.again(number, fault):
+            return True
+        self._attribution.judge = self.judge if self.judge in self.workers else None  # also while it has no free slot
+        is_open = not self.settings.once and self._attribution.is_open(number, fault, self.done_by)
+        return is_open and (self._attribution.judge is not None or self.scheduler.has_other(self._unfit(number)))
+
+    def _unfit(self, number: int) -> Set[PeerId]:
+        return self._attribution.unfit(number, self.workers.keys())
+
+    def _give_up(self, numbers: Iterable[int], faults: dict[int, TaskFault]) -> None:
+        for number in numbers:
+            self._settle(number, None)
+            self.done += 1
+            self.failed += 1
+            if not self.settings.skip_failed and self.fault is None:
+                self.fault = (number, faults[number])
+
+    def learned(self, numbers: Sequence[int], values: Sequence[Any], now: float) -> tuple[list[int], list[Effect]]:
+        """Record results that did not come from a worker's report; return the newly settled items and the effects."""
+        fresh = []
+        for number, value in zip(numbers, values, strict=False):
+            if 0 <= number < len(self.items) and not self.settled(number):
+                self._settle(number, value)
+                fresh.append(number)
+        self.done += len(fresh)
+        return fresh, self.scheduler.set_aside(fresh, now) if fresh else []
+
+    def fail(self, numbers: Sequence[int], fault: TaskFault, now: float) -> list[Effect]:
+        """Count items without a result as failed, so that they do not run; return the effects."""
+        unsettled = [number for number in numbers if 0 <= number < len(self.items) and not self.settled(number)]
+        effects = self.scheduler.set_aside(unsettled, now)
+        self._give_up(unsettled, dict.fromkeys(unsettled, fault))
+        return effects
+
+    def lost(self, lost: Lost, name: str, now: float) -> tuple[dict[int, TaskFault], list[Effect]]:
+        """Handle items that ran on a lost peer of that name; return the faults of those given up, and the effects."""
+        faults: dict[int, TaskFault] = {}
+        effects: list[Effect] = []
+        for item in lost.items:
+            if not self.settled(item):
+                fault = self._retries.lost(item, lost.peer, name, final=lost.final)
+                if fault is not None:
+                    faults[item] = fault
+        if faults:
+            if not lost.final:
+                effects = self.scheduler.set_aside(list(faults), now)
+            self._give_up(faults, faults)
+        return faults, effects
+
+    # --- durations ---------------------------------------------------------------------------------------------
+
+    def lengths(self) -> list[float]:
+        """Duration of each item in units of the median, corrected for its peer's speed.
+
+        0 where it is unknown; an empty list if durations were not noted.
+        """
+        rates = self.scheduler.rates()
+        return [each[1] * rates[each[0]] if each is not None and each[0] in rates else 0.0 for each in self._took]
+
+    @property
+    def doers(self) -> list[PeerId | None]:
+        """Who did each item, as far as that is noted; empty for steps of very many items."""
+        return [each[0] if each is not None else None for each in self._took]
+
+    def _measure(self, peer: PeerId, numbers: Sequence[int], seconds: Sequence[float]) -> None:
+        if self._took:
+            for number, took in zip(numbers, seconds, strict=True):
+                self._took[number] = (peer, took)
+        count = len(seconds)
+        for one in seconds[:: max(1, count // SAMPLES_PER_BATCH)] if count else ():
+            self.remaining.add(float(one))
+
+    # --- messages ----------------------------------------------------------------------------------------------
+
+    def item_text(self, number: int) -> str:
+        """An item, shortened for messages."""
+        return short_text(self.items[number], 60)
+
+    def failure(self, number: int, fault: TaskFault, peer: str) -> Failure:
+        """Build the failure of an item, with all that is known of it."""
+        return Failure(
+            self.with_file_names(fault.message, number),
+            fault.span if fault.span != (0, 0) else self.span,
+            self.activity,
+            None if self.single else number,
+            "" if self.single else self.item_text(number),
+            fault.peer or peer,
+            fault.worker if fault.worker >= 0 else None,
+            fault.traceback,
+            fault.output,
+            fault.called_in,
+        )
+
+    def with_file_names(self, message: str, number: int) -> str:
+        """The message of a worker, which may be a device that does not know the names of the user's files."""
+        if "<blob " not in message:
+            return message
+        if self._captured_blobs is None:
+            self._captured_blobs = _blobs_by_text(self.captured)
+        blobs = ChainMap(_blobs_by_text(self.items[number : number + 1]), self._captured_blobs)
+        return _BLOB.sub(lambda found: blobs[found[0]].label if found[0] in blobs else found[0], message)
+
+    def check(self) -> None:
+        """Assert that items are settled once and the scheduler's ledger is consistent."""
+        assert self.done == sum(self._settled), (self.done, sum(self._settled))
+        assert self.failed <= self.done
+        self.scheduler.check()
+
+
+def _blobs_by_text(values: Sequence[object]) -> dict[str, Blob]:
+    found = [*values]
+    for each in found:  # it grows
+        if isinstance(each, list | tuple):
+            found += each[: max(0, _NAMED_AMONG - len(found))]
+    return {str(each): each for each in found if isinstance(each, Blob)}
+
+
+class StepOutcomes(msgspec.Struct, frozen=True):
+    """The result of recording outcomes.
+
+    Attributes:
+        fresh: items that got their value.
+        retried: items that failed and are tried again.
+        final: items that failed for good.
+        effects: of the scheduler.
+        barred: peers that failed items which another one finished, with the error that they had alone.
+    """
+
+    fresh: Sequence[int]
+    retried: list[int]
+    final: list[int]
+    effects: list[Effect]
+    barred: dict[PeerId, str] = {}

@@ -1,0 +1,1 @@
+"""The local network: selects interfaces, and finds peers by mDNS."""

@@ -1,0 +1,183 @@
+"""mDNS for one IP version on some interfaces, by zeroconf: announces one record and receives those of others.
+
+IPv4 and IPv6 have a responder each, so that a failure of one does not affect the other (and macOS refuses IPv4 groups
+on IPv6 sockets). Instance names are random, so no probing for conflicts is needed, and announcing takes no time.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import secrets
+import socket
+from collections.abc import Callable, Sequence
+from typing import Final, Literal
+
+from meshwit.lazy import is_installed
+from meshwit.peer.mesh.lan.interfaces import ip_address
+from meshwit.peer.mesh.lan.sightings import MESH_FIELD, SERVICE, Sighting, read_sighting
+
+HAS_ZEROCONF: Final = is_installed("zeroconf")
+"""It has no wheel for Android, and is optional there."""
+if HAS_ZEROCONF:
+    from zeroconf import (  # type: ignore[attr-defined]
+        DNSOutgoing,
+        DNSQuestion,
+        DNSQuestionType,
+        Error,
+        IPVersion,
+        ServiceStateChange,
+        Zeroconf,
+    )
+    from zeroconf.asyncio import AsyncServiceBrowser, AsyncServiceInfo, AsyncZeroconf
+
+GROUPS: Final = {4: "224.0.0.251", 6: "ff02::fb"}
+MDNS_PORT: Final = 5353
+TYPE_PTR: Final = 12
+CLASS_IN: Final = 1
+RECORD_TTL_S: Final = 1125
+"""Time for which others list a peer that was killed. zeroconf raises shorter ones to this."""
+LOOKUPS_MAX: Final = 16
+LOOKUP_MS: Final = 1500
+CLOSE_LIMIT_S: Final = 2.0
+
+Family = Literal[4, 6]
+
+
+class Responder:
+    """Receives and announces on the interfaces with the given addresses, from `open` to `close`.
+
+    Args:
+        on_seen: called with a new or changed record.
+        on_gone: called with the name of an instance that withdrew its record.
+    """
+
+    def __init__(self, family: Family, on_seen: Callable[[Sighting], None], on_gone: Callable[[str], None]) -> None:
+        self.family: Family = family
+        self._on_seen = on_seen
+        self._on_gone = on_gone
+        self._zeroconf: AsyncZeroconf | None = None
+        self._browser: AsyncServiceBrowser | None = None
+        self._record: AsyncServiceInfo | None = None
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    async def open(self, hosts: Sequence[str]) -> None:
+        """Starts to listen, and asks for peers. Raises OSError."""
+        if not HAS_ZEROCONF:
+            raise OSError("zeroconf is not installed (SKIP_CYTHON=1 pip install zeroconf)")
+        bare = [str(ip_address(host)) for host in hosts]
+        version = IPVersion.V4Only if self.family == 4 else IPVersion.V6Only
+        try:
+            self._zeroconf = AsyncZeroconf(interfaces=bare, ip_version=version)
+        except (RuntimeError, ValueError) as error:
+            raise OSError(str(error)) from error
+        try:
+            await self._zeroconf.zeroconf.async_wait_for_start()
+        except Error as error:
+            raise OSError(str(error) or "mDNS did not start") from error
+        self._browser = AsyncServiceBrowser(self._zeroconf.zeroconf, SERVICE, handlers=[self._changed])
+        self.ask()
+
+    def ask(self, direct: bool = False) -> None:
+        """Asks all peers to answer.
+
+        Args:
+            direct: asks for answers to this socket alone, which come at once. If several programs share the port
+                another one may get them, so this must not be the only question.
+        """
+        if self._zeroconf is not None:
+            question = DNSQuestion(SERVICE, TYPE_PTR, CLASS_IN)
+            question.unicast = direct
+            asked = DNSOutgoing(0)
+            asked.add_question(question)
+            self._zeroconf.zeroconf.async_send(asked)
+
+    async def announce(self, instance: str, mesh_hash: str, port: int, hosts: Sequence[str]) -> None:
+        """Announces a peer of that mesh at these hosts, in place of the previous announcement."""
+        await self.withdraw()
+        if self._zeroconf is None:
+            return
+        record = AsyncServiceInfo(
+            SERVICE,
+            f"{instance}.{SERVICE}",
+            port=port,
+            properties={MESH_FIELD: mesh_hash},
+            server=f"{secrets.token_hex(16)}.local.",
+            parsed_addresses=[str(ip_address(host)) for host in hosts],
+            other_ttl=RECORD_TTL_S,
+        )
+        with contextlib.suppress(Error):
+            announcing = await self._zeroconf.async_register_service(record, cooperating_responders=True)
+            self._record = record
+            self._spawn(announcing)
+
+    async def withdraw(self) -> None:
+        """Withdraws the announcement."""
+        record, self._record = self._record, None
+        if self._zeroconf is not None and record is not None:
+            with contextlib.suppress(Error):
+                await (await self._zeroconf.async_unregister_service(record))
+
+    async def close(self) -> None:
+        """Withdraws the announcement and closes the sockets. Never raises; may be called again after a cancellation."""
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        browser, self._browser = self._browser, None
+        if browser is not None:
+            await browser.async_cancel()
+        if self._zeroconf is not None:
+            with contextlib.suppress(TimeoutError, Error, OSError):
+                async with asyncio.timeout(CLOSE_LIMIT_S):
+                    await self._zeroconf.async_close()
+        self._zeroconf = None
+
+    def _changed(self, zeroconf: Zeroconf, service_type: str, name: str, state_change: ServiceStateChange) -> None:
+        if state_change is ServiceStateChange.Removed:
+            self._on_gone(name.partition(".")[0])
+            return
+        info = AsyncServiceInfo(service_type, name)
+        if info.load_from_cache(zeroconf):
+            self._tell(info)
+        elif len(self._tasks) < LOOKUPS_MAX:
+            self._spawn(self._look_up(zeroconf, info))
+
+    async def _look_up(self, zeroconf: Zeroconf, info: AsyncServiceInfo) -> None:
+        with contextlib.suppress(Error):
+            if await info.async_request(zeroconf, LOOKUP_MS, DNSQuestionType.QM):
+                self._tell(info)
+
+    def _tell(self, info: AsyncServiceInfo) -> None:
+        hosts = info.parsed_scoped_addresses(IPVersion.All)
+        sighting = read_sighting(info.name, info.properties, info.port, hosts)
+        if sighting is not None:
+            self._on_seen(sighting)
+
+    def _spawn(self, work: object) -> None:
+        """Runs work in the background; it ends with the responder at the latest."""
+        task = asyncio.ensure_future(work)  # type: ignore[call-overload]
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+
+def group_fault(family: Family, host: str) -> str:
+    """The reason why the interface with that address cannot join the mDNS group; empty if it can. Sends nothing."""
+    try:
+        kind = socket.AF_INET if family == 4 else socket.AF_INET6
+        target = socket.getaddrinfo(GROUPS[family], MDNS_PORT, kind, socket.SOCK_DGRAM)[0][4]
+        own = socket.getaddrinfo(host, 0, kind, socket.SOCK_DGRAM)[0][4]
+        with socket.socket(kind, socket.SOCK_DGRAM) as probe:
+            zone = own[-1] if family == 6 else 0
+            if zone or not ip_address(host).is_link_local:
+                # A link-local address without a zone (Windows reports none) cannot be bound: the attempt decides.
+                probe.bind(own)
+            if family == 4:
+                probe.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, socket.inet_aton(host))
+                membership = socket.inet_aton(GROUPS[4]) + socket.inet_aton(host)
+                probe.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, membership)
+                probe.connect(target)
+            elif zone:
+                probe.connect((*target[:2], 0, zone))
+    except OSError as error:
+        return f"no multicast from {host}: {error.strerror or error}"
+    return ""

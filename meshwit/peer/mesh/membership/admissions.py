@@ -1,0 +1,189 @@
+"""Admission of new devices by this member: requests that wait, codes shown, tokens written. Shell."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Callable, Collection, Sequence
+from functools import partial
+from typing import Final, assert_never
+
+from meshwit.ids import PeerId, peer_id
+from meshwit.peer.control.api import PeerError, PendingView
+from meshwit.peer.mesh.membership.join_conversation import JoinConversation
+from meshwit.peer.mesh.membership.membership_keeper import MembershipKeeper
+from meshwit.peer.trust.admitter import Admitter, AdmitterState, Handout
+from meshwit.peer.trust.errors import TrustError
+from meshwit.peer.trust.join_codes import CODE_LIFETIME_S, CodeBook
+from meshwit.peer.trust.join_effects import (
+    Admit,
+    AskCode,
+    Confirm,
+    Effect,
+    Joined,
+    JoinMethod,
+    JoinRefused,
+    SendMessage,
+    Show,
+)
+from meshwit.peer.trust.join_tokens import make_token
+from meshwit.peer.wire.addresses import Address
+from meshwit.peer.wire.host_limits import TokenBuckets, host_group
+from meshwit.peer.wire.join_stream import JoinStream
+from meshwit.peer.wire.link_errors import LinkError
+
+_HOW: Final = {
+    JoinMethod.OPEN: "because this mesh is open",
+    JoinMethod.APPROVAL: "by approval",
+    JoinMethod.CODE: "with the code",
+    JoinMethod.TOKEN: "with an invite",
+}
+PER_HOST_MAX: Final = 4
+"""Devices of one host that may wait; one more replaces the one that has waited longest, so no host takes all places."""
+REPORT_BURST: Final = 20
+"""Events about admissions that are reported at once; after that one every two seconds, since strangers cause them."""
+ARRIVAL_S: Final = 10.0
+"""Seconds that an admitted device may take until it is linked."""
+
+
+class _Waiting:
+    """One device that waits to be admitted."""
+
+    def __init__(self, admitter: Admitter, conversation: JoinConversation, host: str) -> None:
+        self.admitter = admitter
+        self.conversation = conversation
+        self.host = host
+        self.since = time.monotonic()
+
+    def view(self, waiting_id: str) -> PendingView:
+        """The device as shown to people."""
+        since_s = time.monotonic() - self.since
+        return PendingView(
+            id=waiting_id, name=self.admitter.name, words=self.admitter.words, address=self.host, since_s=since_s
+        )
+
+
+class Admissions:
+    """All devices that ask this member for admission.
+
+    Args:
+        taken: returns the names in use in the mesh by devices other than the given one.
+        addresses: returns the addresses of this peer, which an admitted device is told.
+        on_change: called when the list of waiting devices changes, with a kind and a sentence.
+        on_own: called with a device that was let in, and the member that invited it as one of its own person.
+    """
+
+    def __init__(
+        self,
+        keeper: MembershipKeeper,
+        taken: Callable[[PeerId], Collection[str]],
+        addresses: Callable[[], Sequence[Address]],
+        on_change: Callable[[str, str], None],
+        on_own: Callable[[PeerId, PeerId], None],
+    ) -> None:
+        self._keeper = keeper
+        self._taken = taken
+        self._addresses = addresses
+        self._on_change = on_change
+        self._on_own = on_own
+        self._codes = CodeBook()
+        self._waiting: dict[str, _Waiting] = {}
+        self._admitted_at = float("-inf")
+        self._closed = False
+        self._reports = TokenBuckets(0.5, REPORT_BURST)
+
+    def new_code(self, *, own: bool = False) -> tuple[str, float]:
+        """Makes a code for one device, `own` if it is of this one's person. Returns it and its lifetime in seconds.
+
+        Raises:
+            ValueError: too many codes are open.
+        """
+        return self._codes.new(time.time(), os.urandom, own=own), CODE_LIFETIME_S
+
+    def new_token(self, hours: float, addresses: Sequence[Address], *, own: bool = False) -> str:
+        """Makes a token for many devices, `own` if they are of this one's person. Raises ValueError."""
+        membership = self._keeper.membership
+        return make_token(membership, self._keeper.signer, time.time(), hours, addresses, os.urandom, own=own)
+
+    def pending(self) -> list[PendingView]:
+        """Devices that wait for approval here, the longest wait first."""
+        return [
+            each.view(waiting_id)
+            for waiting_id, each in self._waiting.items()
+            if each.admitter.state is AdmitterState.PENDING
+        ]
+
+    def approve(self, waiting_id: str, *, own: bool = False) -> None:
+        """Admits a waiting device, `own` if it is of this one's person. Raises PeerError if it no longer waits."""
+        found = self._waiting.get(waiting_id)
+        try:
+            if found is None or found.conversation.ended:
+                raise TrustError("it does not wait here any more")
+            found.conversation.perform(found.admitter.approve(time.time(), own=own))
+        except TrustError as error:
+            raise PeerError(error.message, error.hint) from error
+
+    async def serve(self, stream: JoinStream) -> None:
+        """Talks to one device until it is admitted, refused or gone."""
+        if self._closed:
+            return
+        joiner = peer_id(stream.peer_key)
+        handout = partial(self._handout, joiner)
+        admitter = Admitter(self._keeper.signer, stream.peer_key, handout, self._codes, os.urandom, time.time())
+        conversation = JoinConversation(admitter, stream, partial(self._perform, joiner))
+        before = self._waiting.pop(joiner, None)
+        if before is not None:
+            before.conversation.close()
+        self._make_room(host_group(stream.remote))
+        mine = self._waiting[joiner] = _Waiting(admitter, conversation, stream.remote)
+        try:
+            await conversation.run([])
+        except LinkError:
+            pass  # the device hung up: it disappears from the list
+        finally:
+            if self._waiting.get(joiner) is mine:
+                del self._waiting[joiner]
+                gave_up = admitter.state is AdmitterState.PENDING
+                self._tell("gone", f"{admitter.name} waits no longer" if gave_up else "")
+
+    @property
+    def admitted_lately(self) -> bool:
+        """True if a device was admitted so recently that it may still be on its way."""
+        return time.monotonic() - self._admitted_at < ARRIVAL_S
+
+    def close(self) -> None:
+        """Admits nobody from now on."""
+        self._closed = True
+        for each in self._waiting.values():
+            each.conversation.close()
+
+    def _make_room(self, host: str) -> None:
+        theirs = [each for each in self._waiting.values() if host_group(each.host) == host]
+        for each in theirs[: max(0, len(theirs) - PER_HOST_MAX + 1)]:
+            each.conversation.close()
+
+    def _tell(self, kind: str, text: str) -> None:
+        if kind != "admitted" and not self._reports.spend("", time.monotonic()):
+            text = ""
+        if not self._closed:
+            self._on_change(kind, text)
+
+    def _perform(self, joiner: str, effect: Effect) -> None:
+        name = self._waiting[joiner].admitter.name if joiner in self._waiting else ""
+        match effect:
+            case Show(words=words):
+                self._tell("pending", f"{name} asks to be let in: {words}")
+            case Admit(certificate=certificate, way=way, host=host):
+                self._admitted_at = time.monotonic()
+                self._tell("admitted", f"{certificate.name} is let in {_HOW[way]}")
+                if host is not None:
+                    self._on_own(certificate.id, host)
+            case JoinRefused(reason=reason):
+                self._tell("refused", f"{name or 'a device'} is not let in: {reason}")
+            case SendMessage() | AskCode() | Confirm() | Joined():
+                raise AssertionError(f"an admitter does not want {type(effect).__name__}")
+            case _:
+                assert_never(effect)
+
+    def _handout(self, joiner: PeerId) -> Handout:
+        return Handout(self._keeper.membership, tuple(self._addresses()), frozenset(self._taken(joiner)))

@@ -1,0 +1,382 @@
+"""Finds a mesh for a device that starts: one that it is a member of or can join, else it founds its own. Shell.
+
+The order is: a membership on disk; an invite; a member among the other peers of the same user on this device; a mesh
+nearby, which it asks for admission while its owner may type a code; at last a new mesh.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import random
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Final, assert_never
+
+import msgspec
+
+from meshwit.peer.control.options import JoinPrompt, UpError, UpOptions
+from meshwit.peer.mesh.address_book import DEFAULT_PORT, resolve
+from meshwit.peer.mesh.lan.discovery import Discovery
+from meshwit.peer.mesh.lan.sightings import Sighting
+from meshwit.peer.mesh.membership.join_conversation import JoinConversation
+from meshwit.peer.system.home import account_name
+from meshwit.peer.trust.certificates import Certificate, clean_name
+from meshwit.peer.trust.join_effects import (
+    Admit,
+    AskCode,
+    Confirm,
+    Effect,
+    Joined,
+    JoinMethod,
+    JoinRefused,
+    RefusalKind,
+    SendMessage,
+    Show,
+)
+from meshwit.peer.trust.join_tokens import Token, read_token
+from meshwit.peer.trust.joiner import Joiner
+from meshwit.peer.trust.keys import DeviceKey
+from meshwit.peer.trust.membership import Membership, found_mesh
+from meshwit.peer.trust.person_book import PersonMemory
+from meshwit.peer.trust.person_files import save_persons
+from meshwit.peer.trust.persons import PersonClaim, PersonOffer, new_person
+from meshwit.peer.trust.profile_store import Home, Profile
+from meshwit.peer.trust.words import read_code
+from meshwit.peer.wire.addresses import Address, address_text
+from meshwit.peer.wire.join_stream import JoinStream
+from meshwit.peer.wire.link_errors import LinkError
+from meshwit.system import SYSTEM
+
+BROWSE_S: Final = 1.5
+"""Time for which a new device looks for a mesh before it founds one."""
+BROWSE_OPEN_S: Final = 0.7
+"""Random extra time with `--open`, so that devices that start together do not all found a mesh."""
+INVITE_TRIES_S: Final = 60.0
+"""Time for which a device with an invite looks for a member."""
+WHOSE_S: Final = 60.0
+"""Time for the answer to whose this device is. Without one it starts as nobody's."""
+ASK_AGAIN_S: Final = 2.0
+ASK_OPEN_AGAIN_S: Final = 60.0
+"""Pause before an open mesh that the owner did not ask for is asked again: it issues a certificate each time."""
+MEMBERS_MAX: Final = 32
+"""Members to ask. One would do for approval, but a code is known only to the member that shows it."""
+
+OpenJoin = Callable[[Address], Awaitable[JoinStream]]
+
+
+class MeshPlace(msgspec.Struct, frozen=True):
+    """A membership, and how this device got it.
+
+    Attributes:
+        contacts: addresses of members, as far as joining told them.
+        told: a sentence for the owner; empty if nothing was done.
+        host: certificate of the member that let this device in, or made its token; None if it has not proved itself.
+        way: of joining.
+        own: the host says that this device is of its person.
+    """
+
+    membership: Membership
+    contacts: tuple[Address, ...] = ()
+    told: str = ""
+    host: Certificate | None = None
+    way: JoinMethod = JoinMethod.OPEN
+    own: bool = False
+
+
+class MeshSearch:
+    """The search of one device for its mesh.
+
+    Args:
+        open_join: connects to a member, by `GossipLinks.open_join`.
+        name: of this device.
+    """
+
+    def __init__(
+        self,
+        home: Home,
+        profile: Profile,
+        options: UpOptions,
+        prompt: JoinPrompt,
+        open_join: OpenJoin,
+        name: str,
+    ) -> None:
+        self._home = home
+        self._profile = profile
+        self._options = options
+        self._prompt = prompt
+        self._open_join = open_join
+        self._name = name
+        self._members: dict[Address, tuple[Address, ...]] = {}
+        """Members seen or named: all addresses of each, by its first one."""
+        self._member_added = asyncio.Event()
+
+    async def enter(self) -> MeshPlace:
+        """Finds or founds a mesh. Raises UpError."""
+        options = self._options
+        if options.invite:
+            return await self._by_invite(options.invite)
+        if not options.new:
+            adopted = self._home.adopt(self._profile, time.time(), self._name)
+            if adopted is not None:
+                return MeshPlace(adopted, (), f"joined {adopted.mesh_name}, the mesh of your other peer on this device")
+        return await self._by_search()
+
+    # --- ways into a mesh --------------------------------------------------------------------------------------
+
+    async def _by_invite(self, text: str) -> MeshPlace:
+        try:
+            token = read_token(text, time.time())
+        except ValueError as error:
+            raise UpError(str(error), "a member makes one with: meshwit invite --token") from error
+        await self._name_members([*token.addresses, *self._options.peers])
+        discovery = Discovery(self._sighted)
+        problem = "no member was found on this network"
+        try:
+            await discovery.start()
+            deadline = time.monotonic() + INVITE_TRIES_S
+            while time.monotonic() < deadline:
+                for addresses in list(self._members.values()):
+                    ended = await self._ask(addresses, token=token)
+                    if isinstance(ended, Joined):
+                        return self._joined(ended, token.chain[-2])
+                    problem = ended.reason
+                    if ended.why in (RefusalKind.INVITE, RefusalKind.EXPELLED):
+                        raise UpError(ended.reason, ended.hint)
+                self._member_added.clear()
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(ASK_AGAIN_S):
+                        await self._member_added.wait()
+        finally:
+            await discovery.close()
+        raise UpError(f"no member of {token.mesh_name} admitted this device: {problem}", "run: meshwit doctor")
+
+    async def _by_search(self) -> MeshPlace:
+        options = self._options
+        if options.new:
+            return self._found_mesh()
+        await self._name_members(options.peers)
+        discovery = Discovery(self._sighted)
+        try:
+            await discovery.start()
+            if not self._members and not discovery.deaf:
+                patience = BROWSE_S + (random.uniform(0, BROWSE_OPEN_S) if options.open else 0.0)
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(patience):
+                        await self._member_added.wait()
+            if not self._members:
+                if options.peers:
+                    asked = ", ".join(address_text(each) for each in options.peers)
+                    raise UpError(f"nobody answers at {asked}", "is `meshwit up` running there? run: meshwit doctor")
+                return self._found_mesh()
+            return await self._ask_to_be_let_in()
+        finally:
+            await discovery.close()
+
+    def _found_mesh(self) -> MeshPlace:
+        """Founds a mesh, named after user and host, and makes the person that this device belongs to."""
+        user = account_name()
+        mesh = clean_name(f"{user}@{clean_name(SYSTEM.host_name().split('.')[0])}")
+        membership = found_mesh(
+            self._profile.key,
+            mesh,
+            time.time(),
+            os.urandom,
+            device_name=clean_name(self._name),
+            open=self._options.open,
+        )
+        self._profile.save_membership(membership)
+        first = new_person(self._profile.key, membership.mesh, user, os.urandom, time.time())
+        save_persons(self._profile.folder, PersonMemory(membership.mesh, first, changed_at=time.time_ns() // 1_000_000))
+        return MeshPlace(membership, (), f"made the mesh {mesh}")
+
+    async def _ask_to_be_let_in(self) -> MeshPlace:
+        """Waits until a member approves, a valid code is typed, or the user gives up."""
+        waiting = asyncio.create_task(self._wait_for_approval())
+        typing = asyncio.create_task(self._prompt.code())
+        try:
+            while True:
+                done, _ = await asyncio.wait((waiting, typing), return_when=asyncio.FIRST_COMPLETED)
+                if waiting in done:
+                    return self._joined(waiting.result())
+                try:
+                    code = read_code(typing.result())
+                except ValueError as error:  # mistyped: the request keeps waiting meanwhile
+                    self._prompt.wrong_code(str(error))
+                    typing = asyncio.create_task(self._prompt.code())
+                    continue
+                waiting.cancel()
+                (ended,) = await asyncio.gather(waiting, return_exceptions=True)
+                if isinstance(ended, Joined):  # approved at the same moment
+                    return self._joined(ended)
+                if isinstance(ended, UpError):
+                    raise ended
+                joined = await self._by_code(code)
+                if joined is not None:
+                    return self._joined(joined)
+                waiting = asyncio.create_task(self._wait_for_approval())
+                typing = asyncio.create_task(self._prompt.code())
+        finally:
+            waiting.cancel()
+            typing.cancel()
+            await asyncio.gather(waiting, typing, return_exceptions=True)
+
+    async def _wait_for_approval(self) -> Joined:
+        """Asks the members one after the other, and waits at the first that takes the request."""
+        reasons_shown: set[str] = set()
+        not_before: dict[tuple[Address, ...], float] = {}
+        while True:
+            for addresses in list(self._members.values()):
+                if time.monotonic() < not_before.get(addresses, 0.0):
+                    continue
+                ended = await self._ask(addresses, accept_open=self._options.open)
+                if isinstance(ended, Joined):
+                    return ended
+                if ended.why is RefusalKind.EXPELLED:
+                    raise UpError(ended.reason, ended.hint)
+                if ended.why is RefusalKind.OPEN_MESH:
+                    not_before[addresses] = time.monotonic() + ASK_OPEN_AGAIN_S
+                if ended.reason not in reasons_shown:
+                    hint = f"; {ended.hint}" if ended.why is RefusalKind.OPEN_MESH else ""
+                    self._prompt.say(f"{ended.reason}{hint}")
+                reasons_shown.add(ended.reason)
+            await asyncio.sleep(ASK_AGAIN_S)
+
+    async def _by_code(self, code: str) -> Joined | None:
+        """Tries the code at all members, since only the one that shows it knows it."""
+        problem, answered = "no member could be reached", False
+        for addresses in list(self._members.values()):
+            ended = await self._ask(addresses, code=code)
+            if isinstance(ended, Joined):
+                return ended
+            # An answer does not end the search: the peer that gave it may not belong to the mesh at all.
+            if not answered:
+                problem = f"{ended.reason}; {ended.hint}" if ended.hint else ended.reason
+                answered = ended.why not in (RefusalKind.UNKNOWN_CODE, RefusalKind.GIVEN_UP, RefusalKind.FULL)
+        self._prompt.wrong_code(problem)
+        return None
+
+    # --- one member --------------------------------------------------------------------------------------------
+
+    async def _ask(
+        self, addresses: Sequence[Address], *, code: str = "", token: Token | None = None, accept_open: bool = False
+    ) -> Joined | JoinRefused:
+        """Runs one joining with one member; a member that cannot be reached counts as GIVEN_UP."""
+        problem = "it has no address"
+        for address in addresses:
+            try:
+                stream: JoinStream = await self._open_join(address)
+            except LinkError as error:
+                problem = f"{address_text(address)}: {error.message}"
+                continue
+            ending: list[Joined | JoinRefused] = []
+            joiner = Joiner(
+                self._profile.key, stream.peer_key, self._name, os.urandom, code=code, token=token,
+                accept_open=accept_open, confirm=True,
+            )  # fmt: skip
+            asked: list[Confirm] = []
+            conversation = JoinConversation(joiner, stream, partial(self._perform, stream, asked, ending))
+            with suppress(LinkError):
+                await conversation.run(joiner.start(time.time()))
+            if asked and not ending:
+                agreed = await self._prompt.confirm(asked[0].words, asked[0].name)
+                conversation.perform(joiner.confirm(time.time()) if agreed else joiner.deny(time.time()))
+            if ending:
+                return ending[0]
+            problem = f"{address_text(address)} hung up"
+        return JoinRefused(problem, "", RefusalKind.GIVEN_UP)
+
+    def _perform(
+        self, stream: JoinStream, asked: list[Confirm], ending: list[Joined | JoinRefused], effect: Effect
+    ) -> None:
+        match effect:
+            case Show(words=words, name=name):
+                self._prompt.found([name])
+                self._prompt.words(words, name)
+            case Joined() | JoinRefused():
+                ending.append(effect)
+            case AskCode():
+                pass  # the code is asked for all the time, for all members at once
+            case Confirm():
+                asked.append(effect)
+                stream.close()  # the member has sent everything; the person takes time to answer
+            case SendMessage() | Admit():
+                raise AssertionError(f"a joiner does not want {type(effect).__name__} here")
+            case _:
+                assert_never(effect)
+
+    def _joined(self, joined: Joined, host: Certificate | None = None) -> MeshPlace:
+        membership = joined.membership
+        is_open = joined.way is JoinMethod.OPEN
+        if self._options.open and not is_open:
+            membership = msgspec.structs.replace(membership, open=True)
+        self._profile.save_membership(membership)
+        told, wanted = f"joined {membership.mesh_name} as {membership.name}", clean_name(self._name)
+        if membership.name.startswith(f"{wanted}-"):
+            told += (
+                f"\nanother device is called {wanted}; if that was this one, installed anew: meshwit forget {wanted}"
+            )
+        host = None if is_open else host or membership.chain[-2]
+        return MeshPlace(membership, joined.addresses, told, host, joined.way, joined.own)
+
+    async def ask_whose(self, place: MeshPlace) -> None:
+        """Let the owner say that this device and the member that let it in are one person's, if that one says so.
+
+        That lets the member run any code here. So `--mine` does not count for an approval, which false members can
+        give where no person compares the words.
+        """
+        if place.host is None:
+            return
+        agreed = self._options.mine and place.way is not JoinMethod.APPROVAL
+        if place.own and not agreed:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(WHOSE_S):
+                    agreed = await self._prompt.mine(place.host.name)
+        if agreed:
+            if not place.own:
+                self._prompt.say(f"{place.host.name} has to say so, too: run `meshwit mine` there")
+            claim = PersonClaim(offers={place.host.id: PersonOffer()})
+            save_persons(self._profile.folder, PersonMemory(place.membership.mesh, claim))
+
+    # --- members to ask ----------------------------------------------------------------------------------------
+
+    def _sighted(self, sighting: Sighting) -> None:
+        self._add(sighting.addresses)
+
+    async def _name_members(self, addresses: Sequence[Address]) -> None:
+        for host, port in addresses:
+            try:
+                self._add(tuple(await resolve((host, port or DEFAULT_PORT))))
+            except OSError as error:
+                self._prompt.say(str(error))
+
+    def _add(self, addresses: tuple[Address, ...]) -> None:
+        if addresses and (addresses[0] in self._members or len(self._members) < MEMBERS_MAX):
+            self._members[addresses[0]] = addresses
+            self._member_added.set()
+
+
+async def enter_open_mesh(
+    open_join: OpenJoin, key: DeviceKey, name: str, addresses: Sequence[Address]
+) -> Joined | None:
+    """Joins the mesh of a nearby member if it is open; None if it is not, or no member answers."""
+    for address in addresses:
+        try:
+            stream = await open_join(address)
+        except LinkError:
+            continue
+        joined: list[Joined] = []
+
+        def perform(effect: Effect, stream: JoinStream = stream, joined: list[Joined] = joined) -> None:
+            if isinstance(effect, Joined) and effect.way is JoinMethod.OPEN:
+                joined.append(effect)
+            elif isinstance(effect, Show):
+                stream.close()  # a person would have to approve: the mesh is not open
+
+        joiner = Joiner(key, stream.peer_key, name, os.urandom, accept_open=True)
+        with suppress(LinkError):
+            await JoinConversation(joiner, stream, perform).run(joiner.start(time.time()))
+        return joined[0] if joined else None
+    return None

@@ -1,0 +1,196 @@
+"""The persons of this running peer: whose device it and each member is, published, judged and saved. Shell.
+
+Claims travel by gossip, which passes on records of any topic; peers of older releases do so too, and ignore them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+from meshwit.ids import PeerId
+from meshwit.peer.control.api import OfferView, PeerError
+from meshwit.peer.mesh.membership.membership_keeper import MembershipKeeper
+from meshwit.peer.system.home import account_name
+from meshwit.peer.trust.errors import TrustError
+from meshwit.peer.trust.expulsions import expulsion_times
+from meshwit.peer.trust.keys import verify
+from meshwit.peer.trust.membership import Membership
+from meshwit.peer.trust.person_book import PersonBook
+from meshwit.peer.trust.person_files import load_persons, persons_beside, save_persons
+from meshwit.peer.trust.persons import NOBODY, TOPIC, decode_claim, encode_claim, vouch
+
+SAVE_AFTER_S: Final = 1.0
+"""Delay before a change is written: after a start the claims of all members arrive one by one."""
+
+
+class PersonKeeper:
+    """See the module.
+
+    Args:
+        publish: announces a record of this peer: topic and payload.
+        tell: shows an event to people: kind and text.
+        misbehaved: called with a member that broke the rules, and how.
+        name_of: returns the name of a member.
+        changed: called with a member that has become one of this device's person, or is one no more.
+    """
+
+    def __init__(
+        self,
+        keeper: MembershipKeeper,
+        publish: Callable[[str, bytes], None],
+        tell: Callable[[str, str], None],
+        misbehaved: Callable[[PeerId, str], None],
+        name_of: Callable[[PeerId], str],
+        changed: Callable[[PeerId], None],
+    ) -> None:
+        self._keeper = keeper
+        self._publish = publish
+        self._tell = tell
+        self._misbehaved = misbehaved
+        self._name_of = name_of
+        self._on_change = changed
+        self._memory = load_persons(keeper.folder, keeper.mesh)
+        self._book = PersonBook(
+            keeper.signer, self._memory, expulsion_times(keeper.membership.expulsions), verify
+        )  # fmt: skip
+        self._published = b""
+        self._own: dict[PeerId, bool] = {}
+        """Other devices of this one's person, with whether they know it."""
+        self._offers: frozenset[PeerId] = frozenset()
+        self._saving: asyncio.TimerHandle | None = None
+        self._closed = False
+        self.is_own = self._book.is_own
+        self.knows_me = self._book.knows_me
+        self.names = self._book.names
+
+    def begin(self) -> None:
+        """Announce whose device this is, once gossip has started."""
+        self._keeper.on_change.append(self._membership_changed)
+        self._follow_home()
+        self._changed()
+
+    def close(self) -> None:
+        """Save what has changed, and change no more."""
+        self._closed = True
+        if self._saving is not None:
+            self._save()
+
+    def record_changed(self, owner: PeerId, topic: str, payload: bytes) -> None:
+        """Take the claim of a member."""
+        if topic != TOPIC or owner == self._book.me:
+            return
+        claim = decode_claim(payload) if payload else None
+        before = self._book.own
+        fault = "malformed" if payload and claim is None else self._book.learn(owner, claim, time.time())
+        if fault:
+            self._misbehaved(owner, f"its claim of a person: {fault}")
+        elif before.person and not self._book.own.person:
+            self._tell("own", f"{self._name_of(owner)} says that this device is not {before.name}'s any more")
+        elif claim is not None and claim.person != self._book.own.person:
+            self._follow_home()
+        self._changed()
+
+    @property
+    def undecided(self) -> bool:
+        """True if this device is nobody's, and has not said whose it wants to be."""
+        return self._book.own == NOBODY
+
+    # --- the owner ---------------------------------------------------------------------------------------------------
+
+    def offers(self) -> list[OfferView]:
+        """Devices that say that this one and they are one person's."""
+        found = self._book.offers()
+        return [OfferView(id=peer, name=self._name_of(peer), person=claim.name) for peer, claim in found.items()]
+
+    def take(self, device: PeerId | None) -> str:
+        """Say that a member and this device are one person's; None for this device alone. Raises PeerError."""
+        book = self._book
+        if not book.own.person and (device is None or not book.stated_by(device).person):
+            book.found(account_name(), os.urandom, time.time())
+        if device is not None and not book.is_own(device):
+            try:
+                book.offer(device, time.time())
+            except ValueError as error:
+                raise PeerError(str(error)) from error
+        self._changed()
+        if device is None:
+            return f"this device is {book.own.name}'s"
+        name = self._name_of(device)
+        if book.is_own(device):
+            return f"{name} and this device are {book.own.name}'s: each runs any code of the other"
+        return f"{name} has to say so, too: run `meshwit mine` there"
+
+    def admitted(self, device: PeerId, by: PeerId) -> None:
+        """Say so of a device that this one has let in, if one of this person's devices, `by`, invited it as its own."""
+        if self.is_own(by):
+            with suppress(PeerError):  # this device cannot vouch: an older one may
+                self.take(device)
+
+    def release(self, device: PeerId | None) -> str:
+        """Make a device of this one's person nobody's; None for this device. Raises PeerError."""
+        if device is None:
+            self._book.release(time.time())
+        elif self._book.is_own(device):
+            self._book.give_up(device, time.time())
+        else:
+            raise PeerError(f"{self._name_of(device)} is not of this device's person")
+        self._changed()
+        name = "this device" if device is None else self._name_of(device)
+        return f"{name} is nobody's: it runs for others what all members may run"
+
+    # --- inside ------------------------------------------------------------------------------------------------------
+
+    def _follow_home(self) -> None:
+        """Belong to the person of the other peers of this user and device: to the latest, if their owner changed it."""
+        with suppress(TrustError, OSError, ValueError):  # a fault of another profile is shown when that one starts
+            beside = list(persons_beside(self._keeper.folder, self._keeper.mesh))
+            if not beside:
+                return
+            key, memory = max(beside, key=lambda each: each[1].changed_at)
+            if memory.changed_at > self._book.memory.changed_at and memory.own.person != self._book.own.person:
+                offer = vouch(key, self._keeper.mesh, memory.own, self._book.me, time.time())
+                self._book.accept(memory.own, offer, time.time())
+
+    def _membership_changed(self, membership: Membership) -> None:
+        self._book.expel(expulsion_times(membership.expulsions), time.time())
+        self._changed()
+
+    def _changed(self) -> None:
+        """Agree where both sides have said so, and pass on what is new."""
+        if self._closed:
+            return
+        self._book.agree(time.time())
+        payload = encode_claim(self._book.own)
+        if payload != self._published and (self._published or self._book.own != NOBODY):
+            self._published = payload
+            self._publish(TOPIC, payload)
+        memory = self._book.memory
+        if memory.own.person != self._memory.own.person:
+            self._save()  # its owner decided it
+        elif memory != self._memory and self._saving is None:
+            self._saving = asyncio.get_running_loop().call_later(SAVE_AFTER_S, self._save)
+        offers = self._book.offers()
+        for device in offers.keys() - self._offers:  # once, however often it says so
+            text = f"{self._name_of(device)} says that it and this device belong to one person: run meshwit mine if so"
+            self._tell("offered", text)
+        self._offers |= offers.keys()
+        before, self._own = self._own, {peer: self._book.knows_me(peer) for peer in self._book.own.known}
+        for peer in before.keys() | self._own.keys():
+            if before.get(peer) == self._own.get(peer):
+                continue
+            self._on_change(peer)
+            if self._own.get(peer):
+                self._tell("own", f"{self._name_of(peer)} and this device are {self._book.own.name}'s")
+
+    def _save(self) -> None:
+        if self._saving is not None:
+            self._saving.cancel()
+            self._saving = None
+        self._memory = self._book.memory
+        with suppress(TrustError):  # a full disk leaves the last saved state
+            save_persons(self._keeper.folder, self._memory)
