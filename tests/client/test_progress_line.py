@@ -6,11 +6,10 @@ import os
 import subprocess
 import sys
 
-import nbformat
 import pytest
-from nbclient import NotebookClient
 
 from meshwit.client.progress_line import ProgressLine
+from tests.portability import IS_WINE
 
 PROGRAM = """
 import meshwit
@@ -68,9 +67,11 @@ def test_a_log_gets_no_line(tmp_path):
     assert (done.stdout, done.stderr) == ("[3] three\n", "")
 
 
+@pytest.mark.skipif(IS_WINE, reason="importing jupyter_client has stalled under Wine")
 def test_a_notebook_shows_it(tmp_path, monkeypatch):
+    nbclient, nbformat = map(pytest.importorskip, ("nbclient", "nbformat"))
     monkeypatch.chdir(tmp_path)
     notebook = nbformat.v4.new_notebook(cells=[nbformat.v4.new_code_cell(PROGRAM)])
-    NotebookClient(notebook, timeout=60, kernel_name="python3").execute()
+    nbclient.NotebookClient(notebook, timeout=60, kernel_name="python3").execute()
     shown = "".join(each.text for each in notebook.cells[0].outputs if each.name == "stderr")
     assert f"\r[{'#' * 30}] 12 of 12 in " in shown
