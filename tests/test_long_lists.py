@@ -28,6 +28,7 @@ def test_a_long_list_is_plain_messagepack(count):
     assert codec.encode(values)[0] == msgspec.msgpack.encode(values)
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize(
     "item", [lambda n: (n, "a"), lambda n: {"day": DAY, "n": n}, lambda n: n << 49, lambda n: [(n, DAY)] if n else None]
 )

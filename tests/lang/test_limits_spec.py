@@ -231,6 +231,7 @@ LONG = {
 }
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("kind", LONG)
 def test_long_is_not_deep(kind: str) -> None:
     """Five thousand things in a row are not nested: they work, or a diagnostic gives the reason."""

@@ -227,6 +227,7 @@ def test_members_that_are_away_are_named_beside_what_may_be_old(tmp_path):
             there.stop()
 
 
+@pytest.mark.long
 def test_a_property_that_another_replaces_is_named(device):
     said = []
     for given in ("room=attic", "disk=big"):

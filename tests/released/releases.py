@@ -15,6 +15,7 @@ import os
 import subprocess
 import sys
 import zipfile
+from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -58,6 +59,7 @@ def environment(code: Path, *more: Path) -> dict[str, str]:
     return {"PYTHONPATH": os.pathsep.join(map(str, (code, *more))), "PYTHONSAFEPATH": "1"}
 
 
+@cache
 def surface_of(code: Path, name: str) -> str:
     """What the script of that name prints for the meshwit in a folder."""
     script = FOLDER / f"{name}.py"

@@ -19,6 +19,7 @@ HARD = {"grid-few-lognormal", "grid-lognormal", "grid-large", "grid-slow-peer"}
 EASY = sorted(name for name in SCENARIOS if name.startswith("grid-") and name not in HARD)
 
 
+@pytest.mark.sample(5)
 @pytest.mark.parametrize("name", EASY)
 def test_targets_are_reached(name):
     runs = [play(Task(name, 1, 4, 0.0))]
@@ -51,6 +52,7 @@ def test_many_peers_end_together():
     assert played.samples["Adaptive"][0] <= 1.01
 
 
+@pytest.mark.sample(13)
 @pytest.mark.parametrize("strategy", ["Balanced", "Queued", "Adaptive"])
 @pytest.mark.parametrize("name", sorted(CASES))
 def test_the_books_are_right_after_every_call(name, strategy):

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import ipaddress
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -190,8 +192,12 @@ def test_names_are_resolved_and_numbers_left():
         assert ("127.0.0.1", 7723) in await resolve(("localhost", 7723))
         with pytest.raises(OSError, match="no host is called 'no-such-host"):
             await resolve(("no-such-host.invalid", 7723), limit_s=15)
+        resolver, released = ThreadPoolExecutor(1), threading.Event()
+        resolver.submit(released.wait, 20)  # a busy resolver: an idle one can answer within no time
+        asyncio.get_running_loop().set_default_executor(resolver)
         with pytest.raises(OSError, match="within 0 s"):
             await resolve(("localhost", 7723), limit_s=0)
+        released.set()
 
     asyncio.run(asyncio.wait_for(main(), 20))
 
