@@ -42,18 +42,20 @@ class StoreThread:
     async def open(self) -> None:
         """Open the store. If that fails, `notice` says why, and `store` raises."""
         try:
-            self._store = await self.run(self._open_store)
-            self.notice = self._store.notice
+            await self.run(self._open)
+            self.notice = self.store.notice
         except StoreError as problem:
             self.problem(problem)
 
     async def close(self) -> None:
         """Finish the waiting calls, and close the store."""
-        if self._store is not None:
-            with contextlib.suppress(StoreError):
-                await self.run(self._store.close)
-            self._store = None
+        with contextlib.suppress(StoreError):
+            await self.run(lambda: self.store.close())
+        self._store = None
         self._thread.shutdown(wait=False)
+
+    def _open(self) -> None:
+        self._store = self._open_store()  # assigned in the thread, so that `close` finds it after a cancelled `open`
 
     async def run(self, function: Callable[..., T], *arguments: Any) -> T:
         """Call a function in the thread, after all earlier calls, and wait for its result."""
