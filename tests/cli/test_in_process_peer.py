@@ -245,6 +245,7 @@ def test_a_peer_that_is_stopping_is_waited_for(pair, work):
     assert code == 0 and TAKES_PART in err, err
 
 
+@pytest.mark.long
 def test_a_program_on_a_member_without_a_peer_says_that_it_works_alone(pair, tmp_path, installed):
     lone = Device(tmp_path / "lone", "lone", installed)
     lone.up("--new")
@@ -263,6 +264,7 @@ def test_here_is_here(pair, work):
     assert TAKES_PART not in err
 
 
+@pytest.mark.long
 def test_what_a_killed_command_left_behind_is_no_hindrance(pair, work):
     """Its runtime file is there, and its number may be another process's by now."""
     _, birch = pair

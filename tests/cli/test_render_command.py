@@ -49,6 +49,7 @@ def test_frames_lie_where_the_scene_puts_them_and_only_missing_ones_are_made(ble
     assert render(blend, "--frames", "1,3-4", "--samples", "2", "--percent", "50").stdout.count("\n") == 3
 
 
+@pytest.mark.long
 def test_a_frame_arrives_below_the_root_of_its_project(tmp_path):
     def into_project(bpy):
         bpy.context.scene.render.filepath = "{project_root}/renders/{project_name}_"

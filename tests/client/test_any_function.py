@@ -87,6 +87,7 @@ with meshwit.Executor() as executor:
 """
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("by_peer", [False, True])
 def test_output_warnings_and_tracebacks_of_tasks_are_shown(program: Path, by_peer: bool) -> None:
     with ServedEngine(Path(os.environ["MESHWIT_HOME"]), installed()) if by_peer else nullcontext():
@@ -115,6 +116,7 @@ with meshwit.Executor() as executor:
 """
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("by_peer", [False, True])
 def test_tasks_end_when_an_exception_leaves_the_block(program: Path, by_peer: bool) -> None:
     with ServedEngine(Path(os.environ["MESHWIT_HOME"]), installed()) if by_peer else nullcontext():
@@ -328,6 +330,7 @@ for text in "abc":
 """
 
 
+@pytest.mark.long
 def test_a_new_executor_has_empty_caches(program: Path) -> None:
     (program / "conf.py").write_text(CONF)
     done = run_program(program, CACHED)

@@ -87,6 +87,7 @@ def test_calls_behind_a_long_one_run_once_although_the_block_has_ended(tmp_path)
     assert [*first, *results] == list(range(COUNT))
 
 
+@pytest.mark.sample(1)
 def test_a_call_that_kills_its_process_fails_alone():
     found = []
     with pytest.raises(meshwit.TaskError):
@@ -94,6 +95,7 @@ def test_a_call_that_kills_its_process_fails_alone():
     assert found == list(range(70))
 
 
+@pytest.mark.sample(1)
 def test_calls_behind_a_group_go_on_when_the_peer_stops(tmp_path, monkeypatch):
     def work(x):
         while x == 70 and not (tmp_path / "gate").exists():

@@ -50,6 +50,7 @@ def becomes_direct(executor: meshwit.Executor) -> None:
     assert any(executor.submit(is_direct).result() for _ in range(MANY))
 
 
+@pytest.mark.sample(1)
 def test_calls_in_a_row_become_direct_and_others_do_not(executor: meshwit.Executor) -> None:
     assert not executor.submit(is_direct).result()
     becomes_direct(executor)
@@ -88,6 +89,7 @@ def test_a_direct_call_gives_what_any_call_gives(
     assert executor.submit(os.environ.get, "SET_BETWEEN_CALLS").result() == "yes"
 
 
+@pytest.mark.sample(1)
 def test_a_direct_call_that_kills_its_process_fails_alone(executor: meshwit.Executor) -> None:
     becomes_direct(executor)
     with pytest.raises(TaskError) as raised:
@@ -125,7 +127,7 @@ def test_direct_calls_end_with_their_stream(executor: meshwit.Executor, monkeypa
     assert streams() <= 4, "the present stream and that of its direct calls, two threads each at most"
 
 
-@pytest.mark.sample(1)
+@pytest.mark.long
 def test_a_device_that_runs_no_direct_calls_is_seldom_asked_again(executor: meshwit.Executor) -> None:
     """As when the calls require another device. Each attempt costs a thread and a socket."""
     attempts = []
@@ -234,6 +236,7 @@ def test_a_line_is_for_those_who_know_its_key() -> None:
         silent.close()
 
 
+@pytest.mark.long
 def test_the_list_of_jobs_counts_direct_calls(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("MESHWIT_HOME", str(tmp_path))
     with ServedEngine(tmp_path, installed()) as served:

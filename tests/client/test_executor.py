@@ -78,6 +78,7 @@ def test_arguments_are_those_of_the_executors_of_the_standard_library(executor):
     assert list(executor.map(abs, [-1], chunksize=0)) == [1], "the first release took any, as threads do"
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("flags", "result"), [([], "1"), (["-B"], "2222")], ids=["compiled file", "none"])
 def test_an_edit_before_the_first_call_is_told(tmp_path, flags, result):
     (tmp_path / "edited.py").write_text("def value(): return 1")
@@ -94,6 +95,7 @@ def test_an_edit_before_the_first_call_is_told(tmp_path, flags, result):
     assert done.stdout == f"{result}\n"
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("before", ["", "meshwit.Executor(here=True).submit(abs, 1).result(); "], ids=["new", "kept"])
 def test_modules_whose_files_are_gone_run_as_the_program_has_them(tmp_path, before):
     (tmp_path / "parts").mkdir()

@@ -76,6 +76,7 @@ def test_functions_run_on_all_devices_of_their_person(three, program):
     assert {each[2] for each in found} == {"d0", "d1"}
 
 
+@pytest.mark.long
 def test_every_function_gives_what_it_gives_in_the_program(three, program):
     expected, _ = printed(three[0], program, "cases.py", "plain")
     shutil.copy(PROGRAM / "beside.py", program)
@@ -300,6 +301,7 @@ print(json.dumps(changed))
     assert all(price == [100, 7] for _, price in found)
 
 
+@pytest.mark.long
 def test_a_changed_module_that_reads_a_file_keeps_only_its_own_users_at_home(three, program):
     (program / "rates.py").write_text("FACTOR = 1\nNOTE = open('note.txt').read()\n")
     text = """
@@ -315,6 +317,7 @@ with meshwit.Executor() as executor:
     assert "a function that uses the file note.txt" in messages
 
 
+@pytest.mark.long
 def test_settings_and_initializers_may_be_longer_than_a_message(three, program):
     (program / "tools.py").write_text("DATA = None\n")
     found, _ = results(
@@ -330,6 +333,7 @@ with meshwit.Executor(initializer=prepare, initargs=(2 * tools.DATA,), requires=
     assert found == ["d1", 2_500_000, 5_000_000]
 
 
+@pytest.mark.long
 def test_settings_of_the_process_are_those_of_the_program_everywhere(three, program):
     found, _ = results(
         three[0], program, """
@@ -499,6 +503,7 @@ PRINTED = [
 ]  # fmt: skip
 
 
+@pytest.mark.long
 def test_a_notebook_finds_nothing_to_learn(three, program):
     (program / "notebook.py").write_text(f"""
 import json

@@ -82,6 +82,7 @@ def test_in_the_background_and_down(tmp_path):
         first.tell("down")
 
 
+@pytest.mark.long
 def test_leaving_needs_no_running_peer_and_an_expelled_device_comes_back_as_a_new_one(tmp_path):
     with devices(2, tmp_path) as (_, made):
         open_mesh(made)

@@ -99,6 +99,7 @@ def test_a_killed_peer_repeats_its_last_write_at_most(tmp_path, monkeypatch, cou
                 each.stop()
 
 
+@pytest.mark.long
 def test_a_new_run_names_an_interrupted_one_that_may_write_the_same_files(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "wait.wit").write_text('Job:Main(Int:n) { While(!Files.Exists("go")) { Pause(100); } }')

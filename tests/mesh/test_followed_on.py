@@ -15,6 +15,7 @@ WRITES = 'Job:Held() { Pause(3000); Files.WriteText("held.txt", "there"); }'
 pytestmark = pytest.mark.skipif(bool(missing()), reason=missing())
 
 
+@pytest.mark.long
 def test_run_waits_for_a_job_that_needs_the_files_of_this_device(tmp_path, monkeypatch):
     (tmp_path / "work").mkdir()
     monkeypatch.chdir(tmp_path / "work")

@@ -173,6 +173,7 @@ def test_a_resumed_job_writes_where_its_run_was_to_write(studio, tmp_path):
     assert (out / "letter.txt").read_text() == "dear all"
 
 
+@pytest.mark.long
 def test_after_a_power_cut_of_all_a_job_goes_on_by_itself_though_one_device_stays_off(studio, tmp_path):
     notes, gate, script = Notes(tmp_path / "notes"), tmp_path / "gate", tmp_path / "wait.wit"
     script.write_text(WAIT)

@@ -97,6 +97,7 @@ def _hash(text: str) -> str:
     return f"sha256={digest.decode().rstrip('=')}"
 
 
+@pytest.mark.long
 def test_a_job_that_is_started_just_after_an_installation_uses_the_mesh(tmp_path: Path) -> None:
     require_netlab()
     script = tmp_path / "draw.wit"

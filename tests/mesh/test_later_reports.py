@@ -86,6 +86,7 @@ def test_a_move_that_failed_is_not_taken_for_done_when_its_file_is_gone(device, 
     assert resumed.returncode and 'no file "a.txt"' in resumed.stderr
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("change", "told"),
     [
@@ -152,6 +153,7 @@ for event in itertools.islice((each for each in events if each.job), 2):
 """
 
 
+@pytest.mark.long
 def test_another_device_has_the_log_of_a_program_that_has_ended_and_the_news_of_jobs(tmp_path):
     with Netlab(2) as lab:
         here, there = (Device(lab.host(at), tmp_path / f"d{at}", f"d{at}") for at in range(2))
@@ -403,6 +405,7 @@ def test_reports_name_inputs_that_were_edited_after_their_read(device, tmp_path)
     assert "may be out of date:\n  prices.txt\n" in device.run("attach", id).stderr
 
 
+@pytest.mark.long
 def test_later_reports_name_files_of_earlier_runs_but_not_of_later_ones(device, tmp_path):
     script = 'Job:Main(Int:n) { ForEach(i in Int.Range(0, n)) { Files.WriteText("out/" + i + ".txt", ""); } }'
     (tmp_path / "work" / "series.wit").write_text(script)
@@ -417,6 +420,7 @@ def test_later_reports_name_files_of_earlier_runs_but_not_of_later_ones(device, 
     assert json.loads(device.tell("result", id, "--json"))["older_files"] == []
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("end", ["", "Return(rows);", "Return(rows, pairs);", "Return(rows, late);"])
 def test_long_values_look_the_same_by_a_peer_and_are_whole_in_json_and_files(device, tmp_path, end):
     (tmp_path / "work" / "long.wit").write_text(f"""Job:Main() {{

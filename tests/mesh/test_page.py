@@ -161,6 +161,7 @@ def test_pictures_come_to_their_places_also_when_the_leader_dies(sites, browser,
     assert is_harmless(page)
 
 
+@pytest.mark.long
 def test_the_peer_searches_output_that_the_page_no_longer_holds(sites, browser, tmp_path):
     script = tmp_path / "many.wit"
     script.write_text("""
@@ -274,6 +275,7 @@ def test_everybody_can_use_each_view(sites, browser, tmp_path, scheme, width):
     painting.allow(COUNT)
 
 
+@pytest.mark.long
 def test_the_page_works_through_a_proxy_below_a_path(sites, browser, tmp_path):
     """As JupyterHub passes pages on: the path of the user goes, the name of the host stays."""
     site, painting = sites[1], Painting(sites[1], tmp_path / "job", 2)
@@ -328,6 +330,7 @@ def test_a_phone_opens_the_page_by_a_qr_code(sites, browser):
     assert is_harmless(page)
 
 
+@pytest.mark.long
 def test_a_lost_connection_shows_and_mends(sites, browser):
     """The last test: a device that stood still is looked for by the others."""
     page = open_page(browser, sites[1])

@@ -19,6 +19,7 @@ from tests.proof.table import frames
 __all__ = ["real_blender"]
 
 
+@pytest.mark.long
 def test_only_devices_with_a_fitting_blender_render(tmp_path: Path) -> None:
     require_netlab()
 

@@ -95,6 +95,7 @@ def test_other_items_keep_all_their_calls(desk, options):
     assert {desk.noted[start + x] for x in [10, 11] for start in (0, 100, 200)} == {1}
 
 
+@pytest.mark.long
 def test_more_items_fail_than_branches_run_at_a_time(desk):
     one = "Lab.Fussy(11 + x / 300, notes, missing); Return(Lab.Note(1000 + x, notes, 0.0));"
     desk.run(f"Return(Grid.ForEach(x in Int.Range(0, 320), {SKIP}) => One(x, notes, missing));", one)

@@ -38,6 +38,7 @@ def test_file_says_what_it_asks_for(blend):
     assert engine.scene_info(blend) == (1, 4, 1, SIZE, SIZE, 24.0, "CYCLES", 2)
 
 
+@pytest.mark.long
 def test_same_inputs_give_the_same_bytes_in_every_process(blend):
     first = engine.render(blend, FrameTask(2))
     assert pixels(first).shape == (SIZE, SIZE, 3)
@@ -92,6 +93,7 @@ def test_markers_choose_the_camera(blend, tmp_path):
     np.testing.assert_array_equal(pixels(engine.render(file, FrameTask(2))), pixels(engine.render(blend, FrameTask(2))))
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("width", "height", "rows", "columns"), [(SIZE, SIZE, 2, 2), (49, 37, 5, 7)], ids=["even", "odd"]
 )
@@ -203,6 +205,7 @@ def test_arguments_out_of_range(blend, arguments, why):
         engine.render(blend, **{"task": FrameTask(1), **arguments})
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("kind", [Engine.WORKBENCH, Engine.EEVEE])
 def test_other_engines_draw_or_say_why_not(blend, kind):
     if blenders.ask_blender(None, "engines.unusable", engine=kind.value):

@@ -56,6 +56,7 @@ def test_textures_beside_the_file_and_elsewhere_travel(tmp_path):
     assert np.array_equal(pixels(travelled(blend, tmp_path, home)), expected)
 
 
+@pytest.mark.long
 def test_a_sequence_travels_with_all_its_pictures(tmp_path):
     home = tmp_path / "home"
     for number, colour in enumerate(COLOURS, start=1):
@@ -75,6 +76,7 @@ def test_a_sequence_travels_with_all_its_pictures(tmp_path):
     assert all(np.array_equal(pixels(there, frame), each) for frame, each in enumerate(expected, start=1))
 
 
+@pytest.mark.long
 def test_the_colours_of_a_studio_travel(tmp_path, monkeypatch):
     def where(bpy):
         return bpy.utils.system_resource("DATAFILES", path="colormanagement")
@@ -101,6 +103,7 @@ def test_the_colours_of_a_studio_travel(tmp_path, monkeypatch):
     assert np.array_equal(found, expected)
 
 
+@pytest.mark.long
 def test_a_linked_library_travels_with_its_textures(tmp_path):
     home = tmp_path / "home"
     library = scene_with(home / "props" / "prop.blend", picture(home / "props" / "skin.png", "blue"))

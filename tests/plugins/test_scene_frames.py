@@ -49,7 +49,7 @@ def shot(tmp_path_factory):
     return new_scene(tmp_path_factory.mktemp("home") / "shot.blend", base)
 
 
-@pytest.mark.sample(4)
+@pytest.mark.sample(2)
 @pytest.mark.parametrize(("module", "name"), scenes())
 def test_a_scene_gives_the_files_that_blender_writes_at_home(desk, tmp_path, module, name):
     home, own, archive = tmp_path / "home", tmp_path / "own", tmp_path / "scene.zip"
@@ -215,7 +215,7 @@ def test_a_baked_simulation_with_missing_frames_is_baked_again(desk, tmp_path):
     assert inside("tests.proof.at_home.look", path=str(tmp_path / "made.png")) == expected
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("by_samples", [False, True])
 @pytest.mark.parametrize(
     "name", ["two_layers_composited", "denoised", "colour_management", "motion_blur", "noise_threshold_and_seed"]

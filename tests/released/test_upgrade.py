@@ -97,6 +97,7 @@ def keys(value: Any, path: str = "") -> set[str]:
     return {path}
 
 
+@pytest.mark.sample(1)
 def test_answers_have_all_fields_that_they_had(upgraded: Upgraded, released: Path) -> None:
     """Commands of today answer what released ones did; a peer of today answers the released ones."""
     device = upgraded.device

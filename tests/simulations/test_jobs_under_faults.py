@@ -32,7 +32,7 @@ def test_what_must_not_run_twice_begins_once(first):
     assert wrong == {}
 
 
-@pytest.mark.sample(1)
+@pytest.mark.long
 @pytest.mark.parametrize("first", range(0, 200, SEEDS_EACH))
 def test_jobs_keep_to_the_versions_that_they_began_with(first):
     wrong = {seed: found for seed in range(first, first + SEEDS_EACH) if (found := _faults(seed, "takeover-people"))}
@@ -52,7 +52,7 @@ def test_a_seed_is_one_run_in_a_process_that_hashes_differently(seed):
     assert play(Task("takeover", seed, 6, 0.0, twice=True)).faults == []
 
 
-@pytest.mark.sample(1)
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("scenario", "size", "seeds", "duration_s"),
     [

@@ -19,6 +19,7 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from meshwit.extras import install_command
 from meshwit.plugins.blender.blend_file import version_of
 from meshwit.plugins.blender.colour_config import environment_for
 from meshwit.plugins.programs.open_program import OpenProgram, ProgramEndedError
@@ -41,7 +42,7 @@ PLACES: Final = ProgramPlaces(
     flatpak="org.blender.Blender",
 )
 _PACKAGE: Final = ("bpy",)
-INSTALL: Final = "install Blender (blender.org), or pip install 'meshwit[blender]' on Python 3.11 or 3.13"
+INSTALL: Final = f"install Blender (blender.org), or on Python 3.11 or 3.13: {install_command('blender')}"
 _HOST: Final = Path(__file__).with_name("inside") / "host.py"
 _OPTIONS: Final = ("--background", "--factory-startup", "--disable-autoexec", "--python-exit-code", "1", "--python")
 _SURVEY: Final = "blender-1"
