@@ -54,9 +54,9 @@ def exception_of(reason: BaseException | None, lines: str) -> BaseException:
     """The exception of a function, with the end of its traceback; a `TaskError` if it could not be pickled."""
     if reason is None:
         return TaskError(lines.rpartition("\n")[2], lines)
-    if isinstance(reason, SystemExit):
-        error = TaskExitError(f"the task called sys.exit({reason})", lines)
-        error.code = reason.code
+    if type(reason) is TaskError and isinstance(cause := reason.__cause__, SystemExit):
+        error = TaskExitError(f"the task called sys.exit({cause})", lines)
+        error.code = cause.code
         return error
     if name := _missing_global(reason, lines):
         reason.add_note(

@@ -142,7 +142,7 @@ def _pickler(reducers: tuple[tuple[type, Callable[[Any], Any]], ...]) -> Any:
             make, arguments, state, *_, set_state = reduced
             if isinstance(value, type):
                 _is_defined_here.setdefault(value, True)
-                complete_class(value, arguments, state)
+                complete_class(value, arguments, state, self._is_copyable)
                 return make, arguments, (set_state, state), None, None, set_up_class
             if isinstance(value, FunctionType) and value.__code__ is _DISPATCHING:
                 parts = vars(value)
@@ -151,10 +151,12 @@ def _pickler(reducers: tuple[tuple[type, Callable[[Any], Any]], ...]) -> Any:
                 self._add_globals(value, state[1])
             return reduced
 
+        def _is_copyable(self, value: object) -> bool:
+            return not self.is_trial and is_copyable(value)  # a trial starts no further trials, which might never end
+
         def _add_globals(self, function: FunctionType, slots: dict[str, Any]) -> None:
             sent = slots["__globals__"]
-            # A trial starts no further trials, which might never end.
-            complete_globals(function, sent, lambda value: not self.is_trial and is_copyable(value))
+            complete_globals(function, sent, self._is_copyable)
             for name, value in () if self.is_trial else optional_globals(function).items():
                 if name not in sent and is_copyable(value, OPTIONAL_BYTES_MAX):
                     sent[name] = value

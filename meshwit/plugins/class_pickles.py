@@ -15,6 +15,7 @@ from types import MemberDescriptorType
 from typing import Any, Final
 
 from meshwit.lazy import lazy_module
+from meshwit.plugins.function_globals import renew_lock
 
 annotationlib = lazy_module("annotationlib")
 MEMBERS: Final = "members"
@@ -22,7 +23,12 @@ MEMBERS: Final = "members"
 _SET_BY_ENUM: Final = ("_name_", "_value_", "_sort_order_", "_inverted_", "__objclass__")
 
 
-def complete_class(kind: type, arguments: tuple[Any, ...], state: tuple[dict[str, Any], dict[str, Any]]) -> None:
+def complete_class(
+    kind: type,
+    arguments: tuple[Any, ...],
+    state: tuple[dict[str, Any], dict[str, Any]],
+    is_copyable: Callable[[object], bool],
+) -> None:
     """Amend the arguments that create a class, and its state, in place."""
     body, (attributes, extras) = arguments[3], state
     if isinstance(kind, EnumType):
@@ -30,7 +36,8 @@ def complete_class(kind: type, arguments: tuple[Any, ...], state: tuple[dict[str
         for name, member in members.items():
             body[name] = member.value  # aliases too
             attributes.pop(name, None)
-            if own := {key: value for key, value in vars(member).items() if key not in _SET_BY_ENUM}:
+            own = {key: renew_lock(value) for key, value in vars(member).items() if key not in _SET_BY_ENUM}
+            if own := {key: value for key, value in own.items() if is_copyable(value)}:
                 extras.setdefault(MEMBERS, {})[name] = own
     elif not issubclass(kind, tuple | dict):  # `NamedTuple` and `TypedDict` restrict their bodies
         if "__slots__" in vars(kind) and type(kind).__module__ in ("builtins", "abc"):

@@ -15,15 +15,18 @@ from functools import cache, partial
 from types import BuiltinFunctionType, FunctionType, ModuleType
 from typing import Any, Final, NamedTuple
 
+from meshwit.plugins.package_versions import is_installed_module
 from meshwit.plugins.used_names import computes_names, names_in_class_bodies, names_in_queries
 
 _LOCKS: Final[dict[type, Callable[[], object]]] = {type(make()): make for make in (threading.Lock, threading.RLock)}
 _DEFINITIONS: Final = (FunctionType, BuiltinFunctionType, type, ModuleType, partial, type(cache(int)))
 _LAZY_IMPORT: Final[Any] = getattr(types, "LazyImportType", None)
-_DATA: Final = (int, float, complex, str, bytes, bool, type(None), tuple, list, dict, set, frozenset)
+_SCALARS: Final = (int, float, complex, str, bytes, bool, type(None))
+_CONTAINERS: Final = (tuple, list, dict, set, frozenset)
+_PARTS_MAX: Final = 2**20
 
 
-class _Call(NamedTuple):
+class DeferredCall(NamedTuple):
     """Is unpickled as the result of a call."""
 
     function: Callable[..., object]
@@ -44,10 +47,10 @@ def complete_globals(function: FunctionType, sent: dict[str, Any], is_copyable: 
     for name, value in sent.items():
         if type(value) is _LAZY_IMPORT:
             value = sent[name] = value.resolve()
-        if type(value) in _LOCKS:  # it guards the threads of one process
-            sent[name] = _Call(_LOCKS[type(value)])
+        if type(value) in _LOCKS:
+            sent[name] = renew_lock(value)
         elif (exported := _exported_name(value)) and not is_copyable(value):
-            sent[name] = _Call(pkgutil.resolve_name, (exported,))
+            sent[name] = DeferredCall(pkgutil.resolve_name, (exported,))
 
 
 def optional_globals(function: FunctionType) -> dict[str, Any]:
@@ -57,14 +60,33 @@ def optional_globals(function: FunctionType) -> dict[str, Any]:
     return {
         name: value
         for name, value in function.__globals__.copy().items()
-        if not name.startswith("__") and (issubclass(type(value), _DEFINITIONS) or type(value) in _DATA)
+        if not name.startswith("__") and _is_plain(value)
     }
 
 
+def renew_lock(value: object) -> object:
+    """What to pickle for a value: a new lock in place of one that guards the threads of this process."""
+    return DeferredCall(_LOCKS[type(value)]) if type(value) in _LOCKS else value
+
+
+def _is_plain(value: object) -> bool:
+    """True for definitions, scalars, and containers of these. Other objects may fail to load, even if unused."""
+    parts: list[Any] = [value]
+    for part in parts:
+        if type(part) in _CONTAINERS and len(parts) + len(part) <= _PARTS_MAX:
+            parts += [*part, *part.values()] if type(part) is dict else part
+        elif type(part) not in _SCALARS and not issubclass(type(part), _DEFINITIONS):
+            return False
+    return True
+
+
 def _exported_name(value: object) -> str:
-    """`loguru:logger` for an object that the module or package of its class exports; else empty."""
+    """`loguru:logger` for an object that the installed package of its class exports; else empty.
+
+    An object of the program's own modules may have changed since their import, so its name cannot stand for it.
+    """
     module = str(type(value).__module__)
-    if module not in ("builtins", "__main__") and not issubclass(type(value), _DEFINITIONS):
+    if is_installed_module(sys.modules.get(module)) and not issubclass(type(value), _DEFINITIONS):
         for owner in (module.partition(".")[0], module):
             for name, each in getattr(sys.modules.get(owner), "__dict__", {}).copy().items():
                 if each is value:

@@ -13,12 +13,17 @@ from importlib import metadata
 _PACKAGES = ("site-packages", "dist-packages")
 
 
+def is_installed_module(module: object) -> bool:
+    """True if a module belongs to an installed package."""
+    file = getattr(module, "__file__", None)
+    return isinstance(file, str) and any(part in file for part in _PACKAGES)
+
+
 def loaded_packages() -> dict[str, str]:
     """Versions of the installed packages that this process has loaded, by the names that are imported."""
     found = {}
     for name, module in sys.modules.copy().items():
-        file = getattr(module, "__file__", None)
-        if "." not in name and isinstance(file, str) and any(part in file for part in _PACKAGES):
+        if "." not in name and is_installed_module(module):
             version = vars(module).get("__version__")
             found[name] = str(version) if isinstance(version, str) else _recorded(name)  # torch has a subclass
     return {name: version for name, version in found.items() if version}

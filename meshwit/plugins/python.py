@@ -14,7 +14,9 @@ from __future__ import annotations
 import importlib
 import math
 import mmap
+import operator
 import pickle
+import pkgutil
 import traceback
 from collections.abc import Callable, Iterable, Sequence
 from functools import lru_cache, partial
@@ -29,6 +31,7 @@ from meshwit.plugins.by_value import FUNCTIONS, dumps_by_value
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
 from meshwit.plugins.fresh_callables import fresh
+from meshwit.plugins.function_globals import DeferredCall
 from meshwit.plugins.native_paths import loads
 
 TRACEBACK_LINES: Final = 12
@@ -185,8 +188,22 @@ def pickled_reason(reason: BaseException) -> tuple[bytes, list[memoryview]]:
             pickle.loads(head, buffers=buffers)  # some exceptions can be pickled but not restored
         except Exception:
             continue
-        return head, buffers
+        return (
+            (head, buffers) if isinstance(reason, Exception) else pickled_result((_AsTaskError(each, end[-1]), lines))
+        )
     return pickled((None, lines))
+
+
+class _AsTaskError:
+    """Is unpickled as a `TaskError` with a cause, by every release. A bare `SystemExit` would end the caller."""
+
+    def __init__(self, cause: object, message: str) -> None:
+        self._cause = cause
+        self._message = message
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        kind = DeferredCall(pkgutil.resolve_name, ("meshwit:TaskError",))
+        return operator.call, (kind, self._message), {"__cause__": self._cause}
 
 
 class _Restorable:

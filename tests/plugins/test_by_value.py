@@ -6,7 +6,9 @@ import sys
 
 import pytest
 
+import meshwit
 from meshwit.plugins.by_value import dumps_by_value
+from meshwit.plugins.python import pickled_reason
 
 
 def test_constant_slices_are_pickled_and_equal_code_gives_equal_bytes():
@@ -67,3 +69,33 @@ def test_syntax_of_newer_pythons(minor, source):
     if sys.version_info < (3, minor):
         pytest.skip(f"needs Python 3.{minor}")
     pickle.loads(subprocess.check_output([sys.executable, "-c", SEND.format(source)]))()
+
+
+UNUSED_OBJECTS = """
+import enum
+class Unloadable(Exception):
+    def __init__(self, a, b): super().__init__(a)
+errors, rates = [Unloadable(1, 2)], {"a": [3]}
+class Port(enum.Enum):
+    A = 1
+    def __init__(self, number): self.lock, self.lines, self.double = threading.Lock(), (x for x in ()), 2 * number
+def check():
+    with Port.A.lock:
+        return eval("rates['a'][0]"), Port.A.double
+"""
+
+
+def test_unused_objects_that_cannot_be_sent_are_left_out():
+    assert pickle.loads(subprocess.check_output([sys.executable, "-c", SEND.format(UNUSED_OBJECTS)]))() == (3, 2)
+
+
+def test_a_changed_object_of_an_own_module_is_not_replaced_by_a_fresh_one(tmp_path):
+    (tmp_path / "conf.py").write_text("class Model: weight = 1\nmodel = Model()")
+    source = "from conf import model\nmodel.weight, model.lock = 5, unrelated\ncheck = lambda: model.weight"
+    done = subprocess.run([sys.executable, "-c", SEND.format(source)], cwd=tmp_path, capture_output=True)
+    assert b"cannot pickle" in done.stderr
+
+
+def test_an_exit_is_a_task_error_for_callers_of_every_release():
+    error, _ = pickle.loads(pickled_reason(SystemExit(0))[0])
+    assert type(error) is meshwit.TaskError and error.__cause__.code == 0

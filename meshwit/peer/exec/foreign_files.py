@@ -165,6 +165,7 @@ class ForeignFiles:
             finally:
                 with self._returning:
                     self._calls = False
+                self._refused = self._refused or self._refusal_elsewhere()
                 self._clear()
                 if self._refused:
                     raise ForeignFileError(self._refused)

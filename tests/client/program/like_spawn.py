@@ -255,7 +255,7 @@ def exit_and_base_exceptions(executor):
     assert isinstance(error, SystemExit) and error.code == 3
     for kind in (KeyboardInterrupt, asyncio.CancelledError):
         error = executor.submit(throw, kind()).exception()
-        assert type(error) is kind, error
+        assert type(error.__cause__ if sys.argv[1] == "meshwit" else error) is kind, error
 
 
 def count_call(memory):
