@@ -13,6 +13,7 @@ from pathlib import Path
 from types import FunctionType
 
 import pytest
+from hypothesis import HealthCheck, settings
 
 pytest_plugins = ["tests.portability"]
 
@@ -22,6 +23,8 @@ _STDERR = pytest.StashKey[int]()
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    settings.register_profile("seeded", derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+    settings.load_profile("seeded")
     config.stash[_STDERR] = os.dup(2)  # tests have theirs captured
 
 

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import ctypes
 import functools
-import importlib
 import os
 import signal
 import socket
@@ -36,11 +35,6 @@ def needs_linux(facility: str) -> pytest.MarkDecorator:
 
 
 def pytest_configure() -> None:
-    if "MESHWIT_TEST_EMULATED" in os.environ:
-        hypothesis = importlib.import_module("hypothesis")
-        slow = [hypothesis.HealthCheck.too_slow]
-        hypothesis.settings.register_profile("emulated", deadline=None, suppress_health_check=slow)
-        hypothesis.settings.load_profile("emulated")
     if not IS_WINDOWS:
         return
     Path.write_text = _with_defaults(Path.write_text, 2, encoding="utf-8", newline="\n")

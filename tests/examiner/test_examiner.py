@@ -33,6 +33,7 @@ def test_random_jobs_survive_what_befalls_their_peers(tmp_path, told):
     assert figures.disturbances["kill"] and figures.disturbances["freeze"] and figures.disturbances["worker"]
 
 
+@pytest.mark.long
 def test_the_exercises_have_all_that_is_to_be_examined():
     texts = [exercise(seed, 1) for seed in range(JOBS)]
     for part in ("Parallel.", "Catch", "Retries: 1", "Skip", "NewGuid", "Timer", "Exam.Second", "=> Job"):

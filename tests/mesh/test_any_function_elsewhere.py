@@ -503,7 +503,6 @@ PRINTED = [
 ]  # fmt: skip
 
 
-@pytest.mark.long
 def test_a_notebook_finds_nothing_to_learn(three, program):
     (program / "notebook.py").write_text(f"""
 import json

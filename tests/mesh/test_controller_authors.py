@@ -37,6 +37,7 @@ def register(site: Site, module: str, controller: str) -> Path:
     return site.installed
 
 
+@pytest.mark.long
 def test_the_tests_of_a_new_controller_run_the_code_beside_them_and_not_that_of_the_peer(site, tmp_path):
     site.tell("new", "controller", "Primes", "--folder", str(tmp_path))
     package = tmp_path / "meshwit-primes"

@@ -5,6 +5,8 @@ from __future__ import annotations
 import subprocess
 import sys
 
+import pytest
+
 from tests.mesh.devices import devices, open_mesh, wait_for
 from tests.netlab import require_netlab
 
@@ -134,6 +136,7 @@ print(*(each.get("text", "") for cell in notebook.cells for each in cell.outputs
 """
 
 
+@pytest.mark.long
 def test_a_notebook_gets_what_a_process_pool_gives(tmp_path):
     require_netlab()
     with devices(3, tmp_path) as (_, made):

@@ -46,7 +46,7 @@ def run_suite(system: str, arguments: list[str]) -> int:
         environment = {name: value for name, value in guest.environment.items() if not name.startswith("MESHWIT_")}
         process = guest.host.popen(
             [guest.python, "-m", "pytest", "-q", "-p", "no:cacheprovider", *arguments],
-            env=environment | {"MESHWIT_TEST_EMULATED": "1"}, cwd=ROOT, stdin=subprocess.DEVNULL,
+            env=environment, cwd=ROOT, stdin=subprocess.DEVNULL,
         )  # fmt: skip
         return process.wait()
 
