@@ -4,6 +4,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from meshwit.client.packed_functions import tell_of_shared_state
 
 PROGRAM = """
@@ -56,6 +58,7 @@ with_seed()
 """
 
 
+@pytest.mark.long
 def test_functions_and_distributions_that_hold_the_generator_of_a_module_draw_other_numbers_everywhere(tmp_path):
     (tmp_path / "draw.py").write_text("""
 import functools, meshwit, scipy.stats

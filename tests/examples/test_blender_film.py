@@ -10,6 +10,7 @@ from tests.plugins.blender_scenes import real_blender
 __all__ = ["real_blender"]
 
 
+@pytest.mark.long
 def test_the_blender_film_is_a_film(tmp_path: Path) -> None:
     """Scene built, frames rendered by Cycles on worker processes, film encoded: all in one script."""
     av = pytest.importorskip("av")

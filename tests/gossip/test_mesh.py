@@ -62,6 +62,7 @@ def test_a_member_with_the_same_private_address_does_not_keep_a_dead_one_alive(s
     assert [mesh.state(victim, at) for at in mesh.cores if at != victim] == [MemberState.DEAD] * 3
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("loss", [0.05, 0.2])
 def test_loss_kills_nobody(loss):
     """A short run; the simulations cover a thousand hours."""

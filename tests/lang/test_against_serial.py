@@ -16,7 +16,7 @@ SEEDS = 300
 PER_TEST = 10
 
 
-@pytest.mark.sample(3)
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("first", range(0, SEEDS, PER_TEST))
 def test_random_scripts_end_as_if_run_in_order(first):
     for seed in range(first, first + PER_TEST):

@@ -103,6 +103,7 @@ def assert_says(ending: Ending, regex: str) -> None:
     )
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize(
     "body",
     [

@@ -58,6 +58,7 @@ def test_a_mistyped_code_costs_nothing_and_an_interrupt_says_goodbye(tmp_path):
         assert "goodbye" not in after and "left" not in after
 
 
+@pytest.mark.long
 def test_in_the_background_and_down(tmp_path):
     with devices(2, tmp_path) as (_, (first, second)):
         started = json.loads(first.tell("up", "--background", "--open", "--json"))

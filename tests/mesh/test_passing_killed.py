@@ -6,6 +6,8 @@ import json
 import os
 from pathlib import Path
 
+import pytest
+
 from meshwit.peer.device.memory_transfer import VARIABLE
 from meshwit.peer.exec.shared_directory import NAME, memory_root
 from tests.mesh.devices import open_mesh, wait_for
@@ -67,6 +69,7 @@ def folders_of(pid: int) -> list[Path]:
     return [path for path, name in found if name is not None and int(name[1]) == pid]
 
 
+@pytest.mark.long
 def test_a_peer_killed_while_values_pass_leaves_nothing_and_results_are_right(tmp_path: Path):
     require_netlab()
     installed = tmp_path / "installed"

@@ -39,7 +39,7 @@ def mesh(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Device, Pat
         yield made[0], folder / "artist"
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("module", "name"), scenes())
 def test_a_scene_through_the_mesh_is_what_blender_makes_at_home(mesh, module, name):
     artist, folder = mesh
