@@ -140,7 +140,7 @@ class Codec:
                 encoding = _Encoding(self, wide=True)
                 header = pack(encoding.tree(value, 0))
         except UnicodeEncodeError as error:
-            raise CodecError(f"a str cannot cross: {error}") from None
+            raise CodecError(f"a str cannot be serialized: {error}") from None
         except RecursionError:
             raise CodecError(f"the value is nested deeper than {DEPTH_MAX}") from None
         return header, encoding.buffers, list(encoding.blobs.items())
@@ -248,7 +248,9 @@ class _Encoding:
                 return self._scalar(value)
         wire_type = self.codec.registered(kind)
         if wire_type is None:
-            raise CodecError(f"a value of type {_type_name(kind)} cannot cross; return a native type or register it")
+            raise CodecError(
+                f"a value of type {_type_name(kind)} cannot be serialized; return a native type or register it"
+            )
         blob = None if wire_type.blob is None else wire_type.blob(value)
         if blob is not None:
             self.blobs[blob[0]] = blob[1]
@@ -270,7 +272,9 @@ class _Encoding:
     def _mapping(self, mapping: dict[Any, Any], depth: int) -> object:
         for key in mapping:
             if type(key) is not str:
-                raise CodecError(f"a dict with a key of type {_type_name(type(key))} cannot cross; keys must be str")
+                raise CodecError(
+                    f"a dict with a key of type {_type_name(type(key))} cannot be serialized; keys must be str"
+                )
         if not self.wide and len(mapping) <= PART_ITEMS and set(map(type, mapping.values())) <= _PLAIN:
             return mapping
         tree, plain = self.tree, _PLAIN if not self.wide else _NOTHING
@@ -287,7 +291,9 @@ class _Encoding:
     def _array(self, numpy: Any, array: Any) -> object:
         dtype = array.dtype
         if _DTYPE.fullmatch(dtype.str) is None or dtype.itemsize == 0 or dtype.fields is not None:
-            raise CodecError(f"a numpy array of dtype {dtype} cannot cross; use a plain numeric, string or time dtype")
+            raise CodecError(
+                f"a numpy array of dtype {dtype} cannot be serialized; use a plain numeric, string or time dtype"
+            )
         order = "F" if array.flags.f_contiguous and not array.flags.c_contiguous else "C"
         flat = numpy.ascontiguousarray(array.T if order == "F" else array).reshape(-1).view(numpy.uint8)
         view = memoryview(flat)
@@ -296,7 +302,7 @@ class _Encoding:
 
     def _scalar(self, value: Any) -> object:
         if _DTYPE.fullmatch(value.dtype.str) is None or value.dtype.itemsize == 0 or value.dtype.fields is not None:
-            raise CodecError(f"a numpy scalar of dtype {value.dtype} cannot cross")
+            raise CodecError(f"a numpy scalar of dtype {value.dtype} cannot be serialized")
         return Ext(_SCALAR, _ENCODER.encode([value.dtype.str, value.tobytes()]))
 
     def _aside(self, view: memoryview) -> int:

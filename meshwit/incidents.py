@@ -124,7 +124,7 @@ class JobIncidents:
             self._told[key] = counts
         return counts[event.epoch] <= most or (event.repeated and event.epoch > self._epoch > 0)
 
-    def missing(self, error: Failure | None, more: str = ": --json names them") -> Iterator[str]:
+    def missing(self, error: Failure | None, more: str = ": --json lists them") -> Iterator[str]:
         """For people, what the results lack, but for the `error` that ended the job; `more` follows a cut list."""
         skipped = [each for each in self.skipped if error is None or not _is_same_item(each, error)]
         count = self.skipped_count - len(self.skipped) + len(skipped)
@@ -149,7 +149,7 @@ class JobIncidents:
         """The other incidents for people."""
         for peer, (count, message) in self.retried.items():
             where = f" on {one_line(peer, 60)}" if peer else ""
-            yield f"tried again after {count_text(count, 'failure')}{where}: {one_line(message, 200)}"
+            yield f"retried after {count_text(count, 'failure')}{where}: {one_line(message, 200)}"
             if items := [_named(each) for each in self.retried_items[peer][:SHOWN_MAX] if each.item is not None]:
                 yield f"  {', '.join(dict.fromkeys(items))}{', …' if count > SHOWN_MAX else ''}"
         yield from dict.fromkeys(
@@ -159,7 +159,10 @@ class JobIncidents:
         if self.rewritten:
             were, have = ("was", "has") if self.rewritten_count == 1 else ("were", "have")
             many = f"{count_text(self.rewritten_count, 'file')} {were} written more than once"
-            yield f"{many}, and {have} what came last; to keep all, use other names, or join it and write it once:"
+            yield (
+                f"{many}, and {have} the content written last; to keep all, use other names, or join it and write "
+                "it once:"
+            )
             for path, count in islice(self.rewritten.items(), SHOWN_MAX):
                 yield f"  {one_line(path, 200)}: {count:,} times"
             if self.rewritten_count > SHOWN_MAX:
@@ -170,7 +173,7 @@ class JobIncidents:
             step = one_line(activity, 60) or "a step"
             yield f"{one_line(name, 60)} was left out of {step}: it {one_line(reason, 300)}"
         if len(unwanted) > LEFT_OUT_MAX:
-            yield f"and {len(unwanted) - LEFT_OUT_MAX:,} more: --json names them"
+            yield f"and {len(unwanted) - LEFT_OUT_MAX:,} more: --json lists them"
         if any(_OTHER_VERSION in reason for reason in self.left_out.values()):
             yield "to use all of your devices, put one version on them: meshwit install PACKAGE"
 
@@ -214,7 +217,7 @@ class JobIncidents:
 def earlier_run_text(job: str) -> str:
     """For people, that an interrupted run of the same script has not ended."""
     job = one_line(job, 60)
-    return f"an interrupted run of this script may go on and write the same files; to end it: meshwit cancel {job}"
+    return f"an interrupted run of this script may continue and write the same files; to end it: meshwit cancel {job}"
 
 
 def _is_same_item(one: Failure, other: Failure) -> bool:

@@ -95,7 +95,7 @@ def _range(text: str, element: ScriptType | None) -> list[object]:
     numbers = range(start, stop + (1 if step > 0 else -1), step)
     if not numbers:
         backwards = f"{start}:{stop}:{-step}"
-        raise ValueError(f"the range {text} holds nothing: to count down, write {backwards}")
+        raise ValueError(f"the range {text} is empty: to count down, write {backwards}")
     if len(numbers) > COLLECTION_ITEMS_MAX:
         raise ValueError(f"the range {text} has {len(numbers):,} items, at most {COLLECTION_ITEMS_MAX:,} are allowed")
     return list(numbers)

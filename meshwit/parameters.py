@@ -132,7 +132,7 @@ def _converted(kind: ScriptType, value: Any, blobs: BlobSource) -> Any:
     if value is None:
         return None
     if type(value).__name__ == "DataFrame":  # as a collection it would be the names of its columns
-        raise ValueError("a DataFrame of pandas needs a parameter of the type MapCollection; else pass a column")
+        raise ValueError("a pandas DataFrame needs a parameter of the type MapCollection; else pass a column")
     if isinstance(value, Path):
         return kind.coerce(_stored(value, blobs))
     if (

@@ -121,7 +121,7 @@ class FakePeer:
 
     async def approve(self, name: str, mine: bool = False) -> str:
         self.asked.append(f"approve {name}{' mine' if mine else ''}")
-        return f"{name} is let in"
+        return f"{name} is admitted"
 
     async def mine(self, name: str, end: bool) -> str:
         self.asked.append(f"mine {name}{' end' if end else ''}")

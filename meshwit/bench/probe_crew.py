@@ -124,7 +124,7 @@ def _answer(process: subprocess.Popen[bytes]) -> object:
     assert process.stdout is not None
     line = process.stdout.readline(1 << 16)
     if not line.endswith(b"\n"):
-        raise OSError("a measuring process ended before it answered, or its time was up")
+        raise OSError("a benchmark process exited or timed out before it answered")
     try:
         found: object = msgspec.json.decode(line)
     except msgspec.DecodeError as reason:

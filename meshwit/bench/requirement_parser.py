@@ -50,7 +50,7 @@ _TOKEN: Final = re.compile(
     |(?P<symbol>==|!=|<=|>=|<|>|\(|\))""",
     re.VERBOSE,
 )
-_VALUE: Final = "a value (a number, a size such as 8GiB, or a text in quotes)"
+_VALUE: Final = "a value (a number, a size such as 8GiB, or a quoted string)"
 
 
 class _Token(msgspec.Struct, frozen=True):
@@ -166,7 +166,7 @@ class _Parser:
             case "word" if token.text in ("true", "false"):
                 value = Truth(token.text == "true")
             case _:
-                hint = f"; write '{token.text}' if that is the text meant" if token.kind == "name" else ""
+                hint = f"; write '{token.text}' for a string" if token.kind == "name" else ""
                 raise self._expected(expected, hint)
         self._next += 1
         return value
@@ -189,7 +189,7 @@ class _Parser:
     def _unreadable(self, at: int) -> ValueError:
         character = self._text[at]
         if character in "'\"":
-            return self._fault(at, f"the text that begins there never ends: expected another {character}")
+            return self._fault(at, f"the string is never closed: expected another {character}")
         if character == "=":
             return self._fault(at, "expected ==, found =")
         return self._fault(at, f"expected a name, a value or a comparison, found {_quoted(character)}")

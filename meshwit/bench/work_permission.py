@@ -22,15 +22,15 @@ def may_work(when: When, load: DeviceLoad) -> str:
             return ""
         case "plugged-in":
             if load.plugged_in is None:
-                return "this system does not tell whether the device is plugged in: `--when always` lets it work"
+                return "this system does not report whether the device is plugged in: `--when always` lets it work"
             charge = "" if load.battery is None else f" ({load.battery:.0%})"
             return "" if load.plugged_in else f"it runs on battery{charge}"
         case "idle":
             if load.idle_s is None:
-                return "this system does not tell when the device was last used: `--when always` lets it work"
+                return "this system does not report when the device was last used: `--when always` lets it work"
             minutes = f"{IDLE_AFTER_S / 60:.0f} minutes"
             if load.idle_s < IDLE_AFTER_S:
-                return f"somebody uses it, and it works after {minutes} without"
+                return f"it is in use, and takes work after {minutes} of inactivity"
             return ""
         case _:
             assert_never(when)

@@ -34,10 +34,10 @@ keeps garbage for longer."""
 
 
 COMMANDS = {
-    "dashboard": "Open a page that shows devices and jobs, and steers them.",
+    "dashboard": "Open the dashboard to watch and manage devices and jobs.",
     "run": "Run a script and write its results to files.",
     "render": "Render a Blender scene on all devices.",
-    "blender": "Put the add-on into the Blenders of this device.",
+    "blender": "Install the Blender add-on on this device.",
     "jobs": "Show the jobs of the mesh.",
     "status": "Show the state of one job.",
     "logs": "Show what the tasks of a job printed.",
@@ -49,26 +49,26 @@ COMMANDS = {
     "explain": "Explain why a job waits, or why an item ran where it did.",
     "check": "Check scripts for errors without running them.",
     "fmt": "Format scripts in the standard layout.",
-    "lsp": "Answer an editor about scripts; it starts this command itself.",
+    "lsp": "Run the language server; editors start it themselves.",
     "activities": "List the activities and types that scripts can use.",
     "examples": "List the example scripts, or copy one.",
     "new": "Create a package with a controller of your own.",
-    "install": "Put a package with controllers on all of your devices.",
+    "install": "Install a package with controllers on all of your devices.",
     "up": "Start a peer on this device: join a mesh, or create one.",
     "down": "Stop the peer of this device.",
-    "rest": "Keep the work of others away from this device for an hour.",
+    "rest": "Stop taking work from other devices for an hour.",
     "limit": "Let this device run fewer tasks at the same time.",
     "peers": "List the peers of the mesh.",
     "peer": "Show all details of one peer.",
     "invite": "Show a code with which another device can join.",
     "approve": "Admit a device that waits to join.",
-    "mine": "Say which devices are yours.",
-    "expel": "Remove another device from the mesh for good.",
-    "leave": "Remove this device from the mesh for good.",
+    "mine": "Mark a device as yours.",
+    "expel": "Remove another device from the mesh permanently.",
+    "leave": "Remove this device from the mesh permanently.",
     "forget": "Remove an absent peer from the list.",
     "bench": "Measure how fast this device is.",
     "top": "Show devices and jobs live.",
-    "metrics": "Print figures for Prometheus.",
+    "metrics": "Print metrics for Prometheus.",
     "doctor": "Find out why devices do not see each other.",
     "service": "Start the peer automatically when you log in.",
     "version": "Show the version.",
@@ -169,9 +169,9 @@ def _no_space(error: OSError) -> CommandError:
         full = importlib.import_module("meshwit.peer.system.full_disk").full_disk(path)
         return CommandError(f"{full.what}, {full.why}", full.do)
     sys.stdout = open(os.devnull, "w")  # noqa: SIM115  buffered output cannot be written any more
-    hint = "the disk that it goes to is full: free some space there, and repeat the command"
+    hint = "the destination disk is full: free some space there, and repeat the command"
     if "run" in sys.argv[1:2]:
-        hint = "the disk that it goes to is full: free some space; `meshwit result` prints the results again"
+        hint = "the destination disk is full: free some space; `meshwit result` prints the results again"
     return CommandError(f"cannot write the output: {error.strerror}", hint)
 
 

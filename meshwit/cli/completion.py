@@ -50,7 +50,7 @@ def this_shell() -> str:
         name = program.lower().removesuffix(".exe").lstrip("-")
         if name in SHELLS:
             return name
-    raise CommandError("this is no shell that completion knows", f"it knows {', '.join(SHELLS)}")
+    raise CommandError("completion does not support this shell", f"supported shells: {', '.join(SHELLS)}")
 
 
 def script(command: click.Command, shell: str) -> str:

@@ -35,7 +35,7 @@ from meshwit.peer.protocol.job_script import JobScript
 
 LED_WITHIN_S = 30.0
 RESUMED_WITHIN_S = 12.0
-GOES_ON = "unless it was paused, it goes on by itself once half of the devices are back, or after five minutes"
+GOES_ON = "unless it was paused, it continues by itself once half of the devices are back, or after five minutes"
 
 
 class AttachedScript(NamedTuple):
@@ -104,8 +104,8 @@ def _kept(view: JobView, program: Program) -> str:
     kept = f"results from before {ended} may be used again, even if their files have changed since"
     with suppress(OSError, ValueError):
         if Path(program.filename).read_text(encoding="utf-8") != program.text:
-            kept = f"{program.filename} has changed, but the job goes on with its earlier text; {kept}"
-    return harmless(f"{kept}. To begin anew, repeat its `meshwit run` command")
+            kept = f"{program.filename} has changed, but the job continues with the earlier version; {kept}"
+    return harmless(f"{kept}. To start over, repeat its `meshwit run` command")
 
 
 def read_script(script: JobScript) -> AttachedScript:
@@ -129,7 +129,7 @@ def _unread(name: str, outcome: Outcome) -> CheckedJob:
 
 def _left(view: JobView, options: ResultOptions) -> ExitCode:
     if options.as_json:
-        print(json.dumps({"state": "followed no more", "id": view.id}))
+        print(json.dumps({"state": "no longer following", "id": view.id}))
     lines = [f"{view.name} continues", *ways_back(view.id, result_flags(options))]
     print("\n  ".join(lines), file=sys.stderr)
     return ExitCode.CANCELLED
@@ -139,7 +139,7 @@ def once_led(client: ControlClient, view: JobView) -> JobView:
     """The job, after a wait if it is about to go on by itself with the devices that have just come back."""
     until = time.monotonic() + (LED_WITHIN_S if view.state == "held" else RESUMED_WITHIN_S)
     if view.state == "interrupted" and _goes_on_soon(client, view):
-        print(f"{view.name} is interrupted: waiting a moment for it to go on by itself", file=sys.stderr)
+        print(f"{view.name} is interrupted: waiting a moment for it to continue by itself", file=sys.stderr)
     while time.monotonic() < until and _goes_on_soon(client, view):
         time.sleep(0.2)
         view = find_job(view.id, client)
@@ -159,12 +159,12 @@ def of_no_leader(view: JobView) -> CommandError:
         hint = decide_hint(view) if view.to_decide else until_back(view)
         return CommandError(f"{view.name} is held: {question(view)}", hint, ExitCode.FAILED)
     hint = f"continue it from this device: meshwit resume {view.id}\n{GOES_ON}"
-    return CommandError(f"{view.name} is interrupted: nobody leads it", hint, ExitCode.FAILED)
+    return CommandError(f"{view.name} is interrupted: it has no leader", hint, ExitCode.FAILED)
 
 
 def until_back(view: JobView) -> str:
     """What ends the wait of a job that is held without a decision."""
-    return f"it goes on by itself when {view.submitter} is back"
+    return f"it continues by itself when {view.submitter} is back"
 
 
 def question(view: JobView) -> str:

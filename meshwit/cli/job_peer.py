@@ -38,4 +38,6 @@ def tell_if_cut_off(client: ControlClient, job: JobView) -> None:
     """Say that a command has reached no other device, where one may have taken the job over."""
     others = [each for each in client.peers() if not each.me and each.state != "left"]
     if others and not job.program and all(each.state != "alive" for each in others):
-        print("no other device is in reach: one that leads the job on learns it when you are back", file=sys.stderr)
+        print(
+            "no other device is reachable: any that takes over the job is notified when you reconnect", file=sys.stderr
+        )

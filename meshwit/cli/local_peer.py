@@ -57,11 +57,11 @@ def reach(home: Path | None = None, on: str = "", or_else: str = "") -> RunningP
         hint = f"choose one: --on {shlex.quote(running[0].mesh.me.name)}{or_else}"
         raise CommandError(f"several peers run on this device: {names_text}", hint)
     if silent:
-        hint = f"if it stays so, end its process: {silent[0].pid}"
+        hint = f"if this persists, end its process: {silent[0].pid}"
         raise CommandError(silent[0].reason, hint, ExitCode.FAILED)
     if waiting(home_folder(home)):
         hint = "on a member: meshwit approve; or here, to type a code instead: meshwit up"
-        raise CommandError("the peer of this device still waits to join a mesh", hint, ExitCode.FAILED)
+        raise CommandError("the peer of this device is still waiting to join a mesh", hint, ExitCode.FAILED)
     raise CommandError("no peer is running on this device", "start one: meshwit up", ExitCode.FAILED)
 
 

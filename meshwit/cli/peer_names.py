@@ -53,7 +53,7 @@ def pick(name: str, candidates: Sequence[N], what: str = "peer is known") -> N:
             among = ", ".join(f"{shown(one.name)} ({short(one.id)})" for one in found[:10])
             raise CommandError(f"`{shown(name)}` may be any of {len(found)}", f"name it by its id: {among}")
     names = sorted({one.name for one in candidates})
-    listed = f"there are: {', '.join(shown(one) for one in names[:20])}" if names else ""
+    listed = f"available: {', '.join(shown(one) for one in names[:20])}" if names else ""
     hint = "\n".join(filter(None, (did_you_mean(name, names), listed)))
     raise CommandError(f"no {what} as `{shown(name)}`", hint)
 

@@ -32,7 +32,7 @@ def out_of(job: str, given: Path | None, *, quiet: bool) -> Path:
     if given is not None or (known := _read().get(job)) is None:
         return given or Path()
     if not quiet:
-        print(harmless(f"its files go to {os.fsdecode(known)}, as its run said"), file=sys.stderr)
+        print(harmless(f"its files go to {os.fsdecode(known)}, as in the original run"), file=sys.stderr)
     return Path(os.fsdecode(known))
 
 

@@ -60,7 +60,7 @@ class ResultOptions(NamedTuple):
 def checked(options: ResultOptions) -> ResultOptions:
     """Return the options. Raises CommandError if they exclude each other."""
     if options.watch and options.quiet:
-        raise CommandError("--watch and --quiet exclude each other")
+        raise CommandError("--watch and --quiet cannot be used together")
     return options
 
 

@@ -67,13 +67,13 @@ else:
 T = TypeVar("T")
 IN_PROCESS_PEER_AFTER_S = 5.0
 """Seconds before this process becomes a peer itself: the system may restart a peer that is gone."""
-OTHERS = "the peer of this device has other controllers than are installed here: restart it, or run with --here"
+OTHERS = "the peer of this device has different controllers from those installed here: restart it, or run with --here"
 
 SINCE = "{} was installed since the peer of this device started: this process runs the job alone ({})"
 RESTART = (
     "to use the mesh, restart the peer: meshwit down, then meshwit up"
     if not SYSTEM.can_exec
-    else "to use the mesh, wait until the peer has no work: it then starts again"
+    else "to use the mesh, wait until the peer is idle: it then restarts"
 )
 NOTICED_WITHIN_S = 4.0
 """Time in which a peer without work notices what was installed, and begins to start again."""

@@ -78,7 +78,7 @@ def pick_job(program: Program, name: str) -> CheckedJob:
     try:
         return parameters.named_job(program, name or None)
     except parameters.ParameterError:
-        hint = did_you_mean(name, program.jobs) or f"there is {', '.join(program.jobs)}"
+        hint = did_you_mean(name, program.jobs) or f"available: {', '.join(program.jobs)}"
         raise CommandError(f"{program.filename} has no job `{name}`", hint) from None
 
 
@@ -143,7 +143,7 @@ def leave_job(program: Program, job: CheckedJob, options: RunOptions) -> str:
         left = leave_to_peer(program, job, params, options)
     if left is None:
         hint = "start one: meshwit up"
-        raise CommandError("no peer runs on this device that could take the job", hint, ExitCode.FAILED)
+        raise CommandError("no peer is running on this device that could take the job", hint, ExitCode.FAILED)
     return left
 
 
@@ -204,7 +204,7 @@ def plan_job(program: Program, job: CheckedJob, options: RunOptions) -> list[str
         if lines is not None:
             return lines
         bound(program, job, params)
-    why = "as asked" if options.alone else "no peer runs here, see meshwit up"
+    why = "as asked" if options.alone else "no peer is running here, see meshwit up"
     return [f"everything runs on this device alone ({why})"]
 
 
@@ -213,4 +213,4 @@ def check_names(only: tuple[str, ...], job: CheckedJob) -> None:
     names = [*result_names(job), RETURNED]
     for name in only:
         if name not in names:
-            raise CommandError(f"--only: {job.name} has no result `{name}`", f"there is {', '.join(names)}")
+            raise CommandError(f"--only: {job.name} has no result `{name}`", f"available: {', '.join(names)}")

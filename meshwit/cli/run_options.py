@@ -63,7 +63,7 @@ def parse_size(text: str, option: str) -> int:
     found = _SIZE.fullmatch(text.strip())
     size = float(found[1]) * (1024 if found[3] else 1000) ** _POWERS[found[2].lower()] if found else 0
     if not 1 <= size <= SIZE_BYTES_MAX:
-        raise CommandError(f"{option}: `{text}` is not a size", "write it such as 2GiB, 512MB or 1000000")
+        raise CommandError(f"{option}: `{text}` is not a size", "for example, 2GiB, 512MB or 1000000")
     return int(size)
 
 
@@ -76,7 +76,7 @@ def parse_duration(text: str, option: str) -> float:
     parts = _DURATION.findall(text)
     seconds = sum(float(number) * _SECONDS[unit.lower()] for number, unit in parts)
     if not parts or _DURATION.sub("", text).strip():
-        raise CommandError(f"{option}: `{text}` is not a duration", "write it such as 90s, 30min, 12h or 7d")
+        raise CommandError(f"{option}: `{text}` is not a duration", "for example, 90s, 30min, 12h or 7d")
     if seconds > KEEP_MAX_S:
         raise CommandError(f"{option}: `{text}` is longer than a year")
     return seconds

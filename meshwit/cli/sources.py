@@ -82,7 +82,7 @@ def _near_files(path: Path) -> str:
 
 def _scripts_of(folder: Path) -> str:
     names = sorted(str(one) for one in folder.glob("*.wit"))
-    return f"there is {', '.join(names[:5])}" if names else ""
+    return f"available: {', '.join(names[:5])}" if names else ""
 
 
 def write_whole(path: Path, source: Iterable[bytes]) -> None:

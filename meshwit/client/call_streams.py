@@ -49,10 +49,10 @@ from meshwit.plugins.package_versions import loaded_packages
 from meshwit.plugins.python import loaded, with_own_arrays, with_short_head
 
 NO_PICKLE: Final = (
-    "functions of a program, and values of types that are not native to meshwit, need pickle, which can run any code. "
-    "Devices take it from those of their person (`meshwit mine`), or with `meshwit up --allow-pickle` on both; "
-    "`meshwit up --functions PACKAGE` allows a package's functions with numbers, texts, lists and arrays; "
-    "meshwit.Executor(here=True) needs none of them"
+    "functions of a program, and values of types that are not native to meshwit, need pickle, which can run "
+    "any code. Devices accept it from devices with the same owner (`meshwit mine`), or with `meshwit up "
+    "--allow-pickle` on both; `meshwit up --functions PACKAGE` allows a package's functions with numbers, "
+    "strings, lists and arrays; meshwit.Executor(here=True) needs none of them"
 )
 NO_FUNCTION: Final = (
     "peers run functions only of packages that their owners allow, with `meshwit up --functions {package}`; "
@@ -233,7 +233,7 @@ class CallStreams:
         """Run calls of an activity, with `places` as for functions. Raises TypeError, ValueError, RuntimeError."""
         name = str(series.function)
         if any(named for _, named in calls):
-            raise TypeError(f"the activity `{name}` takes arguments by place only")
+            raise TypeError(f"the activity `{name}` takes positional arguments only")
         counts = {len(args) for args, _ in calls}
         if len(counts) != 1 or 0 in counts:
             raise ValueError(f"`{name}` cannot be called without an argument here")
@@ -336,7 +336,7 @@ class CallStreams:
         with self._lock:
             if self._peer is not None:
                 self._peer = None
-                _log.warning("the peer of this device has stopped: the program goes on alone, on this device")
+                _log.warning("the peer of this device has stopped: the program continues alone, on this device")
             return self._open(form, needs, moment)
 
     def _open(self, form: CallForm, needs: StreamNeeds, moment: ProgramMoment) -> Stream:

@@ -10,7 +10,7 @@ from typing import Any
 def import_name(fn: object) -> str:
     """`module:qualname`, by which a peer can import the function. Raises TypeError if there is no such name."""
     if isinstance(fn, partial):
-        raise TypeError("a partial cannot cross by its name: give its arguments to `submit` or `map`")
+        raise TypeError("a partial cannot be sent by name: pass its arguments to `submit` or `map`")
     if not callable(fn):
         raise TypeError(f"{type(fn).__name__} is not a function")
     qualname = str(getattr(fn, "__qualname__", None) or getattr(fn, "__name__", ""))

@@ -55,7 +55,7 @@ class JobNotes:
             for line in (*self._incidents.lines(), *self._incidents.missing(error, more="")):
                 _log.warning("%s", line)
             if self._printed > PRINTED_MAX:
-                _log.warning("%d more notes of activities are not shown", self._printed - PRINTED_MAX)
+                _log.warning("%d more messages from activities are not shown", self._printed - PRINTED_MAX)
             if isinstance(event, events.Completed) and self._folder:
                 self.tell_of_files(self._folder)
 

@@ -89,8 +89,8 @@ class MapRun:
             self._fill(math.inf)
         elif self.more and self._next(1):
             warnings.warn(
-                "Executor.map: inputs without a length may be endless, so the rest of them was not run; "
-                "give a list, or take all results",
+                "Executor.map: inputs without a length may be endless, so the rest of them was not run; pass "
+                "a list, or take all results",
                 RuntimeWarning,
                 stacklevel=3,
             )

@@ -108,7 +108,7 @@ class MeshJob:
         """
         wanted = KINDS.get(kind)
         if wanted is None:
-            raise ValueError(f"there are no events `{kind}`: there are {', '.join(KINDS)}")
+            raise ValueError(f"unknown event `{kind}`: choose from {', '.join(KINDS)}")
 
         def tell() -> None:
             for event in self.events():
@@ -253,4 +253,4 @@ def running_peer() -> ControlClient:
 
 
 def _no_peer() -> PeerError:
-    return PeerError("no peer runs on this device", "start it: meshwit up")
+    return PeerError("no peer is running on this device", "start it: meshwit up")

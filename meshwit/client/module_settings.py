@@ -204,7 +204,7 @@ class ModuleSettings:
         except Exception as reason:  # pickle raises all kinds
             data = b""
             if self._texts[module].is_beside:
-                _tell_once(f"tasks do not get the present value of {module}.{name}: {reason}")
+                _tell_once(f"tasks do not get the current value of {module}.{name}: {reason}")
         if holds_generator(data):
             _tell_once(f"{module}.{name} holds a random generator, from which each process draws the same numbers")
         is_large = len(data) > COMPARED_BYTES_MAX and not (is_literal and type(value) in _PLAIN)

@@ -19,7 +19,7 @@ def explained(
     """The error of pickling, with a note that names what cannot leave this process."""
     culprit = next(_culprits(function, arguments, named or {}), "")
     if culprit:
-        reason.add_note(f"{culprit} cannot leave this process: make it inside of the function")
+        reason.add_note(f"{culprit} cannot leave this process: create it inside the function")
     return reason
 
 

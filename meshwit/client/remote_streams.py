@@ -111,7 +111,7 @@ class RemoteStream(Stream):
             header, buffers = self._codec.encode([entry.item for entry in entries])
             size = len(header) + sum(each.nbytes for each in buffers)
             if size > MESSAGE_BYTES_MAX - _ROOM:
-                raise CodecError(f"the item takes {size:,} bytes, at most {MESSAGE_BYTES_MAX:,}: give it as a blob")
+                raise CodecError(f"the item takes {size:,} bytes, at most {MESSAGE_BYTES_MAX:,}: pass it as a blob")
         except (CodecError, OSError) as reason:
             if len(entries) == 1:
                 self._reject(entries[0], reason)
@@ -143,7 +143,7 @@ class RemoteStream(Stream):
                 with contextlib.suppress(Exception):  # as at the end of the program: then `why` ends the calls
                     self._hand_over()
         except Exception as bug:  # an unknown type of value, or a bug on either side
-            hint = "the peer may be of another version: restart it"
+            hint = "the peer may run a different version: restart it"
             why = job_client.PeerLostError(f"a message of the peer about the stream cannot be read: {bug}", hint)
         self._ended(why)
         self._signal.set()

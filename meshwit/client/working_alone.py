@@ -18,5 +18,6 @@ def tell_of_working_alone() -> None:
     with contextlib.suppress(OSError, RuntimeError):  # RuntimeError: a user without a home
         if any((folder / ADDRESS_BOOK_FILE).exists() for folder in profile_folders(home_folder())):
             logging.getLogger("meshwit").warning(
-                "no peer runs on this device, so the program works alone: `meshwit up` brings the other devices in"
+                "no peer is running on this device, so the program works alone: `meshwit up` connects it to "
+                "the other devices"
             )

@@ -27,7 +27,7 @@ def topic_of(kind: str, name: str) -> str:
     """The topic of a record. Raises ValueError for an unknown kind, and for a name that is empty or too long."""
     topic = f"{kind}:{name}"
     if kind not in KINDS:
-        raise ValueError(f"{kind!r} is no kind of record; there are {', '.join(KINDS)}")
+        raise ValueError(f"{kind!r} is not a kind of record; choose from {', '.join(KINDS)}")
     if not name or len(topic) > TOPIC_LENGTH_MAX:
         raise ValueError(f"a name has 1 to {TOPIC_LENGTH_MAX - len(kind) - 1} characters, not {len(name)}")
     return topic

@@ -25,7 +25,7 @@ class Validity:
             topic_fault(record.topic, record.owner, level)
             or ("too long" if len(encode_record(record)) > RECORD_BYTES_MAX else "")
             or self.age_fault(record)
-            or ("" if self._admits(record.owner) else "its owner is no member")
+            or ("" if self._admits(record.owner) else "its owner is not a member")
             or record_fault(record, self._verify)
         )
 

@@ -24,7 +24,7 @@ def edited_inputs(folder: JobFolder, read: FilesRead | None) -> list[str]:
     return found
 
 
-def edited_lines(paths: Sequence[str], more: str = ": --json names them") -> Iterator[str]:
+def edited_lines(paths: Sequence[str], more: str = ": --json lists them") -> Iterator[str]:
     """The same for people."""
     if paths:
         yield f"the job read {count_text(len(paths), 'file')} that changed afterwards; its results may be out of date:"

@@ -23,8 +23,8 @@ _UNKNOWN = lazy_pattern("[\udc80-\udcff]")
 _NOT_WESTERN = lazy_pattern(r"[a-z][£¥¯³¹¿][a-z]|[£¥¯][a-z]{2}|[À-ÿ]{4}|[a-z][ŠŒŽŸ]|[A-Z][ŠŒŽŸ][a-z]")
 """Polish, Russian or Greek letters, or those of old Macs, as windows-1252 shows them."""
 _WAYS_OUT: dict[tuple[str, ...], str] = {
-    ("utf-8",): '; for a text of Windows give the encoding "windows-1252", for texts of both "utf-8, windows-1252"',
-    ("utf-8", "cp1252"): '; give its encoding, such as "cp850" for a text of DOS or "mac-roman" for one of an old Mac',
+    ("utf-8",): '; for Windows text use the encoding "windows-1252", for a mix of both "utf-8, windows-1252"',
+    ("utf-8", "cp1252"): '; specify its encoding, such as "cp850" for DOS or "mac-roman" for classic Mac OS',
 }
 """Advice, by the encodings that were tried."""
 
@@ -47,7 +47,9 @@ def decode_text(data: bytes, encoding: str, what: str) -> str:
     if marked and kinds != ["iso8859-1"]:
         encodings, kinds, data = [marked], [marked], data[len(mark) :]
     elif kinds[0] == "utf-8" and (found := _unmarked_utf16(data)):
-        raise ValueError(f'{what} is not {encodings[0]} text but UTF-16 without a mark: give the encoding "{found}"')
+        raise ValueError(
+            f'{what} is not {encodings[0]} text but UTF-16 without a byte order mark: use the encoding "{found}"'
+        )
     for kind in kinds:
         try:
             text = data.decode(kind)
@@ -64,7 +66,7 @@ def decode_text(data: bytes, encoding: str, what: str) -> str:
     line = data.count("\n".encode(kinds[-1]), 0, fault.start) + 1
     place = f"byte {data[fault.start]:#04x} in line {line}, at position {fault.start}"
     if marked:
-        raise ValueError(f"{what} is not {encoding} text: its mark says {marked}, which has no {place}")
+        raise ValueError(f"{what} is not {encoding} text: its byte order mark says {marked}, which has no {place}")
     way_out = _WAYS_OUT.get(tuple(kinds), "")
     raise ValueError(f"{what} is not {' or '.join(encodings)} text: {place}{way_out}")
 
@@ -82,7 +84,7 @@ def _of_two(data: bytes, other: str, what: str) -> str:
     except UnicodeDecodeError:
         return ""
     line = text.count("\n", 0, next(_UNKNOWN.finditer(text)).start()) + 1
-    print(f"{what}, line {line}: here is {other} text in a file of UTF-8; each of its letters was read as it was meant")
+    print(f"{what}, line {line}: found {other} text in a UTF-8 file; each part was decoded in its own encoding")
     return made
 
 
@@ -93,7 +95,7 @@ def _codec_name(encoding: str) -> str:
         return codecs.lookup(encoding).name
     except (LookupError, ValueError):
         raise ValueError(
-            f'"{encoding}" is not a text encoding: there are "utf-8", "windows-1252", "latin-1", "utf-16" and others'
+            f'"{encoding}" is not a text encoding: choose from "utf-8", "windows-1252", "latin-1", "utf-16" and others'
         ) from None
 
 

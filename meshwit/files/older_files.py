@@ -47,10 +47,10 @@ def older_files(folder: JobFolder, filled: Mapping[str, int]) -> list[str]:
     return sorted(Path(path).as_posix() for path in found)
 
 
-def older_lines(paths: Sequence[str], more: str = ": --json names them") -> Iterator[str]:
+def older_lines(paths: Sequence[str], more: str = ": --json lists them") -> Iterator[str]:
     """The same for people."""
     if paths:
-        yield f"the results lie beside {count_text(len(paths), 'file')} that this run has not written:"
+        yield f"the output folder also holds {count_text(len(paths), 'file')} that this run has not written:"
         yield from path_lines(paths, more)
 
 

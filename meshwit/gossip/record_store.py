@@ -178,7 +178,7 @@ class RecordStore:
     def _is_member(self, record: Record, sender: PeerId) -> bool:
         fault = self._admits(record.owner, record.payload)
         if fault:
-            self.state.misbehaved(sender, f"a record of {record.owner}, who is no member: {fault}")
+            self.state.misbehaved(sender, f"a record of {record.owner}, who is not a member: {fault}")
         return not fault
 
     def _take_own(self, record: Record, sender: PeerId, now: float) -> None:

@@ -224,7 +224,7 @@ class Gossip:
         try:
             message = decode(raw)
         except ValueError as fault:
-            state.misbehaved(sender, f"no gossip message: {fault}"[:200])
+            state.misbehaved(sender, f"not a gossip message: {fault}"[:200])
             return state.take()
         member = state.table.members.get(sender)
         if member is not None:

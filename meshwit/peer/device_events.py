@@ -80,14 +80,14 @@ class DeviceEvents:
         host = next((each for each in reachable_addresses(found) if not ipaddress.ip_address(each).is_loopback), "")
         before, self._host = self._host, host
         if before is not None and host != before:
-            lost = "this device is in no network now: plug in its cable, or switch on Wi-Fi"
+            lost = "this device has no network connection: plug in its cable, or switch on Wi-Fi"
             self._happened("moved", f"this device has the address {host} now" if host else lost)
         vpn = vpn_in_the_way(found)
         self._notices.stand(
             "vpn",
             Finding(
                 state="fail",
-                what=f"VPN: {vpn} takes the connections to devices of this network",
+                what=f"VPN: {vpn} captures connections to devices of this network",
                 why="they cannot work together while it does",
                 do="allow the local network in the settings of the VPN, or switch it off",
             )

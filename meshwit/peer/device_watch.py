@@ -69,7 +69,7 @@ class DeviceWatch:
         """Work for no other device for so long, from now on; 0 ends that. Returns a text for people."""
         self._rests_until = time.time() + seconds if seconds else 0.0
         state = msgspec.structs.replace(load_state(self._folder), rests_until=self._rests_until)
-        lasts = "" if save_state(self._folder, state) else "; a restart forgets it, since its disk takes nothing more"
+        lasts = "" if save_state(self._folder, state) else "; a restart forgets it, since its disk cannot be written"
         self._look_at_load(probe_load())
         return f"this device {self._own_rest() or 'works for others again'}{lasts}"
 
@@ -87,7 +87,7 @@ class DeviceWatch:
             return ""
         ends = time.localtime(self._rests_until)
         today = ends[:3] == time.localtime()[:3]
-        return f"is left to its owner until {time.strftime('%H:%M' if today else '%Y-%m-%d %H:%M', ends)}"
+        return f"is reserved for its owner until {time.strftime('%H:%M' if today else '%Y-%m-%d %H:%M', ends)}"
 
     async def run(self) -> None:
         """Watch until cancelled."""

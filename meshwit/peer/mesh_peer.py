@@ -100,7 +100,7 @@ class MeshPeer:
         try:
             with home.profile(self._profile) as profile:
                 if self._profile is not None and profile.load_membership() is None:
-                    raise UpError(f"the profile {self._profile} is in no mesh", "join one: meshwit up")
+                    raise UpError(f"the profile {self._profile} is not in a mesh", "join one: meshwit up")
                 contacts: tuple[Address, ...] | None = ()
                 try:
                     while contacts is not None:
@@ -160,7 +160,7 @@ class MeshPeer:
             await asyncio.sleep(INSTALLS_EVERY_S)
             changes = "" if services.busy_jobs else await asyncio.to_thread(watch.look)
             if changes and not services.busy_jobs and not self.irreplaceable_for():
-                self._event_feed.tell("installed", f"{changes}: starts again to use it")
+                self._event_feed.tell("installed", f"{changes}: restarting to use it")
                 self.starts_again = parts.jobs.refuses = True
                 runtime_file.write(folder, runtime_file.starting())  # before a client is refused: it then asks again
                 self.end()
@@ -286,21 +286,21 @@ class MeshPeer:
         ]
         if not found:
             waiting = ", ".join(each.name for _, each in self._pending())
-            hint = f"waiting: {waiting}" if waiting else "nobody waits; on the new device, run: meshwit up"
-            raise PeerError(f"no device named {name} waits to be let in", hint)
+            hint = f"waiting: {waiting}" if waiting else "no device is waiting; on the new device, run: meshwit up"
+            raise PeerError(f"no device named {name} is waiting to join", hint)
         if len(found) > 1:
             both = "; ".join(f"{each.name}: {each.words}" for _, each in found)
-            raise PeerError(f"{len(found)} devices named {name} wait", f"approve one by its words ({both})")
+            raise PeerError(f"{len(found)} devices named {name} are waiting", f"approve one by its words ({both})")
         holder, pending = found[0]
         by = "" if holder == self.parts.me else self.parts.roster.name(holder)
         if by and mine:  # only that member knows who shows the words
             hint = "let it in there, or leave out --mine here and run `meshwit mine` later"
-            raise PeerError(f"{pending.name} waits at {by}, which cannot prove here who it is", hint)
+            raise PeerError(f"{pending.name} is waiting at {by}, which cannot prove here who it is", hint)
         if not by:
             self.parts.admissions.approve(pending.id, own=mine)
         elif not self.parts.news.ask_to_approve(holder, pending.id):
-            raise PeerError(f"{pending.name} waits at {by}, which cannot be reached now")
-        return f"{by} lets {pending.name} in" if by else f"{pending.name} is let in"
+            raise PeerError(f"{pending.name} is waiting at {by}, which cannot be reached now")
+        return f"{by} lets {pending.name} in" if by else f"{pending.name} is admitted"
 
     async def mine(self, name: str, end: bool) -> str:
         """Say that a member and this device are one person's; with `end` make the member, or this device, nobody's."""
@@ -322,7 +322,7 @@ class MeshPeer:
         if target.state in ("alive", "suspect"):
             raise PeerError(
                 f"{target.name} is {target.state}: it would be back at once",
-                f"to shut it out for good: meshwit expel {target.name}",
+                f"to shut it out permanently: meshwit expel {target.name}",
             )
         self.parts.contact.forget(PeerId(target.id))
         return f"{target.name} is forgotten; it remains a member and comes back when it runs again"
@@ -335,7 +335,7 @@ class MeshPeer:
             self.parts.persons.release(None)  # else it would still count as this person's after it is given away
         self._leaving = True
         asyncio.get_running_loop().call_later(LEAVE_AFTER_S, self.end)
-        other = "; another device with the same files stays a member and its person's, until it is expelled"
+        other = "; another device with the same files stays a member with the same owner until it is expelled"
         return f"left {name}{other if is_copied else ''}"
 
     async def down(self) -> None:
@@ -425,7 +425,7 @@ class MeshPeer:
             raise PeerError(f"no peer is named {name}", f"known: {others}")
         if len(found) > 1:
             both = ", ".join(f"{one.name} ({short(one.id)})" for one in found)
-            raise PeerError(f"{name} may mean {both}", "give the id in parentheses")
+            raise PeerError(f"{name} may mean {both}", "use the id in parentheses")
         if found[0].me:
             raise PeerError(f"{found[0].name} is this peer", "run: meshwit leave, or meshwit down")
         return found[0]

@@ -359,7 +359,7 @@ class Parts:
                 self._show("died", peer, "has stopped" if why is DeathReason.REFUSED else "is gone: it does not answer")
             case MemberLeft(peer=peer):
                 self.directory.forget(peer)
-                self._show("left", peer, "has said goodbye")
+                self._show("left", peer, "has signed off")
 
     def record_changed(self, owner: PeerId, topic: str, payload: bytes) -> None:
         """Pass a changed record to the parts that use it."""

@@ -129,7 +129,7 @@ async def running_parts(
             home, keeper, links, sealer, datagrams, book_file, own, options, event_feed, on_expelled, on_merge
         )  # fmt: skip
         if options.mine and parts.persons.undecided:  # it was a member before, or its host has not proved who it is
-            prompt.say("this device is nobody's: say whose it is with `meshwit mine`")
+            prompt.say("this device has no owner: set one with `meshwit mine`")
         settings = settings_of(own.profile.slots, options, profile.folder)
         engine = await stack.enter_async_context(
             JobEngine(installed(), settings, profile.key.id, own.profile.name, parts)
@@ -182,7 +182,7 @@ def _check_member(membership: Membership, options: UpOptions) -> None:
             "it can only come back as a new device: meshwit leave, then meshwit up",
         )
     if options.new:
-        raise UpError(f"this device is in the mesh {name} already", "leave it first: meshwit leave")
+        raise UpError(f"this device is already in the mesh {name}", "leave it first: meshwit leave")
     if options.invite:
         try:
             token = read_token(options.invite, time.time())
@@ -190,7 +190,7 @@ def _check_member(membership: Membership, options: UpOptions) -> None:
             return  # a member needs none
         if token.mesh != membership.mesh:
             raise UpError(
-                f"this device is in the mesh {name}, the invite is into {token.mesh_name}", "leave first: meshwit leave"
+                f"this device is in the mesh {name}, the invite is for {token.mesh_name}", "leave first: meshwit leave"
             )
 
 

@@ -78,7 +78,7 @@ class Context:
         if not 0 <= fraction <= 1:  # no reason to lose the work of the task
             if not self._warned:
                 self._warned = True
-                warnings.warn(f"progress takes the part that is done, from 0 to 1, not {fraction}", stacklevel=2)
+                warnings.warn(f"progress takes the fraction that is done, from 0 to 1, not {fraction}", stacklevel=2)
             fraction = min(max(0.0, fraction), 1.0)  # in this order NaN becomes 0
         self._progress(fraction)
 
@@ -113,7 +113,7 @@ class Context:
         if real.startswith(self._first) or any(full.is_relative_to(root) for root in self.roots):
             return full
         allowed = ", ".join(str(root) for root in self.roots)
-        reason = f"{full} lies outside the folders that this device allows: {allowed}"
+        reason = f"{full} is outside the folders that this device allows: {allowed}"
         raise PermissionError(f"{reason}; `--root FOLDER` allows another")
 
 

@@ -103,5 +103,5 @@ def load_all() -> tuple[Registry, dict[str, str]]:
             controllers.append(load_controller(reference))
         except (Exception, SystemExit) as reason:
             why = f"{type(reason).__name__}: {reason}"
-            faults[reference] = f"the controller {reference} is off until it is repaired: {why}"
+            faults[reference] = f"the controller {reference} is disabled until it is fixed: {why}"
     return Registry(controllers, faults, packages), faults

@@ -54,7 +54,7 @@ def _all_matches(walk: _Walk, root: Path, pattern: str) -> list[str]:
     for one in _paths_in(pattern):
         parts = _pattern_parts(one)
         if parts[0] == "~" and not (root / "~").exists():
-            raise ValueError(f'"{pattern}": `~` means nothing here, write the path from the folder {root} on')
+            raise ValueError(f'"{pattern}": `~` is not expanded here, write the path relative to {root}')
         for path in walk.matches(root, parts):
             if len(found) >= FOUND_MAX:
                 raise ValueError(f'"{pattern}" matches more than {FOUND_MAX:,} files: make it narrower')
@@ -84,7 +84,7 @@ def _hints(pattern: str, root: Path, paths: list[str], in_other_case: list[str])
     elif not paths:
         yield f'no file matches "{pattern}" in {root}'
     if paths and (missing := _missing_choice(pattern, root)):
-        yield f'"{pattern}" names the folder {missing}, which is not there'
+        yield f'"{pattern}" names the folder {missing}, which does not exist'
     results = list(WrittenFiles().among(root / path for path in paths))
     if results:
         first = results[0].relative_to(root).as_posix()
@@ -97,12 +97,12 @@ def _hints(pattern: str, root: Path, paths: list[str], in_other_case: list[str])
             "choices such as `{jpg,JPG}` match both"
         )
     if apart := next((path for path in paths if composed(path) != path), ""):
-        yield f"{apart} has its accents apart, as Macs write them: `Text.Normalize` makes it equal a typed name"
+        yield f"{apart} has decomposed accents, as Macs write them: `Text.Normalize` makes it equal a typed name"
     late = next((pair for pair in pairwise(paths) if by_number(pair[0]) > by_number(pair[1])), None)
     if late is not None:
         yield (
-            f"paths are in the order of their letters: {late[0]} comes before {late[1]}; "
-            "Transform.Sort(path in paths) => String(path) sorts them by number"
+            f"paths are in alphabetical order: {late[0]} comes before {late[1]}; Transform.Sort(path in "
+            "paths) => String(path) sorts them by number"
         )
 
 

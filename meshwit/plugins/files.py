@@ -77,7 +77,7 @@ class Files(Controller):
         """
         named = media_type_of(path)
         if named != blob.media_type and named.startswith("image/") and blob.media_type.startswith("image/"):
-            print(f'"{path}" holds {blob.media_type} in spite of its name: `Image.Save` converts a picture')
+            print(f'"{path}" holds {blob.media_type} despite its name: `Image.Save` converts an image')
         return save(context, path, blob, lambda file, was: _spare(file, path, blob, was))
 
     @activity(local=True, effect=True)
@@ -86,7 +86,9 @@ class Files(Controller):
         try:
             data = text.encode(encoding)
         except LookupError:
-            raise ValueError(f'"{encoding}" is not a text encoding: there are "utf-8", "latin-1" and others') from None
+            raise ValueError(
+                f'"{encoding}" is not a text encoding: choose from "utf-8", "latin-1" and others'
+            ) from None
         except UnicodeError as reason:
             raise ValueError(f"the text cannot be written in {encoding}: {reason}") from None
         return save(context, path, data)
@@ -119,7 +121,7 @@ class Files(Controller):
     def Hash(self, context: Context, path: String, algorithm: String = "sha256") -> String:
         """The hash of a file's content in hex digits: sha256, sha512, sha1, md5, blake2b, blake2s or sha3_256."""
         if algorithm not in HASHES:
-            raise ValueError(f'there is no hash "{algorithm}" here: there are {", ".join(HASHES)}')
+            raise ValueError(f'there is no hash "{algorithm}" here: choose from {", ".join(HASHES)}')
         found = hashlib.new(algorithm)
         with existing_file(context, path).open("rb", buffering=0) as file:
             while part := file.read(READ_BYTES):

@@ -153,14 +153,14 @@ class Random(Controller):
     def Integer(self, start: Int, stop: Int, seed: Int | None = None) -> Int:
         """A whole number from `start` up to but without `stop`; the same in each run, unless with a new `seed`."""
         if start >= stop:
-            raise ValueError(f"there is no number from {start} up to but without {stop}")
+            raise ValueError(f"there is no number from {start} up to but excluding {stop}")
         return start + int(_drawn(seed) * (stop - start))
 
     @activity(inline=True, seeded=True, gives=Gives.ITEM)
     def Choice(self, items: Array, seed: Int | None = None) -> Object:
         """One of the items; the same in each run, unless with `seed: Random.Seed()`."""
         if not items:
-            raise ValueError("Random.Choice of nothing: the collection has no items")
+            raise ValueError("Random.Choice is undefined: the collection has no items")
         return items[int(_drawn(seed) * len(items))]
 
     @activity(inline=True, seeded=True, gives=Gives.COLLECTION)
@@ -206,7 +206,7 @@ def _rounded(value: float | decimal.Decimal, digits: int) -> decimal.Decimal:
 
 def _number(value: Any) -> Any:
     if isinstance(value, bool) or not isinstance(value, int | float | decimal.Decimal):
-        raise ValueError(f"{describe(value)} is no number")
+        raise ValueError(f"{describe(value)} is not a number")
     return value
 
 

@@ -100,7 +100,7 @@ def _new_file(context: Context, source: Path, target: str) -> Iterator[Path]:
     place = _place(context, source.name, target)
     make_folder(target, place)
     if source.suffix and not place.suffix and not place.exists():
-        print(f'"{target}" is a file now, without the ending {source.suffix}: "{target}/" would be a folder')
+        print(f'"{target}" is a file now, without the extension {source.suffix}: "{target}/" would be a folder')
     if context.led_on and place.is_file() and not place.stat().st_size and not place.samefile(source):
         place.unlink()  # left by a call that was interrupted
     try:
@@ -109,11 +109,11 @@ def _new_file(context: Context, source: Path, target: str) -> Iterator[Path]:
         yield place
     except FileExistsError:
         content = "the same" if place.is_file() and filecmp.cmp(place, source, shallow=False) else "other"
-        there = f'there is a file "{shown_path(context, place)}" already'
+        there = f'the file "{shown_path(context, place)}" already exists'
         raise FileExistsError(f"{there}: it stays as it is, and has {content} content") from None
     kinds = {media_type_of(each.name) for each in (source, place)}
     if len(kinds) > 1 and all(each.startswith("image/") for each in kinds):
-        print(f'"{shown_path(context, place)}" has another ending, but its format stays: `Image.Save` converts it')
+        print(f'"{shown_path(context, place)}" has another extension, but its format stays: `Image.Save` converts it')
     SavedFile(place).forget()
     if (sidecar := sidecar_of(source)) and not sidecar_of(place):
         print(f'"{sidecar}" has the ratings and edits of "{shown_path(context, source)}", and needs a call of its own')

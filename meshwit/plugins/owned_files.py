@@ -44,7 +44,7 @@ def inside(context: Context, path: str) -> Path:
     if not path or "\0" in path:
         raise ValueError("the path is empty" if not path else "the path has a NUL character")
     if path.startswith("~/") and not (context.roots and (context.roots[0] / "~").exists()):
-        raise ValueError(f'"{path}": `~` means nothing here, write the path from the folder of the job on')
+        raise ValueError(f'"{path}": `~` is not expanded here, write the path relative to the job\'s folder')
     try:
         return context.inside_roots(path)
     except PermissionError:
@@ -147,7 +147,7 @@ def save(context: Context, path: str, content: Blob | bytes, spare: Spare = lamb
     if replaced is Replaced.CHANGED:
         print(f'"{path}" was changed since a script wrote it, and is replaced')
     elif replaced is Replaced.UNKNOWN:
-        print(f'"{path}" was there already, and is replaced')
+        print(f'"{path}" already existed, and is replaced')
     return shown
 
 
@@ -159,7 +159,7 @@ def spare_camera_file(file: Path, path: str, kind: str, *, is_other: bool, keeps
     """Gives a photo or film from a camera another name before it is replaced, and prints that. Raises OSError.
 
     Args:
-        kind: `photo` or `film`.
+        kind: `photo` or `video`.
         is_other: the new content was not made of it.
         keeps: False only prints that it is replaced.
     """

@@ -44,8 +44,8 @@ SMALL_FUNCTIONS_MAX: Final = 256
 LARGE_FUNCTIONS_MAX: Final = 2
 """The same of those that hold so much data that they cross as blobs."""
 NO_PICKLE: Final = (
-    "this device runs any code for its own person only: its owner can say that both devices are one person's, with "
-    "`meshwit mine`, or allow it to all members, with `meshwit up --allow-pickle`"
+    "this device runs arbitrary code only for its owner, who can claim both devices with `meshwit mine`, or "
+    "allow it to all members, with `meshwit up --allow-pickle`"
 )
 
 
@@ -244,7 +244,7 @@ def find_function(name: str, allowed: Sequence[str] | None) -> Callable[..., Any
     """
     module, _, qualname = name.partition(":")
     if not module or not qualname:
-        raise ValueError(f"`{name}` names no function: write such as numpy:hypot")
+        raise ValueError(f"`{name}` names no function: for example, numpy:hypot")
     if not _inside(module, allowed):
         listed = ", ".join(allowed or ()) or "none"
         hint = f"its owner allows them with `meshwit up --functions {module.partition('.')[0]}`"
@@ -256,7 +256,7 @@ def find_function(name: str, allowed: Sequence[str] | None) -> Callable[..., Any
             found = None if private else getattr(found, part)
             if private or not _inside(_home(found), allowed):
                 raise PermissionError(
-                    f"`{name}` is not of a package that this device allows: {', '.join(allowed or ())}"
+                    f"`{name}` is not in a package that this device allows: {', '.join(allowed or ())}"
                 )
     except (ImportError, AttributeError) as reason:
         raise ValueError(f"there is no function `{name}` here: {reason}") from None

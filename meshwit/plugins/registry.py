@@ -68,7 +68,7 @@ class Registry:
             except Exception as reason:
                 if faults is None:
                     raise
-                faults[reference] = f"the controller {reference} is off until it is repaired: {reason}"
+                faults[reference] = f"the controller {reference} is disabled until it is fixed: {reason}"
                 continue
             parts[reference] = part
         if faults is not None:

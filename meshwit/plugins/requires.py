@@ -60,7 +60,7 @@ def requires_gpu(min_vram: str | int | None = None, features: Sequence[str] = ()
         conditions.append(f"gpu.memory >= {_size(min_vram)}")
     for feature in (features,) if isinstance(features, str) else features:
         if not is_name(f"gpu.{feature}"):
-            raise ValueError(f'"{feature}" cannot be a feature of a GPU: write such as "cuda"')
+            raise ValueError(f'"{feature}" cannot be a feature of a GPU: for example, "cuda"')
         conditions.append(f"gpu.{feature}")
     return requires(" and ".join(conditions))
 
@@ -87,7 +87,7 @@ def requires_os(*names: str) -> Callable[[T], T]:
     unknown = [name for name in names if name not in _OS_NAMES]
     if unknown or not names:
         problem = f'"{unknown[0]}" is not a known system' if unknown else "no system is named"
-        raise ValueError(f"{problem}: there are {', '.join(_OS_NAMES)}")
+        raise ValueError(f"{problem}: choose from {', '.join(_OS_NAMES)}")
     return requires(" or ".join(f"os == '{name}'" for name in names))
 
 

@@ -96,7 +96,8 @@ class StructType(ScriptType):
         # Fields that an older peer lacks take their defaults. Those that a newer one added mean something to it.
         if len(data) > len(self._fields):
             raise CodecError(
-                f"{self.name} has {len(self._fields)} fields here, and {len(data)} came: another version made it"
+                f"{self.name} has {len(self._fields)} fields here, and {len(data)} were received: another "
+                "version made it"
             )
         return msgspec.convert(dict(zip(self._fields, data, strict=False)), self.python_type)
 

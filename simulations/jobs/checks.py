@@ -25,7 +25,7 @@ from simulations.jobs.lab import CODEC
 from simulations.jobs.scripts import Script
 from simulations.scenario import Run
 
-LOST_TEXTS = ("was lost while it ran this", "were lost while they ran this")
+LOST_TEXTS = ("was lost while it ran this", "were lost while running this")
 """Failures that are right after losses: a task that was running on several lost peers is taken for the cause, and one
 that must not run twice is given up sooner."""
 SKIPPED_TEXT = "it was decided not to run it again"

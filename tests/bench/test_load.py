@@ -70,10 +70,10 @@ def test_what_is_idle_enough_to_measure():
         ("plugged-in", {}, ""),
         ("plugged-in", {"plugged_in": False, "battery": 0.83}, "it runs on battery (83%)"),
         ("plugged-in", {"plugged_in": False}, "it runs on battery"),
-        ("plugged-in", {"plugged_in": None}, "does not tell whether the device is plugged in"),
+        ("plugged-in", {"plugged_in": None}, "does not report whether the device is plugged in"),
         ("idle", {"idle_s": IDLE_AFTER_S}, ""),
         ("idle", {"idle_s": 12.0}, "somebody uses it"),
-        ("idle", {}, "does not tell when the device was last used"),
+        ("idle", {}, "does not report when the device was last used"),
     ],
 )
 def test_when_the_owner_lets_it_work(when, changes, reason):

@@ -60,7 +60,7 @@ def test_processes_measure_together_and_end():
 
 def test_a_crew_whose_time_is_up_ends():
     """Every wait has a time limit, however long a process takes."""
-    with pytest.raises(OSError, match="ended before it answered"), ProbeCrew(1, 0.0):
+    with pytest.raises(OSError, match="exited or timed out before it answered"), ProbeCrew(1, 0.0):
         pass
     with ProbeCrew(1, 60.0) as crew:
         crew._kill()

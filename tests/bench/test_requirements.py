@@ -108,9 +108,9 @@ def test_what_is_said_twice_is_said_once():
 @pytest.mark.parametrize(
     ("text", "position", "words"),
     [
-        ("memory >= and", 11, 'expected a value (a number, a size such as 8GiB, or a text in quotes), found "and"'),
+        ("memory >= and", 11, 'expected a value (a number, a size such as 8GiB, or a quoted string), found "and"'),
         ("memory >=", 10, "but it ends there"),
-        ("os == linux", 7, "write 'linux' if that is the text meant"),
+        ("os == linux", 7, "write 'linux' for a string"),
         ("memory >= 8GiBs", 11, "expected a number, or a size such as 8GiB or 500MB"),
         ("memory >= 1.2.3GB", 11, "expected a number, or a size"),
         ("a = 1", 3, "expected ==, found ="),
@@ -123,7 +123,7 @@ def test_what_is_said_twice_is_said_once():
         ("5", 2, "expected a comparison"),
         ("5 < 6", 5, "expected the name of a capability to compare"),
         ("1 < x < 3", 7, "or the end"),
-        ("site == 'ber", 9, "the text that begins there never ends"),
+        ("site == 'ber", 9, "the string is never closed"),
         ("a & b", 3, 'found "&"'),
         ("a\x00", 2, 'found "?"'),
         ("(" * (DEPTH_MAX + 1) + "a", DEPTH_MAX + 1, f"nested more than {DEPTH_MAX} deep"),

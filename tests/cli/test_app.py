@@ -138,7 +138,7 @@ def test_a_broken_controller_is_named_and_the_rest_works(cli, tmp_path, module, 
     assert done.returncode == 0
     assert "Grid" in done.stdout
     (line,) = done.stderr.splitlines()[:-1]
-    assert line.startswith("the controller broken_controller:Broken is off until it is repaired: ")
+    assert line.startswith("the controller broken_controller:Broken is disabled until it is fixed: ")
     assert told in line
 
     alone = {"PYTHONPATH": path, "MESHWIT_HOME": str(tmp_path / "home"), "MESHWIT_MULTICAST": "off"}
@@ -161,7 +161,7 @@ def test_an_output_that_takes_nothing_is_no_bug(tmp_path, redirection, code, tol
     assert done.returncode == code, done.stderr
     assert told in done.stderr
     assert "bug" not in done.stderr
-    assert ("the disk that it goes to is full: free some space" in done.stderr) == ("full" in redirection)
+    assert ("the destination disk is full: free some space" in done.stderr) == ("full" in redirection)
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="there is no Ctrl-Z")

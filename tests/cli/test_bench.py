@@ -86,7 +86,7 @@ def test_a_table_of_what_is_known(known):
 
 def test_what_was_measured_beside_others_work_says_so(known):
     known(others=0.42)
-    assert "too low: others kept 42% of this device busy" in bench("--cached").stdout
+    assert "too low: other programs kept 42% of this device busy" in bench("--cached").stdout
 
 
 def test_gpus_are_named(known, monkeypatch):

@@ -13,7 +13,7 @@ def test_a_good_script_has_no_faults(cli, script):
     done = cli("check", script(GOOD))
 
     assert (done.returncode, done.stdout) == (0, "")
-    assert "1 file: no faults" in done.stderr
+    assert "1 file: no errors" in done.stderr
 
 
 def test_all_faults_are_shown_with_their_places(cli, script):

@@ -36,7 +36,7 @@ from meshwit.peer.trust.file_lock import FileLock
 
 PATIENCE_S = 120.0
 """For what takes two seconds on a free machine."""
-TAKES_PART = "no peer runs here: this command joins"
+TAKES_PART = "no peer is running here: this command joins"
 CONTROLLER = '''
 """Activities that wait."""
 
@@ -400,5 +400,5 @@ def test_what_cannot_start_is_told_and_the_command_goes_on(tmp_path, monkeypatch
 def test_a_profile_that_is_named_must_be_a_members(tmp_path):
     """Or a membership that ends at the wrong moment would make this device join, or found, another mesh."""
     peer = MeshPeer(UpOptions(home=tmp_path), NobodyAsks(), profile="1")
-    with pytest.raises(UpError, match="in no mesh"):
+    with pytest.raises(UpError, match="not in a mesh"):
         asyncio.run(peer.run(lambda _: None))

@@ -47,7 +47,7 @@ def test_skipped_items_are_counted_and_the_first_are_named():
     lines = list(incidents(*map(failed, range(SHOWN_MAX + 3))).missing(None))
     assert lines[0] == f"{SHOWN_MAX + 3} items failed and were skipped:"
     assert lines[1] == "  item 0 (0.png) on den: no licence"
-    assert lines[-1] == "  and 3 more: --json names them"
+    assert lines[-1] == "  and 3 more: --json lists them"
 
 
 def test_the_item_that_ended_the_job_is_not_told_twice():
@@ -70,7 +70,7 @@ Job:Main()
 def test_files_that_a_loop_wrote_over_are_named_at_the_end(cli, script, tmp_path):
     ended = cli("run", script(REWRITES), "--here", "--root", ".")
     assert ended.returncode == 0
-    assert "1 file was written more than once, and has what came last" in ended.stderr
+    assert "1 file was written more than once, and has the content written last" in ended.stderr
     assert "write it once:\n  small/IMG.jpg: 2 times" in ended.stderr
     assert (tmp_path / "small" / "IMG.jpg").read_text() == "b/IMG.jpg"
     assert json.loads(cli("run", script(REWRITES), "--here", "--root", ".", "--json").stdout)["rewritten"] == {
@@ -107,9 +107,9 @@ def test_files_of_an_earlier_run_that_stay_among_the_results_are_told(cli, scrip
 def test_failures_that_were_tried_again_are_summed_up_by_device():
     noted = incidents(failed(1, retried=True), failed(2, retried=True), failed(3, "attic", retried=True))
     assert list(noted.lines()) == [
-        "tried again after 2 failures on den: no licence",
+        "retried after 2 failures on den: no licence",
         "  item 1 (1.png), item 2 (2.png)",
-        "tried again after 1 failure on attic: no licence",
+        "retried after 1 failure on attic: no licence",
         "  item 3 (3.png)",
     ]
 

@@ -35,7 +35,7 @@ def test_each_device_that_is_not_ready_is_named_with_the_reason(
     assert out == "Lottery 1.1 is ready on den\n"
     assert err.splitlines() == [
         "otter cannot run it: it lacks a program or a module that Lottery needs",
-        "busy has work: its peer starts again after it",
+        "busy is busy: its peer will restart when idle",
         "gone has not come back: look at its `meshwit up`",
-        "pc has a peer that does not use it yet: start that again",
+        "pc has a peer that does not use it yet: restart it",
     ]

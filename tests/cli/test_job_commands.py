@@ -154,7 +154,7 @@ def test_watching_as_json_gives_every_event_and_then_the_outcome(jobs, served, c
     assert (last["event"], last["state"], last["id"], last["variables"]["n"]) == ("outcome", "completed", "a1b2c3", 21)
 
 
-@pytest.mark.parametrize(("name", "told"), [("Lost", "nobody leads it"), ("Letters", "did item 4 of Mail.Send run")])
+@pytest.mark.parametrize(("name", "told"), [("Lost", "it has no leader"), ("Letters", "did item 4 of Mail.Send run")])
 @pytest.mark.parametrize("command", [attach, result])
 def test_what_nobody_leads_cannot_be_followed(served, jobs, command, name, told):
     with pytest.raises(CommandError, match=told) as error:
@@ -267,7 +267,7 @@ def test_a_cancel_tells_of_a_submitter_that_may_have_gone_on(served, jobs, capsy
     served.peer.known += [PeerView(id="l" * 32, name="laptop", state=state)]
     jobs.known = [JobView(id="a1b2c3", name="Main", state="held", submitter="laptop")]
     cancel("Main")
-    assert ("laptop is out of reach, and may have gone on alone" in capsys.readouterr().err) is (state == "dead")
+    assert ("laptop is unreachable, and may have continued alone" in capsys.readouterr().err) is (state == "dead")
 
 
 def test_what_has_ended_cannot_be_paused_resumed_or_cancelled(served, jobs):
@@ -300,7 +300,7 @@ def test_a_paused_job_goes_on(served, jobs, capsys):
     assert "meshwit attach a1b2c3" in capsys.readouterr().err
     with pytest.raises(CommandError, match="nothing to decide"):
         resume("Main", again=True)
-    with pytest.raises(CommandError, match="paused already"):
+    with pytest.raises(CommandError, match="already paused"):
         pause("Main")
 
 
@@ -316,7 +316,7 @@ def test_a_held_job_needs_a_decision(served, jobs, option, again):
     with pytest.raises(CommandError, match=r"did item 4 of Mail\.Send run") as error:
         resume("Letters")
     assert "--again" in error.value.hint and "--skip" in error.value.hint
-    with pytest.raises(CommandError, match="exclude each other"):
+    with pytest.raises(CommandError, match="cannot be used together"):
         resume("Letters", again=True, skip=True)
     assert jobs.resumed == []
 
@@ -325,7 +325,7 @@ def test_a_held_job_needs_a_decision(served, jobs, option, again):
 
 
 def test_a_job_that_runs_is_not_resumed(served):
-    with pytest.raises(CommandError, match="runs already"):
+    with pytest.raises(CommandError, match="is already running"):
         resume("Main")
 
 

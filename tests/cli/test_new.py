@@ -82,7 +82,7 @@ def test_an_existing_folder_is_left_alone(cli, tmp_path: Path):
     done = cli("new", "controller", "Primes")
 
     assert done.returncode == 2
-    assert "exists already" in done.stderr
+    assert "already exists" in done.stderr
     assert list((tmp_path / "meshwit-primes").iterdir()) == []
 
 
@@ -119,5 +119,5 @@ def test_a_name_that_scripts_know_already_is_an_error(cli, tmp_path: Path):
     done = cli("new", "controller", "parallel")
 
     assert done.returncode == 2
-    assert "is an activity already" in done.stderr
+    assert "is already an activity" in done.stderr
     assert list(tmp_path.iterdir()) == []

@@ -169,7 +169,7 @@ def test_a_collection_takes_ranges_lists_and_json(type, words, expected):
         ("1:5:0", "step of zero"),
         ("1:99999999999", "at most"),
         ("[1, 2", "not valid JSON"),
-        ("[" * 100_000, "cannot be read|no JSON"),
+        ("[" * 100_000, "cannot be read|not valid JSON"),
     ],
 )
 def test_a_wrong_collection_says_why(word, reason):

@@ -93,7 +93,7 @@ def test_a_film_is_made_of_its_frames_and_once(blend):
     assert done.stdout.split() == [str(film)], done.stderr
     assert film.stat().st_size > 0 and not film.with_name(f".{film.name}.frames").exists()
     again = render(blend)
-    assert again.stdout == "" and "is there already" in again.stderr
+    assert again.stdout == "" and "already exists" in again.stderr
 
 
 @pytest.mark.long

@@ -163,7 +163,7 @@ def test_partial_results_are_kept(tmp_path, store):
     assert json.loads((tmp_path / "line-7.partial" / "items.json").read_text()) == {"0": 1.5, "2": "NaN"}
     assert f"2 finished items of an unfinished step: {tmp_path / 'line-7.partial'}/" in list(notes(results))
     whole = collect(ended(images=[]), job(("images", "BlobCollection")), TYPES, tmp_path)
-    assert list(notes(whole)) == [f"{tmp_path / 'images.partial'}/ is of an earlier, unfinished run"]
+    assert list(notes(whole)) == [f"{tmp_path / 'images.partial'}/ is from an earlier, unfinished run"]
 
 
 def test_what_cannot_be_written_is_told_and_stops_nothing(tmp_path, store):
@@ -190,7 +190,7 @@ def test_files_of_an_earlier_run_are_pointed_out(tmp_path, store):
 
     assert list(notes(results)) == [f"{tmp_path / 'images'}/ also holds 2 files from earlier runs"]
     results = collect(ended(images=[]), made, TYPES, tmp_path)
-    assert list(notes(results)) == [f"{tmp_path / 'images'}/ is of an earlier run: this time the result is empty"]
+    assert list(notes(results)) == [f"{tmp_path / 'images'}/ is from an earlier run: this time the result is empty"]
 
 
 @pytest.mark.parametrize(

@@ -164,7 +164,7 @@ def test_stdin_is_a_script(cli):
         (["job.wit", "--numbers", "1", "--root", "nothing"], "there is no folder nothing"),
         (["job.wit", "--numbers", "1", "--workers", "0"], "--workers"),
         (["job.wit", "--numbers", "1", "--only", "nothing"], "no result `nothing`"),
-        (["job.wit", "--numbers", "1", "--watch", "--quiet"], "exclude each other"),
+        (["job.wit", "--numbers", "1", "--watch", "--quiet"], "cannot be used together"),
     ],
 )
 def test_wrong_usage_is_told_without_a_traceback(cli, script, arguments, told):

@@ -188,7 +188,7 @@ def test_errors_that_only_the_peer_finds_are_shown(jobs, options, tmp_path, caps
 
     told = capsys.readouterr().err
     assert "error[WIT203]: unknown activity `A.B`" in told
-    assert "other controllers" in told
+    assert "different controllers" in told
 
 
 def test_a_controller_installed_since_the_peer_started_runs_in_this_process(jobs, tmp_path, cli, script):
@@ -329,7 +329,7 @@ def test_a_detached_job_is_left_with_its_id_on_stdout(jobs, options, tmp_path, c
 
 
 def test_a_job_can_be_left_to_a_peer_only(options):
-    with pytest.raises(CommandError, match="no peer runs"):
+    with pytest.raises(CommandError, match="no peer is running"):
         run_script(options._replace(detach=True))
     for alone in ({"here": True}, {"workers": 2}):
         with pytest.raises(CommandError, match="--detach needs a peer"):

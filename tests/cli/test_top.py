@@ -23,7 +23,7 @@ def test_unfinished_jobs_have_a_bar():
 
     assert header.split() == ["job", "state", "done", "left", "time", "leader"]
     assert "##########.........." in line and "10/20" in line and "1 min 5 s" in line
-    assert [each.text for each in job_view(jobs[1:])] == ["", "no job runs"]
+    assert [each.text for each in job_view(jobs[1:])] == ["", "no jobs running"]
 
 
 def test_a_key_freezes_the_view_and_another_ends_it(tmp_path):

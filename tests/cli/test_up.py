@@ -164,7 +164,7 @@ def test_a_signal_stops_the_peer_cleanly(home, number):
 
     assert process.returncode == 0, err
     assert out == ""
-    assert "den: 1 of 1 peer alive, this is den, reached at port 7946" in err
+    assert "den: 1 of 1 peer alive, this is den, listening on port 7946" in err
     assert err.splitlines()[-1].endswith("stopped")
     assert not (home / "peers" / "1" / "control.json").exists()
 
@@ -212,7 +212,7 @@ def test_a_second_peer_is_not_started_unawares(home):
         first.send_signal(signal.SIGINT)
         first.communicate(timeout=30)
 
-    assert "den runs on this device already" in err
+    assert "den already runs on this device" in err
 
 
 @posix
@@ -410,7 +410,7 @@ def test_who_waits_in_the_background_is_told_of_and_can_be_ended(home, cli):
     started = start_in_background(UpOptions(home=home), background(home, "waits"))
     process = psutil.Process(started.pid)
 
-    assert "still waits to join a mesh" in cli("peers", "--home", str(home)).stderr
+    assert "still waiting to join a mesh" in cli("peers", "--home", str(home)).stderr
     done = cli("down", "--home", str(home))
     assert done.returncode == 0
     assert "stopped the peer that waited" in done.stderr
@@ -438,7 +438,7 @@ def test_work_beside_a_peer_that_waits_says_that_it_runs_alone(home, tmp_path, c
         process.terminate()
         process.wait(30)
     assert "7" in done.stdout
-    assert done.stderr.count("works alone: its peer still waits to join a mesh") == 1
+    assert done.stderr.count("works alone: its peer is still waiting to join a mesh") == 1
 
 
 def test_a_number_that_is_another_process_now_is_left_alone(home):

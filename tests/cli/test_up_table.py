@@ -40,7 +40,7 @@ def test_the_whole_view():
         "otter    340    20%      4   8.0 GiB                        100%      2.1 ms  now                  on battery",
         "otto       -      -      2   1.0 GiB                           -           -  dead, 2 min 5 s ago",
         "attic waits: crane butter; if it shows the same words: meshwit approve attic",
-        "also near, another mesh: lab",
+        "also nearby, another mesh: lab",
     ]
 
 
@@ -83,12 +83,12 @@ def test_what_is_to_be_typed_is_never_cut_off():
 def test_other_meshes_are_counted_and_a_peer_alone_is_told_how_to_get_there():
     near = msgspec.structs.replace(MESH, other_meshes=["lab", "lab", "attic\x1b[2J"])
 
-    assert other_meshes_text(near) == "also near, 2 other meshes: lab, attic\ufffd[2J"
+    assert other_meshes_text(near) == "also nearby, 2 other meshes: lab, attic�[2J"
     assert other_meshes_text(msgspec.structs.replace(MESH, peers_known=1)) == (
-        "also near, another mesh: lab; to join it instead: meshwit leave, then meshwit up"
+        "also nearby, another mesh: lab; to join it instead: meshwit leave, then meshwit up"
     )
     many = msgspec.structs.replace(MESH, other_meshes=[str(number) for number in range(9)])
-    assert other_meshes_text(many) == "also near, 9 other meshes: 0, 1, 2, 3, 4, ..."
+    assert other_meshes_text(many) == "also nearby, 9 other meshes: 0, 1, 2, 3, 4, ..."
 
 
 def test_the_last_line_says_that_the_peer_stops(monkeypatch):
@@ -121,7 +121,7 @@ def test_large_meshes_and_crowds_at_the_door_are_counted():
 
     assert lines[2].startswith("peer99")
     assert "and 90 more peers" in lines
-    assert "and 12 more wait: meshwit approve" in lines
+    assert "and 12 more waiting: meshwit approve" in lines
 
 
 def test_a_command_that_is_shown_may_be_copied():

@@ -257,7 +257,7 @@ def test_names_by_which_functions_are_imported(fn, name):
 def test_an_activity_that_there_is_not_is_refused_at_once(executor):
     with pytest.raises(ValueError, match="no activity `Text\\.Nothing`"):
         executor.submit("Text.Nothing", 1)
-    with pytest.raises(TypeError, match="by place only"):
+    with pytest.raises(TypeError, match="positional arguments only"):
         executor.submit("Text.Lines", text="a")
 
 

@@ -55,7 +55,7 @@ def test_a_function_is_called_with_events_of_one_kind(served):
     while not found:
         pass
     assert [type(each) for each in found] == [events.Returned]
-    with pytest.raises(ValueError, match="there are no events `sneezed`: there are started"):
+    with pytest.raises(ValueError, match="unknown event `sneezed`: choose from started"):
         job.on("sneezed", print)
 
 
@@ -106,7 +106,7 @@ def test_the_peers_are_known(served):
 def test_without_a_peer_that_is_said(monkeypatch, tmp_path):
     monkeypatch.setenv("MESHWIT_HOME", str(tmp_path))
     for call in (meshwit.peers, meshwit.jobs, lambda: meshwit.submit(SCRIPT, ["a"]), lambda: meshwit.attach("x")):
-        with pytest.raises(meshwit.PeerError, match="no peer runs on this device"):
+        with pytest.raises(meshwit.PeerError, match="no peer is running on this device"):
             call()
 
 

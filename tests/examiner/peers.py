@@ -68,7 +68,7 @@ class ExamPeer:
     @property
     def port(self) -> str:
         """Where it is reached, or was last; empty if it never ran."""
-        told = re.findall(r"reached at port (\d+)", self.said())
+        told = re.findall(r"listening on port (\d+)", self.said())
         return told[-1] if told else ""
 
     @property

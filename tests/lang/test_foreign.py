@@ -99,7 +99,7 @@ def test_a_form_of_another_language_is_one_fault_that_names_it(line: str) -> Non
         ('Trace(", ".join(xs));', 'Text.Join(", ", xs)'),
         ("Trace(s.Trim().Lower());", "Text.Lower(Text.Trim(s))"),
         ('String:s = "He said ""hi""";', r'"He said \"hi\""'),
-        ("Trace(s[1:3]);", "Text.Part(s, 1, 2)` for a text, `Transform.Take(Transform.Skip(s, 1), 2)"),
+        ("Trace(s[1:3]);", "Text.Part(s, 1, 2)` for a string, `Transform.Take(Transform.Skip(s, 1), 2)"),
         ("Trace(2x);", "2 * x"),
     ],
 )

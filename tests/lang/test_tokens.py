@@ -68,7 +68,7 @@ def test_faults(text, code, marked):
         ("1_000", "write `1000`"),
         ("0xFF", "write the number in decimal"),
         ("1.", "a digit must follow the point: `1.0`"),
-        ("10L", "the declared type makes the kind of a number: `10`"),
+        ("10L", "the declared type determines the kind of a number: `10`"),
         ("'abc'", 'write `"abc"`'),
     ],
 )

@@ -64,13 +64,13 @@ def test_a_pause_without_the_network_outlasts_a_restart_and_the_log_says_when_it
             lab.cut(0)
             wait_for(lambda: "held" in other.job_states(), "the other device holds the job", *made)
             wait_for(lambda: desk.alive() == {"d0"}, "the first is alone", *made)
-            assert "no other device is in reach" in desk.run("pause", "Held").stderr
+            assert "no other device is reachable" in desk.run("pause", "Held").stderr
             desk.stop()
             assert "the log ends before the job" in log.communicate(timeout=60)[0] and log.returncode
             (tmp_path / "work" / "held.txt").unlink()
             lab.heal(0)
             desk.up("--open")
-            wait_for(lambda: "it waits for you" in desk.said() and len(desk.alive()) == 2, "it is offered", *made)
+            wait_for(lambda: "it is waiting for you" in desk.said() and len(desk.alive()) == 2, "it is offered", *made)
             time.sleep(4)  # it would go on within this time
             assert not (tmp_path / "work" / "held.txt").exists()
             resume = "import meshwit; meshwit.control.resume('Held')"

@@ -156,7 +156,7 @@ def test_a_failed_job_is_resumed_on_another_device_unless_it_works_on_files(stud
 
     job, other = failed('Job:Main() { Pause(1500); Return(Files.ReadText("letter.txt")); }')
     refused = other.run("resume", job)
-    assert refused.returncode and f"works on files of {leader.name}" in refused.stderr
+    assert refused.returncode and f"works on files on {leader.name}" in refused.stderr
 
     job, other = failed(f'Job:Main() {{ Pause(1500); Return(Studio.Prepare(1, "{tmp_path}/later/notes")); }}')
     (tmp_path / "later").mkdir()

@@ -148,7 +148,7 @@ def test_a_controller_is_installed_and_upgraded_on_all_devices_of_a_person(tmp_p
             done = first.run("install", str(wheel(tmp_path, version, prize)))
             assert done.returncode == 0, done.stderr + second.said()
             assert f"Lottery {version} is ready on d0, d1" in done.stdout, done.stderr
-            assert "left out, since they are not yours: d2" in done.stderr
+            assert "skipped, since they are not yours: d2" in done.stderr
             for leader in (first, second):
                 assert f"returned = {3 * prize}" in leader.tell("run", str(script))
         refused = first.run("install", str(wheel(tmp_path, "1.2", 1, "import rivers")))
@@ -173,4 +173,4 @@ def test_a_controller_is_installed_and_upgraded_on_all_devices_of_a_person(tmp_p
         wait_for(lambda: "d1" not in first.alive(), "d1 is gone", *made)
         done = first.run("install", str(wheel(tmp_path, "1.2", 5)))
         assert "Lottery 1.2 is ready on d0\n" in done.stdout, done.stderr
-        assert "not here now: d1; type this again when they are" in done.stderr
+        assert "offline: d1; run this again when they are back" in done.stderr

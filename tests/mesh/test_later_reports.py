@@ -64,12 +64,14 @@ def test_later_reports_name_what_is_missing_until_it_is_there(device, tmp_path):
     assert "1 item; see: meshwit logs" in device.tell("status", id)
 
     resumed = device.run("resume", id).stderr
-    assert MISSING in resumed and "even if their files have changed since" in resumed and "earlier text" not in resumed
+    assert (
+        MISSING in resumed and "even if their files have changed since" in resumed and "earlier version" not in resumed
+    )
     (tmp_path / "work" / "gone.txt").write_text("back")
     (tmp_path / "work" / "skips.wit").write_text(SKIPS.replace("a word", "another word"))
     again = device.run("resume", id)
     assert (
-        "skips.wit has changed, but the job goes on with its earlier text" in again.stderr
+        "skips.wit has changed, but the job continues with the earlier version" in again.stderr
         and "another word" not in again.stderr
     )
     assert "failed" not in again.stderr and "back" in again.stdout
@@ -80,7 +82,7 @@ def test_a_move_that_failed_is_not_taken_for_done_when_its_file_is_gone(device, 
     for name in ("a.txt", "b.txt"):
         (work / name).write_text(name)
     (work / "sort.wit").write_text('Job:Main() { Files.Move("a.txt", "b.txt"); }')
-    assert 'there is a file "b.txt" already' in device.run("run", "sort.wit").stderr
+    assert 'the file "b.txt" already exists' in device.run("run", "sort.wit").stderr
     (work / "a.txt").rename(work / "c.txt")
     resumed = device.run("resume", "Main")
     assert resumed.returncode and 'no file "a.txt"' in resumed.stderr
@@ -90,7 +92,7 @@ def test_a_move_that_failed_is_not_taken_for_done_when_its_file_is_gone(device, 
 @pytest.mark.parametrize(
     ("change", "told"),
     [
-        (lambda work: (work / "m" / "3.txt").write_text("3"), '"m/3.txt" has come since the files were listed'),
+        (lambda work: (work / "m" / "3.txt").write_text("3"), '"m/3.txt" was added after the files were listed'),
         (lambda work: (work / "m" / "1.txt").unlink(), '"m/1.txt" is gone since it was listed'),
         (lambda work: (work / "m" / "notes.md").write_text(""), ""),
     ],
@@ -138,7 +140,7 @@ def test_files_are_changed_a_second_time_only_on_demand(device, tmp_path, change
     (work / "skips.wit").write_text(f"{SKIPS.rstrip().removesuffix('}')}{change}}}")
     device.tell("run", "skips.wit")
     refused = device.run("resume", "Main")
-    assert refused.returncode and "changed already: list.txt" in refused.stderr and "--again" in refused.stderr
+    assert refused.returncode and "already made: list.txt" in refused.stderr and "--again" in refused.stderr
     assert (work / "list.txt").read_text() == "x"
     device.tell("resume", "Main", "--again")
     assert (work / "list.txt").read_text() == "xx"
@@ -212,13 +214,13 @@ def test_members_that_are_away_are_named_beside_what_may_be_old(tmp_path):
         try:
             open_mesh([here, there])
             job = json.loads(here.tell("run", str(tmp_path / "quick.wit"), "--json"))["id"]
-            assert "out of reach" not in here.run("result", "Quick").stderr
+            assert "unreachable" not in here.run("result", "Quick").stderr
             there.kill()
             wait_for(lambda: here.peers()["d1"]["state"] == "dead", "the loss", here)
             for command in (["result", "Quick"], ["status", "Quick"], ["status", "Other"], ["jobs"]):
-                assert "d1 is out of reach" in here.run(*command).stderr, command
-            assert "out of reach" not in here.run("result", job).stderr
-            assert "d1 is out of reach" in json.loads(here.tell("result", "Quick", "--json"))["doubt"]
+                assert "d1 is unreachable" in here.run(*command).stderr, command
+            assert "unreachable" not in here.run("result", job).stderr
+            assert "d1 is unreachable" in json.loads(here.tell("result", "Quick", "--json"))["doubt"]
             program = [sys.executable, "-c", "import meshwit; meshwit.attach('Quick').result()"]
             asked = here.host.popen(program, env=here.environment, stderr=subprocess.PIPE)
             assert b"d1 is out of reach" in asked.communicate(timeout=60)[1]
@@ -350,7 +352,7 @@ def test_an_end_without_its_standby_is_told_as_open(tmp_path):
             wait_for(lambda: here.peers()["d1"]["state"] == "dead", "the loss", here)
             (tmp_path / "gate").touch()
             here.tell("result", job, "--wait")
-            assert "d1 is out of reach: if it has led this job on" in here.run("result", job).stderr
+            assert "d1 is unreachable: if it has continued this job" in here.run("result", job).stderr
         finally:
             here.stop()
             there.stop()

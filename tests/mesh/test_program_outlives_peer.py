@@ -76,7 +76,7 @@ def test_its_peer_is_killed(studio, tmp_path, text, told, times):
     out, err = running.communicate(timeout=60)
     assert (running.returncode, out.splitlines()) == (0, told), err
     assert begun(notes).count(begun(notes)[0]) == times
-    assert "the program goes on alone" in err
+    assert "the program continues alone" in err
 
 
 def begun(notes: Path) -> list[str]:

@@ -113,7 +113,7 @@ def test_a_vpn_that_takes_the_local_network_is_named_until_it_is_off(mesh):
         for name in ("wg0", "veth0"):
             command(*ip, "link", "set", name, "up")
         command(*ip, "route", "add", "10.77.0.0/29", "dev", "wg0")  # a part without hosts: links stay
-        wait_for(lambda: "VPN: wg0 takes the connections" in notices(second), "it is told", second)
+        wait_for(lambda: "VPN: wg0 captures connections" in notices(second), "it is told", second)
     finally:
         command(*ip, "link", "del", "wg0")
     wait_for(lambda: "VPN" not in notices(second), "the notice ends", second)

@@ -20,4 +20,6 @@ def test_the_latest_completed_run_of_the_same_job_counts():
 def test_time_and_disk_are_told_as_far_as_they_are_known():
     line = expected_line(run(200), 42_000_000, 120_000_000_000)
     assert line == "the last run took 3 min 20 s and 42.0 MB of disk for 240 items; 120.0 GB are free on this device"
-    assert expected_line(None, 0, 10**9) == "time and disk are known once it has run; 1.0 GB are free on this device"
+    assert expected_line(None, 0, 10**9) == (
+        "time and disk usage are known once it has run; 1.0 GB are free on this device"
+    )

@@ -53,7 +53,7 @@ def test_only_what_no_person_has_to_decide_goes_on_and_once_for_each_interruptio
 
     asyncio.run(main())
     assert jobs.resumed == ["a", "e", "gone", "d"]
-    assert len(told) == 3 and "goes on here" in told[0]
+    assert len(told) == 3 and "continues here" in told[0]
 
 
 def test_it_waits_for_the_others(tmp_path, at_once):
@@ -93,5 +93,5 @@ def test_a_paused_job_is_not_promised_to_go_on(tmp_path, monkeypatch):
         running.cancel()
 
     asyncio.run(asyncio.wait_for(main(), 30))
-    assert "it goes on when half of the devices are back" in told[0]
-    assert told[1].endswith("it waits for you: meshwit resume b")
+    assert "it continues when half of the devices are back" in told[0]
+    assert told[1].endswith("it is waiting for you: meshwit resume b")

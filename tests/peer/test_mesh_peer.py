@@ -165,11 +165,11 @@ def test_a_device_that_is_left_to_its_owner_stays_in_the_mesh_and_offers_nothing
 
         await lab.until(lambda: bob().free_slots > 0, "it offers itself")
         assert "until" in await second.peer.rest(3600)
-        await lab.until(lambda: bob().free_slots == 0 and "left to its owner until" in bob().note, "it rests")
+        await lab.until(lambda: bob().free_slots == 0 and "reserved for its owner until" in bob().note, "it rests")
         assert bob().state == "alive" and bob().share == 0
         await second.down()
         await second.up()
-        await lab.until(lambda: "left to its owner" in second.peer.peers()[0].note, "it rests on after a restart")
+        await lab.until(lambda: "reserved for its owner" in second.peer.peers()[0].note, "it rests on after a restart")
         assert "works for others again" in await second.peer.rest(0)
         await lab.until(lambda: bob().free_slots > 0 and "owner" not in bob().note, "it offers itself again")
 
@@ -371,7 +371,7 @@ def test_a_device_installed_anew_has_its_name_back_when_the_old_one_is_forgotten
         old = await lab.device("mac").up(first, open=True)
         await lab.until_all_know(first, second, old)
         await old.down()
-        new = await lab.device("mac", tmp_path / "installed anew").up(first, open=True)
+        new = await lab.device("mac", tmp_path / "reinstalled").up(first, open=True)
         both = {"eve": "alive", "mac": "left", "mac-2": "alive"}
         await lab.until(lambda: first.states() == both and len(new.states()) == 2, "it is there beside the old one")
         await second.peer.forget("mac")
@@ -404,7 +404,7 @@ def test_a_member_is_not_let_into_another_mesh_by_an_invite(tmp_path):
         second = await founded(lab, "bob")
         token = (await first.peer.invite("token", 1)).text
         await second.down()
-        with pytest.raises(UpError, match="the invite is into") as told:
+        with pytest.raises(UpError, match="the invite is for") as told:
             await second.up(invite=token)
         assert "meshwit leave" in told.value.hint
         with pytest.raises(UpError, match="in the mesh"):

@@ -44,14 +44,14 @@ def test_devices_are_one_persons_once_both_sides_say_so(tmp_path):
         guest = await lab.device("guest").up(den, open=True)
         await lab.until_all_know(den, lap, guest)
         await lab.until(lambda: persons(guest) == {"den": "anna", "lap": "", "guest": "*"}, "the founder is somebody's")
-        assert "has to say so, too" in await den.peer.mine("lap", False)
+        assert "must confirm" in await den.peer.mine("lap", False)
         await lab.until(lambda: lap.peer.mesh().offers, "it is asked")
         (offer,) = lap.peer.mesh().offers
         assert (offer.name, offer.person) == ("den", "anna") and any(
             "meshwit mine" in x for x in lap.happened("offered")
         )
         assert not den.peer.parts.is_own(lap.id) and not lap.peer.parts.is_own(den.id)
-        assert "each runs any code" in await lap.peer.mine("den", False)
+        assert "each can run any code" in await lap.peer.mine("den", False)
         await lab.until(lambda: runs_all_functions(den, lap) and runs_all_functions(lap, den), "they are one person's")
         await lab.until(lambda: persons(guest) == {"den": "anna", "lap": "anna", "guest": "*"}, "all see it")
         assert not lap.peer.mesh().offers
@@ -110,7 +110,7 @@ def test_a_device_that_says_first_whose_it_is_follows_once_the_other_agrees(tmp_
         lap = lab.device("lap")
         lap.owner.typed.put_nowait((await den.peer.invite("code", 1.0)).text)
         await lap.up(den, mine=True)
-        assert not lap.owner.whose and any("has to say so, too" in each for each in lap.owner.said)
+        assert not lap.owner.whose and any("must confirm" in each for each in lap.owner.said)
         await lab.until(lambda: den.peer.mesh().offers, "den is asked")
         assert [(each.name, each.person) for each in den.peer.mesh().offers] == [("lap", "")]
         assert persons(den) == {"den": "anna*", "lap": ""} and not lap.peer.parts.is_own(den.id)
@@ -181,7 +181,7 @@ def test_attack_a_false_member_approves_a_device_that_nobody_sits_at(tmp_path):
         await lab.until(lambda: eve.peer.mesh().pending, "it waits")
         await eve.peer.approve("lap", True)
         await lap.until_up()
-        assert lap.owner.said[-1] == "this device is nobody's: say whose it is with `meshwit mine`"
+        assert lap.owner.said[-1] == "this device has no owner: set one with `meshwit mine`"
         await lab.until(lambda: lap.peer.mesh().offers, "eve says that it is hers")
         assert not lap.peer.parts.is_own(eve.id) and persons(lap) == {"eve": "anna", "lap": "*"}
 
@@ -198,7 +198,7 @@ def test_attack_a_member_passes_its_own_device_off_as_one_that_waits(tmp_path):
         lap = lab.device("lap").start(eve)
         await lab.until(lambda: den.peer.mesh().pending, "den hears of it")
         (waiting,) = den.peer.mesh().pending
-        with pytest.raises(PeerError, match="waits at eve"):
+        with pytest.raises(PeerError, match="is waiting at eve"):
             await den.peer.approve(waiting.words, True)
         assert not den.peer.parts.persons._book.own.offers and "lap" not in den.alive()
         await den.peer.approve(waiting.words)

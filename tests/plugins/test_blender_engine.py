@@ -197,7 +197,7 @@ def test_bad_files_are_refused_in_plain_words(blend, tmp_path):
         ({"samples": 0}, "samples must be from 1"),
         ({"seed": -1}, "seed must be from 0"),
         ({"task": FrameTask(-1)}, "frame must be from 0"),
-        ({"task": FrameTask(1, Tile(30, 0, 8, 8))}, "does not lie within the 32x32 frame"),
+        ({"task": FrameTask(1, Tile(30, 0, 8, 8))}, "is not within the 32x32 frame"),
     ],
 )
 def test_arguments_out_of_range(blend, arguments, why):

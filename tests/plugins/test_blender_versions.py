@@ -70,7 +70,7 @@ def test_a_scene_is_rendered_by_its_version_or_the_next_newer_one_that_has_what_
     assert [name for name, each in DEVICES.items() if fast.met_by(each)] == ["lap", "tower"]
     with pytest.raises(ValueError, match=r"needs Blender 5\.0 or newer with osl: den has 3\.4\.1; .*; pi has none"):
         versions_for((5, 0), ["osl"], DEVICES)
-    with pytest.raises(ValueError, match=r"with eevee: .*\. eevee draws with a graphics device"):
+    with pytest.raises(ValueError, match=r"with eevee: .*\. eevee needs a GPU"):
         versions_for((3, 4), ["eevee"], DEVICES)
 
 

@@ -133,7 +133,7 @@ def test_the_track_with_the_microphone_is_used(desk, clip, capsys):
         assert max(frame.to_ndarray().max() for frame in container.decode(audio=0)) > 0.2
     assert capsys.readouterr().err == ""
     desk("Video.Convert", clip(sounds=[0.5, 0.5]))
-    assert "has 2 sound tracks: only the first is used" in capsys.readouterr().err
+    assert "has 2 audio tracks: only the first is used" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("name", ["a.mkv", "a.avi", "a.mp4"])
@@ -149,7 +149,7 @@ def test_a_film_that_was_copied_in_part_is_named(desk, clip, capsys, name):
 def test_a_clip_with_new_sound_tells_when_it_was_taken(desk, clip, first, capsys):
     desk("Video.Save", desk("Video.AddSound", clip(first=first), clip(sounds=[0.5])), "CLIP.MP4")
     assert desk("Files.Taken", "CLIP.MP4").isoformat() == "2025-06-14T10:00:00"
-    assert "tells its time in UTC" in capsys.readouterr().out
+    assert "video records its time in UTC" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("settings", [{}, {"pix_fmt": "yuv420p10le"}, {"sample_aspect_ratio": Fraction(4, 3)}])
@@ -202,9 +202,9 @@ def test_a_recording_that_changes_its_shape_and_combs_in_stills_are_told(desk, c
     ]
     film = desk("Video.FromBlob", desk.blobs.put(b"".join(parts)))
     desk("Video.ExtractFrame", film, 0)
-    assert capsys.readouterr().out.endswith("its stills have combs: `Video.Convert` removes them\n")
+    assert capsys.readouterr().out.endswith("its stills have combing artifacts: `Video.Convert` removes them\n")
     desk("Video.Convert", film)
-    assert capsys.readouterr().out.count("changes the shape of its pixels") == 1
+    assert capsys.readouterr().out.count("changes its aspect ratio") == 1
 
 
 def test_mxf_is_read(desk, clip):
@@ -251,7 +251,7 @@ def far(desk, clip):
 def test_a_place_that_a_joined_film_takes_over_is_told_and_can_be_removed(desk, far, capsys):
     card = desk("Video.Compose", [desk("Image.Color", 64, 48, "#000000")])
     joined = desk("Video.Concatenate", [card, far])
-    assert "tells where videos[1] was taken" in capsys.readouterr().out
+    assert "records where videos[1] was taken" in capsys.readouterr().out
     copied = desk("Video.Concatenate", [far, far])
     for film, has_place in ((joined, True), (copied, True), (desk("Video.WithoutGps", joined), False)):
         with av.open(str(film.path)) as container:
@@ -373,7 +373,7 @@ def test_texts_of_a_film_are_kept_or_told(desk, clip, capsys):
     for made in (desk("Video.Convert", film), desk("Video.AddSound", film, film)):
         with made.open() as file, av.open(file) as container:
             assert container.metadata["title"] == "stage"
-    assert capsys.readouterr().out.count("lacks this of its original: timecode, camera") == 2
+    assert capsys.readouterr().out.count("lacks this metadata of its original: timecode, camera") == 2
 
 
 def test_a_still_has_the_time_zone_of_its_film_or_a_note(desk, clip, capsys):

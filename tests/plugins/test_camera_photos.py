@@ -82,9 +82,9 @@ def test_a_logo_that_is_cut_is_told(desk, capsys):
 def test_a_letter_that_no_font_has_spoils_no_others(capsys):
     fonts.font_for("Łë", 20)
     if capsys.readouterr().out:
-        pytest.skip("this device has no usual font")
+        pytest.skip("this device has no standard font")
     fonts.font_for("Łë\U00013000", 20)
-    assert "no usual font of this device has \U00013000:" in capsys.readouterr().out
+    assert "no standard font on this device has 𓀀:" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("change", [("Contrast", 1.3), *(("Filter", name) for name in FILTERS)], ids=str)
@@ -219,7 +219,7 @@ def test_photos_of_one_name_do_not_replace_each_other_in_silence(desk, capsys):
         desk("Files.Write", "large.jpg", each)
     assert len(list(desk.root.glob("*.own*"))) == 1
     said = capsys.readouterr().out
-    assert '"small.jpg" was made of another photo, taken 2024-05-01' in said
+    assert '"small.jpg" was made from another photo, taken 2024-05-01' in said
     assert '"large.jpg" was another photo, and is replaced' in said
     assert (desk.root / "large.own1.jpg").read_bytes() == one.read()
 

@@ -72,13 +72,13 @@ def test_paths_that_may_surprise_are_told(desk: Desk, capsys: pytest.CaptureFixt
     for number in (1, 2, 10):
         (desk.root / f"s{number}.png").touch()
     assert desk("Files.Glob", "*.png") == ["s1.png", "s10.png", "s2.png"]
-    assert "in the order of their letters: s10.png comes before s2.png" in capsys.readouterr().out
+    assert "in alphabetical order: s10.png comes before s2.png" in capsys.readouterr().out
     desk("Files.Glob", "*.txt")
     assert not capsys.readouterr().out
 
 
 def test_a_home_folder_in_a_pattern_is_an_error(desk: Desk) -> None:
-    with pytest.raises(ValueError, match="`~` means nothing here, write the path from the folder"):
+    with pytest.raises(ValueError, match="`~` is not expanded here, write the path relative to"):
         desk("Files.Glob", "~/photos/*")
 
 
@@ -197,7 +197,7 @@ def test_hashes(desk: Desk) -> None:
     assert desk("Files.Hash", "a.txt", "md5") == hashlib.md5(b"a.txt").hexdigest()
     for algorithm in files.HASHES:
         assert len(desk("Files.Hash", "a.txt", algorithm)) >= 32
-    with pytest.raises(ValueError, match='no hash "crc32" here: there are sha256'):
+    with pytest.raises(ValueError, match='no hash "crc32" here: choose from sha256'):
         desk("Files.Hash", "a.txt", "crc32")
 
 
@@ -444,4 +444,4 @@ def test_a_sidecar_that_stays_behind_is_told(desk: Desk, capsys, activity: str) 
 def test_a_folder_among_choices_that_is_not_there_is_told(desk, capsys, pattern, missing):
     desk("Files.WriteText", "a/x/1.txt", "")
     assert desk("Files.Glob", pattern) == ["a/x/1.txt"]
-    assert capsys.readouterr().out == (missing and f'"{pattern}" names the folder {missing}, which is not there\n')
+    assert capsys.readouterr().out == (missing and f'"{pattern}" names the folder {missing}, which does not exist\n')

@@ -28,7 +28,7 @@ def test_another_folder_takes_all_of_them():
 
 @pytest.mark.skipif(os.name == "nt", reason="there it is a folder")
 def test_a_folder_of_another_system_is_named_before_anything_is_rendered():
-    with pytest.raises(ValueError, match=r"writes to C:\\renders\\, which is no folder of this system"):
+    with pytest.raises(ValueError, match=r"writes to C:\\renders\\, which is not a folder of this system"):
         FramePlaces(HOME, ["C:\\renders\\"]).place("C:\\renders\\", "a_0001.png")
 
 

@@ -123,7 +123,7 @@ def test_quality(desk, photo):
         desk("Image.Convert", photo, "WEBP", 0)
     with pytest.raises(ValueError, match="PNG has no quality"):
         desk("Image.Convert", photo, "PNG", 80)
-    with pytest.raises(ValueError, match='unknown image format "XCF": there are PNG, JPEG'):
+    with pytest.raises(ValueError, match='unknown image format "XCF": choose from PNG, JPEG'):
         desk("Image.Convert", photo, "XCF")
 
 
@@ -145,7 +145,7 @@ def test_letters_are_drawn_or_named(desk, monkeypatch, capsys):
     ground = desk("Image.Color", 200, 40, Color(0, 0, 0))
     monkeypatch.setattr(fonts, "USUAL", ())
     desk("Image.Text", ground, "Jörg Müller")
-    assert "no usual font of this device has öü" in capsys.readouterr().out
+    assert "no standard font on this device has öü" in capsys.readouterr().out
     with pytest.raises(ValueError, match="not a TrueType or OpenType file"):
         desk("Image.Text", ground, "a", 8, 8, 24, Color(0, 0, 0), desk.context.blobs.put(b"no font"))
 
@@ -153,7 +153,7 @@ def test_letters_are_drawn_or_named(desk, monkeypatch, capsys):
 def test_a_text_beside_the_image_is_told(desk, capsys):
     ground = desk("Image.Color", 160, 240, Color(0, 0, 0))
     desk("Image.Text", ground, "mine", 180, 200)
-    assert "the text at (180, 200) lies outside of the image, which has 160 x 240" in capsys.readouterr().out
+    assert "the text at (180, 200) is outside the image, which has 160 x 240" in capsys.readouterr().out
     desk("Image.Text", ground, "mine", 100, 200)
     assert not capsys.readouterr().out
     desk("Image.Text", ground, "by somebody with a long name", 100, 200)
@@ -166,7 +166,7 @@ def test_of_an_animation_only_the_first_picture_is_used_and_that_is_told(desk, c
     frames[0].save(buffer, "GIF", save_all=True, append_images=frames[1:])
     (desk.root / "anim.gif").write_bytes(buffer.getvalue())
     desk("Image.Resize", desk("Image.Open", "anim.gif"), 4, 4)
-    assert "holds several pictures: only the first is used" in capsys.readouterr().err
+    assert "holds several images: only the first is used" in capsys.readouterr().err
 
 
 def test_contact_sheet(desk, photo):
@@ -272,9 +272,9 @@ def bomb():
         (b"", "it is empty, 0 bytes"),
         (b"%PDF-1.7 and so on", "not a readable image: 18 B that begin with b'%PDF"),
         (b"%!PS-Adobe-3.0 EPSF-3.0\n%%BoundingBox: 0 0 9 9\n", "not a readable image"),
-        (PHOTO.read_bytes()[:9000], "broken or cut short: image file is truncated"),
-        (PHOTO.read_bytes()[:9000].ljust(2_000_000, b"\0"), "broken or cut short: its end is filled with zeros"),
-        (png(size=(64, 64))[:-30], "broken or cut short"),
+        (PHOTO.read_bytes()[:9000], "corrupt or truncated: image file is truncated"),
+        (PHOTO.read_bytes()[:9000].ljust(2_000_000, b"\0"), "corrupt or truncated: its end is filled with zeros"),
+        (png(size=(64, 64))[:-30], "corrupt or truncated"),
         (bomb(), "is too large: at most 268,435,456 pixels"),
     ],
     ids=["empty", "PDF", "EPS", "cut JPEG", "JPEG with zeros", "cut PNG", "bomb"],
@@ -297,11 +297,11 @@ def test_what_is_no_image_is_refused(desk, content, why):
         (("Thumbnail", -3), "box of -3 x -3 pixels"),
         (
             ("Crop", 600, 0, 100, 10),
-            r"part at \(600, 0\) of 100 x 10 pixels does not lie within the image",
+            r"part at \(600, 0\) of 100 x 10 pixels is not within the image",
         ),
         (("Crop", 0, 0, 0, 1), "a part of 0 x 1"),
         (("Rotate", float("nan")), "degrees must be a finite number"),
-        (("Filter", "Blurr"), 'unknown filter "Blurr": there are Blur, Sharpen'),
+        (("Filter", "Blurr"), 'unknown filter "Blurr": choose from Blur, Sharpen'),
         (("Brightness", -1.0), "factor must be from 0 to 1000, got -1"),
         (("Text", "x", 0, 0, 1), "size must be from 4"),
     ],
@@ -326,7 +326,9 @@ def test_save_writes_whole_files_inside_the_allowed_folder(desk, photo):
     with Pillow.open(desk.root / "copy.webp") as saved:
         assert (saved.format, saved.size) == ("WEBP", (640, 427))
     assert [one.name for one in desk.root.iterdir() if one.name.endswith(".part")] == []
-    with pytest.raises(ValueError, match=r'"copy\.doc" does not end like an image file that can be written: \.png'):
+    with pytest.raises(
+        ValueError, match=('"copy\\.doc" does not have the extension of a writable image format: \\.png')
+    ):
         desk("Image.Save", photo, "copy.doc")
     with pytest.raises(PermissionError, match="outside the folders"):
         desk("Image.Save", photo, "../copy.png")
@@ -390,7 +392,7 @@ def test_a_photo_tells_when_it_was_taken(desk):
     photo = desk("Image.FromBlob", desk.blobs.put(photo_with_metadata("JPEG")))
     assert desk("Image.Taken", photo) == datetime.datetime(2024, 5, 6, 7, 8, 9)
     assert desk("Image.Taken", desk("Image.Resize", photo, 4)) == datetime.datetime(2024, 5, 6, 7, 8, 9)
-    with pytest.raises(ValueError, match="does not tell when it was taken"):
+    with pytest.raises(ValueError, match="does not record when it was taken"):
         desk("Image.Taken", desk("Image.Color", 3, 2, "#000000"))
 
 
@@ -596,7 +598,7 @@ def test_a_logo_lies_where_it_was_put(desk):
     faint = np.asarray(load_image(desk("Image.Overlay", ground, logo, x=1, y=2, width=5, opacity=0.5)))
     assert np.abs(faint[2:7, 1:6].astype(int) - (100, 50, 0)).max() <= 1
     assert faint.any(axis=2).sum() == 25
-    with pytest.raises(ValueError, match=r"at \(50, 0\) lies beside the image of 40 x 30"):
+    with pytest.raises(ValueError, match=r"at \(50, 0\) is outside the image of 40 x 30"):
         desk("Image.Overlay", ground, logo, x=50)
     with pytest.raises(ValueError, match="opacity must be from 0 to 1"):
         desk("Image.Overlay", ground, logo, opacity=50.0)
@@ -677,7 +679,7 @@ def test_zeros_in_the_middle_of_a_jpeg_are_no_pixels(desk):
     buffer = io.BytesIO()
     load_image(PHOTO).save(buffer, "JPEG")
     data = buffer.getvalue()
-    with pytest.raises(ValueError, match=r"broken or cut short: 4,09. bytes in it are filled with zeros"):
+    with pytest.raises(ValueError, match=r"corrupt or truncated: 4,09. bytes in it are filled with zeros"):
         desk("Image.FromBlob", desk.blobs.put(data[:8192] + bytes(4096) + data[12288:]))
 
 

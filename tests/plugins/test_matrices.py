@@ -562,4 +562,4 @@ def test_a_fit_is_that_of_least_squares_also_with_a_column_too_many(capsys):
     assert not capsys.readouterr().out
     wide = np.column_stack([x, 18 - x, x**0])
     assert np.allclose(wide @ call("Matrix.Fit", wide, y), np.polyval(np.polyfit(x, y, 1), x))
-    assert "follows from the others" in capsys.readouterr().out
+    assert "depends linearly on the others" in capsys.readouterr().out

@@ -57,7 +57,7 @@ def test_a_program_that_hangs_is_ended_by_the_limit(program):
 
 
 def test_a_program_that_is_not_there_is_named():
-    with pytest.raises(ProgramEndedError, match=r"Echo does not start: /no/such: .*[Ff]ile"):
+    with pytest.raises(ProgramEndedError, match=r"Echo failed to start: /no/such: .*[Ff]ile"):
         OpenProgram(["/no/such"], "Echo")
 
 

@@ -105,8 +105,8 @@ def test_options(desk, scene):
 @pytest.mark.parametrize(
     ("call", "why"),
     [
-        (("RenderOptions", "EXR"), 'unknown format "EXR": there are PNG, JPEG'),
-        (("RenderOptions", "PNG", "Arnold"), 'unknown engine "Arnold": there are Cycles, Eevee, Workbench'),
+        (("RenderOptions", "EXR"), 'unknown format "EXR": choose from PNG, JPEG'),
+        (("RenderOptions", "PNG", "Arnold"), 'unknown engine "Arnold": choose from Cycles, Eevee, Workbench'),
         (("RenderOptions", "PNG", "Cycles", -1), "samples must be from 1 to 65536, or 0 .*, got -1"),
         (("TileOptions", -1), "overlapPx must be from 0"),
         (("TileOptions", 0, "Mix"), 'unknown blendMode "Mix"'),

@@ -104,7 +104,7 @@ def test_tiles_make_the_frame(desk):
         desk("Renderer.AssembleTiles", [rendered[0], other])
     with pytest.raises(ValueError, match="columns and rows must be from 1 to 1000, got 0 and 2"):
         desk("Renderer.SplitTiles", frame, 0, 2)
-    with pytest.raises(ValueError, match=r"tile \(x=40.*does not lie within the 50x40 frame"):
+    with pytest.raises(ValueError, match=r"tile \(x=40.*is not within the 50x40 frame"):
         desk("Tile", frame, 40, 0, 32, 32)
 
 

@@ -89,9 +89,9 @@ def test_grid_tiles_cover_the_frame_with_no_more_than_its_cells():
     ("tiles", "why"),
     [
         ([((0, 0, 2, 4), (4, 2))], "8 of 16 pixels are covered by no tile, the first at x=2, y=0"),
-        ([((0, 0, 4, 4), (4, 4)), ((1, 1, 1, 1), (1, 1))], "another tile covers already"),
+        ([((0, 0, 4, 4), (4, 4)), ((1, 1, 1, 1), (1, 1))], "another tile already covers"),
         ([((0, 0, 4, 4), (4, 3))], "do not fit"),
-        ([((2, 0, 4, 4), (4, 4))], "does not lie within the 4x4 frame"),
+        ([((2, 0, 4, 4), (4, 4))], "is not within the 4x4 frame"),
     ],
 )
 def test_assemble_refuses_what_is_not_a_frame(tiles, why):
@@ -120,7 +120,7 @@ def test_scene_file_travels_with_its_textures(tmp_path):
     red, green, blue = render(packed)[HEIGHT // 2, WIDTH // 2]
     assert red > 100
     assert max(green, blue) < 20
-    with pytest.raises(ValueError, match=r"a lone \.xml cannot bring along"):
+    with pytest.raises(ValueError, match=r"a lone \.xml cannot include"):
         render(textured)
     with pytest.raises(ValueError, match=r"cannot read .*red\.png"):
         scene.load_scene(path)
@@ -175,7 +175,7 @@ def test_bad_scene_is_refused_in_plain_words(source, why):
         ((None, 1, 0, 8, 8, 1), "frames must be from 1"),
         ((None, 1, 1, 0, 8, 1), "width must be from 1 to 16384, got 0"),
         ((None, 1, 1, 8, 8, 0), "samples must be from 1"),
-        ((None, 1, 1, 8, 8, 1, (4, 0, 8, 8)), r"tile \(x=4, y=0, width=8, height=8\) does not lie within the 8x8"),
+        ((None, 1, 1, 8, 8, 1, (4, 0, 8, 8)), r"tile \(x=4, y=0, width=8, height=8\) is not within the 8x8"),
     ],
 )
 def test_arguments_out_of_range(arguments, why):

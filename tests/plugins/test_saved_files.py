@@ -44,7 +44,7 @@ def test_a_table_of_a_person_is_replaced_with_a_note(desk, capsys):
     file = desk.root / "a.csv"
     file.write_text("N\n1\n")
     desk("Table.Write", "a.csv", [{"N": 2}])
-    assert '"a.csv" was there already, and is replaced' in capsys.readouterr().out
+    assert '"a.csv" already existed, and is replaced' in capsys.readouterr().out
     file.write_bytes(file.read_bytes().replace(b"2", b"3"))
     desk("Table.Write", "a.csv", [{"N": 2}])
     assert "was changed since a script wrote it" in capsys.readouterr().out

@@ -155,7 +155,7 @@ def test_python_code_runs_for_an_artist_who_trusts_the_file(desk, shot, tmp_path
         scene = desk.blobs.put(changed(shot, tmp_path / f"{change.__name__}.blend", change).read_bytes())
         monkeypatch.setattr(desk.context, "own", False)
         assert (colours(scene, SceneSettingsValue()) == 1) != hides
-        with pytest.raises(RuntimeError, match="only on devices of its artist"):
+        with pytest.raises(RuntimeError, match="only on devices of its owner"):
             colours(scene, trusted)
         monkeypatch.setattr(desk.context, "own", True)
         assert (colours(scene, trusted) == 1) == hides

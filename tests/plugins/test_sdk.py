@@ -438,7 +438,7 @@ def test_a_record_with_fields_of_a_newer_version_is_refused() -> None:
     old, new = (Codec([StructType("Station", each).wire]) for each in (OldStation, NewStation))
 
     assert new.decode(*old.encode(OldStation("Brocken"))) == NewStation("Brocken", 5)
-    with pytest.raises(CodecError, match="Station has 1 fields here, and 2 came: another version made it"):
+    with pytest.raises(CodecError, match="Station has 1 fields here, and 2 were received: another version made it"):
         old.decode(*new.encode(NewStation("Brocken", 99)))
 
 

@@ -100,7 +100,7 @@ def test_a_column_has_one_meaning(desk: Desk, text: str, options: dict, values: 
     [
         ("a;b\nx;1.234\n", 'line 2, column "b": "1.234" may be 1.234 or 1234: .*decimal'),
         ("a\n\n01/02/2024\n", 'line 3, column "a": "01/02/2024" may begin with the day .*dates'),
-        ("1,2\n3,4\n", "line 1: names of columns are needed.*header: false"),
+        ("1,2\n3,4\n", "line 1: column names are needed.*header: false"),
         ('a,b\n"x,1\n2,3\n', "line 2: a quotation mark is not closed"),
         ("a,b\n1,2\n1,2,3\n", "line 3: 3 values for 2 columns"),
     ],
@@ -173,7 +173,7 @@ def test_a_sheet_that_is_no_table(desk: Desk) -> None:
     with pytest.raises(ValueError, match=r"broken.xlsx cannot be read as a spreadsheet"):
         desk("Table.Read", "broken.xlsx")
     (desk.root / "broken.jsonl").write_text("{a}\n")
-    with pytest.raises(ValueError, match=r"line 1 is no JSON"):
+    with pytest.raises(ValueError, match=r"line 1 is not valid JSON"):
         desk("Table.Read", "broken.jsonl")
     with pytest.raises(ValueError, match=r"a table is written as"):
         desk("Table.Write", "t.pdf", MIXED)
@@ -277,7 +277,7 @@ def test_a_title_with_a_comma_is_no_names(desk: Desk) -> None:
 
 def test_units_below_the_names_are_left_out_and_told(desk: Desk, capsys: pytest.CaptureFixture[str]) -> None:
     assert desk("Table.Parse", "t;T\n[s];[°C]\n1;20,5\n(2);21\n") == [{"t": 1, "T": 20.5}, {"t": -2, "T": 21.0}]
-    assert "line 2: [s], [°C] are units of the columns, no values: they are left out" in capsys.readouterr().out
+    assert "line 2: [s], [°C] are units of the columns, not values: they are left out" in capsys.readouterr().out
     assert desk("Table.Parse", "t;T\ns;°C\n1;20,5\n2;21\n")[0] == {"t": "s", "T": "°C"}
     assert 'line 2, column "t": "s" is no number, so the whole column counts as text' in capsys.readouterr().out
 
@@ -285,9 +285,9 @@ def test_units_below_the_names_are_left_out_and_told(desk: Desk, capsys: pytest.
 @pytest.mark.parametrize(
     ("dates", "why"),
     [
-        (["31.01.2025", "01.02.2025", "31.04.2025"], '"31.04.2025" is no date'),
-        (["1.2.2025", "2025-01-31", "2025-02-28"], 'the date "1.2.2025" is written in another way than "2025-01-31"'),
-        (["1.2.2025", "2.2.2025", "3.2.2025", "soon"], '"soon" is no date'),
+        (["31.01.2025", "01.02.2025", "31.04.2025"], '"31.04.2025" is not a date'),
+        (["1.2.2025", "2025-01-31", "2025-02-28"], 'the date "1.2.2025" is written differently from "2025-01-31"'),
+        (["1.2.2025", "2.2.2025", "3.2.2025", "soon"], '"soon" is not a date'),
         (["2026-03-01T08:00Z", "2026-03-01 23:00"], 'has an offset from UTC, "2026-03-01 23:00" has none'),
         (["soon", "later", "1.2.2025"], ""),
     ],
@@ -328,7 +328,7 @@ def test_amounts_of_two_currencies_are_not_summed(desk, capsys):
 
 def test_one_date_does_not_overrule_the_order_that_is_given(desk):
     text = "a\n04/03/2026\n03/13/2026\n"
-    with pytest.raises(ValueError, match='line 3, column "a": "03/13/2026" is no date of the order "d/m/y"'):
+    with pytest.raises(ValueError, match='line 3, column "a": "03/13/2026" is not a date in the order "d/m/y"'):
         desk("Table.Parse", text, dates="d/m/y")
     assert desk("Table.Parse", text, dates="d/m/y", texts=["a"])[1] == {"a": "03/13/2026"}
 
@@ -430,7 +430,7 @@ def test_a_plus_is_a_sign_among_measured_values(desk, cells, values):
 
 def test_a_title_as_wide_as_its_table_is_told(desk, capsys):
     desk("Table.Parse", "Sales,November\nItem,Amount\ntea,3\njam,4\n")
-    assert "line 2 has only texts above numbers, and counts as values" in capsys.readouterr().out
+    assert "line 2 has only strings above numbers, and counts as values" in capsys.readouterr().out
 
 
 def test_a_short_row_of_names_keeps_its_rows(desk):
@@ -442,7 +442,7 @@ def test_a_title_that_may_be_the_name_of_a_column_is_told(desk, capsys):
     assert desk("Table.Parse", "place\nGraz, Austria\nBern\n") == [{"place": "Graz, Austria"}, {"place": "Bern"}]
     assert "each line counts as one text" in capsys.readouterr().out
     desk("Table.Parse", "place\nGraz,Austria\nBern,Switzerland\n")
-    assert '"place" is taken for a title' in capsys.readouterr().out
+    assert '"place" is treated as a title' in capsys.readouterr().out
 
 
 def test_one_faulty_line_does_not_make_one_column_in_silence(desk, capsys):
@@ -490,18 +490,18 @@ def test_texts_among_the_dates_and_numbers_of_a_spreadsheet_are_read_and_told(de
         ("a;b\n5%;1\n9,5 %;2\n-;3\n", "", [0.05, 0.095, None], ""),
         ("a\n15-Nov-26\n", "", [datetime.datetime(2026, 11, 15)], ""),
         ("a\n26/11/01\n26/11/15\n", "y/m/d", [datetime.datetime(2026, 11, day) for day in (1, 15)], ""),
-        ("a\n26/11/01\n26/11/15\n26/11/30\n", "", None, '`dates: "y/m/d"` has it first'),
-        ("a\n26-03-01\n26-03-02\n", "", None, '`dates: "y/m/d"` has it first'),
+        ("a\n26/11/01\n26/11/15\n26/11/30\n", "", None, '`dates: "y/m/d"` reads it first'),
+        ("a\n26-03-01\n26-03-02\n", "", None, '`dates: "y/m/d"` reads it first'),
         ("a\n31/12/24\n31/12/25\n", "", None, ""),
         ("a\n31/12/9999\n", "", [datetime.datetime(9999, 12, 31)], ""),
         ("a\n15.12.24\n15.12.25\n", "", None, ""),
         ("a\n12.25.2024\n01.02.2024\n", "m/d/y", [datetime.datetime(2024, 12, 25), datetime.datetime(2024, 1, 2)], ""),
         ("a\n20-45-67\n40-47-84\n", "m/d/y", ["20-45-67", "40-47-84"], "counts as text"),
-        ("Name,2024,2025\n\nAnn,free,free\nBob,10,20\nCy,1,2\n", "", None, "line 1 is taken for a title"),
+        ("Name,2024,2025\n\nAnn,free,free\nBob,10,20\nCy,1,2\n", "", None, "line 1 is treated as a title"),
         ("a,Phone\nAnn,ask Bob\nBob,none\n", "", ["Ann", "Bob"], ""),
         ("a\nJo\nNA\nNone\n", "", ["Jo", "NA", "None"], ""),
         ("a\n03.04.2026\n", "m/d/y", [datetime.datetime(2026, 4, 3)], 'read as d/m/y, although `dates` is "m/d/y"'),
-        ("a\tb\n1.250\tx\n980\ty\n", "", [1.25, 980], '`decimal: ","` makes thousands'),
+        ("a\tb\n1.250\tx\n980\ty\n", "", [1.25, 980], '`decimal: ","` reads it as a thousands separator'),
         ("a\tb\n1.250\tx\n980.000\ty\n", "", [1.25, 980], ""),
         ("a\n4000.1\n4000.10\n", "", [4000.1, 4000.1], '"4000.10" is read as 4000.1'),
         ("a\n7e1\n7e2\n", "", [70, 700], '"7e1" is read as 70'),
@@ -512,15 +512,15 @@ def test_texts_among_the_dates_and_numbers_of_a_spreadsheet_are_read_and_told(de
         ("a\n1.3\n1.10\n1.2\n", "", [1.3, 1.1, 1.2], '"1.10" is read as 1.1'),
         ("a\n1.30\n1.10\n0.125\n7\n", "", [1.3, 1.1, 0.125, 7], ""),
         ("a;b\n2,-;x\n13,50;y\n1.200,\u2013 €;z\n-4,-- €;z\n", "", [2, 13.5, 1200, -4], "amounts in €"),
-        ("a\n26.12.21\n26.12.22\n26.12.23\n", "", None, '`dates: "y/m/d"` has it first'),
-        ("a,b\nx,1\ny,2\nTotal Nord,3\nz,5\n", "", None, 'line 4: the row "Total Nord" counts as any other'),
+        ("a\n26.12.21\n26.12.22\n26.12.23\n", "", None, '`dates: "y/m/d"` reads it first'),
+        ("a,b\nx,1\ny,2\nTotal Nord,3\nz,5\n", "", None, 'line 4: the row "Total Nord" counts like any other'),
         ("a,b\nx,0.1\ny,0.2\n,0.3\n", "", None, "line 4 has the sum of the rows above"),
         ("a,b\nx,1\ny,2\nTotal Wine,4\n", "", None, ""),
         ("a,b\nx,1\ny,2\nz,3\n", "", None, ""),
         ("A,tyre,10\nB,oil,20\nC,rim,3\n", "", None, "`header: false` keeps them"),
         ("a,36,38\nB,1,20\nC,2,3\n", "", None, ""),
-        ("a\tb\n1.234\tx\n987\ty\n", "", [1.234, 987], '`decimal: ","` makes thousands'),
-        ("a\tb\n4.500 €\tx\n", "", [4.5], '`decimal: ","` makes thousands'),
+        ("a\tb\n1.234\tx\n987\ty\n", "", [1.234, 987], '`decimal: ","` reads it as a thousands separator'),
+        ("a\tb\n4.500 €\tx\n", "", [4.5], '`decimal: ","` reads it as a thousands separator'),
         ("a\tb\n1.234\tx\n0\ty\n", "", [1.234, 0], ""),
         ("a\n12E345\n1234E5\n", "", ["12E345", "1234E5"], ""),
         ("a\n31.10.2026 24:00\n", "", [datetime.datetime(2026, 11, 1)], ""),
@@ -535,12 +535,12 @@ def test_texts_among_the_dates_and_numbers_of_a_spreadsheet_are_read_and_told(de
         ("a,b\nx,1\ny,2\nTotal N,3\nTotal Wine,50\n", "", None, 'the row "Total N" counts'),
         ("a,id,v\nx,1,10\ny,2,70\n,3,5\n", "", None, ""),
         ("a;b\n-60,-;x\n1,50;y\n", "", [-60, 1.5], ""),
-        ("a,b\nx,1\nTotal,1\n", "", ["x", "Total"], 'the row "Total" counts as any other'),
+        ("a,b\nx,1\nTotal,1\n", "", ["x", "Total"], 'the row "Total" counts like any other'),
         ("2026-11-01,Smith,5.5\n2026-11-02,Jones,1\n", "", None, "`header: false` keeps them"),
         ("a\n1E5\n2E3\n", "", [1e5, 2e3], '"1E5" is read as 100000'),
         ('a\tb\tc\n1\t"Mill\t2\n3\tBarn\t4\n5\tReel 7"\t6\n', "", [1], "several lines that look like rows"),
         ('a,b\n1,"Mill Lane\nYork"\n', "", [1], ""),
-        ("Sales export\na,b,c\n", "", [], "is taken for a title"),
+        ("Sales export\na,b,c\n", "", [], "is treated as a title"),
     ],
 )
 def test_exports_of_other_systems(desk: Desk, capsys, text: str, dates: str, values: list | None, note: str) -> None:
@@ -570,7 +570,7 @@ def test_a_row_that_lacks_a_separator_is_told_and_so_is_an_empty_file(desk, caps
         ("SKU;Qty\n1.2.10;1\n1.3.11;2\n", '"1.2.10" is read as 2010-02-01: `texts: ["SKU"]` keeps it'),
         ("SKU;Qty\n10-12-14;1\n20-11-30;2\n", '"10-12-14" is read as 2014-12-10'),
         ("Day;Qty\n01.02.10;1\n01.03.11;2\n", ""),
-        ("Sales;;\nProduct;;\nA;1;2\nB;3;4\n", "line 3: these values are taken for names of columns"),
+        ("Sales;;\nProduct;;\nA;1;2\nB;3;4\n", "line 3: these values are treated as column names"),
         ("SKU;Off\nA;5%\nB;7\nC;10%\n", '"7" has no percent sign, so the whole column counts as text'),
     ],
 )
@@ -631,7 +631,7 @@ def test_columns_of_a_workbook_are_as_wide_as_their_values(desk: Desk) -> None:
 
 def test_the_mark_of_an_open_workbook_is_named(desk: Desk) -> None:
     (desk.root / "~$book.xlsx").write_bytes(b"\x03Ann".ljust(165))
-    with pytest.raises(ValueError, match="only marks a workbook as open"):
+    with pytest.raises(ValueError, match="is the lock file of an open workbook"):
         desk("Table.Read", "~$book.xlsx")
 
 
@@ -643,18 +643,18 @@ def test_a_text_that_ends_within_a_row_is_told(desk: Desk, capsys: pytest.Captur
 @pytest.mark.parametrize(
     ("text", "rows", "told"),
     [
-        ("A17,2025-01-01,1\nA17,2025-01-02,2\n", 1, "taken for names"),
-        ("A17,1.5\nB2,2.5\n", 1, "taken for names"),
+        ("A17,2025-01-01,1\nA17,2025-01-02,2\n", 1, "treated as column names"),
+        ("A17,1.5\nB2,2.5\n", 1, "treated as column names"),
         ("month,kwh\n2025.01,1\n2025.10,2\n", 2, '"2025.10" is read as 2025.1'),
         ("meter,kwh\nA,1\n\0\0\0A,2\n", [{"meter": "A", "kwh": 1}, {"meter": "A", "kwh": 2}], "line 3: NUL"),
         (
             "# station 12, north\n# made 2025\nday,kwh\n1,2\n",
             [{"day": 1, "kwh": 2}],
-            "above line 3 are taken for comments",
+            "above line 3 are treated as comments",
         ),
         ("# name,born\nAnn,1990\nBob,1985\n", 2, ""),
         ("v\n20\n21\0\0\00022\n", [{"v": 20}, {"v": 22}], "line 3: NUL"),
-        ("Name,Ward\nAnn,A\nName,Ward\nBob,B\n", 2, "line 3 repeats the names"),
+        ("Name,Ward\nAnn,A\nName,Ward\nBob,B\n", 2, "line 3 repeats the column names"),
         ("Ward: ICU,,March,\nName,1,2,3\nAnn,F,S,F\n", 2, "line 1 names 2 of 4 columns"),
         ("Name,Rate\nAnn,1\nBo,#DIV/0!\n", 2, '"#DIV/0!" is read as an empty cell'),
         ("Name,Took\nAnn,45:10\nBo,1:02:03\n", 2, '"45:10" stands beside "1:02:03"'),
@@ -675,7 +675,7 @@ def test_a_text_that_ends_within_a_row_is_told(desk: Desk, capsys: pytest.Captur
         ),
         ("In,Out\n13/04/2025,01/05/2025\n", 1, ""),
         ("Name,Born\nAnn,23.04.65\n", 1, "is read as 2065-04-23"),
-        ("Tariff,,\n,2,5\nDE,3.5,4.5\n", [{"Column1": "DE", "2": 3.5, "5": 4.5}], "taken for names"),
+        ("Tariff,,\n,2,5\nDE,3.5,4.5\n", [{"Column1": "DE", "2": 3.5, "5": 4.5}], "treated as column names"),
         ("HS,N\n8471.30,1\n8471.3000,2\n", 2, "is read as 8471.3"),
         ("Name,Age\nAnn\0\0,7\n", [{"Name": "Ann", "Age": 7}], ""),
         ("Name,Sum\n(anonymous),\nAnn,1\nBo,2\n", 3, ""),
@@ -805,7 +805,7 @@ def test_a_percentage_among_plain_numbers_of_a_workbook_is_told(desk, capsys, sh
 )
 def test_names_that_are_written_as_their_values_are_told(desk, capsys, text, is_told):
     desk("Table.Parse", text)
-    assert ("taken for names" in capsys.readouterr().out) is is_told
+    assert ("treated as column names" in capsys.readouterr().out) is is_told
 
 
 @pytest.mark.parametrize(
@@ -861,7 +861,7 @@ def test_a_sheet_that_is_written_again_keeps_its_name(desk, capsys):
 def test_a_text_among_the_numbers_of_a_workbook_is_told(desk, capsys):
     desk("Table.Write", "a.xlsx", [{"Ref": "A", "Rent": rent} for rent in (1, 2, "Arrears", 30)])
     desk("Table.Read", "a.xlsx")
-    assert '"Arrears" is a text among the numbers' in capsys.readouterr().out
+    assert '"Arrears" is a string among the numbers' in capsys.readouterr().out
 
 
 def test_time_spans_are_written_in_hours_as_spreadsheets_read_them(desk):
@@ -889,7 +889,7 @@ def test_columns_that_become_one_and_an_empty_file_are_told(desk, capsys):
 
 def test_a_limit_of_detection_is_not_taken_for_names_of_columns(desk, capsys):
     assert len(desk("Table.Parse", "Station,Lead\nA,1.5\nB,<0.5\nC,2.5\nD,3.5\nE,4.5")) == 5
-    assert "names of the columns" not in capsys.readouterr().out
+    assert "column names" not in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(
@@ -972,7 +972,7 @@ def test_tables_as_databases_draw_them(desk, text):
     ("text", "last", "note"),
     [
         ("Meter,Use,Note\nA,5,\nB,1,200,\nC,7,\n", ["C", 7, None], "line 3: 4 values for 3 columns"),
-        ("Water sold,in m3,\nDistrict,2024,2025\nNorth,5,6\n", ["North", 5, 6], "above line 2 are taken for a title"),
+        ("Water sold,in m3,\nDistrict,2024,2025\nNorth,5,6\n", ["North", 5, 6], "above line 2 are treated as a title"),
         ("Host;Load\n192.168.100.101;0,5\n", [192168100101, 0.5], '`texts: ["Host"]`'),
         ("Use;Latitude\n980;48.2211\n12.345;48.13712\n", [12.345, 48.13712], '"12.345" is read as 12.345'),
         ("Flat;Price\n1.1;450.000\n", [1.1, 450.0], '"450.000" is read as 450.0'),

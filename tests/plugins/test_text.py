@@ -213,7 +213,7 @@ def test_format(template: str, values: tuple[Any, ...], expected: str) -> None:
         ("{0:>{1}}", "is not a valid placeholder"),
         ("a } b", "at character 3"),
         ("a { b", "at character 3"),
-        ("{0:.2}", 'rounds numbers, the string "x" is none'),
+        ("{0:.2}", 'rounds numbers, the string "x" is not a number'),
     ],
 )
 def test_wrong_templates(template: str, reason: str) -> None:
@@ -306,7 +306,7 @@ def test_the_first_encoding_that_fits_is_taken(desk: Desk) -> None:
 
 def test_a_text_that_no_given_encoding_fits_names_one_that_may(desk: Desk) -> None:
     of_dos = desk.blobs.put("Müller".encode("cp850"))
-    with pytest.raises(ValueError, match='give its encoding, such as "cp850"'):
+    with pytest.raises(ValueError, match='specify its encoding, such as "cp850"'):
         desk("Text.Decode", of_dos, "utf-8, windows-1252")
     assert desk("Text.Decode", of_dos, "cp850") == "Müller"
 
@@ -320,7 +320,7 @@ def test_a_text_in_another_encoding_names_line_and_way_out(desk: Desk) -> None:
 @pytest.mark.parametrize("written", ["utf-16-le", "utf-16-be"])
 def test_utf_16_without_a_mark_is_no_utf_8_with_nuls(desk: Desk, written: str) -> None:
     blob = desk.blobs.put("Hello world\n".encode(written))
-    with pytest.raises(ValueError, match=f'UTF-16 without a mark: give the encoding "{written}"'):
+    with pytest.raises(ValueError, match=f'UTF-16 without a byte order mark: use the encoding "{written}"'):
         desk("Text.Decode", blob)
     assert desk("Text.Decode", blob, written) == "Hello world\n"
     assert desk("Text.Decode", desk.blobs.put(b"some\0names\0")) == "some\0names\0"
@@ -344,7 +344,7 @@ def test_more_than_256_mb_are_no_text_and_the_file_is_named(tmp_path: Path) -> N
         file.truncate(256_000_004)
     with pytest.raises(ValueError, match=r"huge\.txt has 256\.0 MB, more than a String holds: use Files\.Read"):
         desk("Files.ReadText", "huge.txt", "utf-32")
-    with pytest.raises(ValueError, match=r"huge\.txt has 256\.0 MB: a text may have 256\.0 MB"):
+    with pytest.raises(ValueError, match=r"huge\.txt has 256\.0 MB: a string may have 256\.0 MB"):
         desk("Text.Decode", desk("Files.Read", "huge.txt"), "utf-32")
 
 

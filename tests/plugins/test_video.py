@@ -124,7 +124,7 @@ def test_missing_pictures(desk, pictures):
     held = desk("Video.ExtractFrames", desk("Video.Compose", given, missing="Hold"))
     assert [desk("Image.Difference", held[i], pictures[k]) < 9 for i, k in enumerate((0, 0, 0, 5))] == [True] * 4
     assert desk("Video.Probe", desk("Video.Compose", given, missing="Skip")).frames == 2
-    with pytest.raises(ValueError, match='unknown value "Guess" of missing: there are Fail, Hold, Skip'):
+    with pytest.raises(ValueError, match='unknown value "Guess" of missing: choose from Fail, Hold, Skip'):
         desk("Video.Compose", given, missing="Guess")
     with pytest.raises(ValueError, match="video without images"):
         desk("Video.Compose", [None], missing="Skip")
@@ -213,7 +213,9 @@ def test_what_is_no_video_is_refused(desk, film, tmp_path):
 def test_files(desk, film):
     desk("Video.Save", film, "films/flower.mp4")
     assert desk("Video.Open", "films/flower.mp4") == film
-    with pytest.raises(ValueError, match=r'"flower\.webm" does not end like a file of type video/mp4: \.mp4'):
+    with pytest.raises(
+        ValueError, match=('"flower\\.webm" does not have the extension of a file of type video/mp4: \\.mp4')
+    ):
         desk("Video.Save", film, "flower.webm")
     with pytest.raises(PermissionError, match="outside the folders"):
         desk("Video.Open", "/etc/hostname")
@@ -477,7 +479,7 @@ def test_a_transport_stream_that_ends_within_a_packet_is_told(desk, tmp_path, ca
     film_of_others(tmp_path / "a.ts", fps=10, count=60)
     whole = (tmp_path / "a.ts").read_bytes()
     desk("Video.Probe", desk("Video.FromBlob", desk.blobs.put(whole[: len(whole) - lost])))
-    assert ("is cut short" in capsys.readouterr().err) == bool(lost)
+    assert ("is truncated" in capsys.readouterr().err) == bool(lost)
 
 
 def test_a_part_of_a_slide_show_keeps_its_last_slide(desk, tmp_path):

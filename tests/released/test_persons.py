@@ -71,7 +71,7 @@ def test_members_of_an_older_mesh_become_one_persons_when_their_owner_says_so(re
         assert own(den) == {"den"} and own(lap) == {"lap"}
         found, messages = calls(lap, tmp_path / "alone", "lap")
         assert found == ["lap"], "pickles of other people's devices are not loaded"
-        assert "do not help: each belongs to another person" in messages and "`meshwit mine NAME`" in messages
+        assert "do not help: each has a different owner" in messages and "`meshwit mine NAME`" in messages
         den.tell("mine", "lap")
         wait_for(lambda: own(den) == own(lap) == {"den", "lap"}, "both are one person's", den, lap)
         assert calls(lap, tmp_path / "both", "den", "lap") == (["den", "lap"], "")

@@ -99,7 +99,7 @@ def _list_activities(registry: Registry, pattern: str, owner: str, *, as_json: b
         if own:
             print("\n".join(_section(reference, registry, own)), end="\n\n")
     count = count_text(len(chosen), "activity", "activities")
-    print(f"{count}; for the documentation of one, give its full name", file=sys.stderr)
+    print(f"{count}; for the documentation of one, pass its full name", file=sys.stderr)
 
 
 def _section(reference: str, registry: Registry, own: list[Activity]) -> Iterator[str]:

@@ -26,7 +26,7 @@ def approve(
         str, Argument(metavar="NAME", help="Name of the device, or its two words joined: otter-violin.")
     ] = "",
     mine: Annotated[
-        bool, Option("--mine", help="It is a device of your own: each then runs any code of the other.")
+        bool, Option("--mine", help="Mark it as your device: each can then run any code on the other.")
     ] = False,
     as_json: AsJson = False,
     on: On = "",
@@ -40,7 +40,7 @@ def approve(
             _list(waiting, as_json=as_json)
             return
         if not waiting:
-            raise CommandError("no device waits to join", "on that device: meshwit up")
+            raise CommandError("no device is waiting to join", "on that device: meshwit up")
         one = pick_waiting(name, waiting)
         mine = mine or (not (as_json or one.elsewhere) and is_mine(shown(one.name)))
         answer = found.client.approve(one.id or one.name, mine=mine)
@@ -67,8 +67,8 @@ def pick_waiting(name: str, waiting: list[PendingView]) -> PendingView:
     if len(same) > 1:
         choices = ", ".join(shown(one.words).replace(" ", "-") for one in same)
         hint = f"compare their words, and use those of the right one: {choices}"
-        raise CommandError(f"{len(same)} devices that call themselves `{shown(name)}` wait", hint)
-    return pick(name, waiting, "device waits")
+        raise CommandError(f"{len(same)} devices named `{shown(name)}` are waiting", hint)
+    return pick(name, waiting, "device is waiting")
 
 
 def _list(waiting: list[PendingView], *, as_json: bool) -> None:
@@ -76,12 +76,12 @@ def _list(waiting: list[PendingView], *, as_json: bool) -> None:
         print(msgspec.json.encode({"pending": waiting}).decode())
         return
     if not waiting:
-        print("no device waits to join", file=sys.stderr)
+        print("no device is waiting to join", file=sys.stderr)
         return
     rows = [(shown(one.name), shown(one.words), shown(one.address), duration_text(one.since_s)) for one in waiting]
     print("\n".join(laid_out(("name", "words", "address", "waits for"), rows)))
     sys.stdout.flush()
     print(
-        "if a device shows the same words itself, admit it: meshwit approve NAME, or its words; --mine if it is yours",
+        "if a device shows the same words, admit it: meshwit approve NAME, or its words; --mine if it is yours",
         file=sys.stderr,
     )

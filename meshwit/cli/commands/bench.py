@@ -79,7 +79,7 @@ class _Live:
         """Show that the running peer measures; it does not report its probes."""
         if self.redraws:
             self.measured = True
-            self._draw("the running peer measures …")
+            self._draw("the running peer is measuring …")
 
     def end(self) -> None:
         """Clear the line."""
@@ -138,7 +138,9 @@ def _device_lines(found: Scores, device: Hardware, gpus: tuple[Gpu, ...]) -> Ite
     score = painted(f"score {found.score:.0f}", "bold", sys.stdout)
     yield f"{score}: CPU work per second; a device of twice the score takes half the time"
     if found.others > DISTURBED:
-        yield f"too low: others kept {found.others:.0%} of this device busy; it is measured again when it is idle"
+        yield (
+            f"too low: other programs kept {found.others:.0%} of this device busy; it is measured again when it is idle"
+        )
 
 
 def _value_texts(found: Scores, name: str) -> tuple[str, str]:
@@ -207,7 +209,7 @@ def _measured_by_peer(name: str) -> RateView | None:
     peer = running_peer()
     if peer is None:
         return None
-    with _line(f"the running peer measures {name} …"):
+    with _line(f"the running peer is measuring {name} …"):
         return rate_by(peer, name)
 
 

@@ -47,7 +47,9 @@ def install(
     found = [each for each in blenders.installed_blenders() if not each.is_package]
     if not found:
         raise CommandError(
-            "no Blender application was found here", "MESHWIT_BLENDER names it, or use --zip FILE", ExitCode.FAILED
+            "no Blender application was found here",
+            "set MESHWIT_BLENDER to its path, or use --zip FILE",
+            ExitCode.FAILED,
         )
     with tempfile.TemporaryDirectory() as folder:
         packed = Path(folder) / f"{MODULE}.zip"
@@ -58,7 +60,7 @@ def install(
             done = subprocess.run([*command, str(packed)], capture_output=True, text=True, timeout=_INSTALL_S)
             if done.returncode:
                 said = (done.stdout + done.stderr).strip().splitlines()[-1:]
-                raise CommandError(f"{each.name} does not take the add-on", "".join(said), ExitCode.FAILED)
+                raise CommandError(f"{each.name} could not install the add-on", "".join(said), ExitCode.FAILED)
             print(f"installed in {each.name}")
 
 

@@ -26,8 +26,8 @@ def cancel(job: JobName, as_json: AsJson = False, on: On = "", home: Home = None
         client.cancel_job(meant.id)
         tell_if_cut_off(client, meant)
         if any(each.name == meant.submitter and each.state == "dead" for each in client.peers()):
-            alone = "may have gone on alone: its work on files stays, and is missing in the result"
-            print(f"{shown(meant.submitter)} is out of reach, and {alone}", file=sys.stderr)
+            alone = "may have continued alone: its changes to files remain, but are missing from the result"
+            print(f"{shown(meant.submitter)} is unreachable, and {alone}", file=sys.stderr)
     if as_json:
         print(json.dumps({"cancelled": meant.name, "id": meant.id}))
     else:

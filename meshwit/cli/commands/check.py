@@ -61,7 +61,7 @@ def check(
     for one in unreadable:
         print(f"{painted('error', 'red', sys.stderr)}: {one.message}", file=sys.stderr)
     checked = count_text(len(names) - len(unreadable), "file")
-    found = f"{count_text(errors, 'error')}, {count_text(warnings, 'warning')}" if errors or warnings else "no faults"
+    found = f"{count_text(errors, 'error')}, {count_text(warnings, 'warning')}" if errors or warnings else "no errors"
     print(f"{checked}: {found}", file=sys.stderr)
     if unreadable:
         raise click.exceptions.Exit(ExitCode.USAGE)

@@ -6,7 +6,7 @@ import json
 import sys
 import webbrowser
 from textwrap import wrap
-from typing import TYPE_CHECKING, Annotated, Final, cast, get_args
+from typing import TYPE_CHECKING, Annotated, Final
 
 import msgspec
 
@@ -26,9 +26,17 @@ else:
 
 app = CommandLine()
 
-_MAY: Final = {"look": "may look", "steer": "may look, and start and steer jobs", "all": "may do all"}
+# Spellings of `--may`, mapped to the values used in the API and on disk.
+_ACCESS_LEVELS: Final[dict[str, May]] = {
+    "view": "look",
+    "submit": "steer",
+    "all": "all",
+    "look": "look",
+    "steer": "steer",
+}
+_MAY: Final = {"look": "can view", "steer": "can view, and submit and manage their own jobs", "all": "has full access"}
 _WARNING: Final = """\
-Whoever has this link can use it, in the networks that this device is in, until you take it back.
+Whoever has this link can use it, in the networks that this device is in, until you revoke it.
 The browser warns once that it does not know this device: choose "advanced", then "continue". The certificate that it
 shows has the SHA-256 fingerprint
   {mark}"""
@@ -36,15 +44,15 @@ shows has the SHA-256 fingerprint
 
 @app.command()
 def dashboard(
-    show: Annotated[bool, Option("--print", help="Print the address, and open no browser.")] = False,
+    show: Annotated[bool, Option("--print", help="Print the URL without opening a browser.")] = False,
     behind: Annotated[
-        str, Option(metavar="URL", help="The address at which a proxy such as JupyterHub passes the page on.")
+        str, Option(metavar="URL", help="The URL at which a proxy such as JupyterHub serves the dashboard.")
     ] = "",
-    share: Annotated[str, Option(metavar="NAME", help="Make a link for somebody, for browsers of other devices.")] = "",
+    share: Annotated[str, Option(metavar="NAME", help="Create a link for someone to open on another device.")] = "",
     may: Annotated[
-        str, Option(metavar="WHAT", help="With --share: look; steer, also their own jobs; or all.")
-    ] = "look",
-    unshare: Annotated[str, Option(metavar="NAME", help="Take the link of somebody back.")] = "",
+        str, Option(metavar="WHAT", help="With --share: view; submit, to also run their own jobs; or all.")
+    ] = "view",
+    unshare: Annotated[str, Option(metavar="NAME", help="Revoke someone's link.")] = "",
     shares: Annotated[bool, Option("--shares", help="List who has a link.")] = False,
     as_json: AsJson = False,
     on: On = "",
@@ -64,7 +72,7 @@ def dashboard(
         print(json.dumps({"address": address}))
     elif show or behind or not SYSTEM.has_screen() or not webbrowser.open(address):
         print(address)
-        where = "" if behind else ", in a browser of this device"
+        where = "" if behind else ", in a browser on this device"
         print(f"open it within a minute{where}; it works once", file=sys.stderr)
 
 
@@ -73,9 +81,9 @@ def _shared(client: ControlClient, share: str, may: str, unshare: str, *, as_jso
     if unshare:
         client.unshare_page(unshare)
     if share:
-        if may not in get_args(May):
-            raise CommandError(f"--may is one of {', '.join(get_args(May))}, not {may}")
-        link = client.share_page(share, cast(May, may))
+        if may not in _ACCESS_LEVELS:
+            raise CommandError(f"--may is one of view, submit, all, not {may}")
+        link = client.share_page(share, _ACCESS_LEVELS[may])
         if as_json:
             print(msgspec.json.encode(link).decode())
             return

@@ -44,12 +44,13 @@ def doctor(
         if running:
             found = reach(home, on)
             print(
-                f"asking {shown(found.mesh.me.name)}, the peer of this device; this takes some seconds", file=sys.stderr
+                f"asking {shown(found.mesh.me.name)}, the peer of this device; this takes a few seconds",
+                file=sys.stderr,
             )
             client = found.client
             findings = client.doctor()
         else:
-            print("no peer answers here; checking without one takes some seconds", file=sys.stderr)
+            print("no peer answers here; checking without one takes a few seconds", file=sys.stderr)
             diagnose = importlib.import_module("meshwit.peer.mesh.network_checks").diagnose
             findings = asyncio.run(diagnose(home_folder(home), None))
             findings += [Finding(state="fail", what=one.reason, do=f"end its process: {one.pid}") for one in silent]
@@ -71,7 +72,7 @@ def pack(bundle: Path, parts: list[tuple[str, str]], yes: bool) -> None:
     print("names and addresses of devices, names of jobs and of their files, what the peer logged", file=sys.stderr)
     confirmed(f"pack this into {bundle}?", yes)
     bug_report.write_bundle(bundle, parts)
-    print(f"{bundle}: look into it before you send it", file=sys.stderr)
+    print(f"{bundle}: review it before you send it", file=sys.stderr)
 
 
 def show_findings(findings: list[Finding]) -> None:
@@ -86,6 +87,6 @@ def show_findings(findings: list[Finding]) -> None:
     failed = sum(finding.state == "fail" for finding in findings)
     warned = sum(finding.state == "warn" for finding in findings)
     if failed or warned:
-        print(f"{count_text(failed, 'fault')}, {count_text(warned, 'warning')}", file=sys.stderr)
+        print(f"{count_text(failed, 'error')}, {count_text(warned, 'warning')}", file=sys.stderr)
     else:
         print("no problems found", file=sys.stderr)

@@ -30,10 +30,10 @@ def expel(
         if one.me:
             raise CommandError(f"{shown(one.name)} is this peer itself", "to remove it from the mesh: meshwit leave")
         print(
-            f"{shown(one.name)} ({short(one.id)}) will be refused by every peer: at once by those that are reachable,\n"
-            "by the others as soon as they hear of it. Its tasks run elsewhere. It keeps the data that it has, but\n"
-            "receives nothing new. To come back it has to join again, as a new device. So do devices that it\n"
-            "has let in and that `meshwit peers` does not list here.",
+            f"{shown(one.name)} ({short(one.id)}) will be refused by every peer: at once by those that are "
+            "reachable,\nby the others as soon as they hear of it. Its tasks run elsewhere. It keeps the data "
+            "that it has, but\nreceives nothing new. To come back it has to join again, as a new device. So "
+            "do devices that it\nadmitted and that `meshwit peers` does not list here.",
             file=sys.stderr,
         )
         confirmed(f"expel {shown(one.name)}?", yes)

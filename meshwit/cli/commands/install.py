@@ -37,11 +37,11 @@ def install(
     Their peers start again by themselves to use it, as soon as they have no work.
     """
     if not package.exists():
-        raise CommandError(f"there is no {package}", "give the folder that `meshwit new controller` has made")
+        raise CommandError(f"there is no {package}", "pass the folder created by `meshwit new controller`")
     client = first_peer()
     known = [] if client is None else client.peers()
     peers = [one for one in known if one.state == "alive"]
-    print(f"building and trying {package}; that may need the package index", file=sys.stderr)
+    print(f"building and testing {package}; that may need the package index", file=sys.stderr)
     with tempfile.TemporaryDirectory() as folder:
         try:
             wheel = built_wheel(package, Path(folder))
@@ -56,14 +56,14 @@ def install(
             raise CommandError(f"{package} cannot be installed: {reason}", code=ExitCode.FAILED) from None
         version = wheel.name.split("-")[1]
     if client is None:
-        print("installed on this device; no peer runs here, so other devices were not asked", file=sys.stderr)
+        print("installed on this device; no peer is running here, so other devices were not asked", file=sys.stderr)
     else:
         wanted = [one for one in peers if (one.own or one.me) and one.name not in lacking]
         lacking += not_ready(wanted, dict.fromkeys(controllers, version), is_new=installed_packages() != before)
         if away := [shown(one.name) for one in known if one.own and one.state != "alive"]:
-            print(f"not here now: {', '.join(away)}; type this again when they are", file=sys.stderr)
+            print(f"offline: {', '.join(away)}; run this again when they are back", file=sys.stderr)
         if others := [shown(one.name) for one in peers if not (one.own or one.me)]:
-            print(f"left out, since they are not yours: {', '.join(others)}", file=sys.stderr)
+            print(f"skipped, since they are not yours: {', '.join(others)}", file=sys.stderr)
     if lacking:
         raise CommandError(f"not ready on {', '.join(map(shown, lacking))}", code=ExitCode.FAILED)
     for script in sorted(package.glob("*.wit"))[:1]:
@@ -121,9 +121,9 @@ def not_ready(wanted: list[PeerView], controllers: dict[str, str], *, is_new: bo
         elif _started(one, after):
             why = f"cannot run it: it lacks a program or a module that {names} needs"
         elif one.capabilities.get("os") == "windows":
-            why = "has a peer that does not use it yet: start that again"
+            why = "has a peer that does not use it yet: restart it"
         else:
-            print(f"{shown(one.name)} has work: its peer starts again after it", file=sys.stderr)
+            print(f"{shown(one.name)} is busy: its peer will restart when idle", file=sys.stderr)
             continue
         lacking.append(one.name)
         print(f"{shown(one.name)} {why}", file=sys.stderr)

@@ -28,7 +28,7 @@ def invite(
         Option(metavar="H", min=0.01, max=HOURS_MAX, help="Hours for which the token is valid; by default 24."),
     ] = None,
     mine: Annotated[
-        bool, Option("--mine", help="For devices of your own: each then runs any code of the others.")
+        bool, Option("--mine", help="For your own devices: each can then run any code on the others.")
     ] = False,
     as_json: AsJson = False,
     on: On = "",

@@ -53,7 +53,7 @@ def jobs(
     width = shutil.get_terminal_size().columns if is_terminal(sys.stdout) else None
     print("\n".join(job_lines(views, width)))
     if older:
-        which = "whose id begins so" if like else "of a name or id"
+        which = "with that id prefix" if like else "with a given name or id"
         print(f"and {older:,} that ended earlier: `meshwit jobs JOB` lists those {which}", file=sys.stderr)
 
 

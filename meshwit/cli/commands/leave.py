@@ -31,8 +31,8 @@ def leave(yes: Yes = False, as_json: AsJson = False, on: On = "", home: Home = N
         mesh = shown(found.mesh.name)
         alone = found.mesh.peers_known <= 1
         print(
-            f"{shown(found.mesh.me.name)} will say goodbye and delete its membership of {mesh}; to come back\n"
-            f"it has to join again.{' It is the last member: the mesh ends.' if alone else ''}",
+            f"{shown(found.mesh.me.name)} will notify the other peers and delete its membership of {mesh}; to "
+            f"come back\nit has to join again.{' It is the last member: the mesh ends.' if alone else ''}",
             file=sys.stderr,
         )
         confirmed(f"leave {mesh}?", yes)
@@ -53,8 +53,9 @@ def _leave_at_rest(home: Path, *, yes: bool, as_json: bool) -> None:
             _become_new(store, yes=yes, as_json=as_json)
             return
         print(
-            f"no peer runs here: the membership of {meshes} is deleted from the disk, without a goodbye. To\n"
-            "come back, this device has to join again. If it was expelled, it gets a new key and becomes a new device.",
+            f"no peer is running here: the membership of {meshes} is deleted from the disk, without notifying "
+            "other peers. To\ncome back, this device has to join again. If it was expelled, it gets a new key "
+            "and becomes a new device.",
             file=sys.stderr,
         )
         confirmed(f"leave {meshes}?", yes)
@@ -75,8 +76,8 @@ def _data_left(home: Path) -> str:
 def _become_new(store: Any, *, yes: bool, as_json: bool) -> None:
     """Give the device a new key. If it was expelled after it had left, others refuse its old key."""
     print(
-        "this device is in no mesh. It can only get a new key, which makes it a new device for all others. An\n"
-        "expelled device needs that to join again.",
+        "this device is not in a mesh. It can only get a new key, which makes it a new device for all "
+        "others. An\nexpelled device needs that to join again.",
         file=sys.stderr,
     )
     confirmed("become a new device?", yes)

@@ -29,7 +29,7 @@ app = CommandLine()
 @app.command()
 def logs(
     job: JobName,
-    follow: Annotated[bool, Option("--follow", "-f", help="Go on until the job ends.")] = False,
+    follow: Annotated[bool, Option("--follow", "-f", help="Keep printing until the job ends.")] = False,
     as_json: AsJson = False,
     on: On = "",
     home: Home = None,
@@ -56,7 +56,7 @@ def logs(
             for line in lines(event):
                 print(at, line, flush=True)
         if follow and not is_over and _goes_on(client, meant.id):
-            hint = f"it may go on elsewhere: meshwit logs {meant.id} --follow"
+            hint = f"it may continue elsewhere: meshwit logs {meant.id} --follow"
             raise PeerError("the log ends before the job: the peer of this device has stopped, or lost the job", hint)
 
 
@@ -91,11 +91,11 @@ def lines(event: events.JobEvent) -> Iterator[str]:
             yield f"line {line}: {one_line(message, 400)}: {one_line(help, 400)}"
         case events.FilesRewritten(files=files, count=count):
             names = ", ".join(one_line(path, 100) for path in islice(files, 5))
-            yield f"written more than once, the last time counts: {names}{', …' if count > 5 else ''}"
+            yield f"written more than once, the last write wins: {names}{', …' if count > 5 else ''}"
         case events.EarlierRunFound(job=job):
             yield earlier_run_text(job)
         case events.LeaderChanged(leader=leader):
-            yield f"{one_line(leader, 60)} leads the job from now on; the last lines before may be missing"
+            yield f"{one_line(leader, 60)} now leads the job; the preceding lines may be missing"
         case events.JobFailed(failure=failure):
             yield f"the job failed: {_failed(failure)}"
         case events.JobHeld(failure=failure):

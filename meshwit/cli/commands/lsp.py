@@ -24,7 +24,7 @@ app = CommandLine()
 @app.command()
 def lsp(
     stdio: Annotated[
-        bool, Option("--stdio", help="Accepted, since many editors add it: there is no other way.")
+        bool, Option("--stdio", help="Ignored: stdio is the only transport, but many editors pass this flag.")
     ] = False,
 ) -> None:
     """Answer an editor about scripts, over stdin and stdout: faults, completion, documentation, names, layout.
@@ -32,7 +32,7 @@ def lsp(
     An editor starts this command. `editors/` in the repository has what VS Code and Vim need.
     """
     if not is_installed("pygls"):
-        raise CommandError("editors need a package that is not installed", install_command("editor"))
+        raise CommandError("the language server needs a package that is not installed", install_command("editor"))
     answers = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)  # what a controller prints while it is imported is no answer
     sys.stdout = sys.stderr

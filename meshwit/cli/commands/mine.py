@@ -28,7 +28,7 @@ def mine(
     name: Annotated[
         str, Argument(metavar="[NAME]", help="Name or id of another device, or the start of one; by default this one.")
     ] = "",
-    end: Annotated[bool, Option("--end", help="The device is not yours any more.")] = False,
+    end: Annotated[bool, Option("--end", help="Mark the device as no longer yours.")] = False,
     as_json: AsJson = False,
     on: On = "",
     home: Home = None,
@@ -42,7 +42,7 @@ def mine(
         known = isinstance(device, PeerView) and device.own
         if device is not None and not (end or known) and sys.stdin.isatty():
             same = f"does `meshwit peer` on {shown(device.name)} show {short(device.id)}, too?"
-            confirmed(f"{same} Each device then runs any code of the other", False)
+            confirmed(f"{same} Each device can then run any code on the other", False)
         answer = found.client.mine("" if device is None else device.id, end=end)
         if as_json:
             print(json.dumps({"device": found.mesh.me.id if device is None else device.id, "text": answer}))
@@ -61,4 +61,4 @@ def is_mine(device: str) -> bool:
     """Ask whether a device that joins is the owner's; False where nobody sits at a terminal."""
     if not all(map(is_terminal, (sys.stdin, sys.stdout, sys.stderr))):
         return False
-    return click.confirm(f"is {device} yours? Each then runs any code of the other", err=True)
+    return click.confirm(f"is {device} yours? Each can then run any code on the other", err=True)

@@ -43,7 +43,7 @@ def controller(
     names = controller_names(name)
     target = folder / names.distribution
     if target.exists():
-        raise CommandError(f"{target} exists already", "choose another name, or another --folder")
+        raise CommandError(f"{target} already exists", "choose another name, or another --folder")
     _check_free(names.controller)
     try:
         for path, text in FILES.items():
@@ -67,7 +67,7 @@ def controller_names(name: str) -> Names:
     words = re.findall(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+|\d+", name)
     camel = "".join(word[:1].upper() + word[1:] for word in words)
     if camel in sdk_names or keyword.iskeyword(camel):
-        raise CommandError(f"`{camel}` cannot name a controller: the name has a meaning already", "choose another name")
+        raise CommandError(f"`{camel}` cannot name a controller: the name is reserved", "choose another name")
     snake = "_".join(word.lower() for word in words)
     return Names(camel, f"meshwit_{snake}", f"meshwit-{snake.replace('_', '-')}", snake.replace("_", "-"))
 
@@ -76,7 +76,7 @@ def _check_free(name: str) -> None:
     """Raises CommandError if an installed activity has this name or prefix."""
     for activity in installed_registry().offer.activities:
         if activity.partition(".")[0].casefold() == name.casefold():
-            raise CommandError(f"`{activity}` is an activity already: `{name}` would clash", "choose another name")
+            raise CommandError(f"`{activity}` is already an activity: `{name}` would clash", "choose another name")
 
 
 def filled(template: str, names: Names) -> str:

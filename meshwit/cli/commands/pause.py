@@ -20,7 +20,7 @@ def pause(job: JobName, as_json: AsJson = False, on: On = "", home: Home = None)
     with errors_reported(as_json), peer_for_jobs(home, on) as client:
         meant = find_job(job, client)
         if meant.state == "paused":
-            raise CommandError(f"{meant.name} is paused already", f"continue it: meshwit resume {meant.id}")
+            raise CommandError(f"{meant.name} is already paused", f"continue it: meshwit resume {meant.id}")
         if meant.state != "running":
             raise CommandError(f"{meant.name} is not running: it is {meant.state}")
         client.pause_job(meant.id)

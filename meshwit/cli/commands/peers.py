@@ -40,7 +40,7 @@ def peers(
     """List the peers of the mesh: their speed, load and distance."""
     with errors_reported(as_json):
         if watch and requires:
-            raise CommandError("--watch and --requires exclude each other")
+            raise CommandError("--watch and --requires cannot be used together")
         requirement = requirement_of(requires) if requires else None
         found = reach(home, on)
         if watch:

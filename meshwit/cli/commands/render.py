@@ -28,22 +28,27 @@ app = CommandLine()
 def render(
     file: Annotated[Path | None, Argument(metavar="FILE", help="The `.blend` file.")] = None,
     frames: Annotated[str, Option(metavar="FRAMES", help="Frames: 10-50,80. By default those of the scene.")] = "",
-    every: Annotated[int, Option(min=1, metavar="N", help="Only every Nth of them.")] = 1,
-    again: Annotated[str, Option(metavar="FRAMES", help="Make these again: 17,18, or all.")] = "",
-    scene: Annotated[str, Option(metavar="NAME", help="Another scene of the file than the active one.")] = "",
-    camera: Annotated[str, Option(metavar="NAME", help="Another camera than the scene's.")] = "",
+    every: Annotated[int, Option(min=1, metavar="N", help="Render only every Nth frame.")] = 1,
+    again: Annotated[str, Option(metavar="FRAMES", help="Render these frames again: 17,18, or all.")] = "",
+    scene: Annotated[str, Option(metavar="NAME", help="Scene to render instead of the active one.")] = "",
+    camera: Annotated[str, Option(metavar="NAME", help="Camera to use instead of the scene's.")] = "",
     samples: Annotated[int, Option(min=0, metavar="N", help="Samples instead of the scene's.")] = 0,
-    percent: Annotated[int, Option(min=1, max=1000, metavar="N", help="Size in percent of the scene's.")] = 100,
-    cut: Annotated[str, Option(metavar="HOW", help="Cut each frame for all devices: tiles or samples.")] = "",
+    percent: Annotated[
+        int, Option(min=1, max=1000, metavar="N", help="Resolution, as a percentage of the scene's.")
+    ] = 100,
+    cut: Annotated[str, Option(metavar="HOW", help="Split each frame across devices: tiles or samples.")] = "",
     trust: Annotated[
         bool, Option("--trust", help="Run the Python code of the scene, on your own devices only.")
     ] = False,
     fast: Annotated[bool, Option("--fast", help="Use all versions of Blender, though frames may differ.")] = False,
-    out: Annotated[Path | None, Option(metavar="FOLDER", help="Put the frames there.")] = None,
+    out: Annotated[Path | None, Option(metavar="FOLDER", help="Output folder for the frames.")] = None,
     unsaved: Annotated[
-        Path | None, Option(metavar="COPY", help="Take the content of FILE from there, and remove that.")
+        Path | None,
+        Option(metavar="COPY", help=("Read the content of FILE from this temporary copy, then delete the copy.")),
     ] = None,
-    ignore_missing: Annotated[bool, Option("--ignore-missing", help="Render though files of the scene miss.")] = False,
+    ignore_missing: Annotated[
+        bool, Option("--ignore-missing", help=("Render even if files that the scene uses are missing."))
+    ] = False,
 ) -> None:
     """Render a Blender scene on all devices that have Blender.
 
@@ -57,7 +62,7 @@ def render(
         go_on()
         return
     if cut not in ("", *CUTS):
-        raise CommandError(f'frames are not cut into "{cut}"', f"write --cut {' or --cut '.join(CUTS)}")
+        raise CommandError(f'frames cannot be split into "{cut}"', f"write --cut {' or --cut '.join(CUTS)}")
     settings = SceneSettingsValue(scene, camera, percent, samples)
     repeated = None if again == "all" else _numbers(again)
     wanted = _numbers(frames) or repeated or []
@@ -70,7 +75,7 @@ def render(
                 shown = ", ".join(plan.scripts[:SHOWN_MAX])
                 print(f"Python code of the scene does not run without --trust: {shown}", file=sys.stderr)
             if cut and plan.uncut:
-                raise CommandError(f"the frames cannot be cut: {plan.uncut}", "leave out --cut")
+                raise CommandError(f"the frames cannot be split: {plan.uncut}", "leave out --cut")
             versions = found.versions if fast else found.versions[:1]
             devices = found.devices_with(versions, own=runs_scripts)
             print(f"rendering on {', '.join(devices)}", file=sys.stderr)
@@ -85,7 +90,7 @@ def render(
             by_frame = not executor.here and not runs_scripts  # code may change which caches a frame reads
             FrameMaking(executor, work, partial(found.store, by_frame), make).run()
     except KeyboardInterrupt:
-        print("stopped; called again, it goes on from here", file=sys.stderr)
+        print("stopped; run the command again to continue", file=sys.stderr)
         raise click.exceptions.Exit(ExitCode.CANCELLED) from None
     except PeerError as reason:
         raise CommandError(reason.message, reason.hint, ExitCode.FAILED) from None
@@ -104,6 +109,6 @@ def _numbers(text: str) -> list[int]:
     for part in filter(None, text.split(",")):
         first, dash, last = part.strip().partition("-")
         if not first.isdecimal() or (dash and not last.isdecimal()) or int(last or first) < int(first):
-            raise CommandError(f'"{text}" names no frames', "write such as 10-50,80")
+            raise CommandError(f'"{text}" is not a valid frame range', "for example, 10-50,80")
         found |= dict.fromkeys(range(int(first), int(last or first) + 1))
     return list(found)

@@ -16,7 +16,7 @@ app = CommandLine()
 @app.command()
 def rest(
     duration: Annotated[str, Argument(metavar="[DURATION]", help="How long: 90s, 30min, 2h.")] = "1h",
-    end: Annotated[bool, Option("--end", help="Work for others again now.")] = False,
+    end: Annotated[bool, Option("--end", help="Start taking work again now.")] = False,
     as_json: AsJson = False,
     on: On = "",
     home: Home = None,

@@ -27,9 +27,11 @@ app = CommandLine()
 @app.command()
 def resume(
     job: JobName,
-    again: Annotated[bool, Option("--again", help="Run items again that may already have run.")] = False,
-    skip: Annotated[bool, Option("--skip", help="Count items as failed that may already have run.")] = False,
-    out: Annotated[Path | None, Option(metavar="FOLDER", help="Folder for files; else that of its run.")] = None,
+    again: Annotated[bool, Option("--again", help="Retry items that may already have run.")] = False,
+    skip: Annotated[bool, Option("--skip", help="Mark items that may already have run as failed.")] = False,
+    out: Annotated[
+        Path | None, Option(metavar="FOLDER", help="Output folder; by default that of the original run.")
+    ] = None,
     only: Only = None,
     as_json: AsJsonEvents = False,
     watch: Watch = False,
@@ -41,7 +43,7 @@ def resume(
     one computes only what failed, and what comes after it; a completed one does so if items were skipped."""
     options = checked(ResultOptions(tuple(only or ()), out or Path(), as_json, watch, quiet))
     if again and skip:
-        raise CommandError("--again and --skip exclude each other")
+        raise CommandError("--again and --skip cannot be used together")
     with errors_reported(as_json), peer_for_jobs(home, on) as client:
         meant = find_job(job, client)
         decision = True if again else False if skip else None
@@ -69,10 +71,10 @@ def _go_on(client: ControlClient, job: JobView, as_json: bool) -> ExitCode:
 def _check(job: JobView, decision: bool | None) -> None:
     """Raises CommandError if the job cannot be continued like this."""
     if job.state == "running":
-        raise CommandError(f"{job.name} runs already", f"follow it: meshwit attach {job.id}")
+        raise CommandError(f"{job.name} is already running", f"follow it: meshwit attach {job.id}")
     if job.state not in (*UNFINISHED, "failed", "completed"):
         raise CommandError(f"{job.name} has ended: it is {job.state}", f"see: meshwit result {job.id}")
     if job.to_decide and decision is None:
-        raise CommandError(f"{job.name} waits for a decision: {question(job)}", decide_hint(job))
+        raise CommandError(f"{job.name} is waiting for a decision: {question(job)}", decide_hint(job))
     if job.state == "paused" and decision is not None:
         raise CommandError(f"{job.name} is only paused: there is nothing to decide", f"meshwit resume {job.id}")

@@ -110,9 +110,7 @@ def run(
     ] = 2,
     on_end: Annotated[
         str,
-        Option(
-            metavar="COMMAND", help="Run this when the job has ended; or `notify`, or an http address that is told."
-        ),
+        Option(metavar="COMMAND", help="Command to run when the job ends; or `notify`, or a webhook URL."),
     ] = "",
     root: Annotated[
         list[Path] | None,
@@ -162,12 +160,12 @@ def run(
         ),
     )
     if watch and quiet:
-        raise CommandError("--watch and --quiet exclude each other")
+        raise CommandError("--watch and --quiet cannot be used together")
     if watch and detach:
-        raise CommandError("--watch and --detach exclude each other", "follow it afterwards: meshwit attach JOB")
+        raise CommandError("--watch and --detach cannot be used together", "follow it afterwards: meshwit attach JOB")
     if on_end and (options.alone or not first_running()):
         hint = "start it: meshwit up --background" if not options.alone else "leave out --here and --workers"
-        raise CommandError("--on-end is done by the peer of this device, which outlives this command", hint)
+        raise CommandError("--on-end is handled by the peer of this device, which outlives this command", hint)
     try:
         with in_process_peer() as block:
             code = run_script(options)

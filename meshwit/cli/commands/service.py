@@ -77,7 +77,7 @@ def status(as_json: AsJson = False) -> None:
     elif installed:
         print(output.rstrip())
         if not running:
-            print("the service is installed, but its peer does not run", file=sys.stderr)
+            print("the service is installed, but its peer is not running", file=sys.stderr)
     else:
         print("the service is not installed; install it: meshwit service install", file=sys.stderr)
     if not running:
@@ -116,7 +116,7 @@ def checked_options(options: Sequence[str]) -> list[str]:
         "as_json": "nobody would read the output",
     }.items():
         if given[name] and not (name == "invite" and "--invite" not in " ".join(options)):
-            raise CommandError(f"--{name.removeprefix('as_')} is not for a service", why)
+            raise CommandError(f"--{name.removeprefix('as_')} cannot be used with a service", why)
     remaining = [option for option in options if option not in ("--plain", "--log")]
     home = os.environ.get("MESHWIT_HOME", "").strip()
     if home and given["home"] is None:

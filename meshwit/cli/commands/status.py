@@ -44,7 +44,7 @@ def _facts(job: JobView) -> Iterator[tuple[str, str]]:
     yield "job", f"{job.name} of {job.file}" if job.file else job.name
     yield "id", job.id
     yield "state", f"{job.state}, {duration_text(job.elapsed_s)}, started {started}"
-    yield "items", f"{job.done:,} of {job.total:,} of the present step" if job.total else ""
+    yield "items", f"{job.done:,} of {job.total:,} of the current step" if job.total else ""
     if job.failed:
         where = "the program has their errors" if job.program else f"see: meshwit logs {job.id}"
         yield "failed", f"{job.failed:,} item{'s' * (job.failed != 1)}; {where}"
@@ -53,14 +53,14 @@ def _facts(job: JobView) -> Iterator[tuple[str, str]]:
     yield "leader", "nobody" if job.state == "interrupted" else job.leader
     yield "standbys", ", ".join(job.standbys)
     if job.state == "interrupted":
-        yield "note", "a device that is off or out of reach may have gone on with it, or finished it"
+        yield "note", "a device that is off or unreachable may have continued it, or finished it"
         yield "to do", f"continue it from this device: meshwit resume {job.id}"
         yield "to do", GOES_ON
     if job.state == "held":
         yield "question", question(job)
         waiting = [
             until_back(job),
-            f"if that device has left the mesh, also to join anew, end it on {job.leader}: meshwit cancel {job.id}",
+            (f"if that device has left the mesh, even if it rejoined, end it on {job.leader}: meshwit cancel {job.id}"),
         ]
         for line in decide_hint(job).splitlines() if job.to_decide else waiting:
             yield "to do", line

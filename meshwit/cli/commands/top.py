@@ -24,7 +24,7 @@ EVERY_S: Final = 1.0
 JOBS_SHOWN: Final = 12
 BAR_CELLS: Final = 20
 KEYS: Final = "space freezes this view, q ends it"
-FROZEN: Final = "frozen; space goes on, q ends this view"
+FROZEN: Final = "frozen; space resumes, q ends this view"
 HEADERS: Final = ("job", "state", "", "done", "left", "time", "leader", "peers")
 
 
@@ -60,7 +60,7 @@ def job_view(jobs: Sequence[JobView], width: int | None = None) -> Iterator[Line
     unfinished = [job for job in jobs if job.state in UNFINISHED]
     yield Line("")
     if not unfinished:
-        yield Line("no job runs", "dim")
+        yield Line("no jobs running", "dim")
         return
     rows = [_cells(job) for job in unfinished[:JOBS_SHOWN]]
     header, *lines = laid_out(HEADERS, rows, right=("done", "left", "time"), width=width, droppable=("peers", "leader"))

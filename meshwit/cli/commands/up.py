@@ -90,12 +90,12 @@ def up(
     ] = None,
     invite: Annotated[
         str,
-        Option(metavar="TOKEN", envvar="MESHWIT_INVITE", help="Join with this token of `meshwit invite --token`."),
+        Option(metavar="TOKEN", envvar="MESHWIT_INVITE", help="Join with this token from `meshwit invite --token`."),
     ] = "",
     open: Annotated[bool, Option("--open", help="Admit every device that asks: for a lab only.")] = False,
     new: Annotated[bool, Option("--new", help="Create a new mesh even if another one is near.")] = False,
     mine: Annotated[
-        bool, Option("--mine", help="When it joins: this device is yours, like the one that lets it in.")
+        bool, Option("--mine", help="When joining, give this device the same owner as the one that admits it.")
     ] = False,
     port: Annotated[
         int,
@@ -197,11 +197,11 @@ def _warn_of_others(options: UpOptions) -> None:
         verb = "run" if len(running) > 1 else "runs"
         if not _is_another(options, running) and sys.stdin.isatty() and sys.stderr.isatty():
             raise CommandError(
-                f"{names} {verb} on this device already",
+                f"{names} already {verb} on this device",
                 "to see it: meshwit peers; to start it with other options: meshwit down first\n"
                 "for a second peer beside it: meshwit up --name NAME",
             )
-        print(f"{names} {verb} on this device already: see `meshwit peers`, `meshwit down`", file=sys.stderr)
+        print(f"{names} already {verb} on this device: see `meshwit peers`, `meshwit down`", file=sys.stderr)
         print("starting another peer beside it", file=sys.stderr)
 
 
@@ -224,7 +224,7 @@ def _show_started(started: BackgroundPeer, options: UpOptions, *, as_json: bool)
     if found is not None:
         found = _settled(found)
         if options.mine and not found.mesh.me.person:
-            print("this device is nobody's so far: say whose it is with `meshwit mine`", file=sys.stderr)
+            print("this device has no owner yet: set one with `meshwit mine`", file=sys.stderr)
     if as_json:
         print(msgspec.json.encode(_as_json(started, found)).decode())
         return

@@ -66,7 +66,7 @@ class InProcessPeerBlock:
             self._peer = peer_thread.InProcessPeer(folder)
             try:
                 mesh = self._peer.start()
-                say(harmless(f"no peer runs here: this command joins {mesh.name} while it runs"))
+                say(harmless(f"no peer is running here: this command joins {mesh.name} while it runs"))
                 return self._peer.client
             except (UpError, PeerError) as error:
                 self.end()

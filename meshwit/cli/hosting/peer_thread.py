@@ -129,7 +129,7 @@ class InProcessPeer:
         try:
             return self._ready.result()
         except asyncio.CancelledError:
-            raise UpError("it was stopped while it started") from None
+            raise UpError("it was stopped while starting") from None
         except OSError as error:
             raise UpError(str(error)) from None
 
@@ -161,7 +161,7 @@ class InProcessPeer:
         self._loop = asyncio.get_running_loop()
         node: Any = importlib.import_module("meshwit.peer.mesh_peer")
         if self._stopping:
-            raise UpError("it was stopped while it started")
+            raise UpError("it was stopped while starting")
         # Not `open`: a peer that lives for one command should not admit anybody to the mesh.
         peer: MeshPeer = node.MeshPeer(UpOptions(for_command=True), NobodyAsks(), profile=self.folder.name)
         up = asyncio.Event()
@@ -176,7 +176,7 @@ class InProcessPeer:
                 self._ready.set_result(peer.mesh())
         await self._run
         if not self._ready.done():
-            self._ready.set_exception(UpError("it was stopped while it started"))
+            self._ready.set_exception(UpError("it was stopped while starting"))
 
     def _end(self) -> None:
         if self._peer is None or self._run is None:
@@ -197,7 +197,7 @@ def _turn(folder: Path) -> Iterator[None]:
     try:
         turn = FileLock.take(folder / TURN_FILE)
         if turn is None:
-            raise ProfileHeldError("another peer of this device starts or stops", "try again")
+            raise ProfileHeldError("another peer of this device is starting or stopping", "try again")
     except TrustError as error:
         raise UpError(error.message, error.hint) from error
     try:

@@ -113,7 +113,7 @@ def _awaited(process: subprocess.Popen[str]) -> BackgroundPeer:
                 until = time.monotonic() + STALLED_AFTER_S
                 continue
             raise CommandError(
-                "the start of the peer made no progress, so it was stopped",
+                "the peer made no progress while starting, so it was stopped",
                 "run it in the foreground to see why: meshwit up",
                 ExitCode.FAILED,
             ) from None

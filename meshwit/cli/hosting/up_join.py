@@ -96,7 +96,7 @@ class TerminalPrompt(PlainPrompt):
 
     async def mine(self, name: str) -> bool:
         """Ask whose this device is."""
-        return await self._agrees(f"is this device yours, like {shown(name)}? Each then runs any code of the other")
+        return await self._agrees(f"is this device yours, like {shown(name)}? Each can then run any code on the other")
 
     async def _agrees(self, question: str) -> bool:
         while True:

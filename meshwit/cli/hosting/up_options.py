@@ -28,7 +28,7 @@ def read_host(text: str) -> tuple[str, int]:
         host = host if port else ""
     fits = port == "" or (port.isascii() and port.isdecimal() and len(port) <= 5 and 0 < int(port) <= PORT_MAX)
     if not host or not fits or any(one.isspace() or one in "/@[]" for one in host):
-        hint = "write it such as den.local, 192.168.1.5:7946 or [fe80::1]:7946"
+        hint = "for example, den.local, 192.168.1.5:7946 or [fe80::1]:7946"
         raise CommandError(f"--peer: `{text}` is not a host", hint)
     return host, int(port or 0)
 
@@ -52,7 +52,7 @@ def read_properties(texts: Sequence[str] | None) -> dict[str, str] | None:
     for text in [] if list(texts) == [""] else texts:
         name, equals, value = text.partition("=")
         if not equals or not name.strip():
-            raise CommandError(f"--property: `{text}` has no value", "write it such as site=berlin")
+            raise CommandError(f"--property: `{text}` has no value", "for example, site=berlin")
         properties[name.strip()] = value.strip()
     try:
         return checked_properties(properties)
@@ -67,7 +67,7 @@ def read_functions(text: str | None) -> tuple[str, ...] | None:
     packages = tuple(dict.fromkeys(one.strip() for one in text.split(",") if one.strip()))
     for package in packages:
         if not all(part.isidentifier() for part in package.split(".")):
-            hint = "write them such as numpy,mypackage.parts"
+            hint = "for example, numpy,mypackage.parts"
             raise CommandError(f"--functions: `{package}` is not the name of a package", hint)
     return packages
 

@@ -57,7 +57,7 @@ def run_peer(
     except (UpError, PeerError) as error:
         raise CommandError(error.message, error.hint, ExitCode.FAILED) from None
     except KeyboardInterrupt:
-        raise CommandError("stopped at once, without a goodbye", code=ExitCode.CANCELLED) from None
+        raise CommandError("stopped at once, without notifying other peers", code=ExitCode.CANCELLED) from None
 
 
 async def _run(

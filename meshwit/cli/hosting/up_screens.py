@@ -86,7 +86,7 @@ class PlainScreen:
     def begin(self, mesh: MeshView, peers: Sequence[PeerView]) -> None:
         """Print the name of the peer and its port."""
         self._begun = True
-        self._line(f"{mesh_text(mesh)}, reached at port {mesh.port}")
+        self._line(f"{mesh_text(mesh)}, listening on port {mesh.port}")
         if mesh.open:
             self._line(painted(OPEN, "red", sys.stderr))
 

@@ -64,7 +64,7 @@ def view_lines(mesh: MeshView, peers: Sequence[PeerView], width: int | None, row
     for text in offer_texts(mesh.offers)[:PENDING_MAX]:
         yield Line(text, "bold yellow", folds=True)
     if len(mesh.pending) > PENDING_MAX:
-        yield Line(f"and {len(mesh.pending) - PENDING_MAX} more wait: meshwit approve", "yellow")
+        yield Line(f"and {len(mesh.pending) - PENDING_MAX} more waiting: meshwit approve", "yellow")
     if mesh.other_meshes:
         yield Line(other_meshes_text(mesh), "dim", folds=True)
     if len(ordered) <= 1 and not mesh.pending:
@@ -94,7 +94,7 @@ def other_meshes_text(mesh: MeshView) -> str:
     listed = ", ".join(names[:OTHERS_SHOWN_MAX]) + (", ..." if len(names) > OTHERS_SHOWN_MAX else "")
     many = "another mesh" if len(names) == 1 else f"{len(names)} other meshes"
     way = "; to join it instead: meshwit leave, then meshwit up" if mesh.peers_known <= 1 else ""
-    return f"also near, {many}: {listed}{way}"
+    return f"also nearby, {many}: {listed}{way}"
 
 
 def pending_texts(pending: Sequence[PendingView]) -> list[str]:
@@ -111,7 +111,7 @@ def pending_text(pending: PendingView, *, alone: bool = True) -> str:
     """
     words = "-".join(pending.words.split())
     command = f"meshwit approve {typed(pending.name if alone else '') or typed(words)}".rstrip()
-    return f"{shown(pending.name)} waits: {shown(pending.words)}; if it shows the same words: {command}"
+    return f"{shown(pending.name)} is waiting: {shown(pending.words)}; if it shows the same words: {command}"
 
 
 def typed(word: str) -> str:

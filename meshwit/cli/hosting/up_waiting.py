@@ -55,8 +55,9 @@ def _wait_for(commands: dict[Path, int]) -> None:
     """Return when these commands have freed their profiles."""
     for folder, pid in commands.items():
         print(
-            f"a command (process {pid}) is the peer of this device while it runs: this one starts after it\n"
-            "to start it now: meshwit down, in another terminal; jobs of scripts go on, programs go on alone",
+            f"a command (process {pid}) is the peer of this device while it runs: this one starts after it\nto "
+            "start it now: meshwit down, in another terminal; jobs of scripts continue, programs continue "
+            "alone",
             file=sys.stderr,
             flush=True,
         )

@@ -213,7 +213,9 @@ def lane_text(lane: events.Lane) -> str:
 def shortened(text: str) -> str:
     """A text from a script or an activity, without control characters and limited in length."""
     text = text.rstrip("\n")
-    return harmless(text) if len(text) <= _NOTE_CHARS else f"{harmless(text[:_NOTE_CHARS])}… ({len(text):,} characters)"
+    return (
+        harmless(text) if len(text) <= _NOTE_CHARS else (f"{harmless(text[:_NOTE_CHARS])}… ({len(text):,} characters)")
+    )
 
 
 def _source(event: events.Printed) -> str:

@@ -211,9 +211,9 @@ def notes(results: JobResults) -> Iterator[str]:
     for folder, count in results.partial.items():
         yield f"{count_text(count, 'finished item')} of an unfinished step: {folder}/"
     for folder in results.stale:
-        yield f"{folder}/ is of an earlier, unfinished run"
+        yield f"{folder}/ is from an earlier, unfinished run"
     for folder in results.emptied:
-        yield f"{folder}/ is of an earlier run: this time the result is empty"
+        yield f"{folder}/ is from an earlier run: this time the result is empty"
     written = {id(one.files): one.files for one in (*results.variables, results.returned) if one and one.files}
     for each in written.values():  # a returned variable is written once
         if each.older:

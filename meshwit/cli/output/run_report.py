@@ -72,7 +72,7 @@ def print_report(
             print(f"  compute skipped items again: meshwit resume {finished.job_id}{flags}", file=sys.stderr)
     if not options.quiet:
         if is_cut:
-            print("long results are cut at …; --json prints all of them", file=sys.stderr)
+            print("long results are truncated at …; --json prints all of them", file=sys.stderr)
         for note in notes(finished.results):
             print(note, file=sys.stderr)
         if incidents is not None:

@@ -117,11 +117,11 @@ class FrameMaking:
         numbers = self._work.plan.frames[:: self._work.every]
         steps = {after - before for before, after in pairwise(numbers)} or {1}
         if len(steps) > 1 or min(steps) < 1:
-            raise CommandError("the frames of a film have equal distances", "write such as --frames 10-50 --every 2")
+            raise CommandError("the frames of a video must be evenly spaced", "for example, --frames 10-50 --every 2")
         film = self._places.place(self._work.plan.folders[0], self._work.plan.film)
         known = self._made_in(film.parent)
         if known.is_made(film) and self._work.again == []:
-            print(f"{film} is there already", file=sys.stderr)
+            print(f"{film} already exists", file=sys.stderr)
             return
         self._places.frames = film.with_name(f".{film.name}.frames")
         files = self._make_frames()
@@ -149,7 +149,7 @@ class FrameMaking:
             or not (known.is_made(path) or (path.is_file() and not self._work.plan.overwrite))
         ]
         if len(wanted) < len(shots):
-            print(f"{len(shots) - len(wanted):,} of {len(shots):,} frames are there already", file=sys.stderr)
+            print(f"{len(shots) - len(wanted):,} of {len(shots):,} frames already exist", file=sys.stderr)
         if not wanted:
             return list(shots.values())
         stored, began = self._store(), time.monotonic()
@@ -174,7 +174,7 @@ class FrameMaking:
         if failed:
             raise CommandError(
                 f"{len(failed):,} of {len(wanted):,} frames failed",
-                "called again, it tries them again",
+                "run the command again to retry them",
                 ExitCode.FAILED,
             )
         print(f"{len(wanted):,} frames in {duration_text(time.monotonic() - began)}", file=sys.stderr)
@@ -213,7 +213,7 @@ class FrameMaking:
                 path.parent.mkdir(parents=True, exist_ok=True)
                 write_blob(each.content, path)
             except OSError as reason:
-                hint = "finished frames stay; called again, it goes on from here"
+                hint = "finished frames stay; run the command again to continue"
                 raise PlaceError(f"cannot write {path}: {reason.strerror}", hint, ExitCode.FAILED) from None
             if not self._work.plan.film:
                 print(path, flush=True)
@@ -224,7 +224,7 @@ def _tell(count: int, total: int, took_s: float, size: int, folder: Path) -> Non
     """Say what time and disk the rest takes, and if there is no room for it."""
     left = total - count
     time_left, disk_left = duration_text(took_s / count * left), size_text(size * left)
-    print(f"{count:,} of {total:,} frames; the others take about {time_left} and {disk_left}", file=sys.stderr)
+    print(f"{count:,} of {total:,} frames; the rest needs about {time_left} and {disk_left}", file=sys.stderr)
     room = shutil.disk_usage(folder).free
     if size * left > room:
         print(f"the disk has only {size_text(room)}", file=sys.stderr)

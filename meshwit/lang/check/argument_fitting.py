@@ -146,12 +146,12 @@ class Fitter:
         if opened := self.corrections.opened(span, given, wanted):
             return f": write {opened}"
         if wanted.startswith("DateTime") and _DATE.fullmatch(self.findings.quoted(span)):
-            return f': a date is a text, write "{self.findings.quoted(span)}"'
+            return f': a date is a string, write "{self.findings.quoted(span)}"'
         if given == "TimeSpan" and self.corrections.is_number(wanted):
             return f": write {wanted}(({self.findings.quoted(span)}).TotalDays)"
         converts = self.offer.assignable(wanted, given) or self.corrections.converts_text(given, wanted)
         if converts and wanted in self.offer.activities:
-            return f": write {wanted}(...) if that is meant"
+            return f": write {wanted}(...) if that is intended"
         return ""
 
     def _fit_literal(

@@ -115,7 +115,7 @@ class CallChecker(ABC):
         earlier = self.scopes.find(name.text)
         made = self.scopes.declare(name.text, type, name.span, with_value=with_value)
         if earlier is not None and not earlier.assumed:
-            help = "names of blocks around it stay taken: choose another"
+            help = "names from enclosing blocks cannot be reused: choose another"
             if with_value and earlier.type == type:
                 help = f"to change it leave the type out: `{name.text} = …;`"
             self.findings.error("WIT204", f"`{name.text}` is already declared", name.span, help=help)
@@ -136,7 +136,7 @@ class CallChecker(ABC):
         forms = [(i, form) for i, form in enumerate(activity.forms) if form.shape is Shape.CALL]
         if not forms:
             if meant := self._with_arrow(node):
-                message = f"what `{name}` does with each item stands behind `=>`"
+                message = f"what `{name}` does with each item goes after `=>`"
                 self.findings.error("WIT403", message, node.span, help=f"write `{meant}`")
                 return POISON
             self._wrong_shape(node, activity)
@@ -216,7 +216,7 @@ class CallChecker(ABC):
             return ir.Constant(function(*values), made.type)
         except (ValueError, TypeError, ArithmeticError) as reason:
             if self.offer.types[made.type].fails_late:
-                self.findings.warn("WIT904", f"this fails when it runs: {reason}", made.span)
+                self.findings.warn("WIT904", f"this will fail at run time: {reason}", made.span)
                 return made
             forms = "; ".join(describe_form(made.activity.name, form) for form in made.activity.forms)
             self.findings.error("WIT301", f"{reason}", made.span, help=f"the forms are: {forms}")
@@ -248,7 +248,7 @@ class CallChecker(ABC):
         message, help = f"`{activity.name}` cannot be called in this form", f"write {forms}"
         if all(form.shape in _WITH_BLOCK for form in activity.forms):
             message, help = (
-                f"`{activity.name}` gives no value",
+                f"`{activity.name}` returns no value",
                 "declare the variable first, and assign it in the blocks",
             )
             if activity.name == "If" and len(node.arguments) == 3:
@@ -283,7 +283,7 @@ class CallChecker(ABC):
             )
             return POISON
         if self.sound and node is not self.without_value and not self.gives_value(job):
-            message, help = f"`{job.name.text}` gives no value: it has no `Return`", "end it with `Return(…);`"
+            message, help = f"`{job.name.text}` returns no value: it has no `Return`", "end it with `Return(…);`"
             self.findings.warn("WIT906", message, node.span, help=help)
         types = [(p, p.type.text if p.type.text in self.offer.types else OBJECT) for p in job.parameters]
         parameters = tuple(ir.JobParameter(p.name.text, type, p.default is not None, None) for p, type in types)
@@ -380,7 +380,7 @@ class CallChecker(ABC):
                 case _:
                     arguments.append(next(values, None))
         if activity.gives and returns is None:
-            self.findings.error("WIT306", f"`{name}` needs a value behind `=>`", node.arrow.span)
+            self.findings.error("WIT306", f"`{name}` needs a value after `=>`", node.arrow.span)
             return POISON
         match activity.gives:
             case "":
@@ -423,7 +423,7 @@ class CallChecker(ABC):
             return False
         if name not in self.offer.activities and name not in self.jobs:
             return False
-        message = f"`{name}` is {'a job' if name in self.jobs else 'an activity'}, no value"
+        message = f"`{name}` is {'a job' if name in self.jobs else 'an activity'}, not a value"
         self.findings.error("WIT201", message, applied.span, help=f"write `{name}({item.text})`")
         return True
 
@@ -431,7 +431,7 @@ class CallChecker(ABC):
         """The value behind `=>` as one of the type that the transform needs."""
         fitted, reason, span = self.fitter.fit(checked, wanted, span)
         if fitted is None:
-            self.findings.error("WIT302", f"{article(wanted)} {wanted} is needed behind `=>`: {reason}", span)
+            self.findings.error("WIT302", f"{article(wanted)} {wanted} is needed after `=>`: {reason}", span)
             return POISON
         return Checked(fitted, wanted)
 

@@ -43,8 +43,10 @@ def compile_script(text: str, offer: Offer, filename: str = "script.wit") -> ir.
     if any(one.severity is Severity.ERROR for one in found):
         raise ScriptError(found, text, filename)
     for call, reason in led_calls(program):
-        message = f"`{call.job}` runs on the device that leads, and only its single calls spread: it has `{reason}`"
-        help = f"the result is the same; to spread the job as a whole, move `{reason}` before or behind `Grid.ForEach`"
+        message = f"`{call.job}` runs on the leader, and only its individual calls are distributed: it has `{reason}`"
+        help = (
+            f"the result is the same; to distribute the job as a whole, move `{reason}` before or after `Grid.ForEach`"
+        )
         program.warnings.append(Diagnostic("WIT906", message, call.span, help=help, severity=Severity.WARNING))
     return program
 
@@ -117,7 +119,7 @@ def _first_errors(found: list[Diagnostic], errors_max: int) -> list[Diagnostic]:
     if len(places) <= errors_max:
         return found
     last = found[places[errors_max]]
-    message = f"more than {errors_max} faults; the rest is not shown"
+    message = f"more than {errors_max} errors; the rest is not shown"
     return [*found[: places[errors_max]], Diagnostic("WIT153", message, last.span)]
 
 
@@ -159,8 +161,8 @@ class JobChecker:
                 self.findings.warn("WIT903", message, parameter_variable.span)
             elif change := parameter_variable.unread_change:
                 name = parameter_variable.name
-                message = f"this change of `{name}` ends with the job: the caller keeps its own"
-                self.findings.warn("WIT903", message, change, help=f"give it back: `Return({name});`")
+                message = f"this change to `{name}` is local to the job: the caller keeps its own value"
+                self.findings.warn("WIT903", message, change, help=f"return it: `Return({name});`")
         results = tuple((one.name, one.slot, one.type) for one in outer)
         body = ir.Block(tuple(statements))
         return ir.CheckedJob(job.name.text, tuple(parameters), body, self.scopes.space.size, results, job.span)
@@ -236,7 +238,7 @@ class JobChecker:
                 type in self.offer.types
             ):
                 help = f"write `{type}:{name.text} = {self.findings.quoted(value.span)};`"
-                self.findings.error("WIT130", "a `:` stands between type and name", place, help=help)
+                self.findings.error("WIT130", "a `:` is needed between type and name", place, help=help)
                 return self._declaration(tree.DeclarationNode(tree.NameNode(type, place), name, value, span))
             case tree.ChangeNode():
                 return self._refused_change(node)
@@ -336,7 +338,10 @@ class JobChecker:
                 given = node.call.arguments[0].value if node.call.arguments else None
                 changed = self.scopes.find(given.name) if isinstance(given, tree.VariableNode) else None
                 if changed and changed.type == checked.type:
-                    help = f"it changes no value: write `{changed.name} = {self.findings.quoted(node.call.span)};`"
+                    help = (
+                        f"it does not modify its argument: write `{changed.name} = "
+                        f"{self.findings.quoted(node.call.span)};`"
+                    )
                 self.findings.warn("WIT902", f"the result of `{name}` is not used", node.span, help=help)
         return ir.Perform(checked.expression, node.span)
 

@@ -58,7 +58,7 @@ class CompositeChecker:
                 )
                 self.findings.error(
                     "WIT401",
-                    f"`{name}` follows no {heads}",
+                    f"`{name}` must follow {heads}",
                     call.name.span,
                     help=f"it continues the block of {heads}, with nothing between them",
                 )

@@ -86,7 +86,7 @@ class ExpressionChecker(CallChecker):
             hint = self._meant_value(node.name) or self.findings.suggestion(node.name, self.scopes.names)
             help = self.lost_variables.help(node.name) if not (hint or self.findings.full) else ""
             if node.name in self.offer.activities or node.name in self.jobs:
-                help = f"a call has parentheses: `{node.name}(...)`"
+                help = f"a call needs parentheses: `{node.name}(...)`"
             self.findings.error("WIT201", f"unknown variable `{node.name}`", node.span, hint, help)
             return POISON
         found.read = found.used = True
@@ -140,7 +140,7 @@ class ExpressionChecker(CallChecker):
             self.surprises.compared(node)
         if symbol == "in":
             meant = self.corrections.search(node.left, node.right, right.type)
-            self.findings.error("WIT135", "a search is a call", node.span, f"did you mean `{meant}`?")
+            self.findings.error("WIT135", "searching needs a call", node.span, f"did you mean `{meant}`?")
             return POISON
         return self.operators.binary(node, left, right)
 
@@ -154,8 +154,8 @@ class ExpressionChecker(CallChecker):
             called = f"{node.target.name}.{node.name.text}"
             meant = f"{called}()" if called in self.offer.activities else value_for(called, self.offer)
             if meant:
-                help = f"a call has parentheses: `{meant}`"
-                self.findings.error("WIT201", f"`{called}` is an activity, no value", node.span, help=help)
+                help = f"a call needs parentheses: `{meant}`"
+                self.findings.error("WIT201", f"`{called}` is an activity, not a value", node.span, help=help)
                 return POISON
         target = self._valued(node.target)
         name = node.name.text
@@ -176,7 +176,7 @@ class ExpressionChecker(CallChecker):
             if kind.name == "String" and (isinstance(node.target, tree.LiteralNode) or self.scopes.find(name)):
                 joined = f"{self.findings.quoted(node.target.span)} + {name}"
                 self.check(tree.VariableNode(name, node.name.span))
-                self.findings.error("WIT207", "`.` does not join texts", node.span, help=f"write `{joined}`")
+                self.findings.error("WIT207", "`.` does not join strings", node.span, help=f"write `{joined}`")
                 return POISON
             if kind.element == "Map":
                 hint, help = "", f"its rows have it: `ForEach(row in {subject.text}) => row.{name}`"
@@ -218,7 +218,7 @@ class ExpressionChecker(CallChecker):
         index = self.value(node.index, kind.index, what=what)
         if kind.index == "Int" and isinstance(index, ir.Constant) and isinstance(index.value, int) and index.value < 0:
             meant = self.corrections.last_item(node, kind.name)
-            message = "this fails when it runs: an index counts from 0"
+            message = "this will fail at run time: an index counts from 0"
             self.findings.warn("WIT904", message, node.index.span, help=f"write `{meant}`" if meant else "")
         element = kind.indexed or kind.element
         if element is None:

@@ -132,9 +132,9 @@ class OperatorChecker:
         except (ValueError, TypeError, ArithmeticError) as reason:
             help = ""
             if self.offer.widens(made.type, "Long") and "overflow" in str(reason):
-                help = "make one of the numbers larger in type: `Long(24) * 60`"
+                help = "give one of the numbers a wider type: `Long(24) * 60`"
             self.findings.warn(
-                "WIT904", f"this fails when it runs: {str(reason).partition(';')[0]}", made.span, help=help
+                "WIT904", f"this will fail at run time: {str(reason).partition(';')[0]}", made.span, help=help
             )
 
     def _without_rule(self, node: tree.BinaryNode, left: Checked, right: Checked) -> Checked:

@@ -30,9 +30,9 @@ class ActivityHints:
         """The label and the help for an unknown activity; `alone` if the call is a statement."""
         if called := self.scopes.find(call.name.text):
             item = called.name + "".join(f"[{self.findings.quoted(each.span)}]" for each in call.arguments)
-            return f"did you mean `{item}`?", "a variable has no parentheses: its items stand in brackets, from 0 on"
+            return f"did you mean `{item}`?", "a variable has no parentheses: index it with brackets, starting at 0"
         if call.name.text.casefold() in _CHOICES and len(call.arguments) == 3:
-            return "", f"`If` gives no value: {choice([self.findings.quoted(each.span) for each in call.arguments])}"
+            return "", f"`If` returns no value: {choice([self.findings.quoted(each.span) for each in call.arguments])}"
         owner, _, part = call.name.text.rpartition(".")
         variable = self.scopes.find(owner) if owner else None
         if variable is None:
@@ -53,7 +53,7 @@ class ActivityHints:
         if alone and meant.startswith(f"{owner} + "):  # `xs.append(3);`
             value = self.findings.quoted(call.arguments[0].span) if len(call.arguments) == 1 else "value"
             return f"did you mean `{owner} = {meant.replace('[value]', f'[{value}]')};`?", help
-        reason = "values have no activities of their own, and do not change: assign a new value"
+        reason = "values have no methods, and do not change: assign a new value"
         return f"did you mean `{meant}`?" if meant else "", help or reason
 
     def _activities_of(self, owner: str) -> str:

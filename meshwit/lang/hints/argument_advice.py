@@ -49,26 +49,26 @@ def advice(
     """The call that is most likely meant; None if nothing is sure."""
     name, texts = activity.name, [findings.quoted(each.span) for each in given]
     if swapped := _swapped(wanted, given, texts):
-        return Advice(f"write `{name}({', '.join(swapped)})`", f"the arguments of `{name}` are in another order")
+        return Advice(f"write `{name}({', '.join(swapped)})`", f"the arguments of `{name}` are in the wrong order")
     if name == "Color" and len(given) >= 3 and all(_is_share(each.literal) for each in given):
         parts = ", ".join(str(round(255 * each.literal)) for each in given if isinstance(each.literal, int | float))
-        return Advice(f"write `Color({parts})`", "the parts of a colour go from 0 to 255")
+        return Advice(f"write `Color({parts})`", "the components of a colour range from 0 to 255")
     for one in given:
         if one.name and (owner := _owner_of(one.name, wanted, offer)):
             return Advice(f"write `{name}(…, {owner}: {findings.quoted(one.span).partition(':')[2].strip()}))`")
     if name == "Files.Write" and len(given) == 2 and given[1].fits("String"):
-        return Advice(f"write `Files.WriteText({texts[0]}, {texts[1]})`", "`Files.Write` takes a Blob, no text")
+        return Advice(f"write `Files.WriteText({texts[0]}, {texts[1]})`", "`Files.Write` takes a Blob, not a string")
     if name == "Int.Range" and len(given) == 1:
         return Advice(f"write `Int.Range(0, {texts[0]})`")
     if name == "Image.Resize" and len(given) > 1 and _is_share(given[1].literal):
         help = f"write `Image.Resize({texts[0]}, Int(Image.Width({texts[0]}) * {texts[1]}))`"
-        return Advice(help, "a width is a number of pixels, no factor")
+        return Advice(help, "a width is a number of pixels, not a factor")
     text = given[1].literal if len(given) == 2 else None
     if not isinstance(text, str):
         return None
     if found := _CONDITION.fullmatch(text):
         condition = f"{found[1]} {_OPERATORS.get(found[2], found[2])} {found[3]}"
-        return Advice(f"write `Transform.Filter(row in {texts[0]}) => row.{condition}`", "a condition is no text")
+        return Advice(f"write `Transform.Filter(row in {texts[0]}) => row.{condition}`", "a condition is not a string")
     if any(each.shape is Shape.TRANSFORM for each in activity.forms) and given[0].fits("Array"):
         part = f".{text}" if text.isidentifier() else f"[{texts[1]}]"
         return Advice(f"write `{name}(item in {texts[0]}) => item{part}`")

@@ -31,7 +31,7 @@ def _form(pattern: str, reason: str, instead: str) -> ForeignForm:
     return ForeignForm(re.compile(pattern), reason, instead)
 
 
-_COLLECTION = "a collection has a type of one word", "IntCollection:xs = [1, 2];"
+_COLLECTION = "a collection type is a single word", "IntCollection:xs = [1, 2];"
 _MAP = "a map is a call with names", "Map:m = Map(Name: 1);"
 _POWER = "there is no operator for powers", "Double:p = Math.Pow(n, 2);"
 
@@ -43,80 +43,78 @@ FORMS = (
     ),
     _form(
         r"(?i)^\s*(if|elseif|elif|else|while|for|foreach|loop|try|catch)\b.*:\s*(~[^~]*~\s*)?$",
-        "a block stands in braces",
+        "a block goes in braces",
         "If(n == 1) { Trace(n); }",
     ),
     _form(r"\w\s*<-\s*\S", "a value is assigned with `=`", "Int:m = 12;"),
     _form(r"\[[^\]\[]*;[^\]]*\]", "rows of a matrix are arrays", "Matrix:m = [[1, 2], [3, 4]];"),
     _form(
         r"=>[^;{]*,\s*\w+\s*:\s*\w+",
-        "options stand in the parentheses before `=>`",
+        "options go in the parentheses before `=>`",
         "IntCollection:ys = Transform.Sort(x in xs, descending: true) => x;",
     ),
     _form(
         r"\s-(eq|ne|gt|lt|ge|le|and|or|not|like|match)\b",
-        "comparisons are signs: `==` `!=` `<` `<=` `>` `>=`, joined by `&&` `||`",
+        "comparisons use operators: `==` `!=` `<` `<=` `>` `>=`, joined by `&&` `||`",
         "If(n > 3 && n != 5) { Trace(n); }",
     ),
     _form(r"(?i)^\s*dim\s+\w+.*", "a declaration is its type and name", "Double:area = 24.5;"),
     _form(r"\bawait\b", "each call waits for its result", "IntCollection:ys = Grid.ForEach(x in xs) => x * 2;"),
     _form(
         r"\[[^\]]*\bfor\b[^\]]*\]?",
-        "a loop does not stand in brackets",
+        "there are no list comprehensions",
         "IntCollection:ys = ForEach(x in xs) => x * 2;",
     ),
     _form(
         r"^\s*for(each)?\b[\s(]*([\w:]+\s+)*?\w+\s+(in|of)\b",
-        "a loop has parentheses",
+        "a loop needs parentheses",
         "ForEach(x in xs) { Trace(x); }",
     ),
-    _form(r"(?i)^\s*(el(se)?)?if\s+[^(\s]", "a condition has parentheses", "If(n == 1) { Trace(n); }"),
-    _form(r"(?i)^\s*while\s+[^(\s]", "a condition has parentheses", "While(n < 3) { n = n + 1; }"),
+    _form(r"(?i)^\s*(el(se)?)?if\s+[^(\s]", "a condition needs parentheses", "If(n == 1) { Trace(n); }"),
+    _form(r"(?i)^\s*while\s+[^(\s]", "a condition needs parentheses", "While(n < 3) { n = n + 1; }"),
     _form(
         r"\b([Ss]witch|match|[Cc]ase)\b",
-        "a choice is a row of conditions",
+        "use a chain of conditions to choose between cases",
         "If(n == 1) { Trace(1); } ElseIf(n == 2) { Trace(2); }",
     ),
     _form(
         r"(?i)^\s*(def|func(tion)?|fn|sub|proc|void|async)\s+\w+",
-        "a function is a job beside the others",
+        "a function is written as a separate job",
         "Job:Twice(Int:n) { Return(n * 2); }",
     ),
     _form(r"^\s*(class|struct|record)\s+\w+", "scripts declare no types: a map holds values by name", _MAP[1]),
     _form(
         r"^\s*(import|using|include|from|require)\b",
-        "nothing is imported: all activities are there",
+        "nothing is imported: all activities are always available",
         "Double:r = Math.Sqrt(n);",
     ),
     _form(
         r"(?i)\bcatch\s*\(\s*\w+\s+\w+",
-        "a failure comes as a text",
+        "an error is caught as a string",
         "Try { Trace(1 / n); } Catch(String:error) { Trace(error); }",
     ),
-    _form(r"^\s*(throw|raise)\b", "a failure is a call", 'Trace("reason", true);'),
-    _form(r"^\s*(print|echo|puts)\s", "an output is a call", "Trace(n);"),
+    _form(r"^\s*(throw|raise)\b", "errors are raised with a call", 'Trace("reason", true);'),
+    _form(r"^\s*(print|echo|puts)\s", "output is printed with a call", "Trace(n);"),
     _form(r"(\w+|\))\s*(\*\*|\^)", *_POWER),
-    _form(r"(\$|\b[fF])\"", "a text holds no values: `+` joins them", 'Trace("n is " + n);'),
-    _form(r"\"\s*\.\s*[\"\w]|\w\s+\.\s+[\"\w]", "`+` joins texts", 'Trace("n is " + n);'),
+    _form(r"(\$|\b[fF])\"", "strings are not interpolated: join values with `+`", 'Trace("n is " + n);'),
+    _form(r"\"\s*\.\s*[\"\w]|\w\s+\.\s+[\"\w]", "`+` joins strings", 'Trace("n is " + n);'),
     _form(r"\b\w+\s*<\s*\w+\s*>\s*[:\w]", *_COLLECTION),
     _form(r"\b\w+\s*\[\s*\]\s*[:\w]", *_COLLECTION),
-    _form(r"=\s*\{[^{}:=]+\}", "a collection stands in brackets", "IntCollection:ys = [1, 2];"),
+    _form(r"=\s*\{[^{}:=]+\}", "a collection goes in brackets", "IntCollection:ys = [1, 2];"),
     _form(r"=\s*\{", *_MAP),
     _form(r"\bnew\s+\w*(List|Array|Set|Collection)\b", "a new collection is `[]`", "IntCollection:ys = [];"),
     _form(r"\bnew\s+\w+", "a value is made without `new`", _MAP[1]),
     _form(r"\bMap\(\s*\"[^\"]*\"\s*:", *_MAP),
-    _form(
-        r"\w\[[^\]:]*:[^\]]*\]", "a part of a collection is a call", "Trace(Transform.Take(Transform.Skip(xs, 1), 2));"
-    ),
+    _form(r"\w\[[^\]:]*:[^\]]*\]", "slicing needs a call", "Trace(Transform.Take(Transform.Skip(xs, 1), 2));"),
     _form(
         r"[(,]\s*(\w+|\([\w\s,]*\))\s*[=-]>|\blambda\b",
-        "items are named in the parentheses, and what is done with each stands behind them",
+        "items are named in the parentheses, and what is done with each goes after them",
         "Trace(ForEach(x in xs) => x * 2);",
     ),
-    _form(r"[\w\"\])]\s+not\s+in\s+\w", "a search is a call", "Bool:missing = !Transform.Contains(xs, 1);"),
+    _form(r"[\w\"\])]\s+not\s+in\s+\w", "searching needs a call", "Bool:missing = !Transform.Contains(xs, 1);"),
     _form(
         r"\.\s*\w+\([^()]*\)\s*\.\s*\w+\(",
-        "calls stand within one another",
+        "calls are nested, not chained",
         'Trace(Text.Lower(Text.Replace("A b", " ", "")));',
     ),
 )
@@ -144,7 +142,7 @@ def explained(faults: Iterable[Diagnostic], text: str) -> list[Diagnostic]:
             form, (start, end) = meant
             begin = fault.span[0] - column + 1
             lines.add(line)
-            help = f"write it as in `{form.instead}`"
+            help = f"write it like `{form.instead}`"
             fault = Diagnostic("WIT135", form.reason, (begin + start, begin + end), help=help)
         found.append(fault)
     return sorted(found, key=lambda fault: fault.span)

@@ -40,7 +40,7 @@ def _part(match: re.Match[str]) -> str:
     """`s[1:3]` for a text and for a collection."""
     name, first, stop = match[1], int(match[2] or 0), int(match[3])
     items = f"Transform.Skip({name}, {first})" if first else name
-    return f"Text.Part({name}, {first}, {stop - first})` for a text, `Transform.Take({items}, {stop - first})"
+    return f"Text.Part({name}, {first}, {stop - first})` for a string, `Transform.Take({items}, {stop - first})"
 
 
 def _quotes(match: re.Match[str]) -> str:
@@ -53,31 +53,33 @@ _VALUE: Final = r"(?<![\w.])((?:[\w.]++|\[[^\[\]]*+\]|\([^()]*+\))++|\"[^\"]*+\"
 """A name, number, text, member, item or call."""
 
 REWRITES: Final = (
-    _rewrite(rf"{_VALUE}\s*=!\s*{_VALUE}", "`=!` is no comparison", r"\1 != \2"),
-    _rewrite(rf"{_VALUE}\s*=<\s*{_VALUE}", "`=<` is no comparison", r"\1 <= \2"),
-    _rewrite(r"(?:\b(?i:if|while)\s*\(\s*|[=&|]\s+)([\w.]+)\s*=>\s*(\d[\d.]*)", "`=>` is no comparison", r"\1 >= \2"),
-    _rewrite(rf"{_VALUE}\s+is\s+not\s+(?i:null|none|nil|nothing)\b", "a comparison is a sign", r"\1 != NULL"),
-    _rewrite(rf"{_VALUE}\s+is\s+(?i:null|none|nil|nothing)\b", "a comparison is a sign", r"\1 == NULL"),
-    _rewrite(rf"{_VALUE}\s+is\s+not\s+{_VALUE}", "a comparison is a sign", r"\1 != \2"),
-    _rewrite(rf"{_VALUE}\s+is\s+{_VALUE}", "a comparison is a sign", r"\1 == \2"),
-    _rewrite(rf"{_VALUE}\s+(?i:mod)\s+{_VALUE}", "the remainder is a sign", r"\1 % \2"),
-    _rewrite(rf"{_VALUE}\s+(?i:div)\s+{_VALUE}", "a quotient of whole numbers is whole", r"\1 / \2"),
-    _rewrite(rf"{_VALUE}\s*//\s*{_VALUE}(?=\s*[;),])", "a quotient of whole numbers is whole", r"\1 / \2"),
+    _rewrite(rf"{_VALUE}\s*=!\s*{_VALUE}", "`=!` is not a comparison", r"\1 != \2"),
+    _rewrite(rf"{_VALUE}\s*=<\s*{_VALUE}", "`=<` is not a comparison", r"\1 <= \2"),
+    _rewrite(
+        r"(?:\b(?i:if|while)\s*\(\s*|[=&|]\s+)([\w.]+)\s*=>\s*(\d[\d.]*)", "`=>` is not a comparison", r"\1 >= \2"
+    ),
+    _rewrite(rf"{_VALUE}\s+is\s+not\s+(?i:null|none|nil|nothing)\b", "comparisons use operators", r"\1 != NULL"),
+    _rewrite(rf"{_VALUE}\s+is\s+(?i:null|none|nil|nothing)\b", "comparisons use operators", r"\1 == NULL"),
+    _rewrite(rf"{_VALUE}\s+is\s+not\s+{_VALUE}", "comparisons use operators", r"\1 != \2"),
+    _rewrite(rf"{_VALUE}\s+is\s+{_VALUE}", "comparisons use operators", r"\1 == \2"),
+    _rewrite(rf"{_VALUE}\s+(?i:mod)\s+{_VALUE}", "the remainder operator is `%`", r"\1 % \2"),
+    _rewrite(rf"{_VALUE}\s+(?i:div)\s+{_VALUE}", "dividing integers already gives an integer", r"\1 / \2"),
+    _rewrite(rf"{_VALUE}\s*//\s*{_VALUE}(?=\s*[;),])", "dividing integers already gives an integer", r"\1 / \2"),
     _rewrite(
         r"^\s*(?:\w+:)?(\w+)\s*=\s*(.+?)\s+if\s+(.+?)\s+else\s+([^;]+)",
-        "a choice has blocks, and no value: declare the variable before it",
+        "there is no conditional expression: declare the variable, then use `If`",
         r"If(\3) { \1 = \2; } Else { \1 = \4; }",
     ),
     _rewrite(r"^\s*(\w[\w.]*\([^;]*\))\s+if\s+([^;]+)", "a condition comes first", r"If(\2) { \1; }"),
     _rewrite(r"^\s*(?i:for)\s+(\w+)\s*=\s*(\w+)\s+(?i:to)\s+(\w+)", "a loop goes through items", _counted),
     _rewrite(
         r"\b(?i:foreach|for)\s*\(\s*(\w+)\s+of\s+([^:;{}]+)\)",
-        "`in` stands before the items",
+        "`in` goes before the items",
         r"ForEach(\1 in \2) { … }",
     ),
     _rewrite(
         r"^\s*(?i:foreach|for)\s+(\w+)\s+(?:in|of)\s+([^:;{}]*[^:;{}\s])",
-        "a loop has parentheses",
+        "a loop needs parentheses",
         r"ForEach(\1 in \2) { … }",
     ),
     _rewrite(r"(Job:\w+\([^()]*\))\s*(?:->|:)\s*\w+", "a job has no type of its own", r"\1"),
@@ -93,26 +95,28 @@ REWRITES: Final = (
     ),
     _rewrite(r"((?:\w+:)?\w+)\s*:=\s*([^;]+)", "a value is assigned with `=`", r"\1 = \2"),
     _rewrite(r"^\s*(\w+:\w+)[- ](\w+)(?=\s*[=;])", "a name has letters, digits and `_`", r"\1_\2"),
-    _rewrite(r"^\s*(Trace|Return|Pause|[A-Z]\w*\.[A-Z]\w*)\[([^\[\]]*)\](?=\s*;)", "a call has parentheses", r"\1(\2)"),
-    _rewrite(r"((?:TimeSpan|DateTime):\w+\s*=\s*)(\d{1,2}:\d{2}(?::\d{2})?)", "a time is a text", r'\1"\2"'),
-    _rewrite(r"(\w+:\w+\s*=\s*-?\d+),(\d\d?|\d{4,})(?=\s*[,)])", "a number has a point", r"\1.\2"),
-    _rewrite(r"(=\s*|\bin\s+)\(([^()]*,[^()]*)\)", "a collection stands in brackets", r"\1[\2]"),
+    _rewrite(
+        r"^\s*(Trace|Return|Pause|[A-Z]\w*\.[A-Z]\w*)\[([^\[\]]*)\](?=\s*;)", "a call needs parentheses", r"\1(\2)"
+    ),
+    _rewrite(r"((?:TimeSpan|DateTime):\w+\s*=\s*)(\d{1,2}:\d{2}(?::\d{2})?)", "a time is a string", r'\1"\2"'),
+    _rewrite(r"(\w+:\w+\s*=\s*-?\d+),(\d\d?|\d{4,})(?=\s*[,)])", "decimals are written with a point", r"\1.\2"),
+    _rewrite(r"(=\s*|\bin\s+)\(([^()]*,[^()]*)\)", "a collection goes in brackets", r"\1[\2]"),
     _rewrite(
         r"(?<![\w.\]])([\w.\[\]]*[\w\]])\.(\w+) (\w+)\b(?!\s*\()",
-        "a name with a blank stands in brackets",
+        "a name with a space goes in brackets",
         r'\1["\2 \3"]',
     ),
     _rewrite(
         r"(?<![\w.])(?!(?i:if|elseif|while|for)\()([\w.]+\([^();]*?)\s*;\s*([^();]*\))",
-        "a comma stands between arguments",
+        "arguments are separated by commas",
         r"\1, \2",
     ),
-    _rewrite(r"(\"[^\"]*\")\.(?i:join)\(([^()]*)\)", "values have no activities of their own", r"Text.Join(\1, \2)"),
+    _rewrite(r"(\"[^\"]*\")\.(?i:join)\(([^()]*)\)", "values have no methods", r"Text.Join(\1, \2)"),
     _rewrite(
         r"([\w.]+)\.(Trim|Lower|Upper)\(\)\.(Trim|Lower|Upper)\(\)",
-        "values have no activities of their own",
+        "values have no methods",
         r"Text.\3(Text.\2(\1))",
     ),
-    _rewrite(r"(\w+)\[(\d*):(\d+)\]", "a part is a call", _part),
-    _rewrite(r"\"(?:[^\"]|\"\")*\"", 'a quote within a text is `\\"`', _quotes),
+    _rewrite(r"(\w+)\[(\d*):(\d+)\]", "slicing needs a call", _part),
+    _rewrite(r"\"(?:[^\"]|\"\")*\"", 'a quote within a string is `\\"`', _quotes),
 )

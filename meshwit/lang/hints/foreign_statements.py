@@ -68,7 +68,7 @@ class ForeignStatements(ExpressionParser):
         name = end + 1 if self.kinds[end] == ":" else end
         span = self.span(pos, end - 1)
         help = f"write `{type}:{self.word(name)}`"
-        self.report("WIT135", "a collection has a type of one word", span, help=help)
+        self.report("WIT135", "a collection type is a single word", span, help=help)
         self.pos = name + 1
         return NameNode(type, span), NameNode(self.texts[name], self.span(name))
 

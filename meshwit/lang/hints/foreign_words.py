@@ -101,10 +101,10 @@ ADVICE = {
     "make it a parameter, and `meshwit run` takes it: `Job:Main(String:name)`": "input readline prompt scanf gets argv",
     "this makes a job fail: `Trace(reason, true);`": "raise throw assert fail error panic die",
     "write `If(x == 1) { … } ElseIf(x == 2) { … }`": "switch case match when",
-    "add to what it has: `Files.WriteText(path, Files.ReadText(path) + more)`": "appendtext appendalltext appendfile",
+    "to append: `Files.WriteText(path, Files.ReadText(path) + more)`": "appendtext appendalltext appendfile",
     "write `Files.WriteText(path, Json.Text(value))`": "writejson savejson",
     "this ends a job: `Return();`": "exit quit stop",
-    "what runs in any case stands behind the block of `Try` or `Catch`": "finally ensure",
+    "code that must always run goes after the `Try` or `Catch` block": "finally ensure",
 }
 """The words by a sentence that tells what to do instead."""
 

@@ -31,7 +31,7 @@ class LostFractions:
             if quotient is None:
                 return
             left, right = self.findings.quoted(quotient.left.span), self.findings.operand(quotient.right)
-            message = f"`/` of whole numbers cuts the fraction before this is a {wanted}: {_example(quotient)}"
+            message = f"integer division drops the fraction before this is a {wanted}: {_example(quotient)}"
             self._warn(quotient, message, f"write `{wanted}({left}) / {right}`")
 
     def formatted(self, arguments: Sequence[tuple[tree.Expression | None, str | None]]) -> None:
@@ -49,7 +49,7 @@ class LostFractions:
                 if getattr(quotient.right, "value", None) == 100:
                     continue  # `n / 100 * 100` rounds on purpose
                 left, right = self.findings.operand(quotient.left, "*"), self.findings.operand(quotient.right)
-                message = "`/` of whole numbers cuts the fraction before `*`: 2 / 3 * 100 is 0"
+                message = "integer division drops the fraction before `*`: 2 / 3 * 100 is 0"
                 self._warn(quotient, message, f"multiply first: `{left} * 100 / {right}`; `100.0` keeps the fraction")
 
     def _warn(self, quotient: tree.BinaryNode, message: str, help: str) -> None:

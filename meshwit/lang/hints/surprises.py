@@ -34,7 +34,7 @@ class Surprises:
         """Looks into a text for names of variables, and for a path with line breaks."""
         source = self.findings.text[node.span[0] : min(node.span[1], node.span[0] + 1000)]
         if "\\" in source and (found := _PATH.fullmatch(source)):
-            message = f"`\\{found[1]}` is {_CONTROLS[found[1]]}, no part of a path"
+            message = f"`\\{found[1]}` is {_CONTROLS[found[1]]}, not part of a path"
             path = source.replace("\\\\", "/").replace("\\", "/")
             self.findings.warn("WIT906", message, node.span, help=f"write `{path}`")
         for found in _HELD_NAME.finditer(source):
@@ -46,7 +46,7 @@ class Surprises:
             before, after = source[: found.start()] + '"', '"' + source[found.end() :]
             joined = " + ".join(part for part in (before, name, after) if part != '""')
             help = f"write `{joined}`" if len(joined) < 100 else f"`+` joins texts: `… + {name} + …`"
-            self.findings.warn("WIT906", f"`{found[0]}` stays as it stands in a text", node.span, help=help)
+            self.findings.warn("WIT906", f"`{found[0]}` is not interpolated in a string", node.span, help=help)
             return
 
     def letters(self, source: tree.Expression) -> None:
@@ -54,7 +54,7 @@ class Surprises:
         text = getattr(source, "value", None)
         if isinstance(text, str) and "*" in text:
             help = f"for files write `Files.Glob({self.findings.quoted(source.span)})`"
-            self.findings.warn("WIT906", "this goes through the letters of a text", source.span, help=help)
+            self.findings.warn("WIT906", "this iterates over the characters of a string", source.span, help=help)
 
     def call(self, call: tree.CallNode) -> None:
         """Looks at arguments that an activity takes in another sense."""
@@ -65,7 +65,7 @@ class Surprises:
             case "Text.Replace", [text, tree.LiteralNode(str() as old), new] if _CLASS.search(old):
                 parts = ", ".join(self.findings.quoted(each.span) for each in (text, values[1], new))
                 help = f"for a pattern write `Text.ReplacePattern({parts})`"
-                self.findings.warn("WIT906", "this text is searched letter for letter", values[1].span, help=help)
+                self.findings.warn("WIT906", "this string is matched literally", values[1].span, help=help)
             case "Text.Replace", [tree.LiteralNode(str() as text), tree.LiteralNode(str() as old), _] if (
                 old not in text
             ):
@@ -76,7 +76,7 @@ class Surprises:
                 len(text) < 3
             ):
                 help = f"the text comes first: `Text.Split({line}, {self.findings.quoted(values[0].span)})`"
-                self.findings.warn("WIT906", "a short text is split at a long one", call.span, help=help)
+                self.findings.warn("WIT906", "the separator is longer than the string to split", call.span, help=help)
             case "Files.WriteText" | "Files.Write", [path, tree.LiteralNode(str() as text)] if _FILE_NAME.fullmatch(
                 text
             ) and not _FILE_NAME.fullmatch(str(getattr(path, "value", ""))):
@@ -91,7 +91,7 @@ class Surprises:
                 if found := _DIRECTIVE.search(template):
                     digits = f":{found[1]}" if found[1] else ""
                     shown = self.findings.quoted(value.span)
-                    message = f"`{found[0]}` stays as it stands: a value has its place at `{{0}}`"
+                    message = f"`{found[0]}` is not replaced: placeholders look like `{{0}}`"
                     help = f"write `{{0{digits}}}` for {shown}"
                     self.findings.warn("WIT906", message, values[0].span, help=help)
             case name, [tree.LiteralNode(int() as start), tree.LiteralNode(int() as stop)] if (
@@ -112,7 +112,7 @@ class Surprises:
                 self._pattern(pattern, values[1])
             case "Text.Split", [text, tree.LiteralNode(str() as separator)] if _CLASS.search(separator):
                 help = f'for a pattern write `Text.Matches({self.findings.quoted(text.span)}, "\\\\S+")`'
-                self.findings.warn("WIT906", "a separator is taken letter for letter", values[1].span, help=help)
+                self.findings.warn("WIT906", "a separator is matched literally", values[1].span, help=help)
 
     def _empty_range(self, call: tree.CallNode, start: int, stop: int) -> None:
         """A range from 10 to 0, which has no numbers."""
@@ -126,7 +126,7 @@ class Surprises:
             if format is not None:
                 format(datetime.datetime(2000, 1, 1), pattern)
         except ValueError as reason:
-            self.findings.warn("WIT904", f"this fails when it runs: {reason}", node.span)
+            self.findings.warn("WIT904", f"this will fail at run time: {reason}", node.span)
 
     def compared(self, node: tree.BinaryNode) -> None:
         """Looks for cells of tables that are compared with an empty text."""
@@ -135,7 +135,7 @@ class Surprises:
         for cell, text in ((node.left, node.right), (node.right, node.left)):
             if isinstance(cell, tree.MemberNode | tree.IndexNode) and getattr(text, "value", None) == "":
                 help = f"write `{self.findings.quoted(cell.span)} {node.operator} NULL`"
-                self.findings.warn("WIT906", "an empty cell is NULL, no empty text", node.span, help=help)
+                self.findings.warn("WIT906", "an empty cell is NULL, not an empty string", node.span, help=help)
 
     def _angle(self, call: tree.CallNode, node: tree.Expression) -> None:
         """Looks for degrees in an angle: whole numbers beyond a full turn."""

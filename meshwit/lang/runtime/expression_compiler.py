@@ -35,8 +35,8 @@ is a multiple of `ITEMS_PER_STEP`."""
 _LONG_TEXT = 64
 """Shorter texts are not counted against the limit of what a job holds: there cannot be enough of them."""
 NULL_HAS_NO_VALUE = (
-    "NULL has no value to compute with: it comes from an empty cell, a skipped item, or a job without `Return`; "
-    "`x != NULL && …` passes it over"
+    "NULL has no value to compute with: it comes from an empty cell, a skipped item, or a job without "
+    "`Return`; `x != NULL && …` skips it"
 )
 
 
@@ -271,7 +271,7 @@ class ExpressionCompiler:
             except IndexError:
                 size = len(value)
                 there = f"there are {size} items, 0 to {size - 1}" if size else "there are no items"
-                raise ValueError(f"index {index} is outside: {there}") from None
+                raise ValueError(f"index {index} is out of range: {there}") from None
 
         return self.combine([self.compile(node.target, is_borrowed=True), node.index], item, node.span)
 

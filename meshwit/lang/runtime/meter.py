@@ -13,7 +13,7 @@ from meshwit.lang.runtime.held_values import HeldValues
 from meshwit.lang.runtime.wishes import Exceeded
 from meshwit.lang.syntax.tree import Span
 
-FOR_MANY: Final = "many items are for `Grid.ForEach(x in xs) => …`, or `Transform.Sum(x in xs) => …` and the like"
+FOR_MANY: Final = "for many items use `Grid.ForEach(x in xs) => …`, or `Transform.Sum(x in xs) => …` and the like"
 CHARACTERS_PER_STEP: Final = 8192
 ITEMS_PER_STEP: Final = 64
 NEW_ITEMS_PER_STEP: Final = 16
@@ -46,14 +46,14 @@ class Meter:
 
     def too_many_rounds(self, rounds: int, span: Span) -> Exceeded:
         """The failure of such a loop before it begins."""
-        message = f"{rounds:,} rounds of a loop are more than the {self.limits.steps:,} steps of a job at the leader"
+        message = f"{rounds:,} loop iterations are more than the {self.limits.steps:,} steps of a job at the leader"
         return Exceeded(f"{message}: {FOR_MANY}", span)
 
     def step(self, span: Span) -> None:
         """Counts a statement or operation; raises Exceeded."""
         self.steps += 1
         if self.steps > self.steps_max:
-            reason = f"does a loop never end? {FOR_MANY}"
+            reason = f"is there an infinite loop? {FOR_MANY}"
             if self.weighed > self.steps_max // 2:
                 reason = (
                     f"most of them for long values, which count one step for {CHARACTERS_PER_STEP:,} characters or "

@@ -284,7 +284,7 @@ class StatementCompiler:
             for part in parts:
                 values.append((yield from part.run(frame)) if part.waits else part.run(frame))
             if frame.depth >= depth_max:
-                raise Exceeded(f"jobs call each other more than {depth_max} deep: does one call itself for ever?", span)
+                raise Exceeded(f"jobs call each other more than {depth_max} deep: is the recursion infinite?", span)
             inner = job_frame(
                 compiler.program.jobs[node.job], values, (*frame.path, site), frame.branch, frame.depth + 1
             )

@@ -121,7 +121,7 @@ class CallParser(LiteralParser, ABC):
             last = head.right if isinstance(head, BinaryNode) else None
             if isinstance(last, CallNode) and last.binder is not None:
                 help = f"write `({self.quoted(*last.span)} => …)`"
-                self.fail("WIT140", "a transform within a value stands in parentheses", last.span, help=help)
+                self.fail("WIT140", "a transform within a value goes in parentheses", last.span, help=help)
             help = "a transform is written `F(item in items) => Activity(item)`"
             self.report("WIT140", "`=>` must follow a call", head.span, "this is not a call", help)
         heads: list[CallNode] = []

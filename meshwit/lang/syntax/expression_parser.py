@@ -240,7 +240,7 @@ class ExpressionParser(CallParser):
                 self.report("WIT131", "`=` does not compare", self.span(pos), "did you mean `==`?")
         elif word == "in" and self.kinds[pos + 1] in OPERAND_START:
             if self.openers and self.texts[self.openers[-1] - 1].endswith("ForEach"):
-                self.fail("WIT139", "before `in` stands a plain name", self.span(pos), help="write `item in items`")
+                self.fail("WIT139", "expected a plain name before `in`", self.span(pos), help="write `item in items`")
             meant = "in"  # the checker tells how to search in a value of its type
         else:
             return 0
@@ -288,7 +288,7 @@ class ExpressionParser(CallParser):
                 self.fail("WIT133", f"there is no `{sign}=`", self.span(pos - 1, pos), help=help)
         if sign == "%" and self.kinds[pos - 2] == NUMBER and kind not in OPERAND_START:
             share = f"{float(self.texts[pos - 2]) / 100:.10g}"
-            message = "`%` is the remainder of a division, no percentage"
+            message = "`%` is the remainder of a division, not a percentage"
             self.fail("WIT105", message, self.span(pos - 2, pos - 1), help=f"write `{share}`")
         if kind == ">" and sign == "<":
             self.fail("WIT136", "`<>` is not an operator here", self.span(pos - 1, pos), "did you mean `!=`?")

@@ -47,7 +47,7 @@ class LiteralParser(Cursor):
         pos = self.pos
         text, start = self.texts[pos], self.starts[pos]
         if len(text) > self.limits.string_chars + 2:
-            message = f"this text is longer than {self.limits.string_chars:,} characters"
+            message = f"this string is longer than {self.limits.string_chars:,} characters"
             self.report("WIT152", message, (start, start + 1), help="pass large data as a job parameter")
         plain = text[1:-1]
         if "\\" in plain and text[0] == '"':
@@ -72,8 +72,8 @@ class LiteralParser(Cursor):
             else:
                 span = (start + position, start + position + 1 + len(part[:1]))
                 escape = part[:1] if part[:1].isprintable() else "…"
-                message = f"unknown escape `\\{escape}` in a text"
-                help = r"there are `\"`, `\\`, `\n`, `\t`; write `\\` for a `\`"
+                message = f"unknown escape `\\{escape}` in a string"
+                help = 'valid escapes are `\\"`, `\\\\`, `\\n`, `\\t`; write `\\\\` for a `\\`'
                 if _PATH.fullmatch(plain):
                     help = f'paths have `/`, on Windows too: `"{plain.replace(chr(92), "/")}"`'
                 self.report("WIT112", message, span, help=help)

@@ -50,7 +50,7 @@ def parse(text: str, limits: SourceLimits = DEFAULT_LIMITS) -> tuple[FileNode, l
     found = foreign_forms.explained(found, text) if found else found
     if len(found) >= limits.diagnostics:
         last = found[-1].span
-        found.append(Diagnostic("WIT153", f"more than {limits.diagnostics} faults; the rest is not shown", last))
+        found.append(Diagnostic("WIT153", f"more than {limits.diagnostics} errors; the rest is not shown", last))
     for each in (tokens.texts, tokens.starts, tokens.ends):
         empty_in_parts(each)
     return FileNode(tuple(jobs)), found
@@ -126,7 +126,7 @@ class _Parser(StatementParser):
             help = f"without parameters: `Job:{name.text[:40]}()`"
             self.report("WIT122", message, self.gap_before(self.pos), "expected `()`", help)
         while kinds[self.pos] == ";":
-            self.report("WIT122", "the head of a job has no `;`", self.span(self.pos))
+            self.report("WIT122", "a job header takes no `;`", self.span(self.pos))
             self.pos += 1
         if kinds[self.pos] != "{":
             message = f"a job's statements are missing, found {self.shown(self.pos)}"
@@ -169,7 +169,7 @@ class _Parser(StatementParser):
         elif following == ":":
             self.pos = first + 2
         else:
-            help = f"its type stands before it, as in `Int:{self.word(first)}`"
+            help = f"its type goes before it, as in `Int:{self.word(first)}`"
             self.fail("WIT123", f"the parameter `{self.word(first)}` has no type", self.span(first), help=help)
         type_name = NameNode(self.texts[first], self.span(first))
         name = self.plain_name("the parameter's name")

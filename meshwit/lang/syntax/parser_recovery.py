@@ -21,7 +21,7 @@ _SEARCHED_TOKENS = 200_000
 
 _MEANS = {
     NUMBER: "number",
-    STRING: "text",
+    STRING: "string",
     CONSTANT: "value",
 }
 
@@ -218,7 +218,7 @@ class Cursor:
             span = self.span(pos - 1, pos + 1)
             before, behind = self.word(pos - 1), self.word(pos + 1)
             help = f"write `{before}{behind}`" if len(behind) == 3 else f"write `{before}.{behind}`"
-            self.fail("WIT114", "a number has no comma", span, help=help)
+            self.fail("WIT114", "a number cannot contain a comma", span, help=help)
         if kind == ":" and self.texts[pos - 1] == "Job":
             help = f"write `{self.word(pos + 1)}(…)`"
             self.fail("WIT107", "a job is called by its name alone", self.span(pos - 1, pos + 1), help=help)
@@ -243,8 +243,8 @@ class Cursor:
         pos, kinds = self.pos, self.kinds
         if kinds[pos - 1] == STRING and kinds[pos + 1] == STRING and self.ends[pos - 1] == self.starts[pos]:
             meant = "".join(self.texts[pos - 1 : pos + 2]).strip('"').replace('"', '\\"')
-            help = f'write `"{meant}"`' if len(meant) < 60 else 'write `\\"` for each quote within a text'
-            self.fail("WIT113", "this quote ends the text before it", self.span(pos - 1, pos + 1), help=help)
+            help = f'write `"{meant}"`' if len(meant) < 60 else 'write `\\"` for each quote within a string'
+            self.fail("WIT113", "this quote ends the string before it", self.span(pos - 1, pos + 1), help=help)
         bounds = kinds[pos - 2 : pos + 2]
         if bounds[1:] == [NUMBER, ":", NUMBER] and bounds[0] != "[" and self.texts[pos + 1].isdecimal():
             meant = f"Int.Range({self.word(pos - 1)}, {int(self.texts[pos + 1]) + 1})"
@@ -252,7 +252,7 @@ class Cursor:
             self.fail("WIT114", "a range is a call", self.span(pos - 1, pos + 1), help=help)
         if kinds[pos] == kinds[pos - 1] == kinds[pos - 3] == NAME and kinds[pos - 2] == ".":
             owner, name = self.word(pos - 3), f"{self.word(pos - 1)} {self.word(pos)}"
-            message = "a name with a blank stands in brackets"
+            message = "a name with a space goes in brackets"
             self.fail("WIT108", message, self.span(pos - 3, pos), help=f'write `{owner}["{name}"]`')
 
     def _joined(self, pos: int) -> str:
@@ -302,7 +302,7 @@ class Cursor:
             self.fail("WIT107", "unexpected `:`", self.span(pos), help="a named argument is written `name: value`")
         if kind == "," and self.kinds[opener] == "[" and self.kinds[opener - 1] == NAME:
             meant = f"{self.word(opener - 1)}[{self.word(pos - 1)}][{self.word(pos + 1)}]"
-            self.fail("WIT107", "each index stands in brackets of its own", self.span(pos), help=f"write `{meant}`")
+            self.fail("WIT107", "each index goes in brackets of its own", self.span(pos), help=f"write `{meant}`")
         what = " follows a value without an operator" if kind in OPERAND_START else " is unexpected here"
         return self.fail("WIT107", self.shown(pos) + what, self.span(pos), f"expected `{closer}`")
 

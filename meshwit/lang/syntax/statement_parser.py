@@ -210,7 +210,7 @@ class StatementParser(ForeignStatements):
             self.fail("WIT108", f"{what} is missing", self.gap_before(pos), label)
         self.pos = pos + 1
         if self.kinds[pos + 1] == "." and self.kinds[pos + 2] == NAME:
-            message = f"{what} has no dots"
+            message = f"{what} cannot contain dots"
             self.report("WIT108", message, self.span(pos, pos + 2), help="names are letters, digits and `_`")
             while self.kinds[self.pos] == "." and self.kinds[self.pos + 1] == NAME:
                 self.pos += 2
@@ -314,17 +314,17 @@ class StatementParser(ForeignStatements):
         span = self.span(first, self.pos - 1)
         if kind == "=" and isinstance(value, TransformNode):
             help = "for a sum write `total = Transform.Sum(x in xs) => x;`"
-            self.fail("WIT133", "behind `=>` stands a value, no assignment", self.span(self.pos), help=help)
+            self.fail("WIT133", "expected a value after `=>`, not an assignment", self.span(self.pos), help=help)
         if kind == "=":
             self.fail("WIT133", "only a variable can be assigned to", span, "this is not a variable")
         if kind == ":" and isinstance(value, MemberNode):
-            self.fail("WIT108", "a type's name has no dots", span)
+            self.fail("WIT108", "a type's name cannot contain dots", span)
         if self.starts_line(self.pos) or kind in (";", "}", END):
             compared = isinstance(value, BinaryNode) and value.operator == "==" and isinstance(value.left, VariableNode)
             label = "did you mean `=`?" if compared else ""
             help = "store it, `Type:name = …;`, or pass it to an activity"
             if self.depth == 1 and self.kinds[self.pos] == ";" and self.kinds[self.pos + 1] == "}":
-                help = f"a job gives back what `Return` names: `Return({self.quoted(*span)});`"
+                help = f"to return it from the job: `Return({self.quoted(*span)});`"
             self.report("WIT132", "this computes a value that is not used", span, label, help)
         self.end_statement()
 

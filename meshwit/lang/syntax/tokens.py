@@ -182,7 +182,7 @@ def _unreadable(text: str, start: int, tokens: Tokens, limits: SourceLimits) -> 
     match kind:
         case "comment" if colour := _COLOUR.match(text, start):
             end = colour.end()
-            fault = Diagnostic("WIT113", "a colour is a text", (start, end), help=f'write `"{colour[0]}"`')
+            fault = Diagnostic("WIT113", "a colour is a string", (start, end), help=f'write `"{colour[0]}"`')
             _append(tokens, STRING, f'"{colour[0]}"', start)
             tokens.ends[-1] = end
         case "comment":
@@ -212,8 +212,8 @@ def _unreadable(text: str, start: int, tokens: Tokens, limits: SourceLimits) -> 
                 inside = inside[: inside.rindex("~", 0, -1)]
             found = found[0] + inside.rstrip(")];, \t")
             end = start + len(found)
-            fault = Diagnostic("WIT111", "this text is never closed", (start, end), 'expected `"` on this line',
-                               "a text may not span lines; `\\n` stands for a line break")  # fmt: skip
+            fault = Diagnostic("WIT111", "this string is never closed", (start, end), 'expected `"` on this line',
+                               "a string may not span lines; `\\n` stands for a line break")  # fmt: skip
             _append(tokens, STRING, found, start)
         case "number":
             fault = Diagnostic("WIT114", f"`{found[:40]}` is not a number", span, help=_number_help(found))
@@ -239,7 +239,11 @@ def _quoted_fault(found: str, span: Span) -> Diagnostic:
     """The report about a text in other quotes; `${n}` in it is a value in other languages."""
     plain, values = _HELD_VALUE.subn(r'" + \1 + "', f'"{found[1:-1]}"')
     plain = plain.removeprefix('"" + ').removesuffix(' + ""')
-    message = "a text holds no values: `+` joins them" if values else "text is written in straight double quotes"
+    message = (
+        "strings are not interpolated: join values with `+`"
+        if values
+        else "strings are written in straight double quotes"
+    )
     return Diagnostic("WIT113", message, span, help=f"write `{plain}`" if len(found) < 60 else "")
 
 
@@ -257,7 +261,7 @@ def _number_help(found: str) -> str:
     if (product := _PRODUCT.fullmatch(found[:40])) and product[2] not in "eEfFdDlLmMuU":
         return f"write `{product[1]} * {product[2]}`"
     if found[-1].isalpha() and found[:-1].replace(".", "", 1).isdecimal():
-        return f"the declared type makes the kind of a number: `{found[:-1][:40]}`"
+        return f"the declared type determines the kind of a number: `{found[:-1][:40]}`"
     return "numbers are written `23`, `2.5` or `1e-3`; a name may not begin with a digit"
 
 

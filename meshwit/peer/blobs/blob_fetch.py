@@ -38,7 +38,7 @@ WHOLE_AGAIN = 4
 """Factor for the interval of asking a complete source again, since it has no news."""
 FAULTS_MAX = 3
 """Number of times that the disk may lose chunks."""
-FALSE_MANIFEST = "sent a false list of the chunks of a blob"
+FALSE_MANIFEST = "sent an incorrect list of the chunks of a blob"
 
 
 class BlobFetch:

@@ -109,7 +109,7 @@ class Exchange:
         except ValueError as reason:
             return [FetchFailed(hash, str(reason))]
         if len(self._fetches) >= self._settings.fetches_max:
-            return [FetchFailed(hash, f"{len(self._fetches)} blobs are being fetched already")]
+            return [FetchFailed(hash, f"{len(self._fetches)} blobs are already being fetched")]
         fetch = self._fetches[hash] = BlobFetch(
             hash,
             size,

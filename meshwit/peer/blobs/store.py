@@ -286,7 +286,9 @@ class BlobStore:
                     os.unlink(name)
             if isinstance(reason, OSError) and reason.errno in (errno.ENOSPC, errno.EDQUOT):
                 raise OSError(
-                    reason.errno, f"{reason.strerror} for {size_text(blob.size)}, free some there", str(self.folder)
+                    reason.errno,
+                    f"{reason.strerror} for {size_text(blob.size)}, free some space there",
+                    str(self.folder),
                 ) from None
             raise
         return blob

@@ -68,7 +68,7 @@ class Access:
         """Let browsers reach the page through a proxy at this address. Raises ValueError."""
         found = _FRONT.match(address)
         if found is None:
-            raise ValueError(f"{address} is no address of a proxy: it begins with http:// or https://")
+            raise ValueError(f"{address} is not a proxy URL: it must begin with http:// or https://")
         front = found[0].lower().encode()
         others = [each for each in self.fronts if each != front]
         self.fronts = [*others[1 - FRONTS_MAX :], front]

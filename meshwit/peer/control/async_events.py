@@ -20,7 +20,7 @@ async def events(runtime: RuntimeFile) -> AsyncIterator[MeshEvent | None]:
     try:
         reader, writer = await asyncio.open_connection("127.0.0.1", runtime.port)
     except OSError as error:
-        raise NoAnswerError("the peer does not answer any more", str(error)) from None
+        raise NoAnswerError("the peer no longer responds", str(error)) from None
     parsed = EventReader(MESH_EVENTS)
     try:
         writer.write(
@@ -39,6 +39,6 @@ async def events(runtime: RuntimeFile) -> AsyncIterator[MeshEvent | None]:
             for event in parsed.receive(text):
                 yield event
     except (OSError, TimeoutError, asyncio.IncompleteReadError, asyncio.LimitOverrunError, ValueError) as error:
-        raise NoAnswerError("the stream of events broke off", str(error)) from None
+        raise NoAnswerError("the event stream was interrupted", str(error)) from None
     finally:
         writer.transport.abort()

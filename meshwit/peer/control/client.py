@@ -282,7 +282,7 @@ class ControlClient:
             hint = f"it may be very busy; if this persists, end process {self.runtime.pid}"
             raise NoAnswerError(f"the peer does not answer within {timeout_s:g} s", hint) from None
         except (OSError, http_client.HTTPException) as error:
-            raise NoAnswerError("the peer does not answer any more", str(error)) from None
+            raise NoAnswerError("the peer no longer responds", str(error)) from None
         finally:
             connection.close()
 
@@ -312,7 +312,7 @@ class ControlClient:
         if response.status == 401:
             raise NoAnswerError(message, hint)
         if response.status == 404:
-            raise OtherVersionError(message, "the peer is of another version: restart it")
+            raise OtherVersionError(message, "the peer runs a different version: restart it")
         raise PeerError(message, hint)
 
 

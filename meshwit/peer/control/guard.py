@@ -89,10 +89,10 @@ class Guard:
         if len(hosts) != 1 or not self._is_own_host(hosts[0]):
             raise RequestRefused(403, "the Host header does not name this peer")
         if any(name == b"origin" and value.lower() not in self._own_origins(hosts[0]) for name, value in headers):
-            raise RequestRefused(403, "requests of other sites are refused")
+            raise RequestRefused(403, "requests from other sites are refused")
         sites = [value for name, value in headers if name == b"sec-fetch-site"]
         if any(site not in (b"same-origin", b"none") for site in sites) and not self._may_be_linked(scope):
-            raise RequestRefused(403, "requests of other sites are refused")
+            raise RequestRefused(403, "requests from other sites are refused")
         if not self._admits(scope):
             raise RequestRefused(
                 401, "the token is missing or wrong", "read it from control.json in the peer's profile folder"

@@ -183,7 +183,7 @@ class RemoteJob:
         except PeerError as reason:
             self._lost = reason
         except Exception as bug:  # an unknown type of value, or a bug on either side
-            hint = "the peer may be of another version: restart it"
+            hint = "the peer may run a different version: restart it"
             self._lost = PeerLostError(f"a message of the peer about the job cannot be read: {bug}", hint)
         finally:
             self._done.set()
@@ -336,7 +336,7 @@ def opened(client: ControlClient) -> WebSocket:
     except TimeoutError:
         raise NoAnswerError(f"the peer does not answer within {OPEN_TIMEOUT_S:g} s") from None
     except OSError as error:
-        raise NoAnswerError("the peer does not answer any more", str(error)) from None
+        raise NoAnswerError("the peer no longer responds", str(error)) from None
 
 
 def _not_opened(refusal: NotOpenedError) -> PeerError:
@@ -379,7 +379,7 @@ def received(connection: WebSocket, timeout_s: float | None = None) -> ToClient:
 
 def _decoded(data: str | bytes) -> ToClient | Fragment:
     if isinstance(data, str):
-        raise ValueError("a text instead of a message")
+        raise ValueError("received text instead of a binary message")
     try:
         return decode_to_client(data)
     except msgspec.MsgspecError as reason:
@@ -395,14 +395,14 @@ def refused(reply: ToClient, asked: Submit | Attach | Plan | None = None) -> Exc
             return ArgumentsRefusedError(message, hint)
         case JobRefused(message=message, hint=hint):
             return PeerError(message, hint)
-    return PeerLostError(f"the peer answers {type(reply).__name__}", "it may be of another version: restart it")
+    return PeerLostError(f"the peer answers {type(reply).__name__}", "it may run a different version: restart it")
 
 
 def lost(closed: ClosedError) -> PeerLostError:
     """The exception for a connection that ended too early."""
     if closed.silent:
         hint = "check whether it runs: meshwit doctor"
-        return PeerGoneError("the peer of this device does not answer any more", hint)
+        return PeerGoneError("the peer of this device no longer responds", hint)
     if closed.code in (1007, 1008, 1009, 1011) and closed.reason:
         return PeerLostError(f"the peer closed the connection: {closed.reason}")
     return PeerGoneError("the peer of this device has stopped", "start it again: meshwit up")

@@ -96,7 +96,7 @@ class JobEnds:
         """Tell the end of a job; a command runs in the folder. Raises PeerError."""
         check_target(tell)
         if sum(each.is_open for each in self._awaited) >= WAITING_MAX:
-            raise PeerError(f"the ends of {WAITING_MAX} jobs are awaited already")
+            raise PeerError(f"{WAITING_MAX} jobs already have a pending notification")
         ended = [each for each in self._awaited if not each.is_open][-RESUMABLE_MAX:]
         self._awaited = [*ended, *(each for each in self._awaited if each.is_open)]
         self._awaited.append(AwaitedEnd(job=job, tell=tell, since=time.time(), folder=folder))
@@ -115,7 +115,7 @@ class JobEnds:
         try:
             write_private(self._folder / FILE_NAME, msgspec.json.encode(self._awaited))
         except OSError as reason:
-            _log.warning("what is to be told at the end of jobs cannot be stored: %s", reason)
+            _log.warning("cannot store pending job notifications: %s", reason)
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         task = asyncio.get_running_loop().create_task(work)
@@ -149,7 +149,7 @@ class JobEnds:
 def check_target(target: str) -> None:
     """Raise PeerError if the end of a job cannot be reported in this way."""
     if target == NOTIFY and notifier("", "") is None:
-        raise PeerError("this device has no program that shows notifications", "give a command instead")
+        raise PeerError("this device has no program that shows notifications", "specify a command instead")
     if is_webhook(target):
         try:
             parse_url(target)
@@ -174,7 +174,7 @@ async def tell(how: str, job: JobView, folder: str = "") -> None:
                 how, {f"MESHWIT_JOB_{name.upper()}": fact.replace("\0", "") for name, fact in facts.items()}, folder
             )
     except (OSError, ValueError) as reason:
-        _log.warning("the end of job %s could not be told: %s", job.id, reason)
+        _log.warning("cannot send the notification for job %s: %s", job.id, reason)
 
 
 def notifier(title: str, text: str) -> list[str] | None:

@@ -24,7 +24,7 @@ UNFINISHED: Final = (*RUNS, "interrupted", "held")
 CLOCKS_APART_S: Final = 300.0
 NAMED_MAX: Final = 5
 _HEARD_EVERY_S: Final = 5.0
-OF_A_PROGRAM: Final = "that was a Python program: what its tasks gave went to the program itself"
+OF_A_PROGRAM: Final = "that was a Python program: the results of its tasks went to the program itself"
 
 
 def jobs_for(name: str, peer: Lists) -> tuple[list[JobView], str]:
@@ -91,11 +91,11 @@ def _doubt_of_end(meant: JobView, client: Lists) -> str:
     away = [one for one in client.peers() if one.state != "alive"]
     is_open = meant.state == "failed" or (meant.state == "completed" and meant.failed)
     if is_open and any(one.name == meant.leader for one in away):
-        return f"{meant.leader} is out of reach, and may have resumed this job since"
+        return f"{meant.leader} is unreachable, and may have resumed this job since"
     began_ago_s = time.time() - meant.started + _HEARD_EVERY_S
     lost = [one.name for one in away if one.state != "left" and (one.seen_s or 0.0) < began_ago_s]
     if lost and not meant.standbys and not meant.program and meant.state != "cancelled":
-        return f"{lost[0]} is out of reach: if it has led this job on alone, its outcome will replace this one"
+        return f"{lost[0]} is unreachable: if it has continued this job alone, its outcome will replace this one"
     return ""
 
 
@@ -105,7 +105,7 @@ def out_of_reach(client: Lists, since: float = 0.0) -> str:
     away = [one for one in client.peers() if one.state != "alive"]
     names = [one_line(one.name, 60) for one in away if one.state != "left" or now - (one.seen_s or 0.0) >= since]
     more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
-    return f"{', '.join(names[:NAMED_MAX])}{more} {'is' if len(names) == 1 else 'are'} out of reach" if names else ""
+    return f"{', '.join(names[:NAMED_MAX])}{more} {'is' if len(names) == 1 else 'are'} unreachable" if names else ""
 
 
 def check_kept(job: JobView) -> None:

@@ -134,7 +134,7 @@ class JobSocket:
         try:
             if self._open > self.limits.sockets_max:
                 await asyncio.wait_for(receive(), self.limits.message_timeout_s)  # the client reads after it has sent
-                raise _Wrong(NOT_NOW, f"{self.limits.sockets_max} jobs and executors are open here already")
+                raise _Wrong(NOT_NOW, f"{self.limits.sockets_max} jobs and executors are already open here")
             await self._serve(receive, send)
             await _close(send, ENDED, "")
         except (_Wrong, ReaderTooSlow, _Gone, OSError) as ended:
@@ -306,7 +306,7 @@ async def _obey(job: JobRun, outbox: JobOutbox, receive: Receive) -> None:
             case Cancel():
                 await _steer(job.cancel, outbox)
             case _:
-                raise _Wrong(NOT_UNDERSTOOD, "this connection has a job already")
+                raise _Wrong(NOT_UNDERSTOOD, "this connection already has a job")
 
 
 async def _steer(deed: Callable[[], Awaitable[None]], outbox: JobOutbox) -> None:
@@ -319,7 +319,7 @@ async def _steer(deed: Callable[[], Awaitable[None]], outbox: JobOutbox) -> None
     except TimeoutError:
         outbox.say(encode(NotDone("the peer that leads the job does not answer", "find its leader: meshwit jobs")))
     except Exception as bug:
-        _log.exception("a job cannot be steered")
+        _log.exception("a job command failed")
         outbox.say(encode(NotDone(f"bug in meshwit: {type(bug).__name__}: {bug}")))
 
 
@@ -344,7 +344,7 @@ def _refusal(reason: Exception) -> JobRefused:
         case PeerError():
             return JobRefused(reason.message, reason.hint)
         case CodecError():
-            hint = "the peer may have other controllers than are installed here: restart it"
+            hint = "the peer may have different controllers from those installed here: restart it"
             return JobRefused(f"the peer cannot read the parameters: {reason}", hint)
         case ValueError():  # includes ParameterError, which this layer cannot import
             return JobRefused(str(reason), reason="parameter")

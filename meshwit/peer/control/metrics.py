@@ -45,7 +45,7 @@ def _lines(peers: Sequence[PeerView], jobs: Sequence[JobView]) -> Iterator[str]:
     here = [({"peer": peer.name}, peer) for peer in peers if peer.state in ("alive", "suspect")]
     yield from _gauge("peers", "Devices of the mesh.", [({"state": name}, count) for name, count in states.items()])
     yield from _gauge("slots", "Tasks that a device runs at a time.", [(at, peer.slots) for at, peer in here])
-    yield from _gauge("slots_free", "Those that are free.", [(at, peer.free_slots) for at, peer in here])
+    yield from _gauge("slots_free", "Free task slots.", [(at, peer.free_slots) for at, peer in here])
     yield from _gauge("cores", "Logical cores that meshwit may use.", [(at, peer.cores) for at, peer in here])
     yield from _gauge(
         "cores_busy", "Cores busy with any program.", [(at, peer.busy_cores) for at, peer in here if peer.load_known]
@@ -56,9 +56,9 @@ def _lines(peers: Sequence[PeerView], jobs: Sequence[JobView]) -> Iterator[str]:
     yield from _gauge("jobs", "Unfinished jobs.", [({"state": state}, counted[state]) for state in UNFINISHED])
     # Prometheus sets `job` itself and renames ours to `exported_job`, which existing queries use.
     running = [({"job": job.id, "job_id": job.id, "name": job.name}, job) for job in jobs if job.state in UNFINISHED]
-    yield from _gauge("job_items", "Items of the present step.", [(of, job.total) for of, job in running])
-    yield from _gauge("job_items_done", "Finished ones.", [(of, job.done) for of, job in running])
-    yield from _gauge("job_items_failed", "Those without a result.", [(of, job.failed) for of, job in running])
+    yield from _gauge("job_items", "Items of the current step.", [(of, job.total) for of, job in running])
+    yield from _gauge("job_items_done", "Finished items.", [(of, job.done) for of, job in running])
+    yield from _gauge("job_items_failed", "Items without a result.", [(of, job.failed) for of, job in running])
     yield from _gauge("job_remaining_seconds", "Estimate.", [(of, job.remaining_s) for of, job in running])
 
 

@@ -102,7 +102,7 @@ def page_routes(access: Access, shared: SharedPage) -> list[BaseRoute]:
         token = shared.exchange(code) or access.exchange(code)
         if not token:
             hint = "open the page again: meshwit dashboard"
-            raise PeerError("this address was used before, is older than a minute, or was taken back", hint)
+            raise PeerError("this link was already used, is older than a minute, or was revoked", hint)
         return token
 
     def tickets(addresses: list[str]) -> list[str]:

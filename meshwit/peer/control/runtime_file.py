@@ -128,7 +128,7 @@ def _wait_for_start(folder: Path) -> None:
             return
         if waited > TELL_AFTER_S and not told:
             told = True
-            logging.getLogger(__name__).warning("waiting for the peer of this device, which starts")
+            logging.getLogger(__name__).warning("waiting for the peer of this device to start")
         time.sleep(0.05)
 
 

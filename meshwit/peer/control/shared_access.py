@@ -23,8 +23,8 @@ _READING: Final = re.compile(r"/v1/(?:find|explain|tickets|check|jobs/[^/]+/time
 _STARTING: Final = re.compile(r"/v1/(?:plan|start)")
 _STEERING: Final = re.compile(r"/v1/jobs/([^/]+)/(?:pause|resume|cancel)")
 _REFUSALS: Final = {
-    "look": "this link is for looking only",
-    "steer": "this link steers only the jobs that were started with it",
+    "look": "this link is view-only",
+    "steer": "this link controls only the jobs that were started with it",
     "all": "only the owner of this device can do that",
 }
 
@@ -49,7 +49,7 @@ class SharedAccess:
         if share is None:
             return False
         if not _allows(share, scope["type"] == "http" and scope["method"] == "GET", path):
-            raise RequestRefused(403, _REFUSALS[share.may], "ask the owner of this device for more")
+            raise RequestRefused(403, _REFUSALS[share.may], "ask the owner of this device for more access")
         return True
 
     def share_of(self, scope: Scope) -> PageShare | None:
@@ -88,7 +88,7 @@ class SharedJobs:
             body = (await receive())["body"]
             asked = msgspec.json.decode(body, type=dict[str, object])
         except (ValueError, RecursionError):
-            await answer_error(send, RequestRefused(400, "the body is no JSON"))
+            await answer_error(send, RequestRefused(400, "the body is not valid JSON"))
             return
         body = msgspec.json.encode(asked | {"folder": "", "files": False})
         starts = scope["path"].endswith("start")

@@ -67,7 +67,7 @@ class Shares:
         if not name.strip() or len(name) > NAME_LENGTH_MAX or not name.isprintable():
             raise ValueError(f"a share needs a name of at most {NAME_LENGTH_MAX} characters")
         if len(others) >= SHARES_MAX:
-            raise ValueError(f"there are {SHARES_MAX} shares already: take one back")
+            raise ValueError(f"there are already {SHARES_MAX} shares: revoke one")
         key = f"{may}-{os.urandom(16).hex()}"
         self._keep([*others, PageShare(name, may, _digest(key))])
         return key

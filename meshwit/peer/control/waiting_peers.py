@@ -75,7 +75,7 @@ def tell_of_waiting() -> None:
     with contextlib.suppress(OSError, RuntimeError):  # RuntimeError: a user without a home
         if waiting(default_folder()):
             logging.getLogger(__name__).warning(
-                "this device works alone: its peer still waits to join a mesh (on a member: meshwit approve)"
+                "this device works alone: its peer is still waiting to join a mesh (on a member: meshwit approve)"
             )
 
 

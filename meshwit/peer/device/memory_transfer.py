@@ -209,7 +209,7 @@ class MemoryTransfer:
             return
         match decode(payload):
             case None:
-                self._misbehaved(peer, "sent what is no message about this device")
+                self._misbehaved(peer, "sent an invalid shared memory message")
             case MemoryOffer() as offer:
                 if state.offered:
                     self._misbehaved(peer, "offered its folder twice")
@@ -223,7 +223,7 @@ class MemoryTransfer:
                 if hmac.compare_digest(told, wanted):
                     state.shown = True
                 else:
-                    self._misbehaved(peer, "showed what does not lie in this peer's folder")
+                    self._misbehaved(peer, "referred to a file outside this peer's folder")
             case MemoryFreed(names=names):
                 self._out.freed(names, peer)
             case never:

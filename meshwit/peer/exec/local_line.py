@@ -73,7 +73,7 @@ class LocalLine:
     def _more(self) -> bytes:
         data = self._socket.recv(_ROOM)
         if not data:
-            raise ConnectionResetError("the line was closed")
+            raise ConnectionResetError("the connection was closed")
         return data
 
 

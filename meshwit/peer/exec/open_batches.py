@@ -170,7 +170,7 @@ class OpenBatches:
         """
         batch_id = batch.batch.batch_id
         if batch_id in self._returning:
-            raise RuntimeError(f"batch {batch_id} is being taken back already")
+            raise RuntimeError(f"batch {batch_id} is already being taken back")
         answered = self._returning[batch_id] = asyncio.get_running_loop().create_future()
         recall()
         try:

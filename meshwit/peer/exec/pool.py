@@ -223,7 +223,7 @@ class WorkerPool:
             ValueError: the step is not prepared, or a batch with that id is open.
         """
         if batch.batch_id in self._batches:
-            raise ValueError(f"batch {batch.batch_id} is open already")
+            raise ValueError(f"batch {batch.batch_id} is already open")
         record = OpenBatch(batch, on_results, on_started, self._codec)
         effects: list[do.Effect] = []
         if record.positions:

@@ -83,7 +83,7 @@ class PoolCore:
     ) -> None:
         """Announce a step; its program goes to a worker process with the first run there."""
         if step_id in self._ledger.steps:
-            raise ValueError(f"step {step_id} is prepared already")
+            raise ValueError(f"step {step_id} is already prepared")
         self._ledger.steps[step_id] = PoolStep(timeout_s, memory_max_bytes, kills_max, tenant, tasks_max)
 
     def release(self, step_id: int) -> list[Effect]:
@@ -99,11 +99,11 @@ class PoolCore:
         if step_id not in ledger.steps:
             raise ValueError(f"step {step_id} is not prepared")
         if batch_id in ledger.batches:
-            raise ValueError(f"batch {batch_id} is open already")
+            raise ValueError(f"batch {batch_id} is already open")
         if not positions:
             raise ValueError(f"batch {batch_id} is empty")
         if len(ledger.pending) >= QUEUE_MAX_PER_SLOT * self.size:
-            raise PoolFullError(f"{len(ledger.pending)} batches wait already; submit when wants_more() says so")
+            raise PoolFullError(f"{len(ledger.pending)} batches are already waiting; submit when wants_more() says so")
         ledger.batches[batch_id] = BatchRecord(step_id, len(positions))
         ledger.pending.append(ledger.new_run(step_id, batch_id, positions))
         effects: list[Effect] = []

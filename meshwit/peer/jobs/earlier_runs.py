@@ -34,7 +34,7 @@ def expected_line(last: JobView | None, stored_bytes: int, free_bytes: int) -> s
     """Time and disk that the next run probably takes: those of the last one, of which so many bytes are stored."""
     free = f"{size_text(free_bytes)} are free on this device"
     if last is None:
-        return f"time and disk are known once it has run; {free}"
+        return f"time and disk usage are known once it has run; {free}"
     items = f" for {last.total:,} items" if last.total else ""
     files = f" and {size_text(stored_bytes)} of disk" if stored_bytes else ""
     return f"the last run took {duration_text(last.elapsed_s)}{files}{items}; {free}"

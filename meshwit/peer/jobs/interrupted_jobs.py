@@ -91,10 +91,10 @@ class InterruptedJobs:
     async def _offer(self) -> None:
         await asyncio.sleep(OFFER_AFTER_S)
         for job in self._jobs.interrupted()[:OFFERED_MAX]:
-            how = "it waits for you"
+            how = "it is waiting for you"
             with contextlib.suppress(PeerError):
                 if self._may_go_on(job) and not await self._waits_for_person(job.id):
-                    how = "it goes on when half of the devices are back, or at once"
+                    how = "it continues when half of the devices are back, or at once"
             text = f"the job {job.id} ({job.name} of {job.file}) was interrupted; {how}: meshwit resume {job.id}"
             self._tell("interrupted", text)
 
@@ -135,7 +135,7 @@ class InterruptedJobs:
             counted = dict([*times.items(), (view.id, times.get(view.id, 0) + 1)][-1000:])
             write_private(self._file, msgspec.json.encode(counted))
         await self._jobs.resume(view.id, None)
-        self._tell("resumed", f"the job {view.id} ({view.name} of {view.file}) was interrupted and goes on here")
+        self._tell("resumed", f"the job {view.id} ({view.name} of {view.file}) was interrupted and continues here")
 
     async def _waits_for_person(self, job: str) -> bool:
         return self._times().get(job, 0) >= TIMES_MAX or await self._jobs.needs_person(job)

@@ -190,7 +190,7 @@ class JobRequests:
 
     def _check_takes_work(self) -> None:
         if self.refuses:
-            raise PeerError("the peer starts again, to use what was installed", "try again in some seconds")
+            raise PeerError("the peer is restarting to use what was installed", "try again in a few seconds")
 
     async def check(self, asked: TypedScript) -> CheckedScript:
         """The faults of a script, its jobs and their parameters."""
@@ -367,7 +367,7 @@ class JobRequests:
             why = await self.engine.services.blobs.fetch([(hash, size)], self.engine.linked_peers())
             here = self.engine.blobs.find(hash, size)
             if here is None:
-                raise PeerError(f"the file is on no device that is here: {why}")
+                raise PeerError(f"the file is not on any online device: {why}")
         return here
 
     def interrupted(self) -> list[JobView]:

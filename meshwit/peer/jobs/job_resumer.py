@@ -70,7 +70,7 @@ class JobResumer:
                 self._kept[job] = self._replication.term(job), kept
         except CannotLeadError as reason:
             raise PeerError(
-                f"this device cannot lead the job {job} on: it {reason}",
+                f"this device cannot resume the job {job}: it {reason}",
                 f"resume it on one that can, or end it: meshwit cancel {job}",
             ) from None
         except (StoreError, LookupError, CodecError) as reason:
@@ -106,7 +106,7 @@ class JobResumer:
         folder = next(iter(await self._replication.stored_jobs.roots(job)), "")
         program = await self._compiled(spec)
         if spec.submitter != self._replication.me and _has_files(program, spec.name):
-            raise PeerError(f"the job works on files of {spec.submitter_name}", f"there: meshwit resume {job}")
+            raise PeerError(f"the job works on files on {spec.submitter_name}", f"there: meshwit resume {job}")
         return await asyncio.to_thread(
             plan_resume,
             partial(self._retracer, program, spec, buffers),
@@ -148,7 +148,7 @@ def _would_repeat(job: str, repeated: list[str]) -> PeerError:
     more = len(repeated) - REPEATED_NAMED_MAX
     named = ", ".join(repeated[:REPEATED_NAMED_MAX]) + (f" and {more} more" if more > 0 else "")
     return PeerError(
-        f"the job may change again what it has changed already: {named}",
+        f"the job may repeat changes that it already made: {named}",
         f"to do so anyway: meshwit resume {job} --again",
     )
 

@@ -220,7 +220,7 @@ class KnownJobs:
             raise LookupError("this peer stores no jobs")
         record = (await self._replicated.replication.remembered.account(job)).timeline
         if record is None:
-            raise LookupError("no timeline was kept of that job")
+            raise LookupError("no timeline was kept for that job")
         return record.view(window)
 
     async def stored_events(self, job: str, after: int) -> list[JobEvent]:

@@ -241,7 +241,7 @@ class ReplicatedJobs:
             program = self.check_leadable(spec)
             arguments = self._codec.decode(spec.arguments.header, taken.arguments)
         except (CannotLeadError, CodecError) as reason:
-            _log.error("the job %s cannot be led on: %s", spec.id, reason)
+            _log.error("the job %s cannot be resumed: %s", spec.id, reason)
             self.replication.give_up(spec.id)
             return
         leader = self._leader_service.leader_of(
@@ -249,7 +249,7 @@ class ReplicatedJobs:
             journal=taken.replay.journal, replicated_id=spec.id,
             files_at="" if spec.submitter == self._me else spec.submitter_name,
         )  # fmt: skip
-        _log.info("leads the job %s on, %s of %s", spec.id, spec.name, spec.submitter_name)
+        _log.info("resumes the job %s, %s of %s", spec.id, spec.name, spec.submitter_name)
         roots = tuple(Path(root) for root in taken.roots)
         running = self._add_job(spec, leader, roots, taken.term)
         running.feed.resume(taken.replay.events)

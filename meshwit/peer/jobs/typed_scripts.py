@@ -47,7 +47,7 @@ def submission(asked: TypedJob, offer: Offer, blobs: BlobStore) -> Submission:
     """The job with the values that the texts describe; files are read. Raises PeerError."""
     folder = Path(asked.folder)
     if asked.folder and not (folder.is_absolute() and folder.is_dir()):
-        raise PeerError(f"there is no folder {asked.folder}", "give its whole path, or none")
+        raise PeerError(f"there is no folder {asked.folder}", "use an absolute path, or leave it empty")
     try:
         program = compile_script(asked.text, offer, asked.filename)
         job = named_job(program, asked.job or None)

@@ -40,7 +40,7 @@ STREAM_SCHEDULING: Final = msgspec.structs.replace(SCHEDULING, batch_items_max=1
 """Batches are shorter because the size of items is known from samples only."""
 REPORT_INTERVAL_S: Final = 0.1
 FOREIGN: Final = (
-    "belongs to another person, or to nobody. If it is yours, run `meshwit mine NAME`; if not, `meshwit up "
+    "has a different owner, or none. If it is yours, run `meshwit mine NAME`; if not, `meshwit up "
     "--allow-pickle` on both devices lets it run any code"
 )
 """Why a device of somebody else gets no pickled calls, and what the owners can do."""

@@ -247,7 +247,7 @@ def peer_address(text: str) -> Address:
     """Reads the argument of `--peer`: `host`, `host:port` or `[::1]:port`. Raises ValueError, worded for people."""
     address = parse_address(text, DEFAULT_PORT)
     if address[1] == 0:
-        raise ValueError(f"{text!r} has port 0, where nobody listens: leave it out for {DEFAULT_PORT}")
+        raise ValueError(f"{text!r} has port 0, where nothing can listen: leave it out for {DEFAULT_PORT}")
     return address
 
 
@@ -269,7 +269,7 @@ async def resolve(address: Address, limit_s: float = RESOLVE_LIMIT_S) -> list[Ad
     except TimeoutError:
         raise OSError(f"{host!r} was not resolved within {limit_s:g} s: is the name server reachable?") from None
     except (OSError, UnicodeError) as error:
-        raise OSError(f"no host is called {host!r} here: check the name, or give its number") from error
+        raise OSError(f"no host is called {host!r} here: check the name, or use its IP address") from error
     return list(dict.fromkeys(from_socket(name) for *_, name in found))
 
 

@@ -43,8 +43,8 @@ class ClockDifferences:
         return Finding(
             state="fail",
             what=f"clock: {lasting(abs(ahead_s))} {'ahead of' if ahead_s > 0 else 'behind'} {others}",
-            why="once this device starts again, others may refuse it",
-            do="set the clock of this device, best automatically, from the network"
+            why="once this device restarts, others may refuse it",
+            do="set the clock of this device, preferably by enabling network time"
             if len(ahead) > 1
-            else "set the clock of the device that is wrong, best automatically, from the network",
+            else "set the clock of the device that is wrong, preferably by enabling network time",
         )

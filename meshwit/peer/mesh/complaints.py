@@ -34,4 +34,4 @@ class Complaints:
         if peer not in self._at and len(self._at) < COMPLAINTS_MAX:
             self._at[peer] = now
             _log.warning("%s: %s", peer, why)
-            self._show(peer, f"breaks the rules: {why}")
+            self._show(peer, f"violates the protocol: {why}")

@@ -127,18 +127,18 @@ def judge(observed: Observations) -> list[Finding]:
 def _peer(observed: Observations) -> Iterator[Finding]:
     if observed.running:
         many = f"{observed.peers_alive} devices" if observed.peers_alive > 1 else "this device alone"
-        yield Finding(what=f"peer: runs, the mesh {observed.own_mesh_name!r} is {many}")
+        yield Finding(what=f"peer: running, the mesh {observed.own_mesh_name!r} is {many}")
         if observed.lost:
             yield Finding(
                 state="warn",
                 what=f"members: no answer from {', '.join(observed.lost)}",
                 why=f"switched off, asleep, or without network{_unlinked_answers(observed)}",
-                do="if one should be here, run `meshwit doctor` on it; if it is gone for good: meshwit forget NAME",
+                do="if one should be here, run `meshwit doctor` on it; if it is gone permanently: meshwit forget NAME",
             )
     else:
         yield Finding(
             state="fail",
-            what="peer: none runs on this device",
+            what="peer: not running on this device",
             why="others can neither see it nor use it",
             do="start it: meshwit up",
         )
@@ -208,7 +208,7 @@ def _interfaces(observed: Observations) -> Iterator[Finding]:
     ):
         yield Finding(
             state="warn",
-            what=f"interfaces: {shown} has an address that it gave itself",
+            what=f"interfaces: {shown} has a self-assigned address",
             why="no router answered; devices at a router are not seen from here",
             do="unless this is a cable from device to device, look at the connection to the router",
         )
@@ -270,7 +270,7 @@ def _others(observed: Observations) -> Iterator[Finding]:
         elif DialOutcome.REFUSED in results:
             yield Finding(
                 state="warn",
-                what=f"other device: {place} is seen, but nobody listens there",
+                what=f"other device: {place} is seen, but nothing is listening there",
                 why="a peer that was killed stays listed for up to 19 minutes",
                 do="start it there: meshwit up",
             )
@@ -287,8 +287,10 @@ def _others(observed: Observations) -> Iterator[Finding]:
         yield Finding(
             state="warn" if alone else "ok",
             what="other device: none is seen by mDNS",
-            why="no peer runs near here, or multicast is lost on the way: guest networks, some access points and "
-            "switches, and devices in another subnet",
+            why=(
+                "no peer is running near here, or multicast is lost on the way: guest networks, some access "
+                "points and switches, and devices in another subnet"
+            ),
             do="on the other device: meshwit up, then meshwit doctor; or name this one there: meshwit up --peer HOST"
             if alone
             else "",
@@ -356,9 +358,11 @@ def _firewalls(observed: Observations) -> Iterator[Finding]:
 
 
 def _clock(observed: Observations) -> Iterator[Finding]:
-    set_it = "set the clock of this device, best automatically, from the network"
+    set_it = "set the clock of this device, preferably by enabling network time"
     if observed.clock_s < CLOCK_MIN_S:
-        yield Finding(state="fail", what="clock: years behind", why="certificates seem to lie in the future", do=set_it)
+        yield Finding(
+            state="fail", what="clock: years behind", why="certificates appear to be dated in the future", do=set_it
+        )
     elif observed.newest_file_s > observed.clock_s + CLOCK_TOLERANCE_S:
         behind = (observed.newest_file_s - observed.clock_s) / 60
         yield Finding(
@@ -388,7 +392,7 @@ def _versions(observed: Observations) -> Iterator[Finding]:
 def _ipv6(observed: Observations) -> Iterator[Finding]:
     used = [each for each in observed.interfaces if not each.skipped]
     if used and not any(":" in host for each in used for host in each.hosts):
-        yield Finding(what="IPv6: there is none", why="IPv4 does")
+        yield Finding(what="IPv6: not available", why="IPv4 is sufficient")
 
 
 def _line(version: str) -> tuple[str, ...]:

@@ -19,7 +19,7 @@ PUBLISH_AFTER_S: Final = 0.5
 """News of this time share one record."""
 TEXTS: Final = {
     "started": "starts",
-    "continued": "goes on with",
+    "continued": "resumes",
     "completed": "has completed",
     "failed": "has failed at",
     "cancelled": "has cancelled",

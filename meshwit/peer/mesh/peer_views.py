@@ -134,7 +134,7 @@ def _note(one: KnownPeer, view: PeerView, own_version: str, own_controllers: Map
             if version != own_controllers.get(name, version)
         ]
         if others:
-            notes.append(f"has {', '.join(others[:3])}, other versions than here")
+            notes.append(f"has {', '.join(others[:3])}, in different versions from this device")
     if one.member is not None and one.member.open:
-        notes.append("lets everybody in")
+        notes.append("admits any device")
     return "; ".join(notes)

@@ -60,6 +60,6 @@ class JobAccount(msgspec.Struct, frozen=True, array_like=True):
             index = step.doers[item]
             who = step.names[index] if index < len(step.names) else ""
             found.append(
-                f"step {step.place}: {f'{who} did item {item}' if who else f'nothing is noted of item {item}'}"
+                f"step {step.place}: {f'{who} did item {item}' if who else f'nothing is recorded for item {item}'}"
             )
-        return found or [f"nothing is noted of item {item}"]
+        return found or [f"nothing is recorded for item {item}"]

@@ -69,7 +69,7 @@ def read_outcome(message: JobOutcome, buffers: Sequence[Buffer], codec: Codec) -
             if message.failure is not None:
                 error = JobError(message.failure.message, message.error_line, message.failure, message.filename)
             return Outcome(message.state, variables, returned, [str(text) for text in trace], error, _numbered(partial))
-    raise CodecError("the message is no outcome")
+    raise CodecError("the message is not an outcome")
 
 
 def blobs_of(buffers: Sequence[Buffer]) -> list[BlobRef]:
@@ -77,7 +77,7 @@ def blobs_of(buffers: Sequence[Buffer]) -> list[BlobRef]:
     try:
         return _blobs.decode(buffers[-1])
     except (IndexError, msgspec.DecodeError, UnicodeDecodeError) as reason:
-        raise CodecError(f"the message is no outcome: {reason}") from None
+        raise CodecError(f"the message is not an outcome: {reason}") from None
 
 
 def _numbered(partial: dict[str, Any]) -> dict[str, dict[int, Any]]:
@@ -85,4 +85,4 @@ def _numbered(partial: dict[str, Any]) -> dict[str, dict[int, Any]]:
     try:
         return {name: {int(number): value for number, value in items.items()} for name, items in partial.items()}
     except (AttributeError, ValueError):
-        raise CodecError("the message is no outcome") from None
+        raise CodecError("the message is not an outcome") from None

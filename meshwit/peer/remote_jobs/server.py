@@ -116,7 +116,7 @@ class RemoteJobsServer:
                 self._send_events(peer, message.key, earlier)
             self._send_outcome(peer, message.key, running.script, self._local.outcome(running))
         elif len(self._watchers) >= WATCHERS_MAX:
-            self._send(peer, JobOutcome(message.key, why=f"{WATCHERS_MAX} follow its jobs already"))
+            self._send(peer, JobOutcome(message.key, why=f"{WATCHERS_MAX} clients already follow its jobs"))
         else:
             script, key = running.script, (peer, message.key)
             about = script.text, script.filename, script.job, script.parameters, script.folder

@@ -74,7 +74,7 @@ class IncomingRecords:
         try:
             spec = decode_spec(message.header)
             if spec.id != message.job:
-                raise ValueError(f"the specification is of the job {spec.id[:40]}, not of {message.job[:40]}")
+                raise ValueError(f"the specification is of the job {spec.id[:40]}, not from {message.job[:40]}")
             await self._prepare(spec)
             self._check(spec)
             await self._fetch_blobs(spec.arguments.blobs, peer)

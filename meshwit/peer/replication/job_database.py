@@ -86,7 +86,7 @@ def _prepare(db: Database) -> None:
         raise NewerFormatError(f"format {version}")
     ours = application == _APPLICATION and version == SCHEMA and tables == [each.encode() for each in _TABLES]
     if not (fresh or ours):
-        raise NotOursError("file is not a journal of jobs")
+        raise NotOursError("file is not a job journal")
     db.execute("PRAGMA auto_vacuum = INCREMENTAL")
     db.execute("PRAGMA journal_mode = WAL")
     db.execute("PRAGMA synchronous = NORMAL")

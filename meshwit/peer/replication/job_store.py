@@ -276,8 +276,8 @@ class JobStore:
         finally:
             self._mending = False
         self.notice = (
-            f"the journal of jobs on this device was damaged ({why}): it was set aside as {aside}, "
-            f"and the readable records of {rescued} jobs were taken over into a new one"
+            f"the job journal on this device was damaged ({why}): it was set aside as {aside}, and the "
+            f"readable records of {rescued} jobs were taken over into a new one"
         )
 
     def _set_aside(self) -> Path:
@@ -336,18 +336,18 @@ class JobStore:
     def _run(self, work: Callable[[job_database.Database], _T], done: str) -> _T:
         """Run `work`; if the file is damaged, run it again on a new file. `done` is the participle in the message."""
         if self._closed:
-            raise StoreError("the journal of jobs on this device is closed")
+            raise StoreError("the job journal on this device is closed")
         try:
             return self._attempt(work)
         except sqlite3.Error as error:
             if self._mending or not job_database.is_damage(error):
-                raise StoreError(f"the journal of jobs on this device cannot be {done}: {error}") from error
+                raise StoreError(f"the job journal on this device cannot be {done}: {error}") from error
             why = str(error)
         self._start_anew(why)
         try:
             return self._attempt(work)
         except sqlite3.Error as error:
-            raise StoreError(f"the journal of jobs on this device cannot be {done}: {error}") from error
+            raise StoreError(f"the job journal on this device cannot be {done}: {error}") from error
 
     def _attempt(self, work: Callable[[job_database.Database], _T]) -> _T:
         if self._db is None:
@@ -364,11 +364,11 @@ class JobStore:
         try:
             return job_database.open_database(self.path, self._pages_max)
         except OSError as error:
-            raise StoreError(f"the journal of jobs {self.path} cannot be opened: {error.strerror}") from error
+            raise StoreError(f"the job journal {self.path} cannot be opened: {error.strerror}") from error
         except job_database.NewerFormatError as error:
             raise StoreError(
-                f"the journal of jobs {self.path} was written by a newer meshwit ({error}): "
-                "update this one, or move the file"
+                f"the job journal {self.path} was written by a newer meshwit ({error}): update this one, or "
+                "move the file"
             ) from error
 
     def _close_file(self) -> None:

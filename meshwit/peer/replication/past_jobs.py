@@ -152,7 +152,7 @@ class PastJobs:
         with contextlib.suppress(sqlite3.Error):
             row = self._db.execute("SELECT whole FROM jobs WHERE id = ?", (job,)).fetchone() if self._db else None
         if row is None:
-            raise LookupError(f"nothing is remembered of the job {job}")
+            raise LookupError(f"there is no record of the job {job}")
         return _decoder.decode(row[0])
 
     def add_pictures(self, job: str, results: bytes, pictures: Mapping[str, bytes]) -> None:
@@ -165,7 +165,7 @@ class PastJobs:
             self._db.executemany("INSERT OR REPLACE INTO pictures VALUES (?, ?, ?)", rows)
             self._bytes += len(results) + sum(map(len, pictures.values()))
         except sqlite3.Error as reason:
-            _log.warning("pictures of the job %s are not remembered: %s", job, reason)
+            _log.warning("images of the job %s are not remembered: %s", job, reason)
 
     def results(self, job: str) -> bytes:
         """The results that `add_pictures` was given. Raises LookupError."""

@@ -8,11 +8,11 @@ from meshwit.peer.sched.ledger import ItemState, Reason, StepLedger
 from meshwit.peer.sched.pending import Pending
 
 _WORDS: Final = {
-    Reason.SHARE: "it had room, and the item was next",
+    Reason.SHARE: "it had capacity, and the item was next",
     Reason.LONGEST: "the item was the longest left, and this peer would finish it in time",
     Reason.FITS: "the item was the longest that this peer would finish before the end of the step",
     Reason.END_GAME: "the others would have finished it later",
-    Reason.AGAIN: "it came back from another peer, and this one had room",
+    Reason.AGAIN: "it came back from another peer, and this one had capacity",
     Reason.DUPLICATE: "a second run, since the first was expected to end last and this peer was free",
     Reason.MOVED: "moved, since it would have delayed the step on its first peer, and little work was lost",
     Reason.NEAR: "it has the item's data",

@@ -42,7 +42,9 @@ def full_disk(path: Path) -> FullDisk:
     if size < _WORTH_BYTES:
         return FullDisk(what, why, "remove files that you do not need from it")
     return FullDisk(
-        what, why, f"remove files that you do not need from it; {cache} holds {size / 1e9:.1f} GB that may go"
+        what,
+        why,
+        (f"remove files that you do not need from it; {cache} holds {size / 1000000000.0:.1f} GB that can be deleted"),
     )
 
 

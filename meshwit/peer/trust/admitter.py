@@ -174,7 +174,7 @@ class Admitter:
     def deny(self, now: float) -> list[Effect]:
         """Handles the refusal of a person. Raises TrustError if the joiner does not wait for approval."""
         self._require_pending()
-        return self._refuse(RefusalKind.DENIED, "a member said no")
+        return self._refuse(RefusalKind.DENIED, "a member declined")
 
     def tick(self, now: float) -> list[Effect]:
         """Handles a passed deadline; call it at `next_deadline`."""
@@ -209,7 +209,7 @@ class Admitter:
             case AdmitterState.TOKEN_BEGUN, TokenProof():
                 return self._token_proven(message, now)
             case _:
-                return self._refuse(RefusalKind.PROTOCOL, "the other device sent a message out of place")
+                return self._refuse(RefusalKind.PROTOCOL, "the other device sent an unexpected message")
 
     # --- approval, open ------------------------------------------------------------------------------------------
 
@@ -292,7 +292,7 @@ class Admitter:
         if len(message.nonce) != NONCE_BYTES:
             return self._refuse(RefusalKind.PROTOCOL, "the other device sent a malformed request")
         if not constant_time_equal(mesh_hash(membership.mesh, message.nonce, self), message.mesh_hash):
-            return self._refuse(RefusalKind.WRONG_MESH, "the invite is into another mesh than this member's")
+            return self._refuse(RefusalKind.WRONG_MESH, "the invite is for a different mesh")
         self._other, self._nonce = message.nonce, self._entropy(NONCE_BYTES)
         self._enter(AdmitterState.TOKEN_BEGUN, now + STEP_S)
         return [SendMessage(encode(TokenReply(self._nonce, encode_chain(membership.chain))))]
@@ -321,7 +321,7 @@ class Admitter:
             return self._refuse_expelled(membership)
         if len(membership.chain) >= DEPTH_MAX:
             return self._refuse(
-                RefusalKind.FULL, "this member's chain of certificates is too long to admit others", "ask another one"
+                RefusalKind.FULL, "this member's certificate chain is too long to admit others", "ask another one"
             )
         name = unique_name(self.name, handout.taken | {membership.name})
         certificate = issue(self._signer, membership.mesh, self.joiner_key, name, now)
@@ -351,7 +351,7 @@ class Admitter:
 
     def _require_pending(self) -> None:
         if self.state is not AdmitterState.PENDING:
-            raise TrustError(f"{self.name or 'this device'} does not wait for approval any more")
+            raise TrustError(f"{self.name or 'this device'} is no longer waiting for approval")
 
 
 def _body(way: JoinMethod, handout: Handout, chain: Chain, *, own: bool) -> WelcomeBody:

@@ -103,7 +103,7 @@ def issue(
     """Makes a certificate for the subject's key. Raises ValueError if the name is invalid."""
     fault = name_fault(name)
     if fault:
-        raise ValueError(f"{name[:80]!r} is no name for a device: {fault}")
+        raise ValueError(f"{name[:80]!r} is not a valid name for a device: {fault}")
     issued, expires = int(issued_at), int(expires_at)
     message = _message(mesh, subject, name, signer.public_key, issued, expires, kind)
     return Certificate(mesh, subject, name, signer.public_key, issued, expires, kind, signer.sign(message))
@@ -129,9 +129,9 @@ def chain_fault(
     if not chain:
         return "there is no certificate"
     if len(chain) > DEPTH_MAX + (kind is CertificateKind.INVITE):
-        return f"the chain of certificates is longer than {DEPTH_MAX}"
+        return f"the certificate chain is longer than {DEPTH_MAX}"
     if mesh_id(chain[0].issuer) != mesh:
-        return f"it is of another mesh ({short(mesh_id(chain[0].issuer))}, not {short(mesh)})"
+        return f"it belongs to another mesh ({short(mesh_id(chain[0].issuer))}, not {short(mesh)})"
     if chain[-1].subject != subject:
         return "the certificate is for another device"
     for index, certificate in enumerate(chain):
@@ -149,7 +149,7 @@ def chain_fault(
     if through is None:
         return ""
     name = chain[through].name
-    return f"{name} was expelled" if through == len(chain) - 1 else f"it was let in by {name}, who was expelled"
+    return f"{name} was expelled" if through == len(chain) - 1 else f"it was admitted by {name}, who was expelled"
 
 
 def expelled_in(chain: Chain, expelled: Mapping[PeerId, frozenset[PeerId]]) -> int | None:
@@ -178,13 +178,13 @@ def decode_chain(raw: bytes) -> Chain:
     if not raw:
         return ()
     if len(raw) > CHAIN_BYTES_MAX:
-        raise ValueError(f"a chain of certificates has at most {CHAIN_BYTES_MAX} bytes, not {len(raw)}")
+        raise ValueError(f"a certificate chain has at most {CHAIN_BYTES_MAX} bytes, not {len(raw)}")
     try:
         links = _decoder.decode(raw)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-        raise ValueError(f"this is no chain of certificates ({error})") from None
+        raise ValueError(f"this is not a certificate chain ({error})") from None
     if len(links.links) > DEPTH_MAX + 1:
-        raise ValueError(f"the chain of certificates is longer than {DEPTH_MAX}")
+        raise ValueError(f"the certificate chain is longer than {DEPTH_MAX}")
     mesh, issuer = mesh_id(links.mesh_key), links.mesh_key
     chain: list[Certificate] = []
     for each in links.links:
@@ -202,8 +202,8 @@ def name_fault(name: str) -> str:
     if not 0 < len(name) <= NAME_LENGTH_MAX:
         return f"a name has 1 to {NAME_LENGTH_MAX} characters"
     if not name.isprintable() or " " in name:
-        return "a name has no spaces and no control characters"
-    return "a name does not begin with a dash" if name.startswith("-") else ""
+        return "a name cannot contain spaces or control characters"
+    return "a name cannot begin with a dash" if name.startswith("-") else ""
 
 
 def clean_name(text: str) -> str:
@@ -222,18 +222,20 @@ def unique_name(wanted: str, taken: Collection[str]) -> str:
 def _link_fault(certificate: Certificate, mesh: MeshId, before: Certificate | None, kind: CertificateKind) -> str:
     """The fault of one certificate in its place, apart from signature and expiry."""
     if certificate.mesh != mesh:
-        return f"the certificate of {short(certificate.id)} is of another mesh"
+        return f"the certificate of {short(certificate.id)} belongs to another mesh"
     if before is not None and certificate.issuer != before.subject:
-        return "the chain of certificates is broken"
+        return "the certificate chain is broken"
     if len(certificate.subject) != KEY_BYTES or len(certificate.signature) != SIGNATURE_BYTES:
         return "a certificate holds no key or no signature"
     if not (0 <= certificate.issued_at < _TIME_MAX and 0 <= certificate.expires_at < _TIME_MAX):
-        return "a certificate has an impossible date"
+        return "a certificate has an invalid date"
     if name_fault(certificate.name):
-        return "a certificate has an impossible name"
+        return "a certificate has an invalid name"
     if (certificate.kind is CertificateKind.INVITE) != (kind is CertificateKind.INVITE):
         return (
-            "an invite is no membership" if certificate.kind is CertificateKind.INVITE else "a membership is no invite"
+            "an invite is not a membership"
+            if certificate.kind is CertificateKind.INVITE
+            else ("a membership is not an invite")
         )
     return ""
 

@@ -94,7 +94,7 @@ def read_expulsion(record: Record) -> Expulsion:
     try:
         expulsion = _decoder.decode(record.payload)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
-        raise ValueError("this is no expulsion") from None
+        raise ValueError("this is not an expulsion") from None
     for each in (expulsion.verdict, *expulsion.taken_over):
         if not is_id(each.target) or name_fault(each.name) or len(each.kept) % ID_BYTES:
             raise ValueError("this expulsion is malformed")

@@ -40,7 +40,7 @@ class CodeBook:
         """
         self._expire(now)
         if len(self._codes) >= CODES_MAX:
-            raise ValueError(f"{CODES_MAX} codes are open already: use one, or wait until they expire")
+            raise ValueError(f"{CODES_MAX} codes are already open: use one, or wait until they expire")
         code = with_number(make_code(entropy), self._codes)
         self._codes[code_number(code)] = (code, now + CODE_LIFETIME_S)
         self._for_own = {each for each, _ in self._codes.values() if each in self._for_own or (own and each == code)}

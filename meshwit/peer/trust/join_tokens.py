@@ -125,7 +125,7 @@ def read_token(text: str, now: float) -> Token:
     """
     word = re.sub(r"\s+", "", text[: 2 * TOKEN_LENGTH_MAX]).lower()
     if not word.startswith(PREFIX):
-        raise ValueError(f"this is no invite: it would begin with {PREFIX}")
+        raise ValueError(f"this is not an invite: it must begin with {PREFIX}")
     content = _content(word[len(PREFIX) :])
     try:
         chain = decode_chain(content.chain)
@@ -137,9 +137,7 @@ def read_token(text: str, now: float) -> Token:
     token = Token(content.mesh_name, content.addresses, content.seed, chain)
     expires = token.expires_at
     if expires and now > expires + CLOCK_TOLERANCE_S:
-        raise ValueError(
-            f"the invite into {token.mesh_name} has expired, {_ago(now - expires)} ago: ask for another one"
-        )
+        raise ValueError(f"the invite to {token.mesh_name} expired {_ago(now - expires)} ago: ask for another one")
     fault = chain_fault(chain, token.mesh, key, now, {}, kind=CertificateKind.INVITE)
     if fault:
         raise ValueError(f"the invite is not valid ({fault}): ask for another one")
@@ -154,14 +152,14 @@ def _text(content: _Content) -> str:
 def _content(letters: str) -> _Content:
     """Decodes the part behind the prefix. Raises ValueError."""
     if len(letters) > TOKEN_LENGTH_MAX:
-        raise ValueError("this is no invite: it is too long")
+        raise ValueError("this is not an invite: it is too long")
     try:
         raw = base64.b32decode(letters.upper() + "=" * (-len(letters) % 8))
     except (binascii.Error, ValueError):
-        raise ValueError("the invite is damaged, or part of it is missing: copy it once more") from None
+        raise ValueError("the invite is damaged, or part of it is missing: copy it again") from None
     body, check = raw[:-_CHECK_BYTES], raw[-_CHECK_BYTES:]
     if not hmac.compare_digest(_check(body), check):
-        raise ValueError("the invite is damaged, or part of it is missing: copy it once more")
+        raise ValueError("the invite is damaged, or part of it is missing: copy it again")
     try:
         return _decoder.decode(body)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):

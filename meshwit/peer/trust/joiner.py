@@ -135,7 +135,7 @@ class Joiner:
     def start(self, now: float) -> list[Effect]:
         """Sends the first message of the chosen way."""
         if self.state is not JoinerState.NEW:
-            raise RuntimeError(f"joining has begun already: {self.state.name}")
+            raise RuntimeError(f"joining has already begun: {self.state.name}")
         if self._token is not None:
             self._nonce = self._entropy(NONCE_BYTES)
             self._enter(JoinerState.TOKEN_SENT, now + STEP_S)
@@ -169,7 +169,7 @@ class Joiner:
         self._require_confirming()
         self._joined = None
         return self._refuse(
-            RefusalKind.DENIED, "the words differ: somebody may sit between the devices", "use a code instead"
+            RefusalKind.DENIED, "the words differ: someone may be intercepting the connection", "use a code instead"
         )
 
     def receive(self, raw: bytes, now: float) -> list[Effect]:
@@ -232,7 +232,7 @@ class Joiner:
             case JoinerState.TOKEN_PROVEN, Welcome():
                 return self._welcomed(message, JoinMethod.TOKEN, now)
             case _:
-                return self._refuse(RefusalKind.PROTOCOL, "the member sent a message out of place")
+                return self._refuse(RefusalKind.PROTOCOL, "the member sent an unexpected message")
 
     def _nonce_came(self, message: Nonce, now: float) -> list[Effect]:
         if len(message.nonce) != NONCE_BYTES:
@@ -267,7 +267,7 @@ class Joiner:
         if fault or len(message.nonce) != NONCE_BYTES:
             return self._refuse(
                 RefusalKind.WRONG_MESH,
-                f"the peer at that address is no member of {self._token.mesh_name}: {fault or 'malformed'}",
+                f"the peer at that address is not a member of {self._token.mesh_name}: {fault or 'malformed'}",
             )
         signature = self._token.key.sign(token_message(self.name, self._nonce, message.nonce, self))
         self._enter(JoinerState.TOKEN_PROVEN, now + STEP_S)

@@ -71,7 +71,7 @@ class DeviceKey:
         if not isinstance(private, Ed25519PrivateKey):
             raise TrustError(
                 f"{path} holds no Ed25519 key or is damaged",
-                "put a copy of it back, or remove it to become a new device that has to join again",
+                "restore it from a backup, or remove it to become a new device that has to join again",
             )
         return cls(private.private_bytes_raw())
 

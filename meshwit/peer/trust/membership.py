@@ -118,7 +118,7 @@ def found_mesh(
         ValueError: a name is invalid.
     """
     if name_fault(name):
-        raise ValueError(f"{name[:80]!r} is no name for a mesh: {name_fault(name)}")
+        raise ValueError(f"{name[:80]!r} is not a valid name for a mesh: {name_fault(name)}")
     founding = DeviceKey(entropy(KEY_BYTES))
     mesh = mesh_id(founding.public_key)
     first = issue(founding, mesh, device_key.public_key, device_name or name, now)
@@ -158,7 +158,7 @@ def expel(
         TrustError: the expulsion is not possible; the message has the reason.
     """
     if target == membership.id:
-        raise TrustError("a device does not expel itself", "run: meshwit leave")
+        raise TrustError("a device cannot expel itself", "run: meshwit leave")
     if len(new_secret) != SECRET_ID_BYTES + SECRET_BYTES:
         raise ValueError(f"a new secret is made of {SECRET_ID_BYTES + SECRET_BYTES} bytes, not {len(new_secret)}")
     name = members[target][-1].name if members.get(target) else short(target)
@@ -173,13 +173,13 @@ def expel(
         if lost:
             record = expulsion_record(signer, expulsion_by(membership.chain, verdict, now, lost), version)
     except ValueError as error:
-        raise TrustError(str(error), "found a new mesh without it instead") from error
+        raise TrustError(str(error), "create a new mesh without it instead") from error
     expulsions = merge_expulsions(membership.expulsions, (record,))
     after = msgspec.structs.replace(membership, expulsions=expulsions)
     if target not in after.expelled:
         raise TrustError(
             f"{name} stays: this device was itself expelled, by a member that has been in the mesh for longer",
-            "found a new mesh: meshwit leave, then meshwit up",
+            "create a new mesh: meshwit leave, then meshwit up",
         )
     return renew_secret(after, now, new_secret), record
 
@@ -240,9 +240,9 @@ def merge_secrets(membership: Membership, raw: bytes, now: float) -> Membership:
     try:
         received = _secrets_decoder.decode(raw)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
-        raise ValueError("these are no secrets of a mesh") from None
+        raise ValueError("these are not valid mesh secrets") from None
     if len(received) > SECRETS_MAX or any(secret_fault(each) for each in received):
-        raise ValueError("these are no secrets of a mesh")
+        raise ValueError("these are not valid mesh secrets")
     for each in received:
         if each.created_at <= max(now, *(stored.created_at for stored in membership.secrets)) + SECRET_AHEAD_MAX_S:
             membership = with_secret(membership, each, now)

@@ -95,7 +95,7 @@ def vouch(signer: Signer, mesh: MeshId, claim: PersonClaim, device: PeerId, now:
         ValueError: the claim is not the signer's, or too many devices stand between it and the person's first.
     """
     if not claim.vouchers or claim.vouchers[-1].key != signer.public_key:
-        raise ValueError("this device belongs to nobody")
+        raise ValueError("this device has no owner")
     if len(claim.vouchers) >= DEPTH_MAX:
         raise ValueError("this device cannot vouch for others: let an older device of yours do it")
     return _offer(signer, mesh, claim, device, max(int(now), claim.left.get(device, 0) + 1))
@@ -114,7 +114,7 @@ def claim_fault(claim: PersonClaim, mesh: MeshId, owner: PeerId, verify: Verifie
     if not claim.person:
         return ""
     if name_fault(claim.name):
-        return "the name of the person is impossible"
+        return "the name of the person is invalid"
     if not 0 < len(claim.vouchers) <= DEPTH_MAX:
         return f"a claim has 1 to {DEPTH_MAX} vouchers"
     if claim.devices[-1] != owner:
@@ -123,7 +123,7 @@ def claim_fault(claim: PersonClaim, mesh: MeshId, owner: PeerId, verify: Verifie
     for each in claim.vouchers:
         device = peer_id(each.key)
         if not 0 <= each.at < _TIME_MAX:
-            return f"the date for {short(device)} is impossible"
+            return f"the date for {short(device)} is invalid"
         if not verify(issuer, _message(mesh, claim, issuer, device, each.at), each.signature):
             return f"the signature for {short(device)} is wrong"
         issuer = each.key

@@ -25,7 +25,7 @@ def private_folder(folder: Path) -> None:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     except OSError as error:
         raise TrustError(
-            f"the folder {folder} cannot be made ({error.strerror})", "set MESHWIT_HOME to another"
+            f"the folder {folder} cannot be created ({error.strerror})", "set MESHWIT_HOME to another"
         ) from error
 
 

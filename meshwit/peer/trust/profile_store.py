@@ -179,7 +179,7 @@ class Home:
         if name is None:
             return self._first_free(entropy)
         if not _PROFILE_NAME.fullmatch(name):
-            raise TrustError(f"{name[:80]!r} is no name for a profile", "use letters, digits, dots and dashes")
+            raise TrustError(f"{name[:80]!r} is not a valid name for a profile", "use letters, digits, dots and dashes")
         profile = self._take(name, entropy)
         if profile is None:
             raise ProfileHeldError(f"the profile {name} is in use by a running peer", "stop it first: meshwit down")
@@ -313,7 +313,7 @@ def read_membership(folder: Path) -> Membership | None:
     if membership is None or not membership.chain or not membership.secrets:
         raise TrustError(
             f"{path} is damaged",
-            "put a copy of it back, or remove it and join the mesh again with: meshwit up",
+            "restore it from a backup, or remove it and join the mesh again with: meshwit up",
         )
     return membership
 

@@ -83,4 +83,4 @@ def _require_word(word: str) -> None:
     shown = "".join(each for each in word if each.isprintable())
     near = difflib.get_close_matches(word, words, n=1, cutoff=0.7)
     meant = f"; did you mean {near[0]!r}?" if near else ""
-    raise ValueError(f"{shown!r} is none of the words of a code{meant}")
+    raise ValueError(f"{shown!r} is not a valid code word{meant}")

@@ -55,13 +55,13 @@ def address_text(address: Address) -> str:
 
 def _host(text: str) -> str:
     if not 0 < len(text) <= HOST_LENGTH_MAX or not text.isprintable() or any(c in text for c in " []/@"):
-        raise ValueError(f"{text[:80]!r} is no host")
+        raise ValueError(f"{text[:80]!r} is not a host")
     bare, _, zone = text.partition("%")
     try:
         ip = ipaddress.ip_address(bare)
     except ValueError:
         if ":" in text or zone:
-            raise ValueError(f"{text[:80]!r} is no host") from None
+            raise ValueError(f"{text[:80]!r} is not a host") from None
         return text.lower()
     if isinstance(ip, ipaddress.IPv6Address):
         if ip.ipv4_mapped is not None:

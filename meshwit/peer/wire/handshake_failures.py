@@ -27,10 +27,10 @@ def refused_by_peer(refusal: Refusal, protocols: tuple[int, int]) -> HandshakeFa
     match refusal.code:
         case "wrong_mesh":
             return HandshakeFailed(
-                "wrong_mesh", f"{peer} belongs to another mesh", "`meshwit up` shows the meshes there are"
+                "wrong_mesh", f"{peer} belongs to another mesh", "`meshwit up` shows the available meshes"
             )
         case "expelled":
-            return HandshakeFailed("expelled", f"{peer} refuses this device: {text}", "a member must invite it anew")
+            return HandshakeFailed("expelled", f"{peer} refuses this device: {text}", "a member must invite it again")
         case "unreachable":
             return HandshakeFailed("unreachable", f"{peer} does not accept this device yet: {text}")
         case "identity":

@@ -54,9 +54,9 @@ class HandshakeRunner:
     def connection_ended(self, connection: Connection, end: LinkEnd) -> None:
         """Handles a connection that broke during the handshake."""
         if end.kind == "protocol":
-            self._fail(LinkError("protocol", f"it breaks the rules: {end.reason}"))
+            self._fail(LinkError("protocol", f"it violates the protocol: {end.reason}"))
         else:
-            self._fail(LinkError("unreachable", "the connection broke off while it was set up"))
+            self._fail(LinkError("unreachable", "the connection was lost during setup"))
 
     def give_up(self, error: LinkError) -> None:
         """Fails, and closes the connection without a message."""

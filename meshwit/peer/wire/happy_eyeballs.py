@@ -133,7 +133,7 @@ async def _connected(family: int, target: SocketAddress) -> socket.socket:
 def _mapped(error: OSError, address: Address) -> LinkError:
     where = address_text(address)
     if isinstance(error, ConnectionRefusedError):
-        return LinkError("refused", f"nobody listens at {where}")
+        return LinkError("refused", f"nothing is listening at {where}")
     if isinstance(error, TimeoutError) or getattr(error, "winerror", 0) == _SEMAPHORE_TIMEOUT:
         return LinkError("timeout", f"{where} does not answer")
     why = error.strerror or (os.strerror(error.errno) if error.errno else str(error))

@@ -132,7 +132,7 @@ class LinkDialer:
             if link is None or link.info.instance != runner.handshake.server_instance:
                 return True
             _resolve(result, link)
-            runner.give_up(LinkError("unreachable", "there is a link already"))
+            runner.give_up(LinkError("unreachable", "there is already a link"))
             return False
 
         handshake = self._handshakes.client(certificate, key, "member", self._gone.get(who, b""))

@@ -263,7 +263,7 @@ class Links:
         if self._listener is not None:
             await self._listener.close()
         for link in list(self._links.values()):
-            link.close("this peer stops")
+            link.close("this peer is stopping")
         for task in [*self._dials.values(), *self._joins]:
             task.cancel()
             tasks.append(task)

@@ -126,7 +126,7 @@ class Sealer:
             raise ValueError(f"{len(payload)} bytes are too many for one datagram: {PAYLOAD_BYTES_MAX} fit")
         secrets = self._secrets()
         if not secrets:
-            raise ValueError("this peer has no secret to seal datagrams with: it is in no mesh")
+            raise ValueError("this peer has no secret to seal datagrams with: it is not in a mesh")
         self._counter += 1
         nonce = self._salt + self._counter.to_bytes(8, "big")
         header = bytes((VERSION,)) + secrets[0].id + self._me + nonce

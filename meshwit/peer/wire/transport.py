@@ -95,7 +95,7 @@ class TlsTransport:
         except ssl.SSLError as error:
             raise LinkError("protocol", f"{where} does not speak TLS 1.3: {error.reason or error}") from None
         except OSError as error:
-            raise LinkError("unreachable", f"{where} broke off: {error.strerror or error}") from None
+            raise LinkError("unreachable", f"{where} disconnected: {error.strerror or error}") from None
 
     def server(self, connection: Connection) -> tuple[bytes, bytes]:
         """Certificate and key from the TLS session."""

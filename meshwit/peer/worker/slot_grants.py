@@ -63,9 +63,9 @@ class SlotGrants:
     def why_never(self, step: OpenStep) -> str:
         """Why a task of the step can never run here; empty if it can."""
         if step.cores > self.slots:
-            return f"gives {self.slots} of its cores, a task needs {step.cores}"
+            return f"offers {self.slots} of its cores, a task needs {step.cores}"
         if step.memory_bytes > self.memory_bytes:
-            return f"gives {rough_size(self.memory_bytes)} of memory, a task needs {rough_size(step.memory_bytes)}"
+            return f"offers {rough_size(self.memory_bytes)} of memory, a task needs {rough_size(step.memory_bytes)}"
         return ""
 
     def next_step(self) -> HostedStep | None:

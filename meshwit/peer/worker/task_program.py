@@ -91,7 +91,7 @@ class TaskPrograms:
             raise StepRefusedError(reason)
         sent = self._codec.decode_around(opened.header, self._all_buffers(opened, buffers), "captured")
         if "captured" not in sent:
-            raise StepRefusedError("what was sent is no step")
+            raise StepRefusedError("what was sent is not a step")
         controllers, activity = self._controllers(sent.get("task"), own=own)
         if reason := self._package_change(controllers):
             raise StepRefusedError(reason)
@@ -162,7 +162,7 @@ class TaskPrograms:
         shared = opened.shared
         count = len(shared) + len(buffers)
         if any(not 0 <= place < count for place in shared):
-            raise StepRefusedError("what was sent is no step")
+            raise StepRefusedError("what was sent is not a step")
         rest = iter(buffers)
         return [self._bytes_of(shared[place][0]) if place in shared else next(rest) for place in range(count)]
 

@@ -39,7 +39,7 @@ from meshwit.plugins.registry import Registry
 
 Fetch = Callable[[Sequence[BlobRef], Sequence[PeerId]], Awaitable[str]]
 """Fetches blobs from the peers that have them; returns why that failed, or an empty string."""
-DISOWNED = "runs any code for its own person only, and belongs to yours no more: `meshwit mine` joins them again"
+DISOWNED = "runs arbitrary code only for its owner, and is no longer yours: `meshwit mine` links the devices again"
 BEGUN_AFTER_S = 0.002
 """Delay before a leader hears that a batch has begun. Results of short ones come first, and say so by themselves."""
 WARM_AFTER_S = 0.1

@@ -161,7 +161,7 @@ def ask_blender(
     found = blender_for(wanted, blenders, needs)
     if found is None:
         least = " with ".join(filter(None, ["{}.{}".format(*wanted), " and ".join(needs)]))
-        raise RuntimeError(f"{blenders[-1].name} does not do, {least} is needed")
+        raise RuntimeError(f"{blenders[-1].name} is not suitable, {least} is needed")
     return _OPEN.ask(found, environment_for(root), [call, {"blend": str(blend), **arguments}, str(root or ""), scripts])
 
 

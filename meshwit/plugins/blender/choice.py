@@ -37,7 +37,7 @@ def versions_for(saved_by: Version, needs: Sequence[str], devices: Mapping[str, 
     least = "Blender {}.{} or newer".format(*saved_by) + (f" with {' and '.join(needs)}" if needs else "")
     owned = "; ".join(f"{name} has {_told(capabilities)}" for name, capabilities in devices.items())
     drawn = DRAWN_BY_DEVICE.intersection(needs) if there else ()
-    advice = f"{min(drawn)} draws with a graphics device, or with a screen" if drawn else f"To have one: {INSTALL}"
+    advice = f"{min(drawn)} needs a GPU or a display" if drawn else f"To get it: {INSTALL}"
     raise ValueError(f"the scene needs {least}: {owned}. {advice}; peers look for it as they start")
 
 

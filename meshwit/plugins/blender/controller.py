@@ -137,8 +137,8 @@ class Render(Controller):
         """
         if not 0 <= startFrame <= endFrame <= FRAME_MAX or step < 1:
             raise ValueError(
-                f"frames run from a start of at least 0 to an end not before it, in steps of at least 1: "
-                f"got {startFrame} to {endFrame}, step {step}"
+                "frames run from a start of at least 0 to an end not before it, in steps of at least 1: got "
+                f"{startFrame} to {endFrame}, step {step}"
             )
         chosen = _changed(options, samples, width, height, engine)
         numbers = range(startFrame, endFrame + 1, step)
@@ -287,7 +287,7 @@ def _one_of(name: str, value: str, allowed: tuple[str, ...]) -> str:
     for one in allowed:
         if one.lower() == value.lower():
             return one
-    raise ValueError(f'unknown {name} "{value}": there are {", ".join(allowed)}')
+    raise ValueError(f'unknown {name} "{value}": choose from {", ".join(allowed)}')
 
 
 def _checked(**given: int) -> None:

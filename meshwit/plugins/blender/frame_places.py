@@ -58,7 +58,9 @@ class FramePlaces:
         if self._out is not None:
             return self._out if folder == self._folders[0] else self._out / (PurePosixPath(plain).name or "files")
         if _DRIVE.match(folder) and not Path(folder).is_absolute():
-            raise ValueError(f"the scene writes to {folder}, which is no folder of this system: choose one with --out")
+            raise ValueError(
+                f"the scene writes to {folder}, which is not a folder of this system: choose one with --out"
+            )
         return self._home / plain[2:] if plain.startswith("//") else Path(folder)
 
 

@@ -48,7 +48,7 @@ def tell_of_versions(results: Iterable[RenderResultValue]) -> None:
     if len(versions) > 1:
         print(
             f"Blender {' and '.join(versions)} have rendered these, so their pixels may differ: "
-            f'`ProcessingOptions(Requires: "blender.{versions[0]}")` keeps to one'
+            f'`ProcessingOptions(Requires: "blender.{versions[0]}")` selects one version'
         )
 
 

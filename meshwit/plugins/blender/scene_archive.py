@@ -125,7 +125,7 @@ def bake_archive(archive: Path, target: Path, lay_out: Callable[[str, Path], Non
         folder = Path(name) / "scene"
         blend = unpacked_scene(archive, folder, lay_out)
         if (folder / CACHES).exists():
-            raise ValueError("the caches of the scene travel by the frame: it must be baked before")
+            raise ValueError("the caches of the scene are sent per frame: bake it first")
         ask_blender(blend, "baking.bake", root=folder, scene=scene)
         close_blender()  # it may have files open
         caches = caches_of(blend).relative_to(folder.resolve()).as_posix()

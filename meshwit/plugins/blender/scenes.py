@@ -64,7 +64,7 @@ class Scenes(Controller):
         with tempfile.TemporaryDirectory(dir=context.scratch) as folder:
             whole = Path(folder) / "scene.zip"
             if not commands():
-                print(f"of the files that {file.name} uses only those below its folder travel. For all: {INSTALL}")
+                print(f"of the files that {file.name} uses only those below its folder are sent. For all: {INSTALL}")
                 colours, used = scene_archive.external_settings(file)
                 used += scene_archive.named_beside(file.resolve())
                 if used or colours:
@@ -206,7 +206,7 @@ class Scenes(Controller):
             name: of the scene; empty for the active one.
         """
         if not frames or step < 1:
-            raise ValueError(f"a film has at least one frame, in steps of at least 1: got {len(frames)}, step {step}")
+            raise ValueError(f"a video has at least one frame, in steps of at least 1: got {len(frames)}, step {step}")
         blend, root = stored_scenes.unpacked(scene, files or (), context.cache)
         with tempfile.TemporaryDirectory(dir=context.scratch) as folder:
             (here := Path(folder) / "film").mkdir()
@@ -262,7 +262,7 @@ def _ask(
     version = tuple(map(int, filter(None, wanted.pop("blender").split(".")))) or None
     needs, scripts = wanted.pop("needs"), wanted.pop("scripts")
     if scripts and not context.own:
-        raise RuntimeError("Python code of a scene runs only on devices of its artist")
+        raise RuntimeError("Python code of a scene runs only on devices of its owner")
     return ask_blender(
         blend, call, version, root, needs, scripts=scripts, threads=context.cores, settings=wanted, **arguments
     )

@@ -51,7 +51,7 @@ def in_order(items: Sequence[Any], keys: Sequence[Any], *, descending: bool = Fa
         # In tuples, equal keys are not asked for their order, which maps and records do not have.
         places = sorted_in_parts(given, lambda at: (made[at],), reverse=descending)
     except TypeError:
-        message = "only values of one kind can be put in order, such as numbers, dates or texts"
+        message = "only values of one kind can be sorted, such as numbers, dates or strings"
         raise ValueError(message + two_kinds([keys[at] for at in given])) from None
     with emptied(given, made, places):
         return [items[at] for part in (places, missing) for at in part]
@@ -112,7 +112,7 @@ def extreme(values: Sequence[Any], choose: Callable[..., Any], name: str) -> Any
     """The smallest or largest value, without NULL; NaN if one is that. Raises ValueError."""
     given = [value for value in values if value is not None]
     if not given:
-        raise ValueError(f"{name} of nothing: the collection has no values")
+        raise ValueError(f"{name} is undefined: the collection has no values")
     if has_nan(given):
         return math.nan
     with emptied(plain := sort_keys(given)):
@@ -121,7 +121,7 @@ def extreme(values: Sequence[Any], choose: Callable[..., Any], name: str) -> Any
         with emptied(given, keys):
             return given[choose(range(len(given)), key=lambda at: (keys[at],))]
     except TypeError:
-        message = f"{name} needs values of one kind, such as numbers, dates or texts"
+        message = f"{name} needs values of one kind, such as numbers, dates or strings"
         raise ValueError(message + two_kinds(given)) from None
 
 

@@ -211,7 +211,7 @@ def _truths(name: str, items: Sequence[Any], test: control.Arrow) -> Control:
     values = yield from _values(items, test)
     if None in values:
         at = values.index(None)
-        yield control.Fail(f"Transform.{name} needs true or false behind `=>`, for item {at} it was NULL")
+        yield control.Fail(f"Transform.{name} needs true or false after `=>`, for item {at} it was NULL")
     return values
 
 
@@ -235,7 +235,7 @@ def _count(name: str, count: int) -> int:
 def _flat(parts: Sequence[Any]) -> list[Any]:
     wrong = next((part for part in parts if not isinstance(part, list | tuple | None)), None)
     if wrong is not None:
-        raise ValueError(f"Transform.Flatten takes collections of collections, {describe(wrong)} is none")
+        raise ValueError(f"Transform.Flatten takes collections of collections, {describe(wrong)} is not a collection")
     if sum(len(part) for part in parts if part) > COLLECTION_ITEMS_MAX:
         raise ValueError(f"a collection holds at most {COLLECTION_ITEMS_MAX:,} items")
     return [item for part in parts if part for item in part]
@@ -257,7 +257,7 @@ def _sum(values: Sequence[Any]) -> Any:
             return math.fsum(one_by_one(given))
         return sum(one_by_one(islice(given, 1, None)), start=given[0]) if given else 0
     except TypeError:
-        message = "Transform.Sum takes values of one kind: a Decimal or TimeSpan adds to its like"
+        message = "Transform.Sum takes values of one kind: a Decimal or TimeSpan can only be added to the same type"
         raise ValueError(message + two_kinds(given)) from None
 
 
@@ -288,7 +288,7 @@ def _plain_numbers(values: Sequence[Any], name: str) -> list[Any]:
     """At least one number, and no time spans."""
     given = _numbers(values, name)
     if not given:
-        raise ValueError(f"{name} of nothing: the collection has no values")
+        raise ValueError(f"{name} is undefined: the collection has no values")
     if any(isinstance(each, datetime.timedelta) for each in given):
         raise ValueError(f"Transform.{name} takes numbers, not time spans")
     return given

@@ -79,7 +79,9 @@ class Json(Controller):
         try:
             return json.loads(text.removeprefix("\ufeff"), parse_constant=_refuse_constant)
         except json.JSONDecodeError as reason:
-            raise ValueError(f"this is no JSON: {reason.msg}, line {reason.lineno} column {reason.colno}") from None
+            raise ValueError(
+                f"this is not valid JSON: {reason.msg}, line {reason.lineno} column {reason.colno}"
+            ) from None
         except RecursionError:
             raise ValueError("this JSON is nested too deeply") from None
 
@@ -93,14 +95,14 @@ def _name(entry: Sequence[Any]) -> str:
     if not isinstance(entry, list | tuple) or len(entry) != 2:
         raise ValueError(f'Map takes names with values, `Age: 31` or `["Age", 31]`, not {describe(entry)}')
     if not isinstance(entry[0], str):
-        raise ValueError(f"a name in a Map is a text, {describe(entry[0])} is none: write String(...)")
+        raise ValueError(f"a name in a Map is a string, {describe(entry[0])} is not: write String(...)")
     return entry[0]
 
 
 def _written(value: Any) -> object:
     """What stands in JSON for a value that it does not know."""
     if isinstance(value, Blob):
-        raise ValueError("a file has no place in JSON: write its path, its hash or its text")
+        raise ValueError("a file cannot be stored in JSON: write its path, its hash or its text")
     if isinstance(value, msgspec.Struct) and type(value).__str__ is msgspec.Struct.__str__:
         return msgspec.structs.asdict(value)
     if isinstance(value, decimal.Decimal) and decimal.Decimal(repr(float(value))) == value:
@@ -109,4 +111,4 @@ def _written(value: Any) -> object:
 
 
 def _refuse_constant(name: str) -> NoReturn:
-    raise ValueError(f"this is no JSON: it has no {name}")
+    raise ValueError(f"this is not valid JSON: it has no {name}")

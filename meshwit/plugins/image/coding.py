@@ -156,7 +156,7 @@ def load_image(source: Blob | Path, scale_to: int | None = None) -> Picture:
     """
     with opened_image(source) as image:
         if image.format in _SERIES and getattr(image, "is_animated", False):
-            print(f"{label_of(source)} holds several pictures: only the first is used", file=sys.stderr)
+            print(f"{label_of(source)} holds several images: only the first is used", file=sys.stderr)
         with _reading(label_of(source)):
             if scale_to is not None:
                 image.draft(None, (scale_to, scale_to))
@@ -255,7 +255,7 @@ def _reading(shown: str) -> Iterator[None]:
         except Image.DecompressionBombError:
             raise ValueError(f"{shown} is too large: at most {PIXELS_MAX:,} pixels are allowed") from None
         except (OSError, SyntaxError, ValueError, LookupError, ArithmeticError, TypeError, *_CODING_ERRORS) as why:
-            raise ValueError(f"{shown} is broken or cut short: {why}") from None
+            raise ValueError(f"{shown} is corrupt or truncated: {why}") from None
 
 
 _ORIENTATIONS = {
@@ -375,7 +375,7 @@ def encode_image(image: Picture | DeepImage, kind: str, quality: int | None = No
         format.
     """
     if kind not in MEDIA_TYPES:
-        raise ValueError(f'unknown image format "{kind}": there are {", ".join(MEDIA_TYPES)}')
+        raise ValueError(f'unknown image format "{kind}": choose from {", ".join(MEDIA_TYPES)}')
     options: dict[str, Any] = {}
     if kind in QUALITY:
         options["quality"] = QUALITY[kind] if quality is None else quality
@@ -384,7 +384,7 @@ def encode_image(image: Picture | DeepImage, kind: str, quality: int | None = No
         if kind == "JPEG" and options["quality"] >= _FULL_COLOR_FROM:
             options["subsampling"] = "4:4:4"
     elif quality is not None:
-        raise ValueError(f"{kind} has no quality (it was given {quality}): JPEG and WEBP have")
+        raise ValueError(f"{kind} has no quality setting (got {quality}): only JPEG and WEBP do")
     if isinstance(image, DeepImage):
         return image.encoded(kind, fast=fast)
     if kind == "PNG":

@@ -203,8 +203,8 @@ class Images(Controller):
         checked_size(width, height, "a part")
         if x < 0 or y < 0 or x + width > pixels.width or y + height > pixels.height:
             raise ValueError(
-                f"the part at ({x}, {y}) of {width} x {height} pixels does not lie within the image "
-                f"of {pixels.width} x {pixels.height}"
+                f"the part at ({x}, {y}) of {width} x {height} pixels is not within the image of "
+                f"{pixels.width} x {pixels.height}"
             )
         return pixels.crop((x, y, x + width, y + height))
 
@@ -424,7 +424,7 @@ class Images(Controller):
         """
         kind = _FORMATS.get(PurePath(path).suffix.lower())
         if kind is None:
-            raise ValueError(f'"{path}" does not end like an image file that can be written: {", ".join(_FORMATS)}')
+            raise ValueError(f'"{path}" does not have the extension of a writable image format: {", ".join(_FORMATS)}')
         is_ready = image.media_type == MEDIA_TYPES[kind] and quality is None
         content = image if is_ready else encode_image(_loaded_for(kind, image), kind, quality)
         save(context, path, content, lambda file, was: originals.spare_photo(file, path, image, was))

@@ -69,9 +69,9 @@ def joined_info(parts: Sequence[PictureInfo]) -> dict[Any, bytes]:
     for kind, kept in _credits_by_kind(info).items():  # one photo has it in EXIF, another in XMP
         if not kept and credits[0][kind] and all(each[kind] == credits[0][kind] for each in credits):
             info["exif"] = with_credit(info.get("exif", b""), kind, credits[0][kind])
-    tell_of_lost_credit(parts, info, "its pictures differ in that")
+    tell_of_lost_credit(parts, info, "its images differ in that")
     if not _printed_dots(info) and any(map(_printed_dots, parts)):
-        print("the result has no dpi, since its pictures differ in them: `Image.WithDpi` sets its size in print")
+        print("the result has no dpi, since its images differ in them: `Image.WithDpi` sets its size in print")
     return info
 
 
@@ -83,8 +83,8 @@ def overlaid_info(ground: Picture, front: Picture, front_area: float) -> dict[An
     if is_frame and (dots := _printed_dots(ground.info)):
         info = {**info, "exif": with_dots(info.get("exif", b""), dots)}
     if _printed_dots(front.info) and not _printed_dots(info) and not _is_photo(info) and _is_plain(ground):
-        print("the result has no dpi, since the picture below has none: `Image.WithDpi` sets its size in print")
-    tell_of_lost_credit([front.info], info, "it has the metadata of the picture below")
+        print("the result has no dpi, since the image below has none: `Image.WithDpi` sets its size in print")
+    tell_of_lost_credit([front.info], info, "it has the metadata of the image below")
     return info
 
 

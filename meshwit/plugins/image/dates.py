@@ -29,12 +29,14 @@ def when_taken(source: Blob | Path) -> datetime:
         with opened_image(source) as image:
             found = taken_at(image)
             if found is not None and taken_at(image, or_edited=False) is None:
-                print(f"{label_of(source)} does not tell when it was taken: the date of its last edit is used")
+                print(f"{label_of(source)} does not record when it was taken: the date of its last edit is used")
             vague = next(filter(_YEAR_OR_MONTH.fullmatch, dates_in_xmp(image)[:1]), "")
             if vague and (found is None or not found.isoformat().startswith(vague)):
-                print(f'{label_of(source)} was taken in "{vague}", which is no day, and does not count')
+                print(f'{label_of(source)} was taken in "{vague}", which is not a full date and is ignored')
     if found is None:
-        raise ValueError(f"{label_of(source)} does not tell when it was taken: Files.Changed tells its file's time")
+        raise ValueError(
+            f"{label_of(source)} does not record when it was taken: Files.Changed returns the file's modification time"
+        )
     return found
 
 

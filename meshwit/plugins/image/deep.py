@@ -184,7 +184,7 @@ def shallow_grey(image: Image.Image) -> Image.Image:
     """A grey image of 16 bits with 8, in mode L, or RGBA if one value is transparent. Pillow would clip at 255."""
     values = np.asarray(image) if image.mode == "I" else deep_grey(image)
     if values.min() < 0 or values.max() > 65535:
-        print("a picture has negative values, or more than 16 bits: beyond 0 and 65535 all are black or white")
+        print("an image has negative values, or more than 16 bits: beyond 0 and 65535 all are black or white")
     grey = Image.fromarray((np.clip(values, 0, 65535) >> 8).astype(np.uint8))
     if "transparency" not in image.info:
         return grey

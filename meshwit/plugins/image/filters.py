@@ -46,7 +46,7 @@ def apply_filter(image: Picture, name: str) -> Picture:
     """The image after a filter; transparent parts stay transparent. Raises ValueError, which lists the filters."""
     change = _BY_LOWER_NAME.get(name.lower())
     if change is None:
-        raise ValueError(f'unknown filter "{name}": there are {", ".join(FILTERS)}')
+        raise ValueError(f'unknown filter "{name}": choose from {", ".join(FILTERS)}')
     if image.mode != "RGBA":
         return change(image)
     alpha = image.getchannel("A")

@@ -53,7 +53,7 @@ def font_for(text: str, size: int, given: bytes = b"") -> Font:
         if found is not None and len(missing := _lacking(text, found)) < len(lacking):
             best, lacking = found, missing
     if lacking:
-        print(f'no usual font of this device has {lacking}: give another, font: Files.Read("name.ttf")')
+        print(f'no standard font on this device has {lacking}: pass another, font: Files.Read("name.ttf")')
     return best
 
 

@@ -192,7 +192,7 @@ def with_fields(packet: bytes, texts: Mapping[str, Sequence[str]]) -> bytes:
             made.append(_new_field(name, form, given))
     made.extend(kept.values())
     if not (packet := _packet(made)) and len(made):
-        raise ValueError(f"the texts are too long: a photo holds {XMP_BYTES_MAX:,} bytes of XMP")
+        raise ValueError(f"the metadata is too long: a photo holds {XMP_BYTES_MAX:,} bytes of XMP")
     return packet
 
 

@@ -15,21 +15,21 @@ if TYPE_CHECKING:
 def tell_of_bits(image: Image.Image) -> None:
     """Prints that it has more than 8 bits per channel."""
     if has_deep_colors(image) or image.mode.startswith("I;16"):
-        print("a picture of 16 bits per channel keeps 8 of them")
+        print("an image of 16 bits per channel keeps 8 of them")
 
 
 def tell_of_colors(image: Image.Image) -> None:
     """Prints that it is in the colours of a press, or has more than sRGB on purpose."""
     if image.mode == "CMYK":
-        print("a picture in CMYK is converted to sRGB")
+        print("an image in CMYK is converted to sRGB")
     elif name := print_space_of(image):
-        print(f"a picture in {name} is converted to sRGB, which lacks its strongest colours")
+        print(f"an image in {name} is converted to sRGB, which lacks its strongest colours")
 
 
 def tell_of_fields(image: Image.Image, kept: str = "") -> None:
     """Prints metadata that people have entered, and that is not kept."""
     if has_open_edits(image):
-        print("a picture has edits of Lightroom or Camera Raw, which are neither applied nor kept: export it there")
+        print("an image has edits from Lightroom or Camera Raw, which are neither applied nor kept: export it there")
     passing = [name for name in passing_fields(image) if name != kept]
     if names := passing + ["further channels"] * has_further_channels(image):
-        print(f"a changed picture lacks this metadata of its original: {', '.join(names)}")
+        print(f"a changed image lacks this metadata of its original: {', '.join(names)}")

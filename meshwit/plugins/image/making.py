@@ -27,7 +27,7 @@ def picture_of(values: Any, colors: Sequence[Color], low: float | None, high: fl
     numbers = _rows(values)
     checked_size(numbers.shape[1], numbers.shape[0])
     if len(colors) < 2:
-        raise ValueError("a picture of numbers needs two colours at least: for the smallest and the largest number")
+        raise ValueError("an image of numbers needs at least two colours: for the smallest and the largest number")
     least = float(np.nanmin(numbers)) if low is None else low
     most = float(np.nanmax(numbers)) if high is None else high
     part = np.clip((numbers - least) / ((most - least) or 1.0), 0, 1)
@@ -40,14 +40,14 @@ def _rows(values: Any) -> Any:
     """The numbers as an array of two dimensions; one that is missing is NaN. Raises ValueError."""
     lengths = {len(row) if isinstance(row, list | tuple) else getattr(row, "size", -1) for row in values}
     if len(lengths) != 1 or lengths <= {-1, 0}:
-        raise ValueError("a picture of numbers needs rows of equal length: `[[0, 1], [1, 0]]` or a Matrix")
+        raise ValueError("an image of numbers needs rows of equal length: `[[0, 1], [1, 0]]` or a Matrix")
     try:
         numbers = np.asarray([np.ravel(row) for row in values], dtype=np.float64)
     except (TypeError, ValueError):
         wrong = next((each for row in values for each in row if not isinstance(each, int | float)), None)
-        raise ValueError(f"a picture of numbers has no pixel for {describe(wrong)}") from None
+        raise ValueError(f"an image of numbers has no pixel for {describe(wrong)}") from None
     if np.isnan(numbers).all():
-        raise ValueError("a picture of numbers needs one number at least")
+        raise ValueError("an image of numbers needs at least one number")
     return np.where(np.isnan(numbers), np.nanmin(numbers), numbers)
 
 
@@ -62,7 +62,7 @@ def padded(picture: Picture, size: tuple[int, int], background: Color) -> Pictur
 def joined(tiles: Sequence[Picture], columns: int) -> Picture:
     """The tiles side by side, in rows and without gaps. Raises ValueError if they do not fit together."""
     if not 1 <= columns <= len(tiles):
-        raise ValueError(f"{len(tiles)} tiles cannot stand in {columns} columns")
+        raise ValueError(f"{len(tiles)} tiles cannot be arranged in {columns} columns")
     if len(tiles) % columns:
         raise ValueError(f"{len(tiles)} tiles do not fill rows of {columns}: the last has {len(tiles) % columns}")
     rows = [tiles[at : at + columns] for at in range(0, len(tiles), columns)]
@@ -95,7 +95,7 @@ def overlaid(
         raise ValueError(f"opacity must be from 0 to 1, got {opacity}")
     if width is not None:
         height = max(1, round(picture.height * width / max(1, picture.width)))
-        picture = picture.resize(checked_size(width, height, "a picture"), Image.Resampling.LANCZOS)
+        picture = picture.resize(checked_size(width, height, "an overlay"), Image.Resampling.LANCZOS)
     if corner not in ("TopLeft", "Center") and min(x, y) < 0:
         raise ValueError(f'distances from the corner "{corner}" must not be negative, got ({x}, {y})')
     if corner == "TopLeft":
@@ -105,13 +105,13 @@ def overlaid(
         left, top = left + x, top + y
     if left + picture.width <= 0 or top + picture.height <= 0 or left >= image.width or top >= image.height:
         raise ValueError(
-            f"a picture of {picture.width} x {picture.height} pixels at ({x}, {y}) lies beside the image of "
+            f"an overlay of {picture.width} x {picture.height} pixels at ({x}, {y}) is outside the image of "
             f"{image.width} x {image.height}"
         )
     if left < 0 or top < 0 or left + picture.width > image.width or top + picture.height > image.height:
         print(
-            f"a picture of {picture.width} x {picture.height} pixels at ({x}, {y}) is cut at the edge of the image of "
-            f"{image.width} x {image.height}"
+            f"an overlay of {picture.width} x {picture.height} pixels at ({x}, {y}) is cut at the edge of the "
+            f"image of {image.width} x {image.height}"
         )
     layer = Image.new("RGBA", image.size, (0, 0, 0, 0))
     seen = picture.convert("RGBA")

@@ -115,7 +115,7 @@ def with_texts(exif: bytes, texts: Mapping[int, str]) -> bytes:
     """The result of `lasting_exif` with these tags; an empty text removes one. Raises ValueError."""
     made = _with_tags(exif, {tag: text.encode() or None for tag, text in texts.items()}, parts=(_EXIF, _GPS))
     if not made and any(texts.values()):
-        raise ValueError(f"the texts are too long: a photo holds {EXIF_BYTES_MAX:,} bytes of EXIF")
+        raise ValueError(f"the metadata is too long: a photo holds {EXIF_BYTES_MAX:,} bytes of EXIF")
     return made
 
 

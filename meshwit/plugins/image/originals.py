@@ -41,7 +41,7 @@ def spare_photo(file: Path, path: str, image: Blob, was: Replaced, *, keeps: boo
                 )
             elif taken and taken != taken_at(new):
                 moment = taken.isoformat(" ", "milliseconds" if taken.microsecond else "seconds")
-                print(f'"{path}" was made of another photo, taken {moment}, and is replaced')
+                print(f'"{path}" was made from another photo, taken {moment}, and is replaced')
             elif was is Replaced.RESULT:
                 print(f'"{path}" was an earlier result of {there.width} x {there.height} pixels, and is replaced')
     except (ValueError, OSError):

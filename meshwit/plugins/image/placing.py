@@ -15,7 +15,7 @@ _CORNERS: Final = {
 def place_at(corner: str, ground: _Pair, size: _Pair, distance: _Pair) -> _Pair:
     """The upper left corner of a part at a distance from a corner of its ground. Raises ValueError."""
     if corner not in _CORNERS:
-        raise ValueError(f'unknown corner "{corner}": there are {", ".join(_CORNERS)}')
+        raise ValueError(f'unknown corner "{corner}": choose from {", ".join(_CORNERS)}')
     left, top = (
         (gap, (whole - part) // 2, whole - part - gap)[side]
         for side, whole, part, gap in zip(_CORNERS[corner], ground, size, distance, strict=True)

@@ -46,7 +46,7 @@ def contact_sheet(
         ValueError: no images, a size or count out of range, or a sheet that would be too large.
     """
     if count < 1:
-        raise ValueError("a contact sheet of no images: at least 1 is needed")
+        raise ValueError("a contact sheet needs at least 1 image")
     if not 0 <= columns <= 10_000:
         raise ValueError(f"columns must be from 1 to 10000, or 0 for a sheet that is about square, got {columns}")
     if not CELL_MIN <= cell <= CELL_MAX:
@@ -122,7 +122,7 @@ def write_text(
     align = "left" if corner.endswith(("Left", "Right")) else "center"
     left, top, right, bottom = ImageDraw.Draw(image).multiline_textbbox((x, y), text, letters)
     if text.strip() and (left >= image.width or top >= image.height or right <= 0 or bottom <= 0):
-        print(f"the text at ({x}, {y}) lies outside of the image, which has {image.width} x {image.height} pixels")
+        print(f"the text at ({x}, {y}) is outside the image, which has {image.width} x {image.height} pixels")
     elif text.strip() and (left < 0 or top < 0 or right > image.width or bottom > image.height):
         print(
             f"the text at ({x}, {y}) is cut at the edge: it reaches from ({left:.0f}, {top:.0f}) to ({right:.0f}, "

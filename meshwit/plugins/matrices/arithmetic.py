@@ -44,7 +44,7 @@ def product(left: AnyMatrix, right: Value) -> Value:
     """Matrix times matrix or column vector; sparse if both are. Raises ValueError if the shapes do not match."""
     if shape_of(left)[1] != shape_of(right)[0]:
         rows = "rows" if len(shape_of(right)) == 2 else "values"
-        hint = "; `Matrix.MultiplyValues(a, b)` goes value by value" if shape_of(left) == shape_of(right) else ""
+        hint = "; `Matrix.MultiplyValues(a, b)` multiplies element-wise" if shape_of(left) == shape_of(right) else ""
         raise ValueError(
             f"{named(left)} times {named(right)} is not defined: "
             f"{shape_of(left)[1]} columns on the left need as many {rows} on the right{hint}"
@@ -132,7 +132,7 @@ def divided(value: Value, divisor: float) -> Value:
 def multiplied_values(left: Floats, right: Floats) -> Floats:
     """The products value by value. Raises ValueError if the shapes differ."""
     if left.shape != right.shape:
-        raise ValueError(f"{named(left)} and {named(right)} have no products value by value: their shapes differ")
+        raise ValueError(f"{named(left)} and {named(right)} have no element-wise product: their shapes differ")
     with np.errstate(all="ignore"):
         return left * right
 
@@ -155,7 +155,7 @@ def solution(matrix: Floats, right: Floats) -> Floats:
             if np.any(np.abs(found[:, :_PROBES] / known - 1) > _ERROR_MAX):
                 print(f"{named(matrix)} is nearly singular, so the result may be far off: see `Matrix.Fit`")
     except np.linalg.LinAlgError:
-        raise ValueError(f"{named(matrix)} has no inverse: one of its rows follows from the others") from None
+        raise ValueError(f"{named(matrix)} has no inverse: one of its rows depends linearly on the others") from None
     return np.ascontiguousarray(found[:, _PROBES:], np.float64).reshape(right.shape)
 
 
@@ -167,7 +167,7 @@ def fit(matrix: Floats, right: Floats) -> Floats:
     units = _units(matrix)
     found, _, rank, _ = np.linalg.lstsq(matrix / units, right, rcond=None)
     if rank < len(units):
-        print(f"a column of {named(matrix)} follows from the others, so other coefficients fit as well as these")
+        print(f"a column of {named(matrix)} depends linearly on the others, so other coefficients fit as well as these")
     return np.asarray(found / units, np.float64)
 
 
@@ -179,7 +179,9 @@ def _units(matrix: Floats) -> Floats:
 
 def _check_equations(matrix: Floats, right: Floats) -> None:
     if len(right) != len(matrix):
-        raise ValueError(f"{named(matrix)} and {named(right)} make no equations: both need the same number of rows")
+        raise ValueError(
+            f"{named(matrix)} and {named(right)} do not form a system of equations: both need the same number of rows"
+        )
 
 
 def inverse_work(matrix: Any, *_: Any) -> float:
@@ -212,7 +214,7 @@ def numbers_of(value: Value) -> Floats:
 def equal(left: Value, right: Value, tolerance: float = 0.0) -> bool:
     """True if the shapes are equal and no two numbers differ by more than the tolerance. NaN equals nothing."""
     if not tolerance >= 0 or math.isinf(tolerance):
-        raise ValueError(f"the tolerance is {tolerance}: it must be a number from 0 on")
+        raise ValueError(f"the tolerance is {tolerance}: it must be at least 0")
     if shape_of(left) != shape_of(right):
         return False
     sparse = isinstance(left, (SparseMatrix, SparseVector))

@@ -28,17 +28,17 @@ def run_program(command: Sequence[str | Path], folder: Path, given: str | bytes 
     name, *arguments = map(str, command)
     found = command_of(name)
     if found is None:
-        raise ProgramEndedError(f'{name} is not installed here: @requires_program("{name}") leads to devices with it')
+        raise ProgramEndedError(f'{name} is not installed here: @requires_program("{name}") selects devices with it')
     data = given.encode() if isinstance(given, str) else given
     try:
         ended = subprocess.run([*found, *arguments], cwd=folder, input=data, capture_output=True)
     except OSError as reason:
-        raise ProgramEndedError(f"{name} does not start: {reason.strerror or reason}") from None
+        raise ProgramEndedError(f"{name} failed to start: {reason.strerror or reason}") from None
     if ended.returncode:
         said = (ended.stderr.strip() or ended.stdout.strip()).decode("utf-8", "replace")[-_COMPLAINT_CHARS:]
         raise ProgramEndedError(f"{name} ended {how_it_ended(ended.returncode)}" + (f": {said}" if said else ""))
     try:
         return ended.stdout.decode()
     except UnicodeDecodeError:
-        print(f"{name} has printed bytes that are no UTF-8: they are read as Windows-1252", file=sys.stderr)
+        print(f"{name} has printed bytes that are not UTF-8: they are read as Windows-1252", file=sys.stderr)
         return ended.stdout.decode("windows-1252", "replace")

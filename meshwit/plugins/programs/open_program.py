@@ -53,7 +53,7 @@ class OpenProgram:
             )
         except OSError as reason:
             self._printed.close()
-            raise ProgramEndedError(f"{name} does not start: {command[0]}: {reason.strerror or reason}") from None
+            raise ProgramEndedError(f"{name} failed to start: {command[0]}: {reason.strerror or reason}") from None
 
     def ask(self, question: object, timeout_s: float | None = None) -> Any:
         """The answer to a question. Raises ProgramEndedError if the program ends before, or is ended by the timeout."""

@@ -149,7 +149,7 @@ class Renderer(Controller):
         """The frame assembled from its tiles; fails if a tile is missing, given twice, or of another frame."""
         if not tiles or None in tiles:
             what = f"tiles[{tiles.index(None)}] is NULL" if tiles else "there are no tiles"  # type: ignore[arg-type]
-            raise ValueError(f"no frame can be made of these tiles: {what}")
+            raise ValueError(f"no frame can be made from these tiles: {what}")
         frame = tiles[0].tile.frame
         for position, one in enumerate(tiles):
             if one.tile.frame != frame:

@@ -137,7 +137,7 @@ def _mitsuba() -> Any:
         mi = importlib.import_module("mitsuba")
         drjit = importlib.import_module("drjit")
     except ImportError as error:
-        raise RuntimeError(f"mitsuba does not load ({error}): {install_command('render')}") from error
+        raise RuntimeError(f"mitsuba failed to load ({error}): {install_command('render')}") from error
     mi.set_variant(VARIANT)
     mi.set_log_level(mi.LogLevel.Error)
     drjit.set_thread_count(1)

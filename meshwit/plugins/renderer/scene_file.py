@@ -85,7 +85,7 @@ def renderable_xml(source: bytes, frame: int, frames: int, width: int, height: i
     for element, attribute, name in _references(root):
         inner = _inner(name)
         if opened.files is None:
-            raise ValueError(f"the scene refers to the file {name!r}, which a lone .xml cannot bring along: pack both")
+            raise ValueError(f"the scene refers to the file {name!r}, which a lone .xml cannot include: pack both")
         file = opened.files / inner
         if not file.is_file():
             raise ValueError(f"the scene refers to the file {name!r}, which is not in its archive")

@@ -52,7 +52,7 @@ def checked_tile(tile: tuple[int, int, int, int], width: int, height: int) -> Ti
     """The tile, if it is not empty and lies within an image of `width` by `height` pixels. Raises ValueError."""
     x, y, w, h = tile
     if x < 0 or y < 0 or w < 1 or h < 1 or x + w > width or y + h > height:
-        raise ValueError(f"tile (x={x}, y={y}, width={w}, height={h}) does not lie within the {width}x{height} frame")
+        raise ValueError(f"tile (x={x}, y={y}, width={w}, height={h}) is not within the {width}x{height} frame")
     return Tile(x, y, w, h)
 
 
@@ -83,7 +83,7 @@ def assemble(
             raise ValueError(f"pixels of shape {pixels.shape} do not fit {tile}")
         area = (slice(tile.y, tile.y + tile.height), slice(tile.x, tile.x + tile.width))
         if covered[area].any():
-            raise ValueError(f"{tile} covers pixels that another tile covers already")
+            raise ValueError(f"{tile} covers pixels that another tile already covers")
         frame[area] = pixels
         covered[area] = True
     if not covered.all():

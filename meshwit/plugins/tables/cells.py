@@ -127,11 +127,14 @@ def _among_values(column: Column, given: Spelling, points: set[str], orders: set
         print(f'{column.place(text)}: the text "{text}" is read as {read[text]}, like the rest of its column')
         return [read.get(cell) if isinstance(cell, str) else cell for cell in column.cells]
     if column.kinds == {datetime.datetime}:
-        print(f'{column.place(text)}: texts such as "{text}" stay texts among the dates of their column')
+        print(f'{column.place(text)}: strings such as "{text}" stay strings among the dates of their column')
     elif column.kinds == {datetime.timedelta}:
-        print(f'{column.place(text)}: "{text}" is a text among the times of its column: write `TimeSpan(String(…))`')
+        print(f'{column.place(text)}: "{text}" is a string among the times of its column: write `TimeSpan(String(…))`')
     elif column.kinds <= {int, float} and column.points:
-        print(f'{column.place(text)}: texts such as "{text}" stay texts among numbers: `decimal` says how to read them')
+        print(
+            f'{column.place(text)}: strings such as "{text}" stay strings among numbers: `decimal` says how to '
+            "read them"
+        )
     elif column.kinds <= {int, float} and _has_few_texts(column):
-        print(f'{column.place(text)}: "{text}" is a text among the numbers of its column')
+        print(f'{column.place(text)}: "{text}" is a string among the numbers of its column')
     return column.cells

@@ -107,8 +107,8 @@ def _check_order(column: Column, own: str, told: str) -> None:
         print(f'{column.place(text)}: "{text}" and its column are read as {own}, although `dates` is "{told}"')
     else:
         raise ValueError(
-            f'{column.place(text)}: "{text}" is no date of the order "{told}": correct it, or keep the column as it is '
-            f'by `texts: ["{column.name}"]`'
+            f'{column.place(text)}: "{text}" is not a date in the order "{told}": correct it, or keep the '
+            f'column as it is by `texts: ["{column.name}"]`'
         )
 
 
@@ -120,7 +120,7 @@ def _tell_of_years(column: Column, dates: Sequence[re.Match[str]], read: Iterabl
     usual = 2 if dates[0][2] == "." else 1  # dots rarely have the year first
     if max(len(firsts), usual) < len(lasts) and min(map(int, firsts)) > 12 and max(lasts) <= 31:
         text = min(each[0] for each in dates)
-        print(f'{column.place(text)}: "{text}" is read with the year last: `dates: "{YEAR_FIRST}"` has it first')
+        print(f'{column.place(text)}: "{text}" is read with the year last: `dates: "{YEAR_FIRST}"` reads it first')
 
 
 def may_be_code(text: str) -> bool:
@@ -142,11 +142,11 @@ def stray_date(column: Column) -> tuple[str, str] | None:
         return by_order[ORDERS[1]], f'"{by_order[ORDERS[1]]}" has the month first, "{by_order[ORDERS[0]]}" the day'
     if others or wrong is not None:
         stray = others[0] if others else str(wrong)
-        return stray, f'"{stray}" is no date'
+        return stray, f'"{stray}" is not a date'
     if zoned := [text for text in first if not last and _moment(text).tzinfo is not None]:
         return zoned[0], f'"{zoned[0]}" has an offset from UTC, "{min({*first} - {*zoned})}" has none'
     fewer, more = sorted((first, last), key=len)
-    return (fewer[0], f'the date "{fewer[0]}" is written in another way than "{more[0]}"') if fewer else None
+    return (fewer[0], f'the date "{fewer[0]}" is written differently from "{more[0]}"') if fewer else None
 
 
 def _is_date(text: str) -> bool:
@@ -192,5 +192,5 @@ def _at(day: datetime.date, clock: str | None, half: str | None) -> datetime.dat
     time = datetime.time.fromisoformat(clock if clock[2] == ":" else f"0{clock}")
     moment = _later(datetime.datetime.combine(day, time), days)
     if half and not 1 <= moment.hour <= 12:
-        raise ValueError("no hour of a clock with twelve")
+        raise ValueError("not a valid hour on a 12-hour clock")
     return moment.replace(hour=moment.hour % 12 + 12 * (half in "Pp")) if half else moment

@@ -37,7 +37,10 @@ def numbers_of(column: Column, given: Spelling, points: set[str]) -> dict[str, A
                 f'`texts: ["{column.name}"]` keeps it'
             )
         elif _may_be_thousands(column):
-            print(f'{column.place(unclear)}: "{unclear}" is read with a decimal point: `decimal: ","` makes thousands')
+            print(
+                f'{column.place(unclear)}: "{unclear}" is read with a decimal point: `decimal: ","` reads it as a '
+                "thousands separator"
+            )
     found = {text: _number(written, point) for text, written in column.written.items()}
     if None in found.values():
         return None

@@ -74,7 +74,7 @@ class Tables(Controller):
         file = existing_file(context, path)
         kind = file.suffix.lower()
         if skip < 0 or (skip and kind in (*_LINES, ".json")):
-            raise ValueError(f"{path}: `skip` is a number of lines above the names of the columns, not {skip}")
+            raise ValueError(f"{path}: `skip` is a number of lines above the column names, not {skip}")
         spelling = cells.spelling_of(decimal, dates, texts or ())
         if kind in sheets.KINDS:
             return sheets.read_sheet(file, sheet, path, spelling, header=header, skip=skip)
@@ -143,7 +143,7 @@ class Tables(Controller):
             raise ValueError(f"{describe(separator)} cannot separate the values of a table: write one character")
         cells.spelling_of(decimal, "")
         if decimal == (separator or _SEPARATORS[kind]):
-            raise ValueError('a comma cannot stand in numbers and between them: add `separator: ";"`')
+            raise ValueError('a comma cannot be both the decimal point and the separator: add `separator: ";"`')
         text = table_text(names, cells_of(names, rows), separator or _SEPARATORS[kind], decimal, plain=plain)
         return save(context, path, text.encode("utf-8" if plain else "utf-8-sig"))  # spreadsheets need the mark
 
@@ -177,9 +177,9 @@ def _object(text: str, what: str) -> dict[str, Any]:
     try:
         value = json.loads(text, parse_constant=_CONSTANTS.get)
     except json.JSONDecodeError as reason:
-        raise ValueError(f"{what} is no JSON: {reason.msg}, column {reason.colno}") from None
+        raise ValueError(f"{what} is not valid JSON: {reason.msg}, column {reason.colno}") from None
     if not isinstance(value, dict):
-        raise ValueError(f"{what} is no object with names and values: {describe(value)}")
+        raise ValueError(f"{what} is not an object with names and values: {describe(value)}")
     return value
 
 
@@ -187,9 +187,11 @@ def _objects(text: str, what: str) -> list[dict[str, Any]]:
     try:
         value = json.loads(text, parse_constant=_CONSTANTS.get)
     except json.JSONDecodeError as reason:
-        raise ValueError(f"{what} is no JSON: {reason.msg}, line {reason.lineno} column {reason.colno}") from None
+        raise ValueError(
+            f"{what} is not valid JSON: {reason.msg}, line {reason.lineno} column {reason.colno}"
+        ) from None
     if not isinstance(value, list) or not all(isinstance(row, dict) for row in value):
-        raise ValueError(f"{what} is no table: an array of objects is needed; `Json.Parse` reads any JSON")
+        raise ValueError(f"{what} is not a table: an array of objects is needed; `Json.Parse` reads any JSON")
     return value
 
 

@@ -40,7 +40,7 @@ def named_rows(
     in `gaps`. Raises ValueError."""
     filled = [Row(line, _trimmed(cells)) for line, cells in rows if any(cell is not None for cell in cells)]
     if not filled:
-        print(f"{what} is empty: it has neither names of columns nor rows")
+        print(f"{what} is empty: it has neither column names nor rows")
         return []
     width = Counter(len(cells) for _, cells in reversed(filled)).most_common(1)[0][0]
     first = next(at for at, row in enumerate(filled) if len(row.cells) > 1 or width == 1)
@@ -49,11 +49,11 @@ def named_rows(
     body = filled[first + 1 :] if header else filled[first:]
     if header and len(body) > 1 and _are_units(body[0].cells) and heads_values(body[:EXAMINED_ROWS]):
         units = ", ".join(each for each in body[0].cells if each)
-        print(f"{what}, line {body[0].line}: {units} are units of the columns, no values: they are left out")
+        print(f"{what}, line {body[0].line}: {units} are units of the columns, not values: they are left out")
         body = body[1:]
     body = _without_repeated_names(filled[first], body, what) if header else body
     if not body:
-        print(f"{what} has names of columns, but no rows")
+        print(f"{what} has column names, but no rows")
     columns = max(len(cells) for _, cells in filled[first:])
     wanted = len(next(cells for line, cells in rows if line == filled[first].line))
     unnamed = [None] * (min(columns, wanted) - len(filled[first].cells))
@@ -68,7 +68,7 @@ def named_rows(
         print(f'{what} has no column "{unknown[0]}" to keep as texts: it has {", ".join(names)}')
     if first == 1 and filled[0].line + 1 == filled[1].line and not any(has_values(row.cells) for row in body):
         below = f"; the columns are {', '.join(names)}" if header else ""
-        print(f'{what}, line {filled[0].line}: "{filled[0].cells[0]}" is taken for a title, and left out{below}')
+        print(f'{what}, line {filled[0].line}: "{filled[0].cells[0]}" is treated as a title, and left out{below}')
     if header:
         _tell_of_odd_rows(filled[first], body, what, has_title=first > 0)
     wide = next((row for row in body if len(row.cells) > len(names)), None)
@@ -76,8 +76,8 @@ def named_rows(
         is_next_table = all(len(row.cells) > len(names) for row in body[body.index(wide) :][:3]) and wide != body[-1]
         skip = f" If the table begins in this line, add `skip: {wide.line - 1}`" * is_next_table
         raise ValueError(
-            f"{what}, line {wide.line}: {len(wide.cells)} values for {len(names)} columns: "
-            f"is a quotation mark missing, as around a text or number with a comma?{skip}"
+            f"{what}, line {wide.line}: {len(wide.cells)} values for {len(names)} columns: is a quotation "
+            f"mark missing, as around a string or number with a comma?{skip}"
         )
     if gaps:
         body = sorted([*body, *(Row(line, []) for line in gaps if line > filled[first].line or not header)])
@@ -94,14 +94,14 @@ def _without_repeated_names(names: Row, body: list[Row], what: str) -> list[Row]
     repeated = next((row for row in body if row.cells == names.cells), None) if len(names.cells) > 1 else None
     if repeated is None:
         return body
-    print(f"{what}, line {repeated.line} repeats the names of the columns: such lines are left out")
+    print(f"{what}, line {repeated.line} repeats the column names: such lines are left out")
     return [row for row in body if row.cells != names.cells]
 
 
 def _tell_of_odd_rows(names: Row, body: Sequence[Row], what: str, *, has_title: bool) -> None:
     """Prints that the names look like values, or like a title."""
     if _look_like_values(names.cells, body[:EXAMINED_ROWS], has_title=has_title):
-        print(f"{what}, line {names.line}: these values are taken for names of columns: `header: false` keeps them")
+        print(f"{what}, line {names.line}: these values are treated as column names: `header: false` keeps them")
     named = sum(cell is not None for cell in names.cells)
     is_usual = sum(len(row.cells) > named for row in body[:3]) > min(len(body), 3) // 2
     if is_usual and 2 * named <= len(body[0].cells) > 2 and None not in body[0].cells:
@@ -138,7 +138,7 @@ def _row_of_names(rows: Sequence[Row], first: int, what: str) -> int:
         first = 0  # the names, of which all but one are missing
     while _is_title(rows, first):
         if len(rows[first].cells) >= len(rows[first + 1].cells):
-            print(f"{what}, line {rows[first].line} is taken for a title, since an empty line follows, and left out")
+            print(f"{what}, line {rows[first].line} is treated as a title, since an empty line follows, and left out")
         first += 1
     below = range(first + 1, min(len(rows), TITLE_ROWS_MAX))
     later = next((at for at in below if _are_names(rows, at) or _are_periods(rows, at)), None)
@@ -151,7 +151,7 @@ def _row_of_names(rows: Sequence[Row], first: int, what: str) -> int:
         valued = sum(has_values(row.cells) for row in above)
         loss = f", {valued} with values among them" if valued else ""
         loss += ": delete empty lines if these belong to the table" if valued or not is_wider else ""
-        print(f"{what}: the lines above line {rows[later].line} are taken for a title, and left out{loss}")
+        print(f"{what}: the lines above line {rows[later].line} are treated as a title, and left out{loss}")
         return later
     words = Row(0, [None if _LIMIT.fullmatch(str(cell)) else cell for cell in rows[later].cells])
     if words.cells != rows[later].cells and not heads_values([words, *rows[later + 1 : EXAMINED_ROWS]]):  # as `<50`
@@ -159,8 +159,8 @@ def _row_of_names(rows: Sequence[Row], first: int, what: str) -> int:
     if later > first + 1 and (len(rows) - later < 3 or _DIGITS.search(str(rows[later].cells))):
         return first
     print(
-        f"{what}, line {rows[later].line} has only texts above numbers, and counts as values: "
-        f"only if it has the names of the columns, add `skip: {rows[later].line - 1}`; units go in brackets"
+        f"{what}, line {rows[later].line} has only strings above numbers, and counts as values: only if it "
+        f"has the column names, add `skip: {rows[later].line - 1}`; units go in brackets"
     )
     return first
 
@@ -242,9 +242,7 @@ def _trimmed(cells: list[Any]) -> list[Any]:
 def _names(row: Row, what: str) -> list[str]:
     """The names of the columns: repeated ones get a number, missing ones too."""
     if all(isinstance(cell, int | float) or re.fullmatch(r"-?\d+([.,]\d+)?", str(cell)) for cell in row.cells):
-        raise ValueError(
-            f"{what}, line {row.line}: names of columns are needed, these are numbers: add `header: false`"
-        )
+        raise ValueError(f"{what}, line {row.line}: column names are needed, these are numbers: add `header: false`")
     names: list[str] = []
     for number, cell in enumerate(row.cells, 1):
         name = wanted = " ".join(str(cell).split()) if cell is not None else f"Column{number}"

@@ -19,7 +19,7 @@ _Rows: TypeAlias = list[dict[str, Any]]
 def joined_rows(left: _Rows, right: _Rows, columns: Sequence[str], *, keeps_all: bool) -> _Rows:
     """The result of `Table.Join`. An empty cell is joined with none. Raises ValueError."""
     if not columns:
-        raise ValueError("tables are joined by one column at least")
+        raise ValueError("tables are joined on at least one column")
     left, right = named_alike(left, columns), named_alike(right, columns)
     for side, rows in (("left", left), ("right", right)):
         for column in columns if rows else ():

@@ -60,7 +60,9 @@ def read_sheet(
     """
     _need("python_calamine")
     if file.name.startswith("~$") and file.stat().st_size < _LOCK_BYTES_MAX:
-        raise ValueError(f"{what} only marks a workbook as open: close that, or list the files by `[!~]*{file.suffix}`")
+        raise ValueError(
+            f"{what} is the lock file of an open workbook: close it, or list the files with `[!~]*{file.suffix}`"
+        )
     try:
         book = calamine.load_workbook(file)
         visible = [one.name for one in book.sheets_metadata if one.visible is calamine.SheetVisibleEnum.Visible]
@@ -212,6 +214,6 @@ def write_sheet(file: BinaryIO, names: Sequence[str], rows: Sequence[Sequence[An
                     sheet.write_string(line, column, text)
     book.close()
     if any(type(value) is datetime.timedelta and value.days < 0 for row in rows for value in row):
-        print("spreadsheets have no negative time spans: these are texts, which their sums skip; write `.TotalHours`")
+        print("spreadsheets have no negative time spans: these are strings, which their sums skip; write `.TotalHours`")
     if any(type(each) is datetime.datetime and (each.tzinfo or each.year < 1900) for row in rows for each in row):
-        print("times with an offset or before 1900 are texts in a spreadsheet; `.DateTime` leaves the offset out")
+        print("times with an offset or before 1900 are strings in a spreadsheet; `.DateTime` leaves the offset out")

@@ -85,7 +85,7 @@ def _without_zeros(text: str, what: str) -> str:
     if (at := text.find("\0")) < 0:
         return text
     line = text.count("\n", 0, at) + 1
-    print(f"{what}, line {line}: NUL characters, as a power cut leaves them: rows may be missing there")
+    print(f"{what}, line {line}: NUL characters, typical after a power cut: rows may be missing there")
     return "\n".join(each.rpartition("\0")[2] for each in text.split("\n"))
 
 
@@ -99,7 +99,7 @@ def _without_comments(text: str, what: str) -> str:
     if not rows or has_values(rows[0].cells) or (len(last.cells) == len(rows[0].cells) and not heads_values(rows)):
         return text
     count = comments[0].count("\n")
-    print(f"{what}: the lines with `#` above line {count + 1} are taken for comments, and left out")
+    print(f"{what}: the lines with `#` above line {count + 1} are treated as comments, and left out")
     return "\n" * count + text[comments.end() :]
 
 
@@ -123,7 +123,7 @@ def _rows(text: str, separator: str, what: str, skipped: int = 0) -> Iterator[Ro
     except csv.Error as reason:
         fault = "a quotation mark is not closed" if "end of data" in str(reason) else str(reason)
         if "expected after" in fault:
-            fault = 'a value goes on behind its closing quotation mark: write `"Best" seller` as `"""Best"" seller"`'
+            fault = 'a value continues after its closing quotation mark: write `"Best" seller` as `"""Best"" seller"`'
         raise ValueError(f"{what}, line {line}: {fault}") from None
     finally:
         csv.field_size_limit(limit)
@@ -146,7 +146,7 @@ def _tell_of_uneven_rows(rows: Sequence[Row], what: str, *, is_open: bool) -> No
     width = max(widths, key=lambda each: (widths[each], each), default=0)
     for above, row in pairwise(rows) if len(widths) > 1 else ():
         if len(row.cells) > width == len(above.cells) and row.cells[-1] is None and has_values(row.cells):
-            doubt = "has one slipped, as behind a comma without quotation marks?"
+            doubt = "did an unquoted comma shift them?"
             print(f"{what}, line {row.line}: {len(row.cells)} values for {width} columns, the last one empty: {doubt}")
             break
     for above, row in pairwise(rows) if len(widths) > 1 else ():

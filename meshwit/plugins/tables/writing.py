@@ -86,7 +86,7 @@ def clocked(rows: Sequence[Sequence[Any]]) -> list[bool]:
 def cell_text(value: Any, *, clock: bool = False) -> str:
     """The text of a value in a cell; a day has its midnight with `clock` only. Raises ValueError for a file."""
     if isinstance(value, Blob):
-        raise ValueError("a file has no place in a table: write its path, its hash or its text")
+        raise ValueError("a file cannot be stored in a table: write its path, its hash or its text")
     if isinstance(value, list | tuple | dict) or is_dense_or_sparse(value):
         return json.dumps(value, ensure_ascii=False, default=data_or_text)
     if is_day(value) and not clock:

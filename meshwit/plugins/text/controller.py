@@ -113,7 +113,7 @@ class Text(Controller):
     def Split(self, text: String, separator: String) -> StringCollection:
         """The parts of a text between the separators; a text without separators is one part."""
         if not separator:
-            raise ValueError("the separator is empty: use Text.Lines or Text.Matches to divide a text differently")
+            raise ValueError("the separator is empty: use Text.Lines or Text.Matches to divide a string differently")
         if len(text) >= COLLECTION_ITEMS_MAX and occurrences(text, separator) >= COLLECTION_ITEMS_MAX:
             raise ValueError(f"the text has more than {COLLECTION_ITEMS_MAX:,} parts")
         return split_in_parts(text, separator)
@@ -148,7 +148,7 @@ class Text(Controller):
         `encoding` is that of Files.ReadText.
         """
         if blob.size > TEXT_BYTES_MAX:
-            raise ValueError(f"{blob.label} has {size_text(blob.size)}: a text may have {size_text(TEXT_BYTES_MAX)}")
+            raise ValueError(f"{blob.label} has {size_text(blob.size)}: a string may have {size_text(TEXT_BYTES_MAX)}")
         return decode_text(blob.read(), encoding, blob.label)
 
     # --- one text ----------------------------------------------------------------------------------------------
@@ -209,7 +209,7 @@ class Text(Controller):
 
 def _check_size(characters: int) -> None:
     if characters > STRING_CHARS_MAX:
-        raise ValueError(f"a text of {characters:,} characters; at most {STRING_CHARS_MAX:,} are allowed")
+        raise ValueError(f"a string of {characters:,} characters; at most {STRING_CHARS_MAX:,} are allowed")
 
 
 def _bounded(text: str) -> str:
@@ -268,7 +268,7 @@ def _place_text(template: str, place: re.Match[str], values: tuple[Any, ...]) ->
     text = text_of(value)
     if digits is not None:
         if isinstance(value, bool) or not isinstance(value, (int, float, decimal.Decimal)):
-            raise ValueError(f"{place[0]} at character {at} rounds numbers, {describe(value)} is none")
+            raise ValueError(f"{place[0]} at character {at} rounds numbers, {describe(value)} is not a number")
         is_pattern = width == digits == "0"  # `0.0`, as in a spreadsheet
         text = f"{value:z{',' if inside[4] else ''}.{1 if is_pattern else _zeros(digits) or int(digits)}f}"
     if width.startswith("-"):

@@ -29,7 +29,7 @@ def compiled(pattern: str, ignore_case: bool) -> re.Pattern[str]:
             return re.compile(pattern, re.IGNORECASE if ignore_case else 0)
     except re.error as reason:
         where = "" if reason.pos is None else f" at character {reason.pos + 1}"
-        raise ValueError(f'the pattern "{pattern}" is wrong{where}: {reason.msg}') from None
+        raise ValueError(f'the pattern "{pattern}" is invalid{where}: {reason.msg}') from None
     except (OverflowError, RecursionError):
         raise ValueError(f"the pattern {describe(pattern)} is too large") from None
 
@@ -38,7 +38,7 @@ def tell_of_line_ends(text: str, pattern: re.Pattern[str]) -> None:
     """Print a note if `$` is meant for the ends of lines, and misses those of a text from Windows."""
     is_at_ends = pattern.flags & re.MULTILINE and "$" in _LITERAL.sub("", pattern.pattern)
     if is_at_ends and not _SEES_RETURN.search(pattern.pattern) and "\r\n" in text:
-        print(f'the text has line ends of Windows: in "{pattern.pattern}" write \\r?$ for $', file=sys.stderr)
+        print(f'the text has Windows line endings: in "{pattern.pattern}" write \\r?$ for $', file=sys.stderr)
 
 
 def replacement_parts(replacement: str, pattern: re.Pattern[str]) -> list[str | int]:

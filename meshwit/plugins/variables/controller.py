@@ -75,7 +75,7 @@ class Variables(Controller):
             return value.lower() == "true"
         if isinstance(value, bool):
             return value
-        raise ValueError('Bool can be made of a Bool, "true" or "false"')
+        raise ValueError('Bool can be made from a Bool, "true" or "false"')
 
     @activity(inline=True, name="Boolean")
     def boolean(self, value: Object) -> Bool:
@@ -131,7 +131,7 @@ class Variables(Controller):
         """A colour from red, green, blue and alpha, 0 to 255 each."""
         for name, part in (("red", red), ("green", green), ("blue", blue), ("alpha", alpha)):
             if not 0 <= part <= 255:
-                raise ValueError(f"{name} is {part}, a part of a colour must be 0 to 255")
+                raise ValueError(f"{name} is {part}, a colour component must be 0 to 255")
         return Color(red, green, blue, alpha)
 
     @activity(inline=True, name="Color")
@@ -293,7 +293,7 @@ def _constructor(kind: IntegerType | FloatingType | DecimalType) -> Callable[...
     def construct(value: Any) -> Any:
         return kind.explicit(value)
 
-    construct.__doc__ = f"A value of type {kind.name}: {kind.literal_forms}. Converts numbers and texts explicitly."
+    construct.__doc__ = f"A value of type {kind.name}: {kind.literal_forms}. Converts numbers and strings explicitly."
     construct.__annotations__ = {"value": Object, "return": Annotated[Any, Script(kind.name)]}
     return construct
 
@@ -317,7 +317,7 @@ def _range(kind: IntegerType | FloatingType | DecimalType) -> Callable[..., Any]
 
     numbers.in_parts = parts  # type: ignore[attr-defined]  # for the leader of a job, see `statement_compiler`
     element = Annotated[Any, Script(kind.name)]
-    numbers.__doc__ = "The numbers from `start`, by `step`, up to but without `stop`."
+    numbers.__doc__ = "The numbers from `start`, by `step`, up to but excluding `stop`."
     numbers.__annotations__ = {
         "start": element,
         "stop": element,

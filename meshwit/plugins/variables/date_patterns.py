@@ -110,8 +110,8 @@ def _read(pattern: str) -> tuple[str | _Part, ...]:
             raise ValueError(f'"{pattern}" is written "{_in_place(meant)}" here')
         else:
             raise ValueError(
-                f'"{found[0]}" in "{pattern}" stands for nothing: there are {", ".join(_PARTS)}; other letters stand '
-                "between '…'"
+                f'"{found[0]}" in "{pattern}" is not a format code: choose from {", ".join(_PARTS)}; other '
+                "letters go between '…'"
             )
     named = {part.field for part in parts if not isinstance(part, str)}
     if "minute" in named and not named & {"hour", "clock hour"}:

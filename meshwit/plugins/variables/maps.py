@@ -28,7 +28,7 @@ class MapType(ScriptType):
     def coerce(self, value: object) -> object:
         if type(value) is dict and not self.holds(value):
             odd = next(key for key in value if type(key) is not str)
-            raise ValueError(f"the names in a Map are texts, {describe(odd)} is none")
+            raise ValueError(f"the names in a Map are strings, {describe(odd)} is not")
         return super().coerce(value)
 
     def adopt(self, value: object, blobs: Any) -> object:
@@ -61,7 +61,7 @@ def named_value(value: object, name: str) -> object:
         raise ValueError(f"{describe(value)} has no member `{name}`")
     if known := known_name(value, name):
         return value[known]
-    more = f"; `Map.{name}(…)` tells about the map itself" if name in ("Count", "Names", "Values") else ""
+    more = f"; `Map.{name}(…)` describes the map itself" if name in ("Count", "Names", "Values") else ""
     raise ValueError(f"the map has no member `{name}`: it has {names_in(value)}{more}")
 
 

@@ -39,7 +39,7 @@ def _digits(value: Any) -> Any:
         if "_" in value or (len(value) > PART_CHARS and _NO_NUMBER.search(value, 0, PART_CHARS)):
             raise ValueError(f"{describe(value)} is not a number")
         if _WITH_COMMA.fullmatch(value):
-            other = f", or no mark between thousands, {value.replace(',', '')}" if value.strip()[-4:-3] == "," else ""
+            other = f", or no thousands separator, {value.replace(',', '')}" if value.strip()[-4:-3] == "," else ""
             raise ValueError(f"{describe(value)} has a comma: a number has a point, {value.replace(',', '.')}{other}")
         return value.strip()
     return value
@@ -92,7 +92,7 @@ class IntegerType(ScriptType):
                 raise ValueError(f"{value} is not a whole number")
             value = int(value)
         elif isinstance(value, bool) or not isinstance(value, int):
-            raise ValueError(f"{self.name} can be made of a number or a text, not of {describe(value)}")
+            raise ValueError(f"{self.name} can be made from a number or a string, not from {describe(value)}")
         return self.coerce(value)  # type: ignore[return-value]
 
 
@@ -119,7 +119,7 @@ class FloatingType(ScriptType):
         except OverflowError:
             raise ValueError(f"{describe(value)} does not fit {self.name}") from None
         if result != value:
-            raise ValueError(f"{value} loses digits as {self.name}: write {self.name}(...) if that is meant")
+            raise ValueError(f"{value} loses digits as {self.name}: write {self.name}(...) if that is intended")
         return result
 
     def literal(self, value: object) -> object:
@@ -146,7 +146,7 @@ class FloatingType(ScriptType):
     def explicit(self, value: object) -> float:
         """The result of `Double(x)`: the nearest number; text is parsed."""
         if isinstance(value, bool) or not isinstance(value, (int, float, str, decimal.Decimal)):
-            raise ValueError(f"{self.name} can be made of a number or a text, not of {describe(value)}")
+            raise ValueError(f"{self.name} can be made from a number or a string, not from {describe(value)}")
         digits = _digits(value)
         try:
             result = self.rounded(float(digits))
@@ -180,7 +180,7 @@ class DecimalType(ScriptType):
     def coerce(self, value: object) -> object:
         if isinstance(value, bool) or not isinstance(value, (int, decimal.Decimal)):
             _digits(value)  # raises if a comma is the cause
-            raise ValueError(f"{describe(value)} is not a Decimal: write Decimal(...) if that is meant")
+            raise ValueError(f"{describe(value)} is not a Decimal: write Decimal(...) if that is intended")
         return self.bounded(decimal.Decimal(value))
 
     def literal(self, value: object) -> object:
@@ -195,7 +195,7 @@ class DecimalType(ScriptType):
     def explicit(self, value: object) -> decimal.Decimal:
         """The result of `Decimal(x)`: the decimal number in the value's text."""
         if isinstance(value, bool) or not isinstance(value, (int, float, str, decimal.Decimal)):
-            raise ValueError(f"Decimal can be made of a number or a text, not of {describe(value)}")
+            raise ValueError(f"Decimal can be made from a number or a string, not from {describe(value)}")
         try:
             return self.bounded(decimal.Decimal(repr(value) if isinstance(value, float) else _digits(value)))
         except decimal.InvalidOperation:

@@ -78,7 +78,7 @@ def make_options(**given: Any) -> ProcessingOptions:
 def _unknown(what: str, value: object, allowed: tuple[str, ...]) -> str:
     near = did_you_mean(str(value), allowed)
     return f"unknown {what} {describe(value)}: " + (
-        near.replace("`", '"') if near else f"there are {', '.join(allowed)}"
+        near.replace("`", '"') if near else f"choose from {', '.join(allowed)}"
     )
 
 

@@ -59,7 +59,7 @@ class GuidType(ScriptType):
     """A 128-bit identifier."""
 
     name = "Guid"
-    literal_forms = 'a text such as "0f8fad5b-d9cb-469f-a165-70867728950e"'
+    literal_forms = 'a string such as "0f8fad5b-d9cb-469f-a165-70867728950e"'
 
     def holds(self, value: object) -> bool:
         return isinstance(value, uuid.UUID)
@@ -247,7 +247,7 @@ SIMPLE: tuple[ScriptType, ...] = (
 def check_length(characters: int) -> None:
     """Raises ValueError if a String cannot be so long."""
     if characters > STRING_CHARS_MAX:
-        raise ValueError(f"a text of {characters:,} characters is too long: at most {STRING_CHARS_MAX:,} are allowed")
+        raise ValueError(f"a string of {characters:,} characters is too long: at most {STRING_CHARS_MAX:,} are allowed")
 
 
 def _joined(left: str, right: str) -> str:

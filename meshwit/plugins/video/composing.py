@@ -40,13 +40,13 @@ def new_film(context: Context) -> Iterator[Path]:
 
 def _pictures(images: Sequence[Blob | None], missing: str) -> Iterator[tuple[str, Picture]]:
     if missing not in _MISSING:
-        raise ValueError(f'unknown value "{missing}" of missing: there are {", ".join(_MISSING)}')
+        raise ValueError(f'unknown value "{missing}" of missing: choose from {", ".join(_MISSING)}')
     gaps = [position for position, image in enumerate(images) if image is None]
     if gaps and missing == "Fail":
         shown = ", ".join(f"images[{position}]" for position in gaps[:5]) + (", …" if len(gaps) > 5 else "")
         raise ValueError(
-            f"{len(gaps)} of {len(images)} images are NULL ({shown}): "
-            'render them again, or give missing: "Hold" or missing: "Skip"'
+            f"{len(gaps)} of {len(images)} images are NULL ({shown}): render them again, or pass missing: "
+            '"Hold" or missing: "Skip"'
         )
     if len(gaps) == len(images):
         raise ValueError("a video without images: at least 1 is needed")

@@ -202,5 +202,7 @@ class Videos(Controller):
         """
         endings = _SUFFIXES.get(video.media_type, (video.suffix,))
         if PurePath(path).suffix.lower() not in endings:
-            raise ValueError(f'"{path}" does not end like a file of type {video.media_type}: {", ".join(endings)}')
+            raise ValueError(
+                f'"{path}" does not have the extension of a file of type {video.media_type}: {", ".join(endings)}'
+            )
         save(context, path, video, lambda file, was: originals.spare_film(file, path, video, was))

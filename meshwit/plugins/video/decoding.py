@@ -61,7 +61,7 @@ def opened_film(source: Blob | Path) -> Iterator[tuple[Any, Any]]:
                 raise ValueError(f"{label_of(source)} has no images: its tracks are {_tracks(container)}")
             yield container, container.streams.video[0]
     except av.FFmpegError as reason:
-        why = ": it is a GIF, of which `Image.Open` reads the first picture" if _is_gif(path) else ""
+        why = ": it is a GIF, of which `Image.Open` reads the first image" if _is_gif(path) else ""
         why = why or f", or is broken: {reason.strerror}"
         raise ValueError(f"{label_of(source)} is not a readable video{why}") from None
 
@@ -186,9 +186,9 @@ def frame_times(source: Blob) -> FrameTimes:
                     starts.append((packet.pts, packet.dts))
         told = float(stream.frames * stream.time_base) if kind == "avi" else (container.duration or 0) / av.time_base
     if shown and told - end > _LENGTH_OFF_S + end / len(shown):
-        print(f"{label_of(source)} is cut short: it ends after {end:.1f} of its {told:.1f} s", file=sys.stderr)
+        print(f"{label_of(source)} is truncated: it ends after {end:.1f} of its {told:.1f} s", file=sys.stderr)
     elif kind == "mpegts" and all(source.size % size for size in _PACKET_BYTES):
-        print(f"{label_of(source)} is cut short: it ends within a packet, after {len(shown):,} frames", file=sys.stderr)
+        print(f"{label_of(source)} is truncated: it ends within a packet, after {len(shown):,} frames", file=sys.stderr)
     if blank:
         print(f"{label_of(source)} is damaged: {blank:,} of its {len(shown):,} frames hold only zeros", file=sys.stderr)
     if not shown:
@@ -218,7 +218,7 @@ def frames(source: Blob, wanted: range, times: FrameTimes | None = None) -> Iter
         number = wanted[0] if wanted[0] < 0 else wanted[-1]
         raise ValueError(f"{label_of(source)} has the frames 0 to {len(times) - 1}, there is no frame {number}")
     if not times.are_even(wanted):
-        print(f"{label_of(source)} shows some frames longer than others: a film made of them has other times")
+        print(f"{label_of(source)} shows some frames longer than others: a video made of them has different timing")
     with opened_film(source) as (container, stream):
         left, display, metadata = iter(wanted), Display(stream), FilmMetadata(container)
         metadata.tell_of_utc()
@@ -235,7 +235,10 @@ def frames(source: Blob, wanted: range, times: FrameTimes | None = None) -> Iter
             if times.exact and frame.pts > time:
                 break
             if frame.interlaced_frame and number == wanted[0]:
-                print(f"{label_of(source)} is interlaced, so its stills have combs: `Video.Convert` removes them")
+                print(
+                    f"{label_of(source)} is interlaced, so its stills have combing artifacts: `Video.Convert` "
+                    "removes them"
+                )
             picture = display.picture(frame)
             seconds = (frame.time or 0.0) - float((stream.start_time or 0) * stream.time_base)
             if exif := metadata.of_still(seconds):

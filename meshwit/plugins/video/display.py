@@ -66,9 +66,9 @@ class Display:
     def _tell_of_losses(self, frame: Any) -> None:
         if self._first_aspect and self._decoder.sample_aspect_ratio not in (None, 0, self._first_aspect):
             self._first_aspect = None
-            print("a film changes the shape of its pixels, as from 4:3 to 16:9: all images get the shape of its first")
+            print("a video changes its aspect ratio, as from 4:3 to 16:9: all frames get that of the first")
         if self._is_first and frame.side_data.get("SPHERICAL") is not None:
-            print("a film loses its mark of a 360° panorama: players show the result flat")
+            print("a video loses its mark of a 360° panorama: players show the result flat")
         self._is_first = False
 
     def deinterlaced(self, frame: Any) -> Iterator[Any]:

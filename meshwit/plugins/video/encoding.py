@@ -153,7 +153,7 @@ def film_stream(
     context = stream.codec_context
     context.width, context.height = size[0] + size[0] % 2, size[1] + size[1] % 2
     if (context.width, context.height) != size:
-        print(f"a video has even sides: {size[0]} x {size[1]} pixels become {context.width} x {context.height}")
+        print(f"a video needs even dimensions: {size[0]} x {size[1]} pixels become {context.width} x {context.height}")
     context.pix_fmt = "yuv420p"
     if time_base is not None:
         context.time_base = time_base

@@ -74,12 +74,12 @@ class FilmMetadata:
     def tell_of_losses(self) -> None:
         """Print the parts that a new film lacks. It names no file: a whole folder gets one note."""
         if self._passing:
-            print(f"a changed video lacks this of its original: {', '.join(self._passing)}")
+            print(f"a changed video lacks this metadata of its original: {', '.join(self._passing)}")
 
     def tell_of_utc(self) -> None:
         """Print that `started_at` may not be the time of the place."""
         if self.is_in_utc:
-            print("a film tells its time in UTC, or by a camera without time zones: photos may differ by hours")
+            print("a video records its time in UTC, or by a camera without time zones: photos may differ by hours")
 
     def lasting(self) -> dict[str, str]:
         """The metadata for a new film; if there is any, with the mark of a film that was made here."""

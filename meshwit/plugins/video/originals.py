@@ -30,5 +30,5 @@ def spare_film(file: Path, path: str, video: Blob, was: Replaced, *, keeps: bool
             is_other = old.started_at != FilmMetadata(new).started_at
     except (ValueError, OSError):
         return False
-    spare_camera_file(file, path, "film", is_other=is_other, keeps=keeps)
+    spare_camera_file(file, path, "video", is_other=is_other, keeps=keeps)
     return True

@@ -172,7 +172,7 @@ def add_sound(film: Path, sound: Blob, path: Path) -> None:
                 if not packet.size:
                     continue
                 if packet.pts is None or packet.dts is None:
-                    raise ValueError("the images have no times: use Video.Convert before")
+                    raise ValueError("the images have no times: use Video.Convert first")
                 end = max(end, (packet.pts - begin + packet.duration) * stream.time_base)
                 while track.end < end * RATE and (part := next(parts, None)) is not None:
                     track.add(part[1], part[0])
@@ -188,7 +188,7 @@ def add_sound(film: Path, sound: Blob, path: Path) -> None:
             track.finish_part(end)
             track.close()
     except av.FFmpegError as reason:
-        raise ValueError(f"the images cannot be copied ({reason.strerror}): use Video.Convert before") from None
+        raise ValueError(f"the images cannot be copied ({reason.strerror}): use Video.Convert first") from None
 
 
 def heard_track(source: Blob) -> int | None:
@@ -199,9 +199,9 @@ def heard_track(source: Blob) -> int | None:
         return None
     heard = [track for track in channels if len(channels) > 1 and _is_heard(source, track)] or [min(channels)]
     if channels[heard[0]] > 2:
-        print(f"{label_of(source)} has {channels[heard[0]]} channels of sound: they become stereo", file=sys.stderr)
+        print(f"{label_of(source)} has {channels[heard[0]]} audio channels: they become stereo", file=sys.stderr)
     if len(heard) > 1:
-        print(f"{label_of(source)} has {len(heard)} sound tracks: only the first is used", file=sys.stderr)
+        print(f"{label_of(source)} has {len(heard)} audio tracks: only the first is used", file=sys.stderr)
     return heard[0]
 
 

@@ -138,9 +138,9 @@ def joined_metadata(sources: Sequence[Blob]) -> dict[str, str]:
     position = next((at for at, each in enumerate(found) if each.lasting()), 0)
     metadata, start = found[position].lasting(), found[position].started_at
     if position and "location" in metadata:
-        print(f"the joined video tells where videos[{position}] was taken: `Video.WithoutGps` removes that")
+        print(f"the joined video records where videos[{position}] was taken: `Video.WithoutGps` removes that")
     if start and any(each.started_at and abs(each.started_at - start).days for each in found):
-        print(f"the joined video has the date of videos[{position}], {start.date()}; other parts are of other days")
+        print(f"the joined video has the date of videos[{position}], {start.date()}; other parts are from other days")
     return metadata
 
 

@@ -130,5 +130,5 @@ def test_the_page_is_reached_through_a_proxy_that_the_owner_names(client):
     assert request(client, "GET", "/v1/mesh", **hub, **given)[0] == 200
     assert request(client, "GET", "/v1/mesh", **{**hub, "Origin": "https://evil.example"}, **given)[0] == 403
     assert request(client, "GET", "/v1/mesh", Host="example", **given)[0] == 403
-    with pytest.raises(PeerError, match="no address of a proxy"):
+    with pytest.raises(PeerError, match="not a proxy"):
         client.page_address("hub.example")

@@ -226,7 +226,7 @@ def test_a_peer_that_does_not_know_the_job_yet_is_asked_again(jobs, tmp_path, qu
     def at_last(job: FakeJob) -> None:
         attempts.append(job)
         if len(attempts) < 4:
-            raise PeerError("nobody leads it")
+            raise PeerError("it has no leader")
         job.end(EMPTY)
 
     elsewhere.on_attach = at_last

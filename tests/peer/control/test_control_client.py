@@ -39,7 +39,7 @@ def test_everything_it_is_asked_for_is_done(tmp_path):
 
         assert client.invite().text == "41-otter-violin"
         assert client.invite("token", 2).expires_in_s == 7200
-        assert client.approve("den") == "den is let in"
+        assert client.approve("den") == "den is admitted"
         assert client.expel("otter") == "otter is expelled"
         assert client.forget("otto") == "otto is forgotten"
         client.down()
@@ -138,7 +138,7 @@ def test_who_looks_for_a_peer_that_starts_waits_for_it(tmp_path, caplog):
 
         threading.Timer(TELL_AFTER_S + 0.5, runtime_file.write, (folder, content)).start()
         assert list(runtime_file.running(tmp_path)) == [(folder, content)]
-        assert caplog.messages == ["waiting for the peer of this device, which starts"]
+        assert caplog.messages == ["waiting for the peer of this device to start"]
 
         runtime_file.write(folder, starting)
         process.communicate(b"\n")

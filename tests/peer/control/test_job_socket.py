@@ -504,7 +504,7 @@ def test_open_jobs_count_as_connections(jobs, tmp_path):
 def test_too_many_open_jobs_are_told_and_commands_go_on(jobs, tmp_path):
     with ServedJobs(tmp_path, jobs, ControlLimits(close_timeout_s=1, sockets_max=1)) as served:
         with start_job(served.client, asked(jobs), jobs.codec):
-            with pytest.raises(PeerError, match="1 jobs and executors are open here already"):
+            with pytest.raises(PeerError, match="1 jobs and executors are already open here"):
                 start_job(served.client, asked(jobs), jobs.codec)
             assert served.client.mesh().name
         assert len(jobs.led) == 1

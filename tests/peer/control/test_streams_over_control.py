@@ -68,7 +68,7 @@ def test_a_failure_is_that_of_its_item(served):
 def test_an_item_that_cannot_cross_fails_alone(served):
     with opened(served) as stream:
         futures = stream.submit_many([1, object(), 3])
-        with pytest.raises(ValueError, match="cannot cross"):
+        with pytest.raises(ValueError, match="cannot be serialized"):
             futures[1].result(PATIENCE_S)
         assert [futures[0].result(PATIENCE_S), futures[2].result(PATIENCE_S)] == [2, 6]
 
@@ -242,7 +242,7 @@ def test_a_script_calls_what_the_peer_allows_and_nothing_else(served):
     good, foreign, borrowed = [job.wait(PATIENCE_S) for job in submitted]
     assert good.returned == [6]
     assert "does not allow the functions of time" in foreign.error.message
-    assert "not of a package that this device allows" in borrowed.error.message
+    assert "not in a package that this device allows" in borrowed.error.message
 
 
 def test_a_peer_stops_cleanly_while_clients_are_leaving(tmp_path, monkeypatch):

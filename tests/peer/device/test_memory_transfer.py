@@ -306,7 +306,7 @@ def test_attack_a_wrong_proof_and_one_passed_on_by_another_show_nothing(tmp_path
         for wrong in (bytes(32), offer.owned, by_b, proof(found[1], "read", bytes(16), thief, a)):
             pair.accused.clear()
             pair.peers[a].received(thief, encode(MemoryProof(wrong)))
-            assert pair.accused == [(thief, "showed what does not lie in this peer's folder")]
+            assert pair.accused == [(thief, "referred to a file outside this peer's folder")]
             assert not pair.peers[a].shares_memory_with(thief)
             assert pair.peers[a].place(thief, bytes(MIB)) is None
         pair.peers[a].received(thief, encode(MemoryProof(proof(found[1], "read", offer.nonce, thief, a))))
@@ -325,6 +325,6 @@ def test_attack_names_freed_twice_or_never_placed_change_nothing(tmp_path: Path)
         placed = [pair.peers[a].place(b, bytes([n]) * MIB) for n in range(4)]
         assert len({each.name for each in placed if each is not None}) == 4
         pair.peers[a].received(b, b"\xc1")
-        assert pair.accused == [(b, "sent what is no message about this device")]
+        assert pair.accused == [(b, "sent an invalid shared memory message")]
 
     play(tmp_path, story)

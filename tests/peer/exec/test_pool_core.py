@@ -117,7 +117,7 @@ def test_queue_is_bounded():
 
 def test_wrong_calls():
     pool = Dialogue().running()
-    with pytest.raises(ValueError, match="open already"):
+    with pytest.raises(ValueError, match="already open"):
         pool.submit(0, 1)
     with pytest.raises(ValueError, match="not prepared"):
         pool.submit(1, 1, step=5)
@@ -125,7 +125,7 @@ def test_wrong_calls():
         pool.submit(1, 0)
     with pytest.raises(ValueError, match="open batches"):
         pool.release(1)
-    with pytest.raises(ValueError, match="prepared already"):
+    with pytest.raises(ValueError, match="already prepared"):
         pool.core.prepare(1)
     with pytest.raises(ValueError, match="at least one"):
         PoolCore(0)

@@ -172,7 +172,7 @@ def test_an_item_whose_peers_are_lost_three_times_is_set_aside_as_killed():
     assert job.state == "running"
     losing(job, 0, names[LOSSES_MAX - 1 :])
     assert job.state == "failed"
-    assert job.leader.failure.message == f"{LOSSES_MAX} peers were lost while they ran this, a22 the last"
+    assert job.leader.failure.message == f"{LOSSES_MAX} peers were lost while running this, most recently a22 the last"
     assert (job.leader.failure.peer, job.leader.failure.item) == ("a22", 0)
 
 
@@ -253,7 +253,7 @@ def test_a_peer_without_the_same_version_of_a_controller_gets_nothing():
     told = left_out(job)
     assert told["newer"] == "has lab 1.4.0, the job wants 1.2.3"
     assert told["older"] == "has lab 0.9.0, the job wants 1.2.3"
-    assert told["without"] == "has no controller leading:Lab, or misses what that needs"
+    assert told["without"] == "has no controller leading:Lab, or lacks its dependencies"
 
 
 def test_max_clients_bounds_the_peers_and_another_takes_the_place_of_one_that_leaves():

@@ -172,8 +172,8 @@ def test_a_job_on_files_of_another_device_waits_for_that_device():
     assert away.leader.questions == []
     assert away.leader.failure is not None
     assert away.leader.failure.message == (
-        "`Lab.Read` works on files of rig, where the job was submitted: it goes on there when that "
-        "device is back, or with `meshwit resume a1b2` there"
+        "`Lab.Read` works on files on rig, where the job was submitted: it continues there when that device "
+        "is back, or with `meshwit resume a1b2` there"
     )
 
 

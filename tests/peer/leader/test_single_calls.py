@@ -19,5 +19,5 @@ def test_a_note_names_the_file_that_its_device_knows_by_a_hash(tmp_path):
     job = LedJob("Int:x = Lab.Double(Lab.Double(1));", workers={"attic": 1})
     job.value = lambda _step, _number: clip
     job.ends(0, at="attic")
-    job.ends(0, at="attic", step=2, printed={0: f"{clip} is cut short"})
-    assert [each.text for each in job.told_of(events.Printed)] == ["cards/clip.avi is cut short"]
+    job.ends(0, at="attic", step=2, printed={0: f"{clip} is truncated"})
+    assert [each.text for each in job.told_of(events.Printed)] == ["cards/clip.avi is truncated"]

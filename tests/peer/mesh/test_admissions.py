@@ -124,7 +124,7 @@ def test_an_approval_is_the_end_also_where_the_device_does_not_hang_up(tmp_path)
 def test_nobody_is_let_in_twice_or_unseen(tmp_path):
     async def test(door, bob):
         for waiting in ("", "nobody", bob.id):
-            with pytest.raises(PeerError, match="does not wait"):
+            with pytest.raises(PeerError, match="is no longer waiting"):
                 door.admissions.approve(waiting)
         guest = Guest(bob, door)
         asking = asyncio.create_task(guest.ask())
@@ -147,7 +147,7 @@ def test_who_goes_waits_no_longer_and_cannot_be_let_in_at_that_moment(tmp_path):
         (waiting,) = door.admissions._waiting.values()
         while not waiting.conversation.ended:  # until the member's side has noticed, before anything else has run
             await asyncio.sleep(0)
-        with pytest.raises(PeerError, match="does not wait"):
+        with pytest.raises(PeerError, match="is no longer waiting"):
             door.admissions.approve(bob.id)
         await asking
         await until(lambda: not door.admissions.pending())
@@ -192,7 +192,7 @@ def test_codes_are_not_made_without_end(tmp_path):
     async def test(door, bob):
         for _ in range(8):
             door.admissions.new_code()
-        with pytest.raises(ValueError, match="open already"):
+        with pytest.raises(ValueError, match="already open"):
             door.admissions.new_code()
 
     at_the_door(tmp_path, test)

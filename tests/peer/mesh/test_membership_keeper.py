@@ -49,7 +49,7 @@ def test_in_no_mesh_nobody_is_a_member_and_nothing_is_told(profile):
     assert keeper.chain == b"" and keeper.mesh_hash(b"salt") == b"\0" * 32
     assert keeper.admits(b"", b"x" * 32) and not keeper.is_expelled(device("bob").id)
     for asked in (lambda: keeper.membership, lambda: keeper.mesh, keeper.secrets, keeper.secrets_for_members):
-        with pytest.raises(TrustError, match="in no mesh"):
+        with pytest.raises(TrustError, match="not in a mesh"):
             asked()
 
 
@@ -132,7 +132,7 @@ def test_expulsions_of_another_member_are_taken_and_leave_the_secret_stale_until
 def test_secrets_that_are_none_are_refused_and_change_nothing(keeper):
     before = keeper.membership
     for raw in (b"", b"garbage", msgspec.msgpack.encode([1, 2]), msgspec.msgpack.encode([(b"x", 1, b"y")])):
-        with pytest.raises(ValueError, match="no secrets"):
+        with pytest.raises(ValueError, match="not valid mesh secrets"):
             keeper.add_secrets(raw)
     assert keeper.membership == before
 

@@ -141,7 +141,7 @@ def test_a_wish_to_approve_reaches_the_member_where_somebody_waits(tmp_path):
     [b"", b"\xc1", b"garbage", msgspec.msgpack.encode({"type": "coup"}), msgspec.msgpack.encode([1]),
      msgspec.msgpack.encode({"type": "standing", "secrets": "text"}), b"\x81" * 2000,
      msgspec.msgpack.encode({"type": "standing", "secrets": b"none"})],
-    ids=["empty", "invalid", "text", "unknown", "list", "wrong kind", "nested", "no secrets"],
+    ids=["empty", "invalid", "text", "unknown", "list", "wrong kind", "nested", "not valid mesh secrets"],
 )  # fmt: skip
 def test_what_cannot_be_read_is_a_complaint_and_nothing_else(tmp_path, raw):
     async def test(ada, bob):

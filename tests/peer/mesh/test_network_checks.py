@@ -64,7 +64,7 @@ def test_a_device_that_is_well_has_nothing_to_do():
 @pytest.mark.parametrize(
     ("fields", "state", "what", "do"),
     [
-        ({"running": False}, "fail", "none runs", "meshwit up"),
+        ({"running": False}, "fail", "not running", "meshwit up"),
         ({"home_fault": "Permission denied"}, "fail", "cannot be written", "MESHWIT_HOME"),
         ({"open_keys": ("/h/key.pem",)}, "fail", "/h/key.pem can be read by other users", "chmod 600 '/h/key.pem'"),
         ({"interfaces": ()}, "fail", "none leads to other devices", "connect"),
@@ -77,7 +77,7 @@ def test_a_device_that_is_well_has_nothing_to_do():
         ),
         (
             {"interfaces": (Interface("eth0", InterfaceKind.REAL, ("169.254.3.4/16", "fe80::1%eth0/64")),)},
-            *("warn", "an address that it gave itself", "router"),
+            *("warn", "a self-assigned address", "router"),
         ),
         ({"multicast": {"192.168.1.7": "dropped"}}, "fail", "multicast: none from 192.168.1.7", "5353"),
         ({"discovery_fault": "port taken"}, "fail", "mDNS did not start", "--peer HOST"),
@@ -90,7 +90,7 @@ def test_a_device_that_is_well_has_nothing_to_do():
             "client isolation",
         ),
         ({"seen": seen(DialOutcome.UNREACHABLE)}, "fail", "192.168.1.8:7723 is seen, but does not answer", "isolation"),
-        ({"seen": seen(DialOutcome.REFUSED)}, "warn", "nobody listens there", "meshwit up"),
+        ({"seen": seen(DialOutcome.REFUSED)}, "warn", "nothing is listening there", "meshwit up"),
         ({"peers_alive": 1}, "warn", "none is seen by mDNS", "--peer HOST"),
         ({"peers_alive": 1, "seen": seen(DialOutcome.ANSWERED, OTHER)}, "warn", "another mesh", "meshwit leave"),
         ({"clock_s": 0.0}, "fail", "years behind", "set the clock"),
@@ -126,7 +126,7 @@ def test_other_meshes_patch_versions_ports_and_missing_ipv6_are_no_trouble():
     )
     assert troubles(observed) == []
     texts = [each.what for each in judge(observed)]
-    for part in ("bob's", "den has 0.1.7", "7724 instead of 7723", "IPv6: there is none"):
+    for part in ("bob's", "den has 0.1.7", "7724 instead of 7723", "IPv6: not available"):
         assert any(part in text for text in texts)
 
 
@@ -146,7 +146,7 @@ def loopback(monkeypatch):
 def test_a_device_without_a_peer_is_examined(tmp_path):
     """The real checks, on whatever device this runs: the findings vary, a good end does not."""
     findings = asyncio.run(asyncio.wait_for(diagnose(tmp_path / "new", None), 20))
-    assert any("none runs" in each.what for each in findings)
+    assert any("not running" in each.what for each in findings)
     assert not any(each.what.startswith("configuration") for each in findings if each.state != "ok")
 
 

@@ -14,7 +14,7 @@ def test_a_notice_is_told_once_and_stands_until_it_is_over():
         lambda peer, why: complaints.append(peer), lambda: now[0],
     )  # fmt: skip
     for _ in range(100):
-        notices.told("refused", "attic refuses this device: it was let in by den, who was expelled")
+        notices.told("refused", "attic refuses this device: it was admitted by den, who was expelled")
         notices.misbehaved(PeerId("me"), "another device publishes in the name of this one")
         notices.doubled(PeerId("other"))
     notices.misbehaved(PeerId("other"), "sends nonsense")

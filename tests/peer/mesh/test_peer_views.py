@@ -76,7 +76,7 @@ def test_notes_tell_what_is_worth_a_word():
         )
     }
     assert views["fine"] == "" and views["resting"] == "on battery"
-    assert "0.9" in views["old"] and "lets everybody in" in views["old"]
+    assert "0.9" in views["old"] and "admits any device" in views["old"]
 
 
 def test_gpus_are_named_with_their_number():

@@ -85,9 +85,9 @@ def test_three_digits_tell_a_rate(per_s, text):
 LOAD = DeviceLoad(busy_cores=0.0, cores=4, memory_available=1 << 30)
 RESTING = [
     ("plugged-in", {"battery": 0.42, "plugged_in": False}, "it runs on battery (42%)"),
-    ("plugged-in", {}, "this system does not tell whether the device is plugged in"),
+    ("plugged-in", {}, "this system does not report whether the device is plugged in"),
     ("idle", {"idle_s": 3.0}, "somebody uses it"),
-    ("idle", {}, "this system does not tell when the device was last used"),
+    ("idle", {}, "this system does not report when the device was last used"),
 ]
 WORKING = [
     ("always", {"battery": 0.01, "plugged_in": False, "idle_s": 0.0}),

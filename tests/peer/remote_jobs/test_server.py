@@ -128,7 +128,7 @@ def test_a_peer_with_too_many_watchers_refuses_more(tmp_path: Path, monkeypatch)
         job = Watched(pair.leader, WAITS, str(tmp_path), str(tmp_path / "gate"), "")
         pair.other.services.say(pair.leader.me, WatchJob(9, job.job.id))
         told = await until(lambda: [each for each in pair.heard if isinstance(each, JobOutcome)], "it is told")
-        assert "follow its jobs already" in told[0].why
+        assert "clients already follow its jobs" in told[0].why
         (tmp_path / "gate").touch()
         await job.ends()
 

@@ -27,7 +27,7 @@ def test_a_large_cache_on_that_disk_is_named_as_what_may_go(tmp_path, monkeypatc
     blobs.mkdir(parents=True)
     with (blobs / "film").open("wb") as file:
         file.truncate(size)
-    named = f"; {blobs.parent} holds 0.2 GB that may go" if is_named else ""
+    named = f"; {blobs.parent} holds 0.2 GB that can be deleted" if is_named else ""
     assert full_disk(tmp_path / "home").do == f"remove files that you do not need from it{named}"
 
 

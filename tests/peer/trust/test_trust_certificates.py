@@ -83,7 +83,7 @@ def test_attack_a_link_left_out_doubled_or_swapped():
 def test_attack_a_member_signed_by_a_stranger_in_the_place_of_a_member():
     eve = device("eve")
     forged = issue(eve, HOME.mesh, device("cid").public_key, "cid", NOW)
-    assert fault((*CHAINS["bob"], forged)) == "the chain of certificates is broken"
+    assert fault((*CHAINS["bob"], forged)) == "the certificate chain is broken"
     posing = msgspec.structs.replace(forged, issuer=device("bob").public_key)
     assert "signature" in fault((*CHAINS["bob"], posing))
 
@@ -106,10 +106,10 @@ def test_the_date_of_issue_is_not_judged():
 
 def test_attack_an_invite_is_no_membership_and_certifies_nobody():
     invite = admitted(HOME.chain, "ada", "cid", kind=CertificateKind.INVITE)
-    assert fault(invite) == "an invite is no membership"
+    assert fault(invite) == "an invite is not a membership"
     assert fault(invite, kind=CertificateKind.INVITE) == ""
-    assert "no membership" in fault(admitted(invite, "cid", "dan"), "dan")
-    assert fault(CHAINS["cid"], kind=CertificateKind.INVITE) == "a membership is no invite"
+    assert "not a membership" in fault(admitted(invite, "cid", "dan"), "dan")
+    assert fault(CHAINS["cid"], kind=CertificateKind.INVITE) == "a membership is not an invite"
 
 
 def test_a_peer_of_the_same_device_is_a_member_and_may_certify():
@@ -138,7 +138,7 @@ def test_attack_an_expelled_peer_returns():
 
 
 def test_attack_a_chain_through_an_expelled_issuer():
-    assert fault(CHAINS["cid"], expelled={device("bob").id: frozenset()}) == "it was let in by bob, who was expelled"
+    assert fault(CHAINS["cid"], expelled={device("bob").id: frozenset()}) == "it was admitted by bob, who was expelled"
 
 
 def test_those_kept_stay_and_so_do_those_they_let_in():

@@ -64,7 +64,7 @@ def test_all_others_come_to_the_same_by_the_record():
 def test_those_not_known_as_members_fall_with_it():
     after, _ = expelled_by("ada", "bob", without=("dan", "eve"))
     assert members_of(after) == {"ada", "cid"}
-    assert answer(after, "eve") == "it was let in by bob, who was expelled"
+    assert answer(after, "eve") == "it was admitted by bob, who was expelled"
 
 
 def test_only_the_first_kept_of_each_branch_is_named():
@@ -77,7 +77,7 @@ def test_only_the_first_kept_of_each_branch_is_named():
 def test_attack_the_expelled_lets_itself_in_again_under_a_new_key():
     after, _ = expelled_by("ada", "bob")
     again = admitted(CHAINS["bob"], "bob", "mallory")
-    assert "let in by bob" in admits(after, again, device("mallory").public_key, NOW)
+    assert "admitted by bob" in admits(after, again, device("mallory").public_key, NOW)
 
 
 def test_who_expels_the_one_that_let_it_in_stays_even_if_it_forgets_itself():
@@ -101,7 +101,7 @@ def test_an_expulsion_brings_a_new_secret_that_the_clock_cannot_hold_back():
 
 
 def test_nobody_expels_himself():
-    with pytest.raises(TrustError, match="does not expel itself"):
+    with pytest.raises(TrustError, match="cannot expel itself"):
         expelled_by("ada", "ada")
 
 
@@ -143,7 +143,7 @@ def test_attack_an_expulsion_changed_on_the_way():
 
 def test_attack_an_expulsion_by_the_key_of_an_invite():
     invite = admitted(HOME.chain, "ada", "token", kind=CertificateKind.INVITE)
-    assert fault(record_by("token", invite)) == "an invite is no membership"
+    assert fault(record_by("token", invite)) == "an invite is not a membership"
 
 
 @pytest.mark.parametrize("payload", [b"", b"\xc1", msgspec.msgpack.encode([["x", "y", b""], 1, b""])])

@@ -27,7 +27,7 @@ def test_open_codes_have_different_numbers_and_there_are_at_most_eight():
     book, draw = CodeBook(), chance(3)
     codes = [book.new(0, draw) for _ in range(CODES_MAX)]
     assert len({code_number(each) for each in codes}) == CODES_MAX
-    with pytest.raises(ValueError, match="8 codes are open"):
+    with pytest.raises(ValueError, match="8 codes are already open"):
         book.new(1, draw)
     assert book.new(CODE_LIFETIME_S, draw)
 

@@ -26,7 +26,7 @@ def test_a_token_says_where_and_into_what():
 def test_the_key_of_a_token_is_no_member():
     token = read_token(TOKEN, NOW)
     assert chain_fault(token.chain, HOME.mesh, token.key.public_key, NOW, {}, kind=CertificateKind.INVITE) == ""
-    assert chain_fault(token.chain, HOME.mesh, token.key.public_key, NOW, {}) == "an invite is no membership"
+    assert chain_fault(token.chain, HOME.mesh, token.key.public_key, NOW, {}) == "an invite is not a membership"
 
 
 def test_each_token_has_a_key_of_its_own():
@@ -49,7 +49,7 @@ def test_addresses_are_bounded():
 
 
 def test_attack_an_expired_token():
-    with pytest.raises(ValueError, match="has expired, 2 days ago: ask for another"):
+    with pytest.raises(ValueError, match="expired 2 days ago: ask for another"):
         read_token(TOKEN, NOW + 3 * 86_400)
 
 

@@ -82,7 +82,7 @@ def test_by_approval_after_both_show_the_same_words():
 def test_by_a_code_while_waiting_for_approval():
     meeting = code_meeting()
     assert meeting.admitter.words, "it was pending"
-    with pytest.raises(TrustError, match="does not wait"):
+    with pytest.raises(TrustError, match="is no longer waiting"):
         meeting.admitter.approve(NOW)
 
 
@@ -141,7 +141,7 @@ def test_what_is_handed_out_is_what_holds_when_the_person_approves():
 def test_a_member_says_no():
     meeting = Meeting(HOME).begin()
     meeting.from_member(meeting.admitter.deny(NOW))
-    assert meeting.last("joiner") == JoinRefused("a member said no", "", RefusalKind.DENIED)
+    assert meeting.last("joiner") == JoinRefused("a member declined", "", RefusalKind.DENIED)
 
 
 def test_nobody_approves_within_ten_minutes():
@@ -157,7 +157,7 @@ def test_the_person_at_the_joiner_gives_up():
     meeting = Meeting(HOME).begin()
     meeting.from_joiner(meeting.joiner.give_up())
     assert meeting.last("member").why is RefusalKind.GIVEN_UP
-    with pytest.raises(TrustError, match="does not wait"):
+    with pytest.raises(TrustError, match="is no longer waiting"):
         meeting.admitter.approve(NOW)
     assert meeting.joiner.give_up() == []
 
@@ -195,7 +195,7 @@ def test_a_member_at_the_end_of_a_long_chain_admits_nobody():
 
 def test_joining_begins_once():
     meeting = Meeting(HOME).begin()
-    with pytest.raises(RuntimeError, match="begun already"):
+    with pytest.raises(RuntimeError, match="already begun"):
         meeting.joiner.start(NOW)
     assert meeting.approve().joiner.code("41-otter-violin", NOW) == []
 

@@ -55,7 +55,7 @@ def test_bytes_that_are_no_chain_admit_nobody():
 
 @pytest.mark.parametrize("name", ["", "my home", "-home"])
 def test_a_mesh_has_a_name_that_can_be_typed(name):
-    with pytest.raises(ValueError, match="no name for a mesh"):
+    with pytest.raises(ValueError, match="not a valid name for a mesh"):
         found_mesh(device("ada"), name, NOW, chance(1))
 
 
@@ -109,7 +109,7 @@ def test_attack_a_secret_from_the_far_future_would_rule_for_ever():
     ],
 )
 def test_attack_malformed_secrets(raw):
-    with pytest.raises(ValueError, match="no secrets"):
+    with pytest.raises(ValueError, match="not valid mesh secrets"):
         merge_secrets(HOME, raw, NOW)
 
 

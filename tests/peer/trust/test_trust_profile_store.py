@@ -51,7 +51,7 @@ def test_a_profile_by_name_is_held_by_one(home):
 
 @pytest.mark.parametrize("name", ["", "..", "a/b", "a\\b", "-x", "a" * 41, ".hidden"])
 def test_attack_a_profile_name_that_leads_out_of_the_folder(home, name):
-    with pytest.raises(TrustError, match="no name for a profile"):
+    with pytest.raises(TrustError, match="not a valid name for a profile"):
         home.profile(name)
     assert not home.folder.exists()
 

@@ -68,8 +68,8 @@ def test_a_code_may_be_typed_in_many_ways(typed):
         ("٤١-otter-violin", "a number and two words"),
         ("41-oter-violin", "did you mean 'otter'"),
         ("41-otter-violine", "did you mean 'violin'"),
-        ("41-qqqq-violin", "'qqqq' is none of the words of a code"),
-        ("41-\x1b[31m-violin", "none of the words"),
+        ("41-qqqq-violin", "'qqqq' is not a valid code word"),
+        ("41-\x1b[31m-violin", "not a valid code word"),
     ],
 )
 def test_what_is_no_code_is_explained(typed, says):

@@ -38,7 +38,7 @@ def test_what_is_sealed_opens_at_another_member():
 def test_too_long_or_without_a_secret_is_the_callers_error():
     with pytest.raises(ValueError, match="too many"):
         sealer(A).seal(1, bytes(PAYLOAD_BYTES_MAX + 1))
-    with pytest.raises(ValueError, match="no mesh"):
+    with pytest.raises(ValueError, match="not in a mesh"):
         Sealer(A, lambda: [], 0).seal(1, b"")
 
 

@@ -51,7 +51,7 @@ class Journal:
 
     def answer_to(self, wish: Wish) -> Answer | None:
         """Answer to a wish of any kind; a Grid step without items needs no record."""
-        assert wish.path not in self._spent, "a wish was made twice"
+        assert wish.path not in self._spent, "a command was issued twice"
         answer = self._answers.get(wish.path)
         if answer is None and isinstance(wish, StepWish):
             return self.conclusion(wish.path, len(wish.items)) if wish.items else Answer([])

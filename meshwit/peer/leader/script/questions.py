@@ -61,8 +61,8 @@ def files_elsewhere(wishes: Iterable[Wish], submitter: str, job: str) -> Failure
             local = next((each for each in activities_of(wish) if each.local), None)
             if local is not None:
                 message = (
-                    f"`{local.name}` works on files of {submitter}, where the job was submitted: it goes on there "
-                    f"when that device is back, or with `meshwit resume {job}` there"
+                    f"`{local.name}` works on files on {submitter}, where the job was submitted: it continues "
+                    f"there when that device is back, or with `meshwit resume {job}` there"
                 )
                 return Failure(message, wish.span, local.name)
     return None

@@ -143,12 +143,12 @@ class _EndedRun:
             if changed := list(named):
                 more = f" (and {len(changed) - 1} more)" if len(changed) > 1 else ""
                 message = f'"{changed[0]}"{more} has changed since the job began, and counts as it was read here'
-                help = "to read it again, run the script anew"
+                help = "to read it again, run the script again"
                 yield Diagnostic("WIT906", message, span, help=help, severity=Severity.WARNING)
         latest = {(wish.span, wish.arguments[0]): (wish, found) for wish, found in self._lists if wish.path in kept}
         others = {wish.span: each for wish, found in latest.values() for each in self._other(wish, found)}
         for span, message in others.items():
-            help = "to list the files again, run the script anew"
+            help = "to list the files again, run the script again"
             yield Diagnostic("WIT906", message, span, help=help, severity=Severity.WARNING)
 
     def _other(self, wish: CallWish, found: list[str]) -> Iterator[str]:
@@ -157,7 +157,7 @@ class _EndedRun:
         if gone := {*found} - now - self._own:
             yield f'"{min(gone)}" is gone since it was listed here, and still counts'
         if new := [file for file in now - {*found} if self._is_changed(file)]:
-            yield f'"{min(new)}" has come since the files were listed here, and does not count'
+            yield f'"{min(new)}" was added after the files were listed here, and does not count'
 
     def repeated(self, kept: KeptWork, skipped: Collection[Path]) -> list[str]:
         """See `ResumePlan.repeated`; the `skipped` items of a step may have failed after such an activity."""
@@ -198,7 +198,7 @@ def plan_resume(
                 plan.skipped[path] = chosen
         if not (has_failed or plan.failed or plan.stale or plan.skipped):
             if trails:
-                raise LookupError("it has ended, and its skipped items would fail as before: run the script anew")
+                raise LookupError("it has ended, and its skipped items would fail as before: run the script again")
             if items is not None or not run.failures:
                 raise LookupError("it has ended, and no item was skipped")
             plan.failed.update(run.failures)  # a loop with `Try` skips items in its own way

@@ -52,7 +52,7 @@ def _why_not(
 ) -> str:
     """Why a peer cannot run a step; empty if it can."""
     if not worker.home and any(each.local for each in activities):
-        return "the step works on files of the device that leads it"
+        return "the step works on files on the device that leads it"
     if worker.controllers is not None:
         for activity in activities:
             owner = owners.get(activity.name)
@@ -60,7 +60,7 @@ def _why_not(
                 continue
             there = worker.controllers.get(owner.reference)
             if there is None:
-                return f"has no controller {activity.controller}, or misses what that needs"
+                return f"has no controller {activity.controller}, or lacks its dependencies"
             if reason := unlike({owner.package: there}, {owner.package: owner.version}):
                 return reason
     if (offered := worker.offered) is not None:

@@ -39,7 +39,9 @@ class Retries:
         if final:
             return TaskFault("killed", f"{name} was lost while it ran this, and it must not run twice", peer=name)
         if len(losses) >= LOSSES_MAX:
-            return TaskFault("killed", f"{len(losses)} peers were lost while they ran this, {name} the last", peer=name)
+            return TaskFault(
+                "killed", f"{len(losses)} peers were lost while running this, most recently {name}", peer=name
+            )
         return None
 
     def forget(self, item: int) -> None:

@@ -118,7 +118,7 @@ class Admissions:
         found = self._waiting.get(waiting_id)
         try:
             if found is None or found.conversation.ended:
-                raise TrustError("it does not wait here any more")
+                raise TrustError("it is no longer waiting here")
             found.conversation.perform(found.admitter.approve(time.time(), own=own))
         except TrustError as error:
             raise PeerError(error.message, error.hint) from error
@@ -144,7 +144,7 @@ class Admissions:
             if self._waiting.get(joiner) is mine:
                 del self._waiting[joiner]
                 gave_up = admitter.state is AdmitterState.PENDING
-                self._tell("gone", f"{admitter.name} waits no longer" if gave_up else "")
+                self._tell("gone", f"{admitter.name} is no longer waiting" if gave_up else "")
 
     @property
     def admitted_lately(self) -> bool:
@@ -172,14 +172,14 @@ class Admissions:
         name = self._waiting[joiner].admitter.name if joiner in self._waiting else ""
         match effect:
             case Show(words=words):
-                self._tell("pending", f"{name} asks to be let in: {words}")
+                self._tell("pending", f"{name} asks to join: {words}")
             case Admit(certificate=certificate, way=way, host=host):
                 self._admitted_at = time.monotonic()
-                self._tell("admitted", f"{certificate.name} is let in {_HOW[way]}")
+                self._tell("admitted", f"{certificate.name} is admitted {_HOW[way]}")
                 if host is not None:
                     self._on_own(certificate.id, host)
             case JoinRefused(reason=reason):
-                self._tell("refused", f"{name or 'a device'} is not let in: {reason}")
+                self._tell("refused", f"{name or 'a device'} is not admitted: {reason}")
             case SendMessage() | AskCode() | Confirm() | Joined():
                 raise AssertionError(f"an admitter does not want {type(effect).__name__}")
             case _:

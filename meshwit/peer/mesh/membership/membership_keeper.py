@@ -61,7 +61,7 @@ class MembershipKeeper:
     def membership(self) -> Membership:
         """The current membership. Raises TrustError on a device in no mesh."""
         if self._membership is None:
-            raise TrustError("this device is in no mesh", "run: meshwit up")
+            raise TrustError("this device is not in a mesh", "run: meshwit up")
         return self._membership
 
     @property
@@ -93,7 +93,7 @@ class MembershipKeeper:
     def admits(self, chain: bytes, key: bytes) -> str:
         """The reason why the holder of `key` is no member by that chain; empty if it is one."""
         if self._membership is None:
-            return "this device is in no mesh"
+            return "this device is not in a mesh"
         return admits(self._membership, chain, key, time.time())
 
     def admits_profile(self, peer: PeerId, payload: bytes) -> str:

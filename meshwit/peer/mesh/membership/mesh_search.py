@@ -190,7 +190,7 @@ class MeshSearch:
         self._profile.save_membership(membership)
         first = new_person(self._profile.key, membership.mesh, user, os.urandom, time.time())
         save_persons(self._profile.folder, PersonMemory(membership.mesh, first, changed_at=time.time_ns() // 1_000_000))
-        return MeshPlace(membership, (), f"made the mesh {mesh}")
+        return MeshPlace(membership, (), f"created the mesh {mesh}")
 
     async def _ask_to_be_let_in(self) -> MeshPlace:
         """Waits until a member approves, a valid code is typed, or the user gives up."""
@@ -315,9 +315,7 @@ class MeshSearch:
         self._profile.save_membership(membership)
         told, wanted = f"joined {membership.mesh_name} as {membership.name}", clean_name(self._name)
         if membership.name.startswith(f"{wanted}-"):
-            told += (
-                f"\nanother device is called {wanted}; if that was this one, installed anew: meshwit forget {wanted}"
-            )
+            told += f"\nanother device is called {wanted}; if that was this one, reinstalled: meshwit forget {wanted}"
         host = None if is_open else host or membership.chain[-2]
         return MeshPlace(membership, joined.addresses, told, host, joined.way, joined.own)
 
@@ -336,7 +334,7 @@ class MeshSearch:
                     agreed = await self._prompt.mine(place.host.name)
         if agreed:
             if not place.own:
-                self._prompt.say(f"{place.host.name} has to say so, too: run `meshwit mine` there")
+                self._prompt.say(f"{place.host.name} must confirm: run `meshwit mine` there")
             claim = PersonClaim(offers={place.host.id: PersonOffer()})
             save_persons(self._profile.folder, PersonMemory(place.membership.mesh, claim))
 

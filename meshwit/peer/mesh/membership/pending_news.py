@@ -52,7 +52,7 @@ class PendingNews:
         before, self._shown[holder] = self._shown.get(holder, frozenset()), frozenset(each.id for each in waiting)
         for each in waiting:
             if each.id not in before:
-                self._tell("pending", f"{each.name} waits to be let in: {each.words}", each.id)
+                self._tell("pending", f"{each.name} is waiting to join: {each.words}", each.id)
 
     def _publish_own(self) -> None:
         waiting = tuple((each.id, each.name, each.words) for each in self._waiting())

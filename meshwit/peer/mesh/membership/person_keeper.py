@@ -88,7 +88,7 @@ class PersonKeeper:
         before = self._book.own
         fault = "malformed" if payload and claim is None else self._book.learn(owner, claim, time.time())
         if fault:
-            self._misbehaved(owner, f"its claim of a person: {fault}")
+            self._misbehaved(owner, f"its ownership claim: {fault}")
         elif before.person and not self._book.own.person:
             self._tell("own", f"{self._name_of(owner)} says that this device is not {before.name}'s any more")
         elif claim is not None and claim.person != self._book.own.person:
@@ -122,8 +122,8 @@ class PersonKeeper:
             return f"this device is {book.own.name}'s"
         name = self._name_of(device)
         if book.is_own(device):
-            return f"{name} and this device are {book.own.name}'s: each runs any code of the other"
-        return f"{name} has to say so, too: run `meshwit mine` there"
+            return f"{name} and this device are {book.own.name}'s: each can run any code on the other"
+        return f"{name} must confirm: run `meshwit mine` there"
 
     def admitted(self, device: PeerId, by: PeerId) -> None:
         """Say so of a device that this one has let in, if one of this person's devices, `by`, invited it as its own."""
@@ -138,10 +138,10 @@ class PersonKeeper:
         elif self._book.is_own(device):
             self._book.give_up(device, time.time())
         else:
-            raise PeerError(f"{self._name_of(device)} is not of this device's person")
+            raise PeerError(f"{self._name_of(device)} does not have the same owner as this device")
         self._changed()
         name = "this device" if device is None else self._name_of(device)
-        return f"{name} is nobody's: it runs for others what all members may run"
+        return f"{name} has no owner: it runs for others what all members may run"
 
     # --- inside ------------------------------------------------------------------------------------------------------
 
@@ -176,7 +176,7 @@ class PersonKeeper:
             self._saving = asyncio.get_running_loop().call_later(SAVE_AFTER_S, self._save)
         offers = self._book.offers()
         for device in offers.keys() - self._offers:  # once, however often it says so
-            text = f"{self._name_of(device)} says that it and this device belong to one person: run meshwit mine if so"
+            text = f"{self._name_of(device)} says that it and this device have the same owner: run meshwit mine if so"
             self._tell("offered", text)
         self._offers |= offers.keys()
         before, self._own = self._own, {peer: self._book.knows_me(peer) for peer in self._book.own.known}

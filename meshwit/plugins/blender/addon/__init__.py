@@ -101,7 +101,7 @@ class RENDER_OT_meshwit(bpy.types.Operator):  # type: ignore[misc] # noqa: N801 
 
     bl_idname = "render.meshwit"
     bl_label = "Render on My Devices"
-    again: bpy.props.BoolProperty(name="Again", description="Also frames that are there already")  # type: ignore[valid-type]
+    again: bpy.props.BoolProperty(name="Again", description="Also frames that already exist")  # type: ignore[valid-type]
 
     @classmethod
     def poll(cls, _context: Any) -> bool:
@@ -109,12 +109,12 @@ class RENDER_OT_meshwit(bpy.types.Operator):  # type: ignore[misc] # noqa: N801 
 
     def execute(self, context: Any) -> set[str]:
         if not bpy.data.filepath:
-            self.report({"ERROR"}, "Save the file first: frames lie where it says")
+            self.report({"ERROR"}, "Save the file first: frames go to its output path")
             return {"CANCELLED"}
         try:
             RUNNING.start(context.scene.name, self.again)
         except (OSError, RuntimeError) as reason:
-            self.report({"ERROR"}, f"meshwit does not start: {reason}")
+            self.report({"ERROR"}, f"meshwit failed to start: {reason}")
             return {"CANCELLED"}
         bpy.app.timers.register(_look, first_interval=LOOK_EVERY_S, persistent=True)
         return {"FINISHED"}

@@ -33,12 +33,12 @@ def whole_only(scene: Any) -> str:
     """Why the frames of a scene cannot be cut; empty if they can."""
     render = scene.render
     reasons = {
-        "it is an edit": shows_edit(scene),
-        "it is not drawn by Cycles": render.engine != "CYCLES",
+        "it is a sequencer edit": shows_edit(scene),
+        "it is not rendered by Cycles": render.engine != "CYCLES",
         "its compositor shows other scenes": len(drawn_scenes(scene)) > 1,
         "it has several views": render.use_multiview,
-        "it has lines of Freestyle": render.use_freestyle,
-        "it has a region": render.use_border,
+        "it has Freestyle lines": render.use_freestyle,
+        "it has a render region": render.use_border,
     }
     return next((reason for reason, holds in reasons.items() if holds), "")
 

@@ -33,7 +33,7 @@ def unusable(engine: str) -> str:
     if not renderer:
         return f"{name} draws with OpenGL, which does not work here: use Cycles"
     if name == "Eevee" and kind == "SOFTWARE":
-        return f"Eevee needs a graphics device, here is only {renderer}: use Cycles or Workbench"
+        return f"Eevee needs a GPU, but this device has only {renderer}: use Cycles or Workbench"
     return ""
 
 

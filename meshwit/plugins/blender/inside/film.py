@@ -40,10 +40,10 @@ def film(blend: str, folder: str, scene: str, first: int, step: int, pictures: l
     try:
         bpy.ops.render.render(animation=True, scene=chosen.name)
     except RuntimeError as error:
-        raise RuntimeError(f"Blender failed at the film: {plain(error)}") from error
+        raise RuntimeError(f"Blender failed to encode the video: {plain(error)}") from error
     made = [os.path.join(folder, name) for name in os.listdir(folder)]
     if len(made) != 1:
-        raise RuntimeError(f"Blender wrote {len(made)} files for the film")
+        raise RuntimeError(f"Blender wrote {len(made)} files for the video")
     return made[0]
 
 

@@ -87,7 +87,7 @@ def chosen_scene(active: Any, name: str) -> Any:
     if not name:
         return active
     if name not in bpy.data.scenes:
-        raise ValueError(f"there is no scene {name!r}: there are {', '.join(each.name for each in bpy.data.scenes)}")
+        raise ValueError(f"there is no scene {name!r}: choose from {', '.join(each.name for each in bpy.data.scenes)}")
     return bpy.data.scenes[name]
 
 
@@ -95,7 +95,7 @@ def chosen_camera(scene: Any, name: str) -> Any:
     """The camera of a name. Raises ValueError."""
     cameras = {each.name: each for each in scene.objects if each.type == "CAMERA"}
     if name not in cameras:
-        raise ValueError(f"there is no camera {name!r} in {scene.name!r}: there are {', '.join(cameras)}")
+        raise ValueError(f"there is no camera {name!r} in {scene.name!r}: choose from {', '.join(cameras)}")
     return cameras[name]
 
 
