@@ -597,7 +597,7 @@ def test_a_loop_that_must_reach_the_limit_does_not_begin():
     counts = "Int:n = 0; ForEach(i in Int.Range(0, 600)) { n = n + 1; Trace(n); %s }"
     machine = Machine(main(counts % ""), limits=JobLimits(steps=1000))
     assert (machine.interpreter.state, machine.traced) == (InterpreterState.FAILED, [])
-    assert "600 rounds" in machine.ending().message
+    assert "600 loop iterations" in machine.ending().message
     assert "Grid.ForEach" in machine.ending().message
     machine = Machine(main(counts % "If(n == 3) { Break; }"), limits=JobLimits(steps=1000))
     assert (machine.interpreter.state, machine.traced) == (InterpreterState.COMPLETED, ["1", "2", "3"])

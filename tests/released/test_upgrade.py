@@ -150,7 +150,7 @@ def test_a_command_that_the_peer_does_not_know_yet_names_the_reason(upgraded: Up
         pytest.skip("this peer knows all commands")
     refused = upgraded.device.run("rest")
     assert refused.returncode == 1
-    assert "the peer is of another version: restart it" in refused.stderr
+    assert "the peer runs a different version: restart it" in refused.stderr
 
 
 def test_a_python_program_uses_the_peer(upgraded: Upgraded, tmp_path: Path) -> None:
