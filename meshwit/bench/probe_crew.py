@@ -58,7 +58,7 @@ class ProbeCrew:
                     self._kill()  # the watchdog may have run before this process was added
             for process in self._processes:
                 if _answer(process) != READY:
-                    raise OSError("a measuring process did not report that it is ready")
+                    raise OSError("a benchmark process did not report that it is ready")
         except BaseException:
             self._close()
             raise
@@ -128,13 +128,13 @@ def _answer(process: subprocess.Popen[bytes]) -> object:
     try:
         found: object = msgspec.json.decode(line)
     except msgspec.DecodeError as reason:
-        raise OSError(f"the answer of a measuring process cannot be read: {reason}") from reason
+        raise OSError(f"the answer of a benchmark process cannot be read: {reason}") from reason
     return found
 
 
 def _rates(answer: object) -> list[float]:
     if not isinstance(answer, list) or not all(isinstance(one, float | int) for one in answer):
-        raise OSError("the answer of a measuring process is not a list of rates")
+        raise OSError("the answer of a benchmark process is not a list of rates")
     return [float(one) for one in answer]
 
 

@@ -1,4 +1,4 @@
-// Devices: what each does, its load, and who waits to be let in.
+// The Devices view: activity, load and pending join requests.
 
 import { h } from './elements.js';
 import { button, doing } from './parts.js';
@@ -23,7 +23,7 @@ export function devices(redraw, shared) {
   };
 
   function page() {
-    if (!known) return h('p.empty', null, 'Asking the devices…');
+    if (!known) return h('p.empty', null, 'Loading…');
     const here = known.filter((each) => HERE.includes(each.state));
     const away = known.filter((each) => !HERE.includes(each.state));
     return [
@@ -34,8 +34,8 @@ export function devices(redraw, shared) {
         h(
           'p.actions',
           null,
-          button('Add a device of mine', invite(true), { redraw, owns: true }),
-          button('Add somebody else’s', invite(false), { redraw, owns: true }),
+          button('Add my device', invite(true), { redraw, owns: true }),
+          button('Invite someone', invite(false), { redraw, owns: true }),
           isOwners() ? links.opener() : null,
         ),
       ),
@@ -49,7 +49,7 @@ export function devices(redraw, shared) {
             h(
               'p.quiet',
               null,
-              `It admits one device ${invitation.mine ? 'of yours' : 'of another person'} within ${duration(invitation.expires_in_s)}.`,
+              `This code adds ${invitation.mine ? 'one of your devices' : 'one device that someone else owns'} and expires in ${duration(invitation.expires_in_s)}.`,
             ),
             button(
               'Done',
@@ -64,7 +64,7 @@ export function devices(redraw, shared) {
       (shared.mesh?.notices ?? []).map(notice),
       h('ul.devices', { key: 'here' }, here.map(device)),
       away.length
-        ? h('section', { key: 'away' }, h('h2', null, 'Away'), h('ul.devices', null, away.map(device)))
+        ? h('section', { key: 'away' }, h('h2', null, 'Offline'), h('ul.devices', null, away.map(device)))
         : null,
     ];
   }
@@ -73,7 +73,7 @@ export function devices(redraw, shared) {
     h(
       'aside.invitation',
       { key: each.id },
-      h('p', null, h('b', null, each.name), ' waits to be let in. Does it show these words?'),
+      h('p', null, h('b', null, each.name), ' wants to join. Does it show these words?'),
       h('p.code', null, each.words),
       h(
         'p.actions',
@@ -83,7 +83,7 @@ export function devices(redraw, shared) {
           kind: 'strong',
           owns: true,
         }),
-        button('Yes, somebody else’s', () => ask('approve', { name: each.id }), { redraw, owns: true }),
+        button('Yes, it is someone else’s', () => ask('approve', { name: each.id }), { redraw, owns: true }),
       ),
     );
 
@@ -107,16 +107,16 @@ export function devices(redraw, shared) {
         null,
         peer.name,
         peer.me ? h('span.quiet', null, isOwners() ? ' this device' : ' serves this page') : null,
-        isHere && peer.state !== 'alive' ? h('span.quiet', null, ' does not answer') : null,
+        isHere && peer.state !== 'alive' ? h('span.quiet', null, ' not responding') : null,
       ),
       h(
         'p',
         null,
         isHere
           ? busy > 0
-            ? `works on ${count(busy, 'task')} at a time, of ${number(peer.slots)}`
-            : 'has no task'
-          : `${peer.state === 'left' ? 'said goodbye' : 'away'}, last seen ${duration(peer.seen_s ?? 0)} ago`,
+            ? `${number(busy)} of ${count(peer.slots, 'slot')} in use`
+            : 'Idle'
+          : `${peer.state === 'left' ? 'Stopped' : 'Offline'}, last seen ${duration(peer.seen_s ?? 0)} ago`,
       ),
       isHere && peer.cores && peer.load_known
         ? [
@@ -133,7 +133,7 @@ export function devices(redraw, shared) {
         ? h(
             'details',
             null,
-            h('summary', null, 'Usual pace'),
+            h('summary', null, 'Benchmarks'),
             h(
               'ul.quiet',
               null,
@@ -169,33 +169,33 @@ export function devices(redraw, shared) {
       return [
         limit(peer),
         isResting(peer)
-          ? button('Work again', () => ask('rest', { seconds: 0 }), { redraw, owns: true })
-          : button('Rest for an hour', () => ask('rest', { seconds: 3600 }), { redraw, owns: true }),
+          ? button('Resume work', () => ask('rest', { seconds: 0 }), { redraw, owns: true })
+          : button('Pause for 1 hour', () => ask('rest', { seconds: 3600 }), { redraw, owns: true }),
       ];
     }
-    const question = `Expel ${peer.name}? No device of the mesh will talk to it again.`;
+    const question = `Remove ${peer.name} from the mesh? It can only rejoin as a new device.`;
     return [
       isHere ? null : button('Forget', () => ask('forget', { name: peer.id }), { redraw, owns: true }),
-      button('Expel', () => ask('expel', { name: peer.id }), { redraw, question, owns: true }),
+      button('Remove', () => ask('expel', { name: peer.id }), { redraw, question, owns: true }),
     ];
   }
 
   return { stop, draw: page };
 }
 
-/** True if its owner has it to himself for a while; `meshwit rest` says so in these words. */
-const isResting = (peer) => peer.note.includes('left to its owner');
+/** True if the device is paused. Matches the note that `meshwit rest` sets, in current and older releases. */
+const isResting = (peer) => /(reserved for|left to) its owner/.test(peer.note);
 
 function facts(peer) {
   const power =
-    peer.battery === null ? '' : `battery ${Math.round(100 * peer.battery)} %${peer.plugged_in ? ', plugged in' : ''}`;
+    peer.battery === null ? '' : `Battery: ${Math.round(100 * peer.battery)} %${peer.plugged_in ? ', plugged in' : ''}`;
   return [
-    peer.score && `speed ${number(Math.round(peer.score))}`,
+    peer.score && `CPU score: ${count(Math.round(peer.score), 'point')}`,
     peer.memory && `${Math.round(peer.memory / 2 ** 30)} GB`,
     ...peer.gpus.slice(0, 2),
     peer.temperature_c !== null && `${Math.round(peer.temperature_c)} °C`,
     power,
-    peer.round_trip_s !== null && !peer.me && `${(1000 * peer.round_trip_s).toFixed(1)} ms away`,
-    peer.person && `of ${peer.person}`,
+    peer.round_trip_s !== null && !peer.me && `Ping: ${(1000 * peer.round_trip_s).toFixed(1)} ms`,
+    peer.person && `Owner: ${peer.person}`,
   ].filter(Boolean);
 }

@@ -1,12 +1,12 @@
-// Elements: made with `h`, put on the page with `draw`. Text is text by construction: nothing here reads HTML.
+// DOM helpers: `h` creates elements and `draw` renders them. Nothing here parses HTML, so text cannot become markup.
 
 const SVG = new Set(['svg', 'path', 'g', 'rect', 'line', 'circle', 'text', 'title']);
 
 /**
- * Makes an element. `name` is a tag with classes, `p.quiet`. Properties that begin with `on` are handlers, `key` names
- * the element among its siblings, `keep` leaves an old one with the same value as it is; all others are attributes.
- * Children that are no nodes become text; `null`, `undefined` and `false` become nothing. With `keep` a single child may
- * be a function that makes them, which is called only if they are needed.
+ * Creates an element. `name` is a tag with classes, such as `p.quiet`. Properties starting with `on` are handlers,
+ * `key` identifies the element among its siblings, and `keep` skips the update if its value is unchanged; the rest are
+ * attributes. Children that are not nodes become text; `null`, `undefined` and `false` are dropped. With `keep`, the
+ * only child may be a function that creates the children on demand.
  */
 export function h(name, properties, ...children) {
   const [tag, ...classes] = name.split('.');
@@ -34,7 +34,7 @@ function append(node, children) {
   node.append(...nodes);
 }
 
-/** Makes the children that were left for later, before an element gets its place on the page. */
+/** Creates deferred children before an element is inserted. */
 function complete(node) {
   if (node.make) append(node, [node.make()]);
   node.make = null;
@@ -44,7 +44,7 @@ function complete(node) {
 
 const isShown = (child) => child !== null && child !== undefined && child !== false;
 
-/** Makes these the children of an element. What is there already stays, with its focus, selection and place. */
+/** Updates an element's children, reusing existing nodes to preserve focus, selection and scroll position. */
 export function draw(place, ...nodes) {
   align(
     place,
@@ -77,8 +77,8 @@ function align(place, nodes) {
   }
 }
 
+/** Attributes that the user can change. */
 const OWN = new Set(['open', 'value', 'checked']);
-/** Attributes that a person changes. */
 
 function renew(old, node) {
   if (old.nodeType !== Node.ELEMENT_NODE) {

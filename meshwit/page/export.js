@@ -1,4 +1,4 @@
-// A job as one HTML file that opens offline: what the page shows of it, without anything that runs.
+// Exports the job view as a single offline HTML file without scripts.
 
 const POLICY = "default-src 'none'; img-src data:; style-src 'unsafe-inline'";
 
@@ -11,7 +11,7 @@ const dataAddress = (blob) =>
 
 const fetched = async (address) => (await fetch(address)).blob();
 
-/** Saves what stands in the page's content. Films and files are left out; their names stay. */
+/** Saves the page content. Videos and other files are omitted, but their names are kept. */
 export async function save(name) {
   const shown = document.getElementById('content');
   const copy = shown.cloneNode(true);

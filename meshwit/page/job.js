@@ -1,4 +1,4 @@
-// A job: its state in one sentence, what can be done, failures by cause, results in their places, output, script.
+// The job view: status, actions, failures by cause, results, output and script.
 
 import { h } from './elements.js';
 import { save } from './export.js';
@@ -12,8 +12,8 @@ import { fill } from './start.js';
 import { timeline } from './timeline.js';
 import { clock, count, day, duration, ending, now, number } from './texts.js';
 
+/** States in which a job has an outcome. An interrupted job has none yet. */
 const LIVES = ['running', 'paused'];
-/** States in which a job has an outcome; an interrupted one goes on. */
 const ENDS = ['completed', 'failed', 'cancelled', 'held'];
 
 export function job(redraw, shared, id) {
@@ -60,7 +60,7 @@ export function job(redraw, shared, id) {
     });
   }
 
-  /** Begins anew: the job went on after its end. */
+  /** Resets the view after an ended job was resumed. */
   function forget() {
     results = null;
     story = new JobStory();
@@ -83,16 +83,16 @@ export function job(redraw, shared, id) {
   }
 
   function actions() {
-    const again = script?.text ? button('Again', repeat) : null;
+    const again = script?.text ? button('Run again', repeat) : null;
     const cancel = act(
       'Cancel',
       'cancel',
       {},
-      { question: `Cancel ${view.name}? Its tasks end at once; finished results stay.` },
+      { question: `Cancel ${view.name}? Running tasks stop immediately; finished results are kept.` },
     );
-    const keep = button('Save as a page', () => save(`${view.name} ${id}`), { steers: false });
+    const keep = button('Export report', () => save(`${view.name} ${id}`), { steers: false });
     const notify = button('Notify me', () =>
-      steer(id, 'on-end', { tell: 'notify' }).then(() => 'This device will show a notification at the end.'),
+      steer(id, 'on-end', { tell: 'notify' }).then(() => 'This device will show a notification when the job ends.'),
     );
     switch (view.state) {
       case 'running':
@@ -101,22 +101,18 @@ export function job(redraw, shared, id) {
         return [act('Resume', 'resume', {}, { kind: 'strong' }), cancel];
       case 'held':
         return view.to_decide
-          ? [
-              act('Run it again', 'resume', { again: true }),
-              act('Count it as failed', 'resume', { again: false }),
-              cancel,
-            ]
+          ? [act('Retry item', 'resume', { again: true }), act('Mark as failed', 'resume', { again: false }), cancel]
           : [act('Resume', 'resume', {}, { kind: 'strong' }), cancel];
       case 'interrupted':
-        return [act('Lead it from here', 'resume', {}, { kind: 'strong' }), cancel];
+        return [act('Resume on this device', 'resume', {}, { kind: 'strong' }), cancel];
       case 'failed':
-        return [act('Compute what failed', 'resume', {}, { kind: 'strong' }), again, keep];
+        return [act('Retry failed', 'resume', {}, { kind: 'strong' }), again, keep];
       default:
         return [again, keep];
     }
   }
 
-  /** A step with the seconds since it told its progress. */
+  /** Adds the seconds since the step last reported progress. */
   const asOfNow = (step) => step && { ...step, passed: Math.max(0, view.elapsed_s - step.at) };
 
   function sentence() {
@@ -126,23 +122,23 @@ export function job(redraw, shared, id) {
     switch (view.state) {
       case 'running': {
         if (story.wait?.until > view.elapsed_s)
-          return `Waits until ${clock(view.started + story.wait.until)}${story.wait.text ? `: ${story.wait.text}` : '.'}`;
+          return `Waiting until ${clock(view.started + story.wait.until)}${story.wait.text ? `: ${story.wait.text}` : '.'}`;
         const step = asOfNow(story.running);
-        if (!step) return `Runs for ${took}, led by ${view.leader}.`;
+        if (!step) return `Running for ${took}, led by ${view.leader}.`;
         const when = ending(step);
-        const who = doers(view.peers);
-        return `${step.activity || 'Computes'}${who ? ` on ${who}` : ''}${when ? `; ${when}` : ''}.`;
+        const done = `${number(step.done)} of ${number(step.total)} done`;
+        return `${step.activity || 'Running'}: ${done}${when ? `; ${when}` : ''}.`;
       }
       case 'paused':
-        return 'Paused. Items that were running end; no new ones start.';
+        return 'Paused. Running tasks will finish.';
       case 'completed':
-        return `Completed in ${took}, ${day(end).toLowerCase() === 'today' ? 'today' : day(end)} at ${clock(end)}${by ? `, by ${by}` : ''}${view.failed ? `; ${count(view.failed, 'item')} failed and ${view.failed === 1 ? 'was' : 'were'} skipped` : ''}.`;
+        return `Completed in ${took}, ${day(end).toLowerCase() === 'today' ? 'today' : day(end)} at ${clock(end)}${by ? ` (${by})` : ''}${view.failed ? `; ${count(view.failed, 'item')} failed and ${view.failed === 1 ? 'was' : 'were'} skipped` : ''}.`;
       case 'failed':
         return `Failed after ${took}${results?.error ? `: ${results.error}` : ''}${results?.line ? ` (line ${results.line})` : ''}`;
       case 'held':
-        return `Held: ${view.held_question || 'it waits for an answer'}`;
+        return `Held: ${view.held_question || 'waiting for a decision'}`;
       case 'interrupted':
-        return 'Interrupted: nobody leads it now. It goes on by itself once enough devices are back.';
+        return 'Interrupted: the job has no leader. It resumes automatically once enough devices are back.';
       default:
         return `${view.state[0].toUpperCase()}${view.state.slice(1)} after ${took}.`;
     }
@@ -153,10 +149,10 @@ export function job(redraw, shared, id) {
       return h(
         'section.empty',
         null,
-        h('h1', null, 'No device that is here knows this job'),
+        h('h1', null, 'Job not found on any online device'),
         h('p', null, h('a', { href: '#/jobs' }, 'All jobs')),
       );
-    if (!view) return h('p.empty', null, 'Asking the devices…');
+    if (!view) return h('p.empty', null, 'Loading…');
     const isLive = LIVES.includes(view.state);
     return [
       h(
@@ -217,7 +213,7 @@ export function job(redraw, shared, id) {
     return h(
       'section',
       { key: 'failures' },
-      h('h2', null, 'Failures, by cause'),
+      h('h2', null, 'Failures by cause'),
       [...story.causes.values()].map((cause) =>
         h(
           'details.cause',
@@ -229,12 +225,12 @@ export function job(redraw, shared, id) {
             h(
               'span.quiet',
               null,
-              ` ${count(cause.count, 'item')}: ${shortList(cause.items)} ${cause.devices.size ? ` · on ${[...cause.devices].join(', ')}` : ''}${cause.retried ? ` · ${number(cause.retried)} tried again` : ''}`,
+              ` ${count(cause.count, 'item')}: ${shortList(cause.items)} ${cause.devices.size ? ` · on ${[...cause.devices].join(', ')}` : ''}${cause.retried ? ` · ${number(cause.retried)} retried` : ''}`,
             ),
           ),
           cause.text ? h('pre', null, cause.text) : null,
           ['failed', 'completed'].includes(view.state) && cause.skipped.size
-            ? h('p.actions', null, act('Run these again', 'resume', { items: [...cause.skipped] }))
+            ? h('p.actions', null, act('Retry these items', 'resume', { items: [...cause.skipped] }))
             : null,
         ),
       ),
@@ -246,7 +242,7 @@ export function job(redraw, shared, id) {
       ? h(
           'section',
           { key: 'left-out' },
-          h('h2', null, 'Devices that do not help'),
+          h('h2', null, 'Excluded devices'),
           h(
             'ul',
             null,
@@ -267,7 +263,7 @@ export function job(redraw, shared, id) {
             redraw();
           },
         },
-        h('summary', null, 'Who works on it, and why'),
+        h('summary', null, 'Scheduling details'),
         h('pre', null, why?.join('\n') ?? '…'),
       ),
     );

@@ -1,13 +1,13 @@
-// What the events of a job come to: steps, files, failures by cause, output.
+// Job state accumulated from events: steps, files, failures by cause and output.
 
+/** Output lines to keep: about as many as are shown. */
 const LINES_MAX = 1000;
-/** Lines of output that are held: about as many as are shown. */
+/** Maximum number of failed items tracked per cause. */
 const ITEMS_MAX = 10000;
-/** Failed items of one cause that are told apart. */
 
 export class JobStory {
   steps = new Map();
-  /** Items of all steps by the device that they were planned for. */
+  /** Planned items per device, over all steps. */
   planned = new Map();
   causes = new Map();
   leftOut = new Map();
@@ -17,13 +17,13 @@ export class JobStory {
   /** What the script waits for, and until when. */
   wait = null;
 
-  /** The step that runs, or the last one. */
+  /** The running step, or the last one. */
   get running() {
     const all = [...this.steps.values()];
     return all.find((step) => step.done < step.total) ?? all.at(-1);
   }
 
-  /** Takes the next event. */
+  /** Applies the next event. */
   tell(event) {
     switch (event.event) {
       case 'statement':
@@ -71,16 +71,16 @@ export class JobStory {
         this.say(event, `line ${event.line}`, `${event.message}: ${event.help}`);
         break;
       case 'rewritten':
-        this.say(event, '', `written more than once, the last time counts: ${Object.keys(event.files).join(', ')}`);
+        this.say(event, '', `written more than once, the last write wins: ${Object.keys(event.files).join(', ')}`);
         break;
       case 'earlier-run':
-        this.say(event, '', `an interrupted run of this script may go on and write the same files: ${event.job}`);
+        this.say(event, '', `an interrupted run of this script may continue and write the same files: ${event.job}`);
         break;
       case 'worker-died':
         this.say(event, event.peer, `a worker process died: ${event.cause}`);
         break;
       case 'leader':
-        this.say(event, event.leader, 'leads the job from now on');
+        this.say(event, event.leader, 'now leads the job');
         break;
       default:
     }
@@ -100,7 +100,7 @@ export class JobStory {
     if (this.lines.length > LINES_MAX) this.lines.splice(0, this.lines.length - LINES_MAX);
   }
 
-  /** Failures whose messages differ in numbers only have one cause. */
+  /** Groups failures whose messages differ only in numbers. */
   fail({ failure, retried, ...event }) {
     const key = `${failure.activity} ${failure.message.replace(/\d+/g, '#')}`;
     const cause = this.causes.get(key) ?? {
@@ -124,10 +124,6 @@ export class JobStory {
       .filter(Boolean)
       .join('\n\n');
     this.causes.set(key, cause);
-    this.say(
-      event,
-      failure.peer,
-      `item ${failure.item} failed: ${failure.message}${retried ? '; it is tried again' : ''}`,
-    );
+    this.say(event, failure.peer, `item ${failure.item} failed: ${failure.message}${retried ? '; retrying' : ''}`);
   }
 }

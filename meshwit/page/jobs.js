@@ -1,4 +1,4 @@
-// Jobs: what needs somebody, what runs, and what has ended, by day and with search.
+// The Jobs view: jobs that need attention, running jobs, and a searchable history by day.
 
 import { h } from './elements.js';
 import { doers, progress, shape, state, wasSeen } from './parts.js';
@@ -8,8 +8,8 @@ import { clock, count, day, duration, now, number } from './texts.js';
 const RUNS = ['running', 'paused'];
 const FAILED_LATELY_S = 24 * 3600;
 const SHOWN = 200;
+/** The search query, kept when switching views. */
 let words = '';
-/** What is searched for; it stays while other places are in sight. */
 
 export function jobs(redraw, shared) {
   let known = null;
@@ -35,7 +35,7 @@ export function jobs(redraw, shared) {
   }
 
   function page() {
-    if (known === null) return h('p.empty', null, 'Asking the devices…');
+    if (known === null) return h('p.empty', null, 'Loading…');
     if (!known.length && !shared.mesh?.pending.length) return nothing();
     const wanting = known.filter((each) => needsSomebody(each, known));
     const running = known.filter((each) => RUNS.includes(each.state));
@@ -47,14 +47,14 @@ export function jobs(redraw, shared) {
         ? h(
             'section',
             { key: 'wanting' },
-            h('h2', null, 'Needs you'),
+            h('h2', null, 'Needs attention'),
             shared.mesh?.pending.map((each) =>
               h(
                 'a.row.want',
                 { key: each.id, href: '#/devices' },
                 shape('held'),
                 h('span.name', null, each.name),
-                h('span.what', null, `waits to be let in; it shows “${each.words}”`),
+                h('span.what', null, `wants to join; it shows “${each.words}”`),
               ),
             ),
             wanting.map(wantingRow),
@@ -64,7 +64,7 @@ export function jobs(redraw, shared) {
         'section',
         { key: 'running' },
         h('h2', null, 'Running'),
-        running.length ? running.map((each) => runningRow(each, redraw)) : h('p.quiet', null, 'Nothing runs now.'),
+        running.length ? running.map((each) => runningRow(each, redraw)) : h('p.quiet', null, 'No jobs running.'),
       ),
       h(
         'section',
@@ -95,11 +95,11 @@ const nothing = () =>
     'section.empty',
     null,
     h('h1', null, 'No job has run yet'),
-    h('p', null, 'Start one on any device of the mesh. It appears here at once.'),
+    h('p', null, 'Start one on any device of the mesh. It will appear here.'),
     h('pre', null, 'meshwit examples film\nmeshwit run film.wit\nmeshwit render shot.blend'),
   );
 
-/** True for a job that waits for an answer, and for one that failed lately and was not repaired by a later run. */
+/** True if a job awaits a decision, or failed recently and no later run has superseded it. */
 function needsSomebody(job, all) {
   if (['held', 'interrupted'].includes(job.state)) return true;
   const isLate = now() - job.started - job.elapsed_s < FAILED_LATELY_S;
@@ -119,13 +119,13 @@ const matches = (job, words) =>
 
 const address = (job) => `#/jobs/${encodeURIComponent(job.id)}`;
 
-/** The last part of the path; the rest shows under the pointer. */
+/** The file name, with the full path as a tooltip. */
 const fileName = (job) => h('span.file', { title: job.file }, job.file.split(/[\\/]/).pop());
 
 const WHY = {
   failed: (job) => `failed at ${clock(job.started + job.elapsed_s)}`,
-  held: (job) => job.held_question || 'waits for an answer',
-  interrupted: () => 'nobody leads it; it can go on from here',
+  held: (job) => job.held_question || 'waiting for a decision',
+  interrupted: () => 'has no leader; can be resumed on this device',
 };
 
 const wantingRow = (job) =>
@@ -197,5 +197,5 @@ function more(ended, known) {
   const unlisted = Math.max(0, ...known.map((each) => each.older)) + Math.max(0, ended.length - SHOWN);
   if (unlisted)
     return h('p.quiet', null, `and ${count(unlisted, 'job')} that ended earlier; search finds them by name or id`);
-  return ended.length ? null : h('p.quiet', null, 'No job here.');
+  return ended.length ? null : h('p.quiet', null, words ? 'No matches.' : 'No jobs have ended yet.');
 }

@@ -1,4 +1,4 @@
-// The page: its places, the state of the connection, and what is the same everywhere.
+// Entry point: routing, connection status and the shared header.
 
 import { devices } from './devices.js';
 import { draw, h } from './elements.js';
@@ -12,13 +12,13 @@ const PLACES = { jobs, devices, start };
 const NAMES = { jobs: 'Jobs', devices: 'Devices', start: 'Start' };
 const REDRAW_MS = 120;
 
-/** What all places know: the mesh, and why the page is closed. */
+/** State shared by all views: the mesh, and the reason for a disconnect. */
 const shared = { mesh: null, isClosed: '' };
 let current = null;
 let timer = 0;
 let drawnAt = 0;
 
-/** Draws the page soon; many calls in a short time draw it once. */
+/** Schedules a redraw, coalescing calls in quick succession. */
 function redraw() {
   if (timer) return;
   timer = setTimeout(
@@ -53,9 +53,7 @@ function show() {
             'aria-current': name === place ? 'page' : null,
           },
           title,
-          name === 'devices' && waiting
-            ? h('span.waiting', { title: 'devices that wait to be let in' }, waiting)
-            : null,
+          name === 'devices' && waiting ? h('span.waiting', { title: 'devices waiting to join' }, waiting) : null,
         ),
       ),
     ),
@@ -80,9 +78,9 @@ const closed = () =>
   h(
     'section.empty',
     null,
-    h('h1', null, 'This page is closed'),
+    h('h1', null, 'Dashboard disconnected'),
     h('p', null, shared.isClosed),
-    h('p', null, 'Open it from a terminal of this device: ', h('code', null, 'meshwit dashboard')),
+    h('p', null, 'Open it from a terminal on this device: ', h('code', null, 'meshwit dashboard')),
   );
 
 function close(reason) {
@@ -94,14 +92,14 @@ function close(reason) {
 // --- places -----------------------------------------------------------------------------------------------------
 
 function go() {
-  for (const dialog of document.querySelectorAll('dialog')) dialog.close(); // what it asks belongs to another view
+  for (const dialog of document.querySelectorAll('dialog')) dialog.close(); // it belongs to the previous view
   current?.stop();
   const [, place, ...rest] = location.hash.split('/').map(decodeURIComponent);
   current = place === 'jobs' && rest.length ? job(redraw, shared, ...rest) : (PLACES[place] ?? jobs)(redraw, shared);
   redraw();
 }
 
-/** Opens a link in a tab of its own. Only a tab that a script opens gets the token of this one. */
+/** Opens a link in a new tab. Only tabs opened by a script inherit the token. */
 function openTab(event) {
   const link = event.target.closest?.('a[href^="#/"]');
   if (!link || !(event.button === 1 || event.ctrlKey || event.metaKey || event.shiftKey)) return;
@@ -111,7 +109,7 @@ function openTab(event) {
 
 let stops = [];
 
-/** Begins to follow the mesh. A tab that nobody sees follows nothing, and costs the peer nothing. */
+/** Subscribes to mesh updates. Hidden tabs unsubscribe, so they put no load on the peer. */
 function begin() {
   if (stops.length || shared.isClosed) return;
   const fetchMesh = async () => {
@@ -123,7 +121,8 @@ function begin() {
     follow('events', {
       onEvent: () => fetchMesh().catch(() => {}),
       onConnection: redraw,
-      onEnd: (reason) => (reason?.status === 401 ? close('The peer has been restarted since it was opened.') : 'again'),
+      onEnd: (reason) =>
+        reason?.status === 401 ? close('The peer has restarted since this page was opened.') : 'again',
     }),
   ];
   go();
@@ -148,7 +147,7 @@ try {
     });
     document.addEventListener('visibilitychange', () => (document.hidden ? leave() : begin()));
   } else {
-    close('It needs a link that works once.');
+    close('A one-time link is required.');
   }
 } catch (reason) {
   close(`${reason.message}.`);

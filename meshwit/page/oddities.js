@@ -1,4 +1,4 @@
-// Oddities of pictures in a sheet: black ones, empty ones, and those unlike their neighbours. Compared are 8 x 8 pixels.
+// Detects images that are black, empty or unlike their neighbours, by comparing 8 x 8 thumbnails.
 
 const SIDE = 8;
 const FLAT = 3;
@@ -6,12 +6,12 @@ const BLACK = 8;
 const UNLIKE = 24;
 const TIMES = 4;
 
+/** Pixel brightness by image hash. */
 const looks = new Map();
-/** Brightness of the pixels by the hash of the picture. */
 
 const canvas = new OffscreenCanvas(SIDE, SIDE).getContext('2d', { willReadFrequently: true });
 
-/** Notes what a picture that was loaded looks like. */
+/** Records the thumbnail of a loaded image. */
 export function note(hash, image) {
   if (looks.has(hash)) return;
   canvas.clearRect(0, 0, SIDE, SIDE);
@@ -29,7 +29,7 @@ export function note(hash, image) {
 const distance = (one, other) =>
   one.reduce((sum, value, place) => sum + Math.abs(value - other[place]), 0) / one.length;
 
-/** What is odd about the picture at a place: `black`, `empty`, `unlike its neighbours`; empty for most. */
+/** Classifies the image at an index as `black`, `empty` or `unlike its neighbours`; '' if it looks normal. */
 export function oddity(place, files) {
   const look = (at) => looks.get(files.get(at)?.hash);
   const own = look(place);

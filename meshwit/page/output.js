@@ -1,4 +1,4 @@
-// Output of a job: the last lines that its tasks printed, and a search by the peer, which keeps more than the page.
+// Job output: the latest lines, and a search that runs on the peer, which keeps more lines than the page.
 
 import { h } from './elements.js';
 import { JobStory } from './job_story.js';
@@ -7,8 +7,8 @@ import { clock, count } from './texts.js';
 
 const SHOWN_CHARS = 65536;
 const BLOCK_LINES = 50;
+/** Delay between the last keystroke and the search. */
 const PAUSE_MS = 300;
-/** Pause after the last key before a search begins. */
 
 export function output(redraw, job) {
   let found = null;
@@ -38,7 +38,7 @@ export function output(redraw, job) {
     timer = setTimeout(() => search(words), PAUSE_MS);
   }
 
-  /** The last lines of the story, or of what was searched for. */
+  /** Renders the latest lines of the output or of the search results. */
   function draw(story, started) {
     const { lines, said } = found ?? story;
     const shown = latest(lines);
@@ -60,8 +60,8 @@ export function output(redraw, job) {
       h(
         'pre.output',
         { tabindex: 0 },
-        earlier ? h('i', { key: 'earlier' }, `${count(earlier, 'earlier line')} left out\n`) : null,
-        found && !said ? h('i', { key: 'none' }, 'No line with these words\n') : null,
+        earlier ? h('i', { key: 'earlier' }, `${count(earlier, 'earlier line')} omitted\n`) : null,
+        found && !said ? h('i', { key: 'none' }, 'No matching lines\n') : null,
         blocks(shown).map((block) => {
           const key = Math.floor(block[0].number / BLOCK_LINES);
           return h('span', { key, keep: `${searches} ${block[0].number} ${block.at(-1).number}` }, () =>
@@ -94,7 +94,7 @@ function latest(lines) {
   return lines.slice(first);
 }
 
-/** The lines in blocks with fixed bounds, so that only the last one changes while lines come. */
+/** Groups lines into fixed blocks, so that only the last block changes as lines arrive. */
 function blocks(lines) {
   const found = new Map();
   for (const line of lines) {

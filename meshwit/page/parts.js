@@ -1,4 +1,4 @@
-// Parts that several places show: states, progress, buttons that ask once, notes about what was done.
+// Shared components: state badges, progress bars, buttons with confirmation, and notifications.
 
 import { draw, h } from './elements.js';
 import { ask, Refused } from './peer.js';
@@ -14,13 +14,13 @@ const SHAPES = {
   held: 'M7 3h2v6.5H7zM7 11h2v2H7z',
 };
 
-/** A state by its shape and its word. */
+/** A state's icon and label. */
 export const state = (name) => h(`span.state.${name}`, null, shape(name), name);
 
 export const shape = (name) =>
   h('svg.shape', { viewBox: '0 0 16 16', 'aria-hidden': 'true' }, h('path', { d: SHAPES[name] ?? SHAPES.held }));
 
-/** How far a step is, as a bar with its numbers; when it ends, as a time of the clock. */
+/** A step's progress bar, with counts and the estimated end time. */
 export function progress({ done, total, failed = 0, ...expected }, isRunning = true) {
   if (!total) return isRunning ? h('p.numbers', null, 'no items yet') : null;
   const failures = failed ? `, ${number(failed)} failed` : '';
@@ -37,7 +37,7 @@ export function progress({ done, total, failed = 0, ...expected }, isRunning = t
   ];
 }
 
-/** A handler that does something at the peer, and says what came of it. */
+/** Wraps a request to the peer in an event handler that reports the result. */
 export function doing(deed, redraw) {
   return async (event) => {
     const pressed = event.currentTarget;
@@ -47,7 +47,7 @@ export function doing(deed, redraw) {
       if (typeof said === 'string' && said) tell(said);
     } catch (reason) {
       if (reason instanceof Refused) tell(reason.message, reason.hint);
-      else if (reason instanceof TypeError) tell('The peer does not answer.');
+      else if (reason instanceof TypeError) tell('The peer is not responding.');
       else throw reason;
     } finally {
       pressed.disabled = false;
@@ -57,8 +57,8 @@ export function doing(deed, redraw) {
 }
 
 /**
- * A button that does something at the peer. With a `question` it asks once before. Who may only look sees none that
- * `steers`, and who may steer jobs none that `owns` devices.
+ * An action button. With a `question`, it asks for confirmation first. `steers` hides it from view-only links, and
+ * `owns` also from links that can only submit jobs.
  */
 export function button(title, deed, { question = '', redraw = () => {}, kind = '', steers = true, owns = false } = {}) {
   const run = doing(deed, redraw);
@@ -92,7 +92,7 @@ function confirm(question, title, run) {
   dialog.showModal();
 }
 
-/** Says something for some seconds. */
+/** Shows a notification for a few seconds. */
 export function tell(text, hint = '') {
   const news = document.getElementById('news');
   draw(news, h('p', null, text, hint ? h('small', null, hint) : null));
@@ -100,19 +100,21 @@ export function tell(text, hint = '') {
   news.timer = setTimeout(() => draw(news), 8000);
 }
 
-/** Asks something about a job of the peer. */
+/** Sends a request about a job to the peer. */
 export const steer = (job, deed, body = {}) => ask(`jobs/${encodeURIComponent(job)}/${deed}`, body);
 
-/** `laptop 12, den 4`. */
+/** `laptop: 12 items, den: 4`. */
 export function doers(peers) {
   const ordered = Object.entries(peers).sort(([, a], [, b]) => b - a);
-  const shown = ordered.slice(0, 4).map(([name, done]) => `${name} ${number(done)}`);
+  const shown = ordered
+    .slice(0, 4)
+    .map(([name, done], index) => `${name}: ${index ? number(done) : count(done, 'item')}`);
   return [...shown, ...(ordered.length > 4 ? [count(ordered.length - 4, 'more device')] : [])].join(', ');
 }
 
 const SEEN = 'seen';
 
-/** Notes that somebody has opened a job that failed: it needs nobody any more. */
+/** Marks a failed job as seen, so that it no longer needs attention. */
 export const seen = (job) => sessionStorage.setItem(`${SEEN} ${job}`, '1');
 
 export const wasSeen = (job) => sessionStorage.getItem(`${SEEN} ${job}`) !== null;

@@ -1,4 +1,4 @@
-// The peer of this device: requests to its control API, its events, and the state of the connection.
+// Client for the local peer: control API requests, event streams and connection state.
 
 import { now } from './texts.js';
 
@@ -13,7 +13,7 @@ const DATA = /^data: (.*)/m;
 const REST = 20;
 const REST_MAX_MS = 4000;
 
-/** An error that the peer answered, with a hint for the person. */
+/** An error response from the peer, with a hint for the user. */
 export class Refused extends Error {
   constructor(status, { message, hint }) {
     super(message);
@@ -22,7 +22,7 @@ export class Refused extends Error {
   }
 }
 
-/** Exchanges the code in the address for a token; false if there is neither. Raises Refused for a code that is used. */
+/** Exchanges the code in the URL for a token; false if there is neither. Throws Refused for a used code. */
 export async function enter() {
   const code = new URLSearchParams(location.hash.slice(1)).get('code');
   if (code) {
@@ -33,13 +33,13 @@ export async function enter() {
   return sessionStorage.getItem(TOKEN) !== null;
 }
 
-/** True if this page came by a link for others that allows this and no more: `look` or `steer`. */
+/** True if the page was opened from a shared link with exactly this access level: `look` or `steer`. */
 export const may = (what) => (sessionStorage.getItem(TOKEN) ?? '').startsWith(`${what}-`);
 
-/** True if the owner of the device opened this page, not somebody by a link for others. */
+/** True if the device's owner opened the page, rather than someone with a shared link. */
 export const isOwners = () => !/^(look|steer|all)-/.test(sessionStorage.getItem(TOKEN) ?? '');
 
-/** Asks the peer for something of its control API: a POST request if there is a body. Raises Refused, and TypeError if the peer does not answer. */
+/** Calls the control API, with POST if there is a body. Throws Refused, or TypeError if the peer is unreachable. */
 export const ask = (name, body) => request(API + name, body);
 
 async function request(address, body) {
@@ -65,9 +65,9 @@ const broken = new Map();
 export const lostSince = () => (broken.size ? Math.min(...broken.values()) : 0);
 
 /**
- * Follows a stream of events until `stop` is called or the stream has ended for good. A connection that is lost or
- * silent is opened again, and goes on after the last event. With `search` only output comes that contains these words.
- * `onConnection` is called when the connection breaks, fails again or is back.
+ * Follows an event stream until it ends or is stopped. A lost or silent connection is reopened and resumes after the
+ * last event. `search` limits the stream to matching output. `onConnection` is called when the connection breaks, fails
+ * again or recovers.
  */
 export function follow(name, { onEvent, onEnd = () => {}, onConnection, search = '' }) {
   let closing = new AbortController();
@@ -101,7 +101,7 @@ export function follow(name, { onEvent, onEnd = () => {}, onConnection, search =
           after = Math.max(after, event.number);
           onEvent(event);
           if (performance.now() - began > TURN_MS) {
-            await new Promise((resolve) => setTimeout(resolve)); // the page must stay usable while many events come
+            await new Promise((resolve) => setTimeout(resolve)); // stay responsive during bursts of events
             began = performance.now();
           }
         }
@@ -135,8 +135,8 @@ export function follow(name, { onEvent, onEnd = () => {}, onConnection, search =
 }
 
 /**
- * Does something at once and then again and again, until `stop` is called; what takes the peer long is done less often.
- * Errors of the connection are shown elsewhere.
+ * Runs an action now and then periodically until stopped, backing off if it is slow. Connection errors are shown
+ * elsewhere.
  */
 export function every(ms, deed) {
   let timer = 0;
@@ -165,8 +165,8 @@ let wanted = new Set();
 let waiting = new Set();
 
 /**
- * The address by which the browser can show a file of a result; empty until the peer has given a ticket for it, after
- * which `redraw` is called. `more` is `{ save: true }` for a download, `{ preview: true }` for a small picture.
+ * Returns the URL of a result file, or '' until the peer has issued a ticket for it, at which point `redraw` is called.
+ * `more` is `{ save: true }` for a download or `{ preview: true }` for a thumbnail.
  */
 export function fileAddress({ hash, size, media_type: type }, name, redraw, more = {}) {
   const query = new URLSearchParams({ size, type, name, ...more });
@@ -188,6 +188,6 @@ async function fetchTickets() {
     addresses.forEach((address, place) => ticketed.set(address, `..${answers[place]}`));
     for (const redraw of redraws) redraw();
   } catch (reason) {
-    if (!(reason instanceof TypeError)) throw reason; // without a connection the next drawing asks again
+    if (!(reason instanceof TypeError)) throw reason; // the next redraw retries after a connection error
   }
 }

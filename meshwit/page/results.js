@@ -1,4 +1,4 @@
-// Results: pictures in their places, films, texts, and files to save.
+// Results: image grids, videos, values and downloads.
 
 import { draw, h } from './elements.js';
 import { note, oddity } from './oddities.js';
@@ -9,10 +9,10 @@ const CELLS_MAX = 240;
 const SHOWN = /^image\/(png|jpeg|gif|webp|avif|bmp)$/;
 const PLAYED = /^video\/(mp4|webm)$/;
 
+/** Hashes of images that the browser cannot display. */
 const unreadable = new Set();
-/** Hashes of pictures that the browser cannot show. */
+/** The current page of each grid, by key. */
 const pages = new Map();
-/** The page of each sheet that is in sight, by its key. */
 
 /** All results of a job that has ended. */
 export function values({ results, trace }, redraw) {
@@ -72,7 +72,7 @@ const saving = (file, name, redraw) =>
     h('span.quiet', null, ` ${bytes(file.size)}`),
   );
 
-/** Results of a step or a collection, each in its place; those that are not there yet have an empty one. */
+/** A grid of the results of a step or collection, with empty cells for pending ones. */
 export function sheet({ key, title, total, files }, redraw) {
   const first = Math.min(pages.get(key) ?? 0, Math.floor((total - 1) / CELLS_MAX)) * CELLS_MAX;
   const last = Math.min(total, first + CELLS_MAX);
@@ -143,7 +143,7 @@ function cell(place, file, files, title, redraw) {
   );
 }
 
-/** Shows one result large; the arrow keys go to its neighbours. */
+/** Opens one result in the viewer; the arrow keys move between results. */
 function look(place, files, title) {
   const places = [...files.keys()].sort((a, b) => a - b);
   let at = places.indexOf(place);
@@ -157,7 +157,7 @@ function look(place, files, title) {
     isCompared = !isCompared;
     show();
   };
-  /** A picture and the one after it; the slider says how much of each is seen. */
+  /** Compares an image with the next one, split by a slider. */
   function pair(file, other) {
     const sources = [file, other].map((each) => fileAddress(each, each.name ?? '', show) || null);
     const slide = (event) => {
@@ -172,7 +172,7 @@ function look(place, files, title) {
         h('img.large', { src: sources[0], alt: '' }),
         h('img.large.over', { src: sources[1], alt: '' }),
       ),
-      h('input', { type: 'range', value: 50, 'aria-label': 'Share of the first picture', oninput: slide }),
+      h('input', { type: 'range', value: 50, 'aria-label': 'Visible part of the first image', oninput: slide }),
     );
   }
   function step(by) {

@@ -1,9 +1,9 @@
-// Shares: how many items of a job each device did, beside what was planned before any had run.
+// Work per device: the items that each completed, next to its planned share.
 
 import { h } from './elements.js';
 import { number } from './texts.js';
 
-/** A table with a row for each device; `planned` and `done` are items by name. Nothing for a device alone. */
+/** One row per device; `planned` and `done` map names to item counts. Omitted for a single device. */
 export function shares(planned, done) {
   const names = [...new Set([...planned.keys(), ...Object.keys(done)])];
   if (names.length < 2) return null;
@@ -15,7 +15,7 @@ export function shares(planned, done) {
   return h(
     'section',
     { key: 'shares' },
-    h('h2', null, 'Shares of the devices'),
+    h('h2', null, 'Work per device'),
     h(
       'table',
       null,

@@ -1,13 +1,13 @@
-// Sharing: a QR code by which a phone, or somebody else, opens this page.
+// Sharing: a QR code that opens the dashboard on another device.
 
 import { h } from './elements.js';
 import { button } from './parts.js';
 import { ask } from './peer.js';
 
 const RIGHTS = {
-  look: 'look, and change nothing',
-  steer: 'also start jobs, and steer these',
-  all: 'do all that this page offers',
+  look: 'View only',
+  steer: 'Submit and manage their own jobs',
+  all: 'Full access',
 };
 
 export function sharing(redraw) {
@@ -37,7 +37,7 @@ export function sharing(redraw) {
       h(
         'label',
         null,
-        h('span', null, 'May'),
+        h('span', null, 'Access'),
         h(
           'select',
           { onchange: (event) => (may = event.target.value) },
@@ -49,7 +49,7 @@ export function sharing(redraw) {
       'p.actions',
       null,
       button(
-        'Show the code',
+        'Show QR code',
         async () => {
           link = await ask('share', { name, may, picture: true });
         },
@@ -60,23 +60,23 @@ export function sharing(redraw) {
   ];
 
   const code = () => [
-    h('p', null, 'Point the camera of the phone at this, in the same network:'),
+    h('p', null, 'Scan this with a phone on the same network:'),
     h('img.qr', { src: link.picture, alt: `QR code of a link for ${name}` }),
-    h('p', null, h('a', { href: link.address, target: '_blank', rel: 'noreferrer' }, 'The same as a link')),
+    h('p', null, h('a', { href: link.address, target: '_blank', rel: 'noreferrer' }, 'Direct link')),
     h(
       'p.quiet',
       null,
-      'Its browser warns once, since no authority knows this device. The certificate begins with ',
+      'The browser will warn once about the self-signed certificate. Its fingerprint begins with ',
       h('code', null, link.fingerprint.slice(0, 23)),
       '.',
     ),
-    h('p.actions', null, button('Done', close, { redraw }), button(`Take it back`, takeBack, { redraw })),
+    h('p.actions', null, button('Done', close, { redraw }), button('Revoke', takeBack, { redraw })),
   ];
 
   async function takeBack() {
     await ask('unshare', { name });
     close();
-    return `The link for ${name} does not open the page any more.`;
+    return `The link for ${name} has been revoked.`;
   }
 
   return {

@@ -1,4 +1,4 @@
-// Start: a script with its faults, marked while typing, its parameters as a form, the plan, and one button.
+// The Start view: a script editor with live diagnostics, a parameter form and a plan preview.
 
 import { h } from './elements.js';
 import { button } from './parts.js';
@@ -10,10 +10,15 @@ const EXAMPLE = `Job:Main(Int:n = 100)
 }
 `;
 
-let draft = { text: '', filename: 'script.wit', job: '', parameters: {}, folder: '', number: 0 };
-/** What is being written; it stays while other places are in sight. */
+const TYPE_LABELS = new Map([
+  ['Blob', 'file'],
+  ['BlobCollection', 'files'],
+]);
 
-/** Puts another script here: one of a file, or that of an earlier job. */
+/** The current draft, kept when switching views. */
+let draft = { text: '', filename: 'script.wit', job: '', parameters: {}, folder: '', number: 0 };
+
+/** Replaces the draft with a script from a file or an earlier job. */
 export function fill(found) {
   draft = { job: '', parameters: {}, folder: '', ...found, number: draft.number + 1 };
 }
@@ -29,7 +34,7 @@ export function start(redraw) {
     redraw();
   }
 
-  /** Has the real checker look at the script, a moment after the last key. */
+  /** Checks the script on the peer, shortly after the last keystroke. */
   function check(delay) {
     clearTimeout(timer);
     timer = setTimeout(async () => {
@@ -134,7 +139,10 @@ export function start(redraw) {
         : null,
       job.parameters.map((each) =>
         field(
-          [each.name, h('small', null, ` ${each.type}${each.is_required ? ', needed' : ''}`)],
+          [
+            each.name,
+            h('small', null, ` ${TYPE_LABELS.get(each.type) ?? each.type}${each.is_required ? ', required' : ''}`),
+          ],
           draft.parameters[each.name] ?? '',
           each.type === 'String' && each.is_required ? '' : each.usage.replace(/^= /, '').replace(/^"(.*)"$/, '$1'),
           (event) => change({ parameters: { ...draft.parameters, [each.name]: event.target.value } }),
@@ -142,7 +150,7 @@ export function start(redraw) {
         ),
       ),
       field(
-        ['Folder', h('small', null, ' for its files')],
+        'Working folder',
         draft.folder,
         'none',
         (event) => change({ folder: event.target.value }),

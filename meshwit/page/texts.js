@@ -1,4 +1,4 @@
-// Texts for people: times of the viewer, durations, counts, sizes.
+// Formatting of local times, durations, counts and sizes.
 
 const CLOCK = new Intl.DateTimeFormat(undefined, { hour: 'numeric', minute: '2-digit' });
 const CLOCK_S = new Intl.DateTimeFormat(undefined, { hour: 'numeric', minute: '2-digit', second: '2-digit' });
@@ -49,8 +49,8 @@ export function bytes(size) {
 }
 
 /**
- * A moment that was so many seconds away when that was said, `passed` seconds ago, with its range:
- * `ends at about 14:32 (14:30 to 14:40)`. Empty if it should have come long ago.
+ * Formats an estimate made `passed` seconds ago, with its range: `ends at about 14:32 (14:30 to 14:40)`. Returns '' if
+ * the estimate is overdue.
  */
 export function ending({ remaining_s, remaining_low_s: low, remaining_high_s: high, passed = 0 }) {
   if (remaining_s === null || remaining_s === undefined || (high ?? Infinity) < passed) return '';

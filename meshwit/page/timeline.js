@@ -1,4 +1,4 @@
-// The timeline of a job: one lane for each slot, drawn on a canvas from what the peer made for the part in sight.
+// The job timeline: one lane per slot, drawn on a canvas from the peer's data for the visible range.
 
 import { h } from './elements.js';
 import { steer } from './parts.js';
@@ -14,7 +14,7 @@ const STEPS_S = [0.1, 0.5, 1, 5, 10, 30, 60, 300, 600, 1800, 3600, 3 * 3600, 6 *
 const DARK = matchMedia('(prefers-color-scheme: dark)');
 const KINDS = ['done', 'failed', 'another attempt was quicker'];
 
-/** `began` gives the time at which the job started, in seconds since 1970. */
+/** `began` returns the job's start time, in seconds since 1970. */
 export function timeline(redraw, id, began, isOver) {
   let view = null;
   let part = null;
@@ -54,7 +54,7 @@ export function timeline(redraw, id, began, isOver) {
   const canvas = () => document.getElementById('lanes');
   const laneHeight = () => Math.max(1, Math.min(20, Math.floor(HEIGHT_MAX / Math.max(1, view.lanes.length))));
 
-  /** Shows another part, at least a tenth of a second of what there is. */
+  /** Sets the visible range, to at least a tenth of a second. */
   function go(begin, end) {
     const length = Math.min(view.length_s, Math.max(0.1, end - begin));
     const from = Math.max(0, Math.min(begin, view.length_s - length));
@@ -102,7 +102,7 @@ export function timeline(redraw, id, began, isOver) {
     },
   };
 
-  /** What stands under the pointer. */
+  /** The tooltip for the pointer position. */
   function told(event) {
     const lane = Math.floor((event.offsetY - AXIS) / laneHeight());
     const at = timeAt(event);
@@ -111,7 +111,7 @@ export function timeline(redraw, id, began, isOver) {
     const bar = view.bars.find(([on, from, length]) => on === lane && from <= at && at <= from + length);
     if (!bar) return `${place.peer}, slot ${place.worker}, ${clockWithSeconds(began() + at)}`;
     const [, , length, activity, item, items, kind] = bar;
-    const what = items > 1 ? `${number(items)} items from ${number(item)} on` : `item ${number(item)}`;
+    const what = items > 1 ? `${number(items)} items starting at ${number(item)}` : `item ${number(item)}`;
     return `${view.activities[activity]}, ${what}: ${KINDS[kind]}, ${duration(length)} on ${place.peer}`;
   }
 
@@ -171,7 +171,7 @@ export function timeline(redraw, id, began, isOver) {
     }
   }
 
-  /** Single items that took three times as long as half of their like, the slowest first. */
+  /** Items that took over three times the median for their activity, slowest first. */
   function slow() {
     const first = new Map(); // the first item of a slot also waits for imports
     for (const [lane, from] of view.bars) first.set(lane, Math.min(from, first.get(lane) ?? Infinity));
@@ -190,7 +190,7 @@ export function timeline(redraw, id, began, isOver) {
       .sort((a, b) => b[2] - a[2])
       .map(
         ([lane, , length, activity, item]) =>
-          `item ${number(item)} took ${duration(length)} on ${view.lanes[lane].peer}; usual for ${view.activities[activity]} are ${duration(usual[activity])}`,
+          `item ${number(item)} took ${duration(length)} on ${view.lanes[lane].peer}; ${view.activities[activity]} typically takes ${duration(usual[activity])}`,
       );
   }
 
@@ -250,7 +250,7 @@ export function timeline(redraw, id, began, isOver) {
     );
   }
 
-  /** Numbers of the part in sight, by device. */
+  /** Statistics per device for the visible range. */
   function table() {
     const rows = new Map();
     const length = view.end_s - view.begin_s;

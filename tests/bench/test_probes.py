@@ -70,7 +70,7 @@ def test_a_crew_whose_time_is_up_ends():
 
 @pytest.mark.parametrize("module", ["this", "no_such_module_at_all"])
 def test_a_process_that_is_something_else(module):
-    with pytest.raises(OSError, match="measuring process"), ProbeCrew(1, 60.0, module):
+    with pytest.raises(OSError, match="benchmark process"), ProbeCrew(1, 60.0, module):
         pass
 
 

@@ -9,6 +9,7 @@ import webbrowser
 import pytest
 
 from meshwit.cli.commands.dashboard import dashboard
+from meshwit.cli.exit_codes import CommandError
 from meshwit.system.linux import Linux
 from tests.fake_jobs import FakeJobs, ServedJobs
 
@@ -40,3 +41,15 @@ def test_else_the_address_is_printed(home, monkeypatch, capsys):
     second = json.loads(capsys.readouterr().out)["address"]
 
     assert ADDRESS.fullmatch(first) and ADDRESS.fullmatch(second) and first != second
+
+
+def test_both_spellings_of_an_access_level_store_the_same_value(home, capsys):
+    levels = {"view": "look", "look": "look", "submit": "steer", "steer": "steer", "all": "all"}
+    for spelling in levels:
+        dashboard(home=home, share=spelling, may=spelling)
+    with pytest.raises(CommandError, match="view, submit, all, not admin"):
+        dashboard(home=home, share="admin", may="admin")
+    capsys.readouterr()
+    dashboard(home=home, shares=True, as_json=True)
+
+    assert {each["name"]: each["may"] for each in json.loads(capsys.readouterr().out)} == levels

@@ -55,7 +55,7 @@ def test_a_mistyped_code_costs_nothing_and_an_interrupt_says_goodbye(tmp_path):
         second.stop()
         after = second.said()[before:]
         assert "stopping" in after
-        assert "goodbye" not in after and "left" not in after
+        assert "signed off" not in after and "left" not in after
 
 
 @pytest.mark.long

@@ -146,7 +146,7 @@ def test_pictures_come_to_their_places_also_when_the_leader_dies(sites, browser,
     page.keyboard.press("Escape")
 
     with page.expect_download() as saved:
-        page.get_by_role("button", name="Save as a page").click()
+        page.get_by_role("button", name="Export report").click()
     kept = browser.new_context(offline=True).new_page()
     kept.set_content(Path(saved.value.path()).read_text())
     expect(kept.locator(".sheet img")).to_have_count(COUNT)
@@ -155,7 +155,7 @@ def test_pictures_come_to_their_places_also_when_the_leader_dies(sites, browser,
     page.get_by_role("link", name="Jobs").click()
     expect(page.locator(".day")).to_contain_text("<b>paint<script>.wit")
     page.get_by_role("searchbox").fill("no such job")
-    expect(page.locator("main")).to_contain_text("No job here.")
+    expect(page.locator("main")).to_contain_text("No matches.")
     page.get_by_role("link", name="Devices").click()
     expect(page.locator(".devices").first).to_contain_text("this device")
     assert is_harmless(page)
@@ -181,7 +181,7 @@ def test_the_peer_searches_output_that_the_page_no_longer_holds(sites, browser, 
     expect(output).to_contain_text("line 17 ends", timeout=PATIENCE_MS)
     expect(output).not_to_contain_text("line 2999 ends")
     page.get_by_label("Search the output").fill(EVIL)
-    expect(output).to_have_text("No line with these words\n", timeout=PATIENCE_MS)
+    expect(output).to_have_text("No matching lines\n", timeout=PATIENCE_MS)
     sites[0].tell("cancel", job)
     assert is_harmless(page)
 
@@ -197,7 +197,7 @@ def test_a_job_that_is_opened_late_shows_its_progress_and_a_broken_stream_is_not
     page.unroute_all()
     expect(page.locator(".connection")).to_have_text("live", timeout=PATIENCE_MS)
     expect(page.locator("main")).to_contain_text("400 of 1,200 results", timeout=PATIENCE_MS)
-    expect(page.get_by_text("400 of 1,200")).to_have_count(2)  # the progress line and the results
+    expect(page.get_by_text("400 of 1,200")).to_have_count(3)  # the status, the progress line and the results
     page.close()
     sites[1].tell("cancel", painting.id)
 
@@ -231,7 +231,7 @@ def test_what_failed_for_one_cause_runs_again(sites, browser, tmp_path):
     (tmp_path / "late").write_text("it is here")
     late = page.locator(".cause", has_text="late")
     late.locator("summary").click()
-    late.get_by_role("button", name="Run these again").click()
+    late.get_by_role("button", name="Retry these items").click()
     expect(page.locator("main")).to_contain_text("it is here", timeout=PATIENCE_MS)
     expect(page.locator("h1 .state")).to_have_text("completed", timeout=PATIENCE_MS)
     expect(page.locator(".cause")).to_have_count(1)
@@ -246,14 +246,14 @@ def test_a_script_is_checked_while_typing_and_started(sites, browser, tmp_path):
     expect(page.locator(".faults")).to_contain_text("Line 3", timeout=PATIENCE_MS)
     script.fill(f'Job:Main(String:text)\n{{\n    Trace(text + "{EVIL}");\n}}')
     page.get_by_label("text").fill("typed ")
-    page.get_by_label("Folder").fill(str(tmp_path))
+    page.get_by_label("Working folder").fill(str(tmp_path))
     page.get_by_role("button", name="Start").click()
     expect(page.locator("h1 .state")).to_have_text("completed", timeout=PATIENCE_MS)
     expect(page.locator("main")).to_contain_text(f"typed {EVIL}", timeout=PATIENCE_MS)
 
-    page.get_by_role("button", name="Again").click()
+    page.get_by_role("button", name="Run again").click()
     expect(page.get_by_label("text")).to_have_value("typed ", timeout=PATIENCE_MS)
-    expect(page.get_by_label("Folder")).to_have_value(str(tmp_path))
+    expect(page.get_by_label("Working folder")).to_have_value(str(tmp_path))
     assert is_harmless(page)
 
 
@@ -310,14 +310,17 @@ def test_a_phone_opens_the_page_by_a_qr_code(sites, browser):
     page = open_page(browser, sites[1], "#/devices")
     page.get_by_label("Tasks at a time").select_option("1")
     expect(page.locator("#news")).to_contain_text("works on 1 task at a time", timeout=PATIENCE_MS)
+    page.get_by_role("button", name="Pause for 1 hour").click()
+    page.get_by_role("button", name="Resume work").click()
+    expect(page.get_by_role("button", name="Pause for 1 hour")).to_be_visible(timeout=PATIENCE_MS)
     page.get_by_role("button", name="Open on a phone").click()
     page.get_by_label("Name of the device or person").fill("<b>phone")
-    page.get_by_label("May").select_option("look")
-    page.get_by_role("button", name="Show the code").click()
+    page.get_by_label("Access").select_option("look")
+    page.get_by_role("button", name="Show QR code").click()
     picture = page.get_by_alt_text("QR code of a link for <b>phone")
     expect(picture).to_be_visible(timeout=PATIENCE_MS)
     assert picture.evaluate("image => image.decode().then(() => image.naturalWidth)") > 100
-    address = page.get_by_role("link", name="The same as a link").get_attribute("href")
+    address = page.get_by_role("link", name="Direct link").get_attribute("href")
 
     phone = browser.new_context(ignore_https_errors=True, viewport={"width": 390, "height": 844}).new_page()
     phone.goto(address)
@@ -325,7 +328,7 @@ def test_a_phone_opens_the_page_by_a_qr_code(sites, browser):
     expect(phone.locator(".devices").first).to_contain_text("serves this page", timeout=PATIENCE_MS)
     expect(phone.get_by_role("button", name="Open on a phone")).to_have_count(0)
 
-    page.get_by_role("button", name="Take it back").click()
+    page.get_by_role("button", name="Revoke").click()
     expect(phone.get_by_role("alert")).to_contain_text("No answer since", timeout=PATIENCE_MS)
     assert is_harmless(page)
 

@@ -178,7 +178,7 @@ def test_contact_sheet(desk, photo):
     assert pixels.getpixel((18, 5)) == (0, 0, 255)
     assert pixels.getpixel((52, 18)) == (0, 0, 255)
     assert desk("Image.Height", desk("Image.ContactSheet", [red], captions=["a very long caption indeed"])) > 200
-    with pytest.raises(ValueError, match="no images"):
+    with pytest.raises(ValueError, match="needs at least 1 image"):
         desk("Image.ContactSheet", [])
     with pytest.raises(ValueError, match="1 captions for 2 images"):
         desk("Image.ContactSheet", [red, red], captions=["a"])

@@ -167,7 +167,7 @@ def test_a_peer_that_is_gone_is_told(tmp_path):
     with ServedPeer(tmp_path) as served:
         client = served.client
 
-    with pytest.raises(NoAnswerError, match="does not answer"):
+    with pytest.raises(NoAnswerError, match="no longer responds"):
         client.mesh()
     assert client.stopped_serving()
 

@@ -211,7 +211,7 @@ def test_the_mesh_is_the_hash_of_its_key():
 )
 def test_names_that_would_confuse_a_terminal_or_a_command_are_none(name):
     assert name_fault(name)
-    with pytest.raises(ValueError, match="no name"):
+    with pytest.raises(ValueError, match="not a valid name"):
         issue(device("ada"), HOME.mesh, device("bob").public_key, name, NOW)
 
 
