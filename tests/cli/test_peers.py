@@ -281,7 +281,7 @@ def test_the_doctor_says_what_to_do(ask, peer):
         "      rule 3",
         "      to do: open port 7946",
     ]
-    assert "1 fault, 1 warning" in done.stderr
+    assert "1 error, 1 warning" in done.stderr
     assert json.loads(ask("doctor", "--json").stdout)["findings"][0]["state"] == "ok"
 
 
