@@ -75,7 +75,7 @@ def test_peers_as_a_table(ask):
         "otto       -      -      2   1.0 GiB                           -           -  dead, 2 min 5 s ago",
     ]  # fmt: skip
     assert "anna@den: 2 of 3 peers alive, this is den" in done.stderr
-    assert "attic waits: otter violin; if it shows the same words: meshwit approve attic" in done.stderr
+    assert "attic is waiting: otter violin; if it shows the same words: meshwit approve attic" in done.stderr
 
 
 def test_notices_stand_below_the_table(ask, peer):
@@ -441,7 +441,7 @@ def test_a_member_is_asked_whether_the_device_that_joins_is_its_owners(ask, peer
     command = [sys.executable, "-m", "meshwit", *words, "--home", str(tmp_path / "home")]
     os.write(ours, answer)
     subprocess.run(command, env=environment(), stdin=theirs, stdout=theirs, stderr=theirs, timeout=60, check=True)
-    assert b" yours? Each then runs any code" in os.read(ours, 65536)
+    assert b" yours? Each can then run any code" in os.read(ours, 65536)
     os.close(ours)
     os.close(theirs)
     assert [each.endswith(" mine") for each in peer.asked] == [answer == b"y\n"]

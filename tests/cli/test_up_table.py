@@ -39,7 +39,7 @@ def test_the_whole_view():
         "den      850    50%      8  32.0 GiB  2 x GeForce RTX 4090   25%           -  this peer",
         "otter    340    20%      4   8.0 GiB                        100%      2.1 ms  now                  on battery",
         "otto       -      -      2   1.0 GiB                           -           -  dead, 2 min 5 s ago",
-        "attic waits: crane butter; if it shows the same words: meshwit approve attic",
+        "attic is waiting: crane butter; if it shows the same words: meshwit approve attic",
         "also nearby, another mesh: lab",
     ]
 

@@ -286,7 +286,7 @@ def test_threads_that_the_user_has_set_are_respected(executor, monkeypatch):
 
 
 def test_a_task_that_fits_nowhere_is_refused_with_the_reason(executor):
-    with pytest.raises(StreamEndedError, match="gives 2 of its cores, a task needs 99"):
+    with pytest.raises(StreamEndedError, match="offers 2 of its cores, a task needs 99"):
         executor.options(cores=99).submit(math.sqrt, 4).result(PATIENCE_S)
     with pytest.raises(StreamEndedError, match=r"of memory, a task needs 900\.0 TiB"):
         executor.options(memory="900TiB").submit(math.sqrt, 4).result(PATIENCE_S)

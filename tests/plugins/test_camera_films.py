@@ -322,7 +322,7 @@ def test_surround_sound_that_becomes_stereo_is_told(desk, clip, tmp_path, capsys
         file.setparams((6, 2, 48000, 0, "NONE", ""))
         file.writeframes(bytes(6 * 2 * 48000))
     desk("Video.AddSound", clip(), desk.blobs.put((tmp_path / "a.wav").read_bytes()))
-    assert "6 channels" in capsys.readouterr().err
+    assert "6 audio channels" in capsys.readouterr().err
 
 
 def test_frames_that_lose_their_times_are_told(desk, clip, capsys):

@@ -172,7 +172,7 @@ def test_an_item_whose_peers_are_lost_three_times_is_set_aside_as_killed():
     assert job.state == "running"
     losing(job, 0, names[LOSSES_MAX - 1 :])
     assert job.state == "failed"
-    assert job.leader.failure.message == f"{LOSSES_MAX} peers were lost while running this, most recently a22 the last"
+    assert job.leader.failure.message == f"{LOSSES_MAX} peers were lost while running this, most recently a22"
     assert (job.leader.failure.peer, job.leader.failure.item) == ("a22", 0)
 
 
