@@ -24,25 +24,23 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 from itertools import chain
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 import msgspec
 from msgspec.msgpack import Ext
 
-from meshwit.long_lists import PART_ITEMS, parts_of, types_in
-from meshwit.long_messages import (
-    PART_BYTES,
-    decoded_in_parts,
-    fields_of,
-    packed,
-    packed_extension,
-    packed_list,
-    packed_pieces,
-)
-
-_T = TypeVar("_T")
 Buffer: TypeAlias = bytes | bytearray | memoryview
+if TYPE_CHECKING:
+    LargeBytes: TypeAlias = bytes | memoryview
+    """A message field that may hold what `uncopied` returns."""
+    ViewedBytes: TypeAlias = bytes | memoryview
+    """The same, but decoded as a view of its message."""
+else:
+    LargeBytes = bytes  # msgspec allows only one binary type in a union
+    ViewedBytes = memoryview
 
+COPIED_BYTES_MAX: Final = 4 * 1024 * 1024
+"""Larger buffers are passed on as views."""
 INLINE_BYTES_MAX: Final = 64 * 1024 - 1
 """Longer buffers travel beside the header."""
 DEPTH_MAX: Final = 100
@@ -65,6 +63,19 @@ _DTYPE: Final = re.compile(r"[<>|=][biufcSUV]\d{1,9}|[<>][mM]8(\[\d{0,9}[A-Za-zÎ
 
 class CodecError(ValueError):
     """A value cannot be encoded (the error names its type), or bytes are not an encoded value."""
+
+
+def uncopied(data: bytes | memoryview) -> LargeBytes:
+    """Copy a small buffer, so that it does not keep its message alive; return a large one as it is."""
+    return bytes(data) if len(data) <= COPIED_BYTES_MAX else data
+
+
+class EncodedValue(NamedTuple):
+    """A value that another process has encoded. Encoding it returns it unchanged; it cannot be nested."""
+
+    header: bytes
+    buffers: list[memoryview]
+    blobs: list[tuple[str, int]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,29 +132,22 @@ class Codec:
         header, buffers, _ = self.encode_with_blobs(value)
         return header, buffers
 
-    def encode_with_blobs(self, value: object) -> tuple[bytes, list[memoryview], list[tuple[str, int]]]:
+    def encode_with_blobs(self, value: object) -> EncodedValue:
         """As `encode`, with hash and size of the blobs that the value refers to, each once and in order."""
-        return self._written(value, packed)
-
-    def encode_in_pieces(self, value: object) -> tuple[list[bytes], list[memoryview]]:
-        """As `encode`, for a header that is sent piece by piece: it is neither copied nor freed as a whole."""
-        return self._written(value, packed_pieces)[:2]
-
-    def _written(
-        self, value: object, pack: Callable[[object], _T]
-    ) -> tuple[_T, list[memoryview], list[tuple[str, int]]]:
+        if type(value) is EncodedValue:
+            return value
         encoding = _Encoding(self)
         try:
             try:
-                header = pack(encoding.tree(value, 0))
+                header = _ENCODER.encode(encoding.tree(value, 0))
             except OverflowError:
                 encoding = _Encoding(self, wide=True)
-                header = pack(encoding.tree(value, 0))
+                header = _ENCODER.encode(encoding.tree(value, 0))
         except UnicodeEncodeError as error:
             raise CodecError(f"a str cannot be serialized: {error}") from None
         except RecursionError:
             raise CodecError(f"the value is nested deeper than {DEPTH_MAX}") from None
-        return header, encoding.buffers, list(encoding.blobs.items())
+        return EncodedValue(header, encoding.buffers, list(encoding.blobs.items()))
 
     def decode(self, header: Buffer, buffers: Sequence[Buffer] = ()) -> Any:
         """Return the value; arrays are read-only views of ``buffers``.
@@ -152,7 +156,7 @@ class Codec:
             CodecError: the bytes are not what `encode` returns, whatever is wrong with them.
         """
         try:
-            return decoded_in_parts(header, _Decoding(self, buffers, 0, [1]).value)
+            return _Decoding(self, buffers, 0, [1]).value(header)
         except CodecError:
             raise
         except Exception as error:
@@ -162,7 +166,7 @@ class Codec:
         """Return a dict, with the value under a name as it came, perhaps a table of a million rows, to be passed on.
         Raises CodecError."""
         try:
-            found = fields_of(header, name)
+            found: dict[str, Any] = msgspec.msgpack.decode(header, type=dict[str, msgspec.Raw])
         except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
             raise CodecError(f"not an encoded dict: {error}") from None
         return {
@@ -226,7 +230,7 @@ class _Encoding:
             return self._list(value, depth)
         if kind is tuple:
             flat = not self.wide and set(map(type, value)) <= _PLAIN
-            return packed_extension(_TUPLE, value if flat else self._trees(value, depth))
+            return _extension(_TUPLE, value if flat else self._trees(value, depth))
         if kind is dict:
             return self._mapping(value, depth)
         simple = _SIMPLE.get(kind)
@@ -254,17 +258,15 @@ class _Encoding:
         blob = None if wire_type.blob is None else wire_type.blob(value)
         if blob is not None:
             self.blobs[blob[0]] = blob[1]
-        return packed_extension(_REGISTERED, [wire_type.tag, self.tree(wire_type.encode(value), depth + 1)])
+        return _extension(_REGISTERED, [wire_type.tag, self.tree(wire_type.encode(value), depth + 1)])
 
     def _list(self, values: list[Any], depth: int) -> object:
-        kinds = types_in(values)
-        if not self.wide and kinds == _ONLY_TUPLES and all(map(_are_flat, parts_of(values))):
-            return packed_extension(_TUPLES, values)
+        kinds = set(map(type, values))
+        if not self.wide and kinds == _ONLY_TUPLES and _are_flat(values):
+            return _extension(_TUPLES, values)
         if not self.wide and kinds <= _PLAIN:
             return values
-        if len(values) <= PART_ITEMS:
-            return self._trees(values, depth)
-        return packed_list(len(values), (self._trees(part, depth) for part in parts_of(values)))
+        return self._trees(values, depth)
 
     def _trees(self, values: Sequence[Any], depth: int) -> list[object]:
         return [self.tree(value, depth + 1) for value in values]
@@ -275,7 +277,7 @@ class _Encoding:
                 raise CodecError(
                     f"a dict with a key of type {_type_name(type(key))} cannot be serialized; keys must be str"
                 )
-        if not self.wide and len(mapping) <= PART_ITEMS and set(map(type, mapping.values())) <= _PLAIN:
+        if not self.wide and set(map(type, mapping.values())) <= _PLAIN:
             return mapping
         tree, plain = self.tree, _PLAIN if not self.wide else _NOTHING
         return {key: value if type(value) in plain else tree(value, depth + 1) for key, value in mapping.items()}
@@ -310,6 +312,10 @@ class _Encoding:
         return len(self.buffers) - 1
 
 
+def _extension(code: int, value: object) -> Ext:
+    return Ext(code, _ENCODER.encode(value))
+
+
 def _are_flat(tuples: Iterable[tuple[Any, ...]]) -> bool:
     return _PLAIN.issuperset(map(type, chain.from_iterable(tuples)))
 
@@ -338,14 +344,6 @@ def _nested(code: int, data: memoryview) -> object:
     raise _Nested
 
 
-def _as_tuple(items: object) -> tuple[Any, ...]:
-    if type(items) is not list:
-        raise CodecError("a tuple without a list of items")
-    return tuple(items)
-
-
-_LONG_TUPLES: Final = msgspec.msgpack.Decoder(list[object], ext_hook=_nested, dec_hook=lambda _, row: _as_tuple(row))
-"""Python switches threads in the hook."""
 _FLAT_TUPLE: Final = msgspec.msgpack.Decoder(tuple[Any, ...], ext_hook=_nested)
 _FLAT_TUPLES: Final = msgspec.msgpack.Decoder(list[tuple[Any, ...]], ext_hook=_nested)
 
@@ -367,8 +365,6 @@ class _Decoding:
 
     def extension(self, code: int, data: memoryview) -> object:
         match code:
-            case 1 if len(data) > PART_BYTES:
-                return _as_tuple(decoded_in_parts(data, self._deeper().value))
             case 1:  # _TUPLE
                 try:
                     return _FLAT_TUPLE.decode(data)
@@ -396,8 +392,6 @@ class _Decoding:
             case 10:  # _REGISTERED
                 tag, inner = self._inner(data, tuple[str, Any])
                 return self.codec.tagged(tag).decode(inner)
-            case 11 if len(data) > 8 * PART_BYTES:
-                return _LONG_TUPLES.decode(data)
             case 11:  # _TUPLES
                 return _FLAT_TUPLES.decode(data)
             case 12:  # _ENCODED

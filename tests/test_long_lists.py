@@ -10,12 +10,12 @@ import sys
 import msgspec
 import numpy as np
 import pytest
-
-from meshwit.codec import Codec, CodecError, UnreadValue
-from meshwit.lang.gc_pause import without_collecting
 from meshwit.long_lists import PART_ITEMS, chained, free_in_parts, hash_tables, listed, picked, sorted_in_parts
 from meshwit.long_messages import PART_BYTES, decoded_in_parts
 from meshwit.long_texts import split_in_parts
+
+from meshwit.codec import Codec, CodecError, UnreadValue
+from meshwit.lang.gc_pause import without_collecting
 from meshwit.plugins.collections.comparing import identity
 
 codec = Codec()

@@ -2,10 +2,10 @@
 
 import msgspec
 import pytest
+from meshwit.long_messages import fields_of, packed, weight
 
 from meshwit import long_messages
 from meshwit.codec import Codec, CodecError
-from meshwit.long_messages import fields_of, packed, weight
 
 TEXT = "aä€😀" * 1_500_000
 

@@ -24,9 +24,6 @@ SHARED = {
     "meshwit.events",
     "meshwit.outcome",
     "meshwit.ids",
-    "meshwit.long_lists",
-    "meshwit.long_texts",
-    "meshwit.long_messages",
     "meshwit.surroundings",
     "meshwit.shown_texts",
     "meshwit.records",
@@ -62,7 +59,7 @@ PEER_FLOORS = {
     "protocol": "exec wire",
     "control": "protocol system",
     "rates": "blobs exec protocol sched",
-    "leader": "protocol rates sched",
+    "leader": "blobs exec protocol rates sched",
     "worker": "exec protocol",
     "replication": "leader protocol system trust",
     "remote_jobs": "control leader protocol",
@@ -90,8 +87,10 @@ SHELLS = {
     "meshwit/peer/leader/progress/job_feed.py",
     "meshwit/peer/leader/progress/lanes_reporter.py",
     "meshwit/peer/leader/held_messages.py",
-    "meshwit/peer/leader/gradual_release.py",
-    "meshwit/peer/leader/long_work.py",
+    *(
+        f"meshwit/peer/leader/process/{name}.py"
+        for name in ("main", "pool", "runtime", "hosted_leader", "leader_proxy")
+    ),
     "meshwit/peer/leader/worker_messenger.py",
     "meshwit/peer/leader/worker_reports.py",
     "meshwit/peer/worker/worker_service.py",

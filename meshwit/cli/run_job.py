@@ -27,7 +27,7 @@ from meshwit.cli.run_by_peer import (
 )
 from meshwit.cli.run_options import RunOptions
 from meshwit.cli.sources import ScriptSource
-from meshwit.lang.gc_pause import lasting
+from meshwit.lang.gc_pause import startup_imports
 from meshwit.lang.hints.suggestions import did_you_mean
 from meshwit.lang.program import CheckedJob, Program
 from meshwit.lang.types import ScriptType
@@ -181,7 +181,7 @@ def _started(
             return remote
     notice = Notice(job_analysis.activities_used(program, job.name))
     stack.callback(notice.end)
-    with lasting():
+    with startup_imports():
         new_session = local_session.Session  # imports the engine
     session = new_session(
         workers=options.workers,

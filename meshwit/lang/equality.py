@@ -6,11 +6,9 @@ that were found equal are not compared again.
 
 from __future__ import annotations
 
-from operator import eq
 from typing import Any
 
 from meshwit.lang.value_text import NESTING_MAX
-from meshwit.long_lists import PART_ITEMS, parts_of, types_in
 
 _NESTED = frozenset((list, tuple))
 
@@ -27,8 +25,8 @@ def _same(left: Any, right: Any, depth: int, equal_pairs: set[tuple[int, int]]) 
         return bool(left == right)
     if len(left) != len(right):
         return False
-    if _NESTED.isdisjoint(types_in(left)):
-        return bool(left == right) if len(left) <= PART_ITEMS else all(map(eq, parts_of(left), parts_of(right)))
+    if _NESTED.isdisjoint(map(type, left)):
+        return bool(left == right)
     if depth >= NESTING_MAX:
         raise ValueError(f"these values are nested too deeply to compare: at most {NESTING_MAX} levels are allowed")
     pair = (id(left), id(right))

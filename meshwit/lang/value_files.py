@@ -12,7 +12,6 @@ import msgspec
 
 from meshwit.blob import Blob
 from meshwit.lang.value_text import NESTING_MAX
-from meshwit.long_lists import PART_ITEMS, parts_of, types_in
 
 
 class Place(NamedTuple):
@@ -52,9 +51,7 @@ _PLAIN = frozenset((int, float, str, bool, type(None), datetime, timedelta, Deci
 
 def are_plain(values: Sequence[Any]) -> bool:
     """True if their types show that none of the values is or holds a file."""
-    if len(values) <= PART_ITEMS:
-        return types_in(values) <= _PLAIN
-    return all(map(are_plain, parts_of(values)))
+    return set(map(type, values)) <= _PLAIN
 
 
 def _parts(value: Any) -> Iterable[tuple[int | str, Any]]:

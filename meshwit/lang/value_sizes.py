@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Collection
 from typing import Any, Final, NamedTuple
 
-from meshwit.lang.limits import JobLimits
-from meshwit.long_lists import PART_ITEMS, PLAIN_TYPES, SMALL_TYPES, parts_of
+import msgspec
 
+from meshwit.lang.limits import JobLimits
+
+SMALL_TYPES: Final = frozenset({type(None), bool, int, float})
+PLAIN_TYPES: Final = SMALL_TYPES | {str}
+LARGE_ITEMS: Final = 20_000
+_BYTES_PER_ITEM: Final = 200
 CHARACTERS_PER_ITEM: Final = 16
 """An item of a collection takes about 36 bytes, a character 1 to 4."""
 
@@ -59,22 +63,20 @@ def own_items(value: Any) -> int:
 def size_of(values: Any) -> ValueSize:
     """The size of all values with what they contain, each counted once."""
     total = array_bytes = 0
-    seen: defaultdict[int, set[int]] = defaultdict(set)  # by region of memory: one set would grow and go in one go
+    seen: set[int] = set()
     pending = [values]
     while pending:
         for each in pending.pop():
             size = own_items(each)
             value, length = (each, 0) if size or type(each) in PLAIN_TYPES else _owner_of(each)
-            if not (size or length) or id(value) in (near := seen[id(value) >> 20]):
+            if not (size or length) or id(value) in seen:
                 continue
-            near.add(id(value))
+            seen.add(id(value))
             total += size
             array_bytes += length
             parts = value.values() if type(value) is dict else value
             if size and type(value) is not str and not _holds_little(parts):
                 pending.append(parts)
-    while seen:
-        seen.popitem()
     return ValueSize(total, array_bytes)
 
 
@@ -87,7 +89,28 @@ def _owner_of(value: Any) -> tuple[Any, int]:
 
 def _holds_little(values: Collection[Any]) -> bool:
     """True if a collection contains numbers, or short texts: nothing larger than itself."""
-    if type(values) is list and len(values) > PART_ITEMS:
-        return all(map(_holds_little, parts_of(values)))
     types = set(map(type, values))
     return types <= SMALL_TYPES or (types == {str} and sum(map(len, values)) <= CHARACTERS_PER_ITEM * len(values))
+
+
+def is_large(value: Any) -> bool:
+    """True if encoding the value takes more than about 20 ms. The check itself takes bounded time."""
+    items, size = extent(value, LARGE_ITEMS)
+    return items + size // _BYTES_PER_ITEM >= LARGE_ITEMS
+
+
+def extent(value: Any, enough: int) -> tuple[int, int]:
+    """Count the items in a value, and the length of its strings, bytes and arrays. Stops beyond `enough` items."""
+    items, size = 1, 0
+    pending: list[Collection[Any]] = [[value]]
+    while pending and items <= enough:
+        for each in pending.pop():
+            if isinstance(each, msgspec.Struct):
+                each = msgspec.structs.astuple(each)
+            kind = type(each)
+            if kind is list or kind is tuple or kind is dict:
+                items += len(each)
+                pending.append(each.values() if kind is dict else each)
+            elif kind not in SMALL_TYPES:
+                size += len(each) if kind is str else own_bytes(each)
+    return items, size

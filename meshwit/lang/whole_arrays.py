@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any
 
 from meshwit.lang.value_text import TEXT_CHARS_MAX, text_of
-from meshwit.long_lists import listed
 
 
 def is_dense_or_sparse(value: object) -> bool:
@@ -17,7 +16,7 @@ def data_or_text(value: Any) -> object:
     """A `default` for `json.dumps`: lists for an array, a map for a sparse one, the text of any other value."""
     if not is_dense_or_sparse(value):
         return text_of(value)
-    return listed(value) if hasattr(value, "tolist") else value.nonzeros_by_place()
+    return value.tolist() if hasattr(value, "tolist") else value.nonzeros_by_place()
 
 
 def whole_text(value: object) -> str:

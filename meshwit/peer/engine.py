@@ -35,6 +35,8 @@ from meshwit.peer.jobs.job_mesh import JobMesh, NoMesh
 from meshwit.peer.jobs.job_services import JobServices
 from meshwit.peer.jobs.peer_blobs import PeerBlobs
 from meshwit.peer.leader.leader_service import LeaderService
+from meshwit.peer.leader.process.pool import ScriptProcesses
+from meshwit.peer.leader.process.runtime import ScriptRuntime
 from meshwit.peer.leader.progress.job_feed import OnEvent
 from meshwit.peer.leader.running_job import OnOutcomes, RunningJob
 from meshwit.peer.leader.steps.step_settings import StepSettings, stream_settings
@@ -88,6 +90,8 @@ class PeerSettings(msgspec.Struct, frozen=True):
     functions: tuple[str, ...] = ()
     allow_pickle: bool = False
     journal: Path | None = None
+    script_processes: bool = False
+    """Run the scripts of stored jobs in child processes."""
 
 
 class JobEngine:
@@ -170,6 +174,11 @@ class JobEngine:
             dial=self.mesh.reach, beside=self.routes.memory_transfer.store_of,
         )  # fmt: skip
         stack.callback(self._exchange.close)
+        runtime = ScriptRuntime(
+            self.registry, self.codec, lambda text, filename: compile_script(text, self.registry.offer, filename), {}
+        )
+        scripts = ScriptProcesses(runtime, self.blobs.folder)
+        stack.push_async_callback(scripts.close)
         device = JobDevice(
             me=self.me,
             name=self.name,
@@ -184,7 +193,8 @@ class JobEngine:
             blobs=PeerBlobs(self.me, self._exchange, self.routes.peers),
             send=self.routes.send,
             linked_peers=self.routes.peers,
-            compile_script=lambda text, filename: compile_script(text, self.registry.offer, filename),
+            compile_script=runtime.compile,
+            script_processes=scripts if settings.script_processes else None,
             defaults=self._defaults,
             open_store=None if settings.journal is None else partial(job_store.JobStore, settings.journal),
             past=None if settings.journal is None else past_jobs.PastJobs(settings.journal),

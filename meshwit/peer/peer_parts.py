@@ -58,7 +58,7 @@ from meshwit.peer.mesh.own_member import OwnMember
 from meshwit.peer.mesh.roster import Roster
 from meshwit.peer.mesh.saved_state import note_freed_name
 from meshwit.peer.remote_jobs.leader_lookup import LeaderLookup
-from meshwit.peer.system.memory_release import MemoryTrimmer
+from meshwit.peer.system.memory_release import release_memory
 from meshwit.peer.trust.certificates import expelled_in
 from meshwit.peer.trust.join_effects import Joined
 from meshwit.peer.trust.keys import verify
@@ -165,7 +165,6 @@ class Parts:
             self.me, self.directory, self.spawn, self._dialer.reach,
             lambda: len(self.links.links) + 1 < self.gossip.known_count,
         )  # fmt: skip
-        self._memory = MemoryTrimmer(lambda: self.jobs.is_busy or self.jobs.untold > 0)
         self._expelled = frozenset(keeper.membership.expelled)
 
     def _told_by_contact(self, kind: str, text: str) -> None:
@@ -207,7 +206,7 @@ class Parts:
         advertiser = Advertiser(self.me, self.directory, self.listening_at, self._offers)
         own = self.device_watch.run(), self._save_experience(), self.benchmark_service.run()
         of_mesh = self.mesh_merger.run(), self.contact.note_presence(), advertiser.run()
-        for work in (*of_mesh, *own, self._memory.watch_growth()):
+        for work in (*of_mesh, *own, release_memory(lambda: self.jobs.is_busy or self.jobs.untold > 0)):
             self.spawn(work)
 
     def goodbye(self) -> None:
@@ -223,7 +222,6 @@ class Parts:
         self.persons.close()
         self.mesh_merger.close()
         self.contact.close()
-        self._memory.close()
         self._pending.close()
         self._job_news.close()
         for task in list(self._tasks):
@@ -317,7 +315,6 @@ class Parts:
 
     def leader_changed(self, job: str, leader: PeerId, epoch: int) -> None:
         """Tell members that are not linked to it who leads a job now."""
-        self._memory.job_began(job)
         self._leader_lookup.led_by(job, leader, epoch)
 
     # --- as a `ContactListener` --------------------------------------------------------------------------------------

@@ -11,9 +11,10 @@ from typing import Annotated, Any, Final
 
 from meshwit.lang.offer import Gives
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, describe
-from meshwit.long_lists import emptied, parts_of, sorted_in_parts
 from meshwit.plugins.annotations import Array, Decimal, Double, DoubleCollection, Int, Object, Script
 from meshwit.plugins.controller import Controller, Declared, activity
+
+_DRAWN_PER_TURN = 2_500
 
 _64_BITS: Final = 2**64 - 1
 _EXACT: Final = decimal.Context(prec=400)
@@ -123,7 +124,7 @@ def _drawn_parts(count: int, seed: int | None = None) -> Iterator[list[float]]:
     if not 0 <= count <= COLLECTION_ITEMS_MAX:
         raise ValueError(f"Random.Numbers gives 0 to {COLLECTION_ITEMS_MAX:,} numbers, not {count:,}")
     draw = random.Random(seed).random
-    return ([draw() for _ in part] for part in parts_of(range(count)))
+    return ([draw() for _ in range(min(_DRAWN_PER_TURN, count - at))] for at in range(0, count, _DRAWN_PER_TURN))
 
 
 class Random(Controller):
@@ -168,8 +169,7 @@ class Random(Controller):
         """The items in a random order; the same in each run, unless with `seed: Random.Seed()`."""
         draw = random.Random(seed).random
         keys = [draw() for _ in items]
-        with emptied(keys, places := sorted_in_parts(range(len(items)), keys.__getitem__)):
-            return [items[at] for at in places]
+        return [items[at] for at in sorted(range(len(items)), key=keys.__getitem__)]
 
 
 def _drawn(seed: int | None) -> float:

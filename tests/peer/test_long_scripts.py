@@ -12,8 +12,8 @@ from typing import Any, TypeVar
 import msgspec
 import pytest
 
+from meshwit.codec import packed
 from meshwit.events import Traced
-from meshwit.long_messages import packed
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import PeerError, Submission
 from meshwit.peer.control.job_outline import JobOutline

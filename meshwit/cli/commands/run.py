@@ -31,7 +31,7 @@ from meshwit.cli.sources import ScriptSource, read_source
 from meshwit.files.older_files import JobFolder
 from meshwit.lang.diagnostic_output import to_json
 from meshwit.lang.diagnostics import ScriptError
-from meshwit.lang.gc_pause import lasting
+from meshwit.lang.gc_pause import startup_imports
 from meshwit.lang.program import CheckedJob
 from meshwit.lazy import lazy_module
 from meshwit.peer.control.activity_notice import first_running
@@ -186,7 +186,7 @@ def run_script(options: RunOptions) -> ExitCode:
         process_start.start_early(min(options.workers or others, others))
         if not (options.alone or options.quiet):
             tell_of_waiting()
-        with lasting():
+        with startup_imports():
             compiling.installed_registry()
     try:
         if not (options.plan or options.detach) and (finished := run_unchecked(source, options)) is not None:

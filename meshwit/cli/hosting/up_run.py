@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gc
 import os
 import signal
 import sys
@@ -18,7 +19,6 @@ from meshwit.cli.rendering.awaited_frames import go_on_in_background
 from meshwit.peer.control.api import MeshEvent, PeerError
 from meshwit.peer.control.options import JoinPrompt, MakePeer, RunnablePeer, UpError, UpOptions
 from meshwit.peer.control.runtime_file import home_folder, own_folder
-from meshwit.peer.system.cycle_search import CYCLES
 from meshwit.system import SYSTEM
 
 REDRAW_AFTER_S: Final = 2.0
@@ -75,7 +75,7 @@ async def _run(
             logs[0].begin()
             showing.append(asyncio.create_task(_follow(running, logs[0].event)))
         go_on_in_background(home_folder(options.home))
-        CYCLES.take_over()
+        gc.freeze()  # otherwise every full collection visits all loaded modules
         screen.begin(running.mesh(), running.peers())
         showing.append(asyncio.create_task(_show(running, screen)))
 

@@ -16,7 +16,6 @@ import msgspec
 
 from meshwit.blob import Blob
 from meshwit.lang.value_text import INT_BITS_MAX, NESTING_MAX, text_of
-from meshwit.long_lists import types_in
 
 ELEMENTS_MAX = 1_000_000
 VALUES_MAX = 50_000_000
@@ -93,7 +92,7 @@ class _Maker:
 
 def _stay(values: Sequence[Any]) -> bool:
     """True if a quick look shows that all are JSON values as they are."""
-    kinds = types_in(values)
+    kinds = set(map(type, values))
     if kinds == {int}:
         return max(map(int.bit_length, values)) <= INT_BITS_MAX
     return math.isfinite(sum(values)) if kinds == {float} else kinds == {str}

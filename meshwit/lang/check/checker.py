@@ -12,7 +12,7 @@ from meshwit.lang.check.expressions import ExpressionChecker
 from meshwit.lang.check.findings import Findings
 from meshwit.lang.check.scope import Region
 from meshwit.lang.diagnostics import Diagnostic, ScriptError, Severity
-from meshwit.lang.gc_pause import settle, without_collecting
+from meshwit.lang.gc_pause import without_collecting
 from meshwit.lang.hints.lost_variables import ScriptJobs
 from meshwit.lang.lines import LineIndex
 from meshwit.lang.offer import Offer
@@ -20,13 +20,10 @@ from meshwit.lang.runtime.job_tasks import led_calls
 from meshwit.lang.syntax import tree
 from meshwit.lang.syntax.parser import DEFAULT_LIMITS, parse
 from meshwit.lang.types import OBJECT
-from meshwit.long_lists import free_in_parts
 
 _WORD = re.compile(r"\w+")
 _CALLED = re.compile(r"(?<![\w.])[^\W\d]\w*(?:\.\w+)*(?=\s*\()")
 _HEAD = re.compile(r"^\s*(?:[Jj]ob\s*:?|\w+:)\s*(\w+)(?=\s*[({]|\s*$)")
-_FREED_CHARS_MAX = 500_000
-"""The tree of such a script takes 10 ms to be freed."""
 
 
 def compile_script(text: str, offer: Offer, filename: str = "script.wit") -> ir.Program:
@@ -36,10 +33,7 @@ def compile_script(text: str, offer: Offer, filename: str = "script.wit") -> ir.
         ScriptError: with every fault of the file.
     """
     with without_collecting():  # collecting would take half of the time
-        used: list[object] = []
-        program, found = _check(text, offer, filename, used)
-        if len(text) > _FREED_CHARS_MAX:
-            free_in_parts(used)
+        program, found = _check(text, offer, filename)
     if any(one.severity is Severity.ERROR for one in found):
         raise ScriptError(found, text, filename)
     for call, reason in led_calls(program):
@@ -59,8 +53,7 @@ def find_faults(text: str, offer: Offer, filename: str = "script.wit") -> list[D
         return error.diagnostics
 
 
-def _check(text: str, offer: Offer, filename: str, used: list[object]) -> tuple[ir.Program, list[Diagnostic]]:
-    """`used` gets what is large and of no use afterwards. Checkers refer to each other, and would keep it."""
+def _check(text: str, offer: Offer, filename: str) -> tuple[ir.Program, list[Diagnostic]]:
     file, syntax = parse(text)
     findings = Findings(DEFAULT_LIMITS.diagnostics, text)
     of_names = Findings(DEFAULT_LIMITS.diagnostics)  # apart: they must not end the check of earlier lines
@@ -82,8 +75,7 @@ def _check(text: str, offer: Offer, filename: str, used: list[object]) -> tuple[
     for job in file.jobs:
         checker = JobChecker(offer, jobs, findings, sound=not syntax)
         checked.setdefault(job.name.text, checker.job(job))
-        used.append(checker.scopes.forget())
-    used.append(file)
+        checker.scopes.forget()  # checkers refer to each other, and would keep the tree alive
     jobs.clear()
     found = sorted(syntax + _without_echoes(of_names.found + findings.found, syntax, text), key=lambda one: one.span)
     if findings.full or of_names.found:
@@ -189,7 +181,6 @@ class JobChecker:
         position = 0
         left: tree.Statement | None = None
         while position < len(pending) and not (self._sound and self.findings.full):
-            settle()
             node = pending[position]
             position += 1
             if left is not None and node is not None:

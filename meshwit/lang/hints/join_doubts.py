@@ -14,7 +14,6 @@ from meshwit.lang.hints.value_doubts import Doubt, date_as_text, number_in, show
 from meshwit.lang.map_names import bare_name, known_name
 from meshwit.lang.time_texts import span_in
 from meshwit.lang.value_text import text_of
-from meshwit.long_lists import chained, emptied, empty_in_parts, hash_tables
 
 _Rows: TypeAlias = Sequence[dict[str, Any]]
 
@@ -35,8 +34,6 @@ class TableJoin:
 
     def result(self) -> _Rows:
         """The rows, after the last doubt."""
-        for name in ("left_keys", "right_keys"):
-            empty_in_parts(vars(self).pop(name, []))
         return self.rows
 
     @cached_property
@@ -51,7 +48,7 @@ class TableJoin:
 
 
 class _Counts:
-    """As a `Counter`, in `hash_tables`. `keys` has each once, in their order."""
+    """As a `Counter`, in `_table`. `keys` has each once, in their order."""
 
     def __init__(self, keys: Sequence[Any], table: Callable[[Any], dict[Any, int]]) -> None:
         self._table = table
@@ -68,7 +65,7 @@ class _Counts:
 
 @contextmanager
 def _counts(keys: Sequence[str | None]) -> Iterator[_Counts]:
-    with hash_tables(len(keys)) as table:
+    with _table(len(keys)) as table:
         yield _Counts(keys, table)
 
 
@@ -83,9 +80,7 @@ def _missed(join: TableJoin, *_: Any) -> Doubt:
     """Why rows that belong together are not joined: the number 1 in one table is the text "01" in the other."""
     for name in join.names:
         one, other = _cells(join.left, name), _cells(join.right, name)
-        doubt = (
-            _unjoined(one, other, name) or _unjoined(other, one, name) or with_and_without_offset(chained(one, other))
-        )
+        doubt = _unjoined(one, other, name) or _unjoined(other, one, name) or with_and_without_offset([*one, *other])
         if doubt := doubt or _spelled_otherwise(one, other):
             return doubt
     return None
@@ -107,7 +102,7 @@ def _multiplied_by(join: TableJoin, ones: _Counts, others: _Counts) -> Doubt:
         return message, f'join by several columns, `["…", "…"]`, or keep one of each first: {distinct}'
     if not repeated:
         return None
-    with hash_tables(len(keys)) as first:
+    with _table(len(keys)) as first:
         for at, key in enumerate(keys):
             earlier = first(key).setdefault(key, at)
             if key is not None and earlier != at and ones[key] and right[earlier] == right[at]:
@@ -125,7 +120,7 @@ def _without_partner(join: TableJoin, *_: Any) -> Doubt:
     if join.has_choice or not join.left:
         return None
     keys = join.left_keys
-    with emptied(joined := _keys(join.rows, join.names)), _counts(joined) as kept:
+    with _counts(_keys(join.rows, join.names)) as kept:
         lost = [row for row, key in zip(join.left, keys, strict=True) if not kept[key]]
         with _counts(keys if lost else ()) as given:
             if len(kept.keys) >= len(given.keys):
@@ -143,7 +138,7 @@ def _replaced(join: TableJoin, *_: Any) -> Doubt:
     shared = [name for name in left[0] if name not in joining and name in right[0]] if left and right else []
     if not shared:
         return None
-    with hash_tables(len(right)) as rows:
+    with _table(len(right)) as rows:
         for key, row in zip(join.right_keys, right, strict=True):
             rows(key)[key] = row
         partners = [None if key is None else rows(key).get(key) for key in join.left_keys]
@@ -197,7 +192,7 @@ def _spelled_otherwise(left: Sequence[Any], right: Sequence[Any]) -> Doubt:
     ours, theirs = (
         [_key_text(cell) for cell in cells if type(cell) in (str, datetime.timedelta)] for cells in (left, right)
     )
-    with emptied(ours, theirs), _counts(theirs) as known, hash_tables(len(theirs)) as alike:
+    with _counts(theirs) as known, _table(len(theirs)) as alike:
         with _counts(ours) as own:
             alone = [each for each in own.keys if not known[each]]
         for each in known.keys if alone else ():
@@ -235,3 +230,9 @@ OF_JOINS: Final[dict[Callable[..., Doubt], int]] = {
     _without_partner: 12,
 }
 """With how often one place tells each: a loop over the files of a year loses other rows in each."""
+
+
+@contextmanager
+def _table(_: int) -> Iterator[Callable[[Any], dict[Any, Any]]]:
+    table: dict[Any, Any] = {}
+    yield lambda _: table

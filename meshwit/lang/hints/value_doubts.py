@@ -15,7 +15,6 @@ from meshwit.lang.map_names import known_name
 from meshwit.lang.time_texts import moment_of, reading_in
 from meshwit.lang.types import describe
 from meshwit.lang.value_text import text_of
-from meshwit.long_lists import types_in
 
 Doubt: TypeAlias = tuple[str, str] | None
 """A message and its help; None if all is well."""
@@ -282,7 +281,7 @@ def _twice(keys: Sequence[Any], *_: Any) -> Doubt:
     for key in keys if exact else ():
         if type(key) is float and exact.get(str(key), key) != key:
             return unlike(exact[str(key)], key)
-    has_texts = str in types_in(keys)
+    has_texts = str in set(map(type, keys))
     numbers: dict[object, int] = {key: key for key in keys if type(key) is int} if has_texts else {}
     text = next((key for key in keys if type(key) is str and number_in(key) in numbers), None) if numbers else None
     return date_as_text(keys, keys) if text is None else unlike(numbers[number_in(text)], text)

@@ -32,7 +32,6 @@ from meshwit.lang.runtime.meter import Meter
 from meshwit.lang.runtime.wishes import ItemFailure, Leaving, Path, SleepWish, StepWish, Tracing, called_in, failed_at
 from meshwit.lang.syntax.tree import Span
 from meshwit.lang.value_text import short_text
-from meshwit.long_lists import empty_in_parts
 
 
 class CompiledBody(NamedTuple):
@@ -85,9 +84,7 @@ class ControlDriver:
         """The same for a transform, which collects the results of its arrow."""
         results: list[Any] = []
         with self.meter.held.within(results):
-            value = yield from self.drive(frame, control, results)
-        empty_in_parts(results)
-        return value
+            return (yield from self.drive(frame, control, results))
 
     def drive(self, frame: Frame, control: Generator[Any, Any, Any], results: list[Any] | None = None) -> Waiting:
         """Runs the control activity to its end; returns its signal or value."""

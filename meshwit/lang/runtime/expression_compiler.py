@@ -25,8 +25,8 @@ from meshwit.lang.runtime.meter import Meter
 from meshwit.lang.runtime.wishes import failed_at
 from meshwit.lang.syntax.tree import Span
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, OBJECT, ScriptType, describe
+from meshwit.lang.value_sizes import PLAIN_TYPES
 from meshwit.lang.value_text import text_of
-from meshwit.long_lists import PLAIN_TYPES
 
 Plain = Callable[[Frame], Any]
 PART_ITEMS = 640_000

@@ -10,6 +10,7 @@ import sys
 from collections import ChainMap
 from collections.abc import Callable
 from copy import copy
+from itertools import chain
 from typing import Any
 
 from meshwit.lang import program as ir
@@ -17,8 +18,6 @@ from meshwit.lang.map_names import changes_by_name
 from meshwit.lang.runtime.frames import Frame
 from meshwit.lang.runtime.meter import Meter
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, STRING_CHARS_MAX
-from meshwit.long_lists import PART_ITEMS, chained, one_by_one
-from meshwit.long_texts import joined_texts
 
 Added = tuple[Callable[[Any, Any], Any], Callable[[Frame], Any]]
 """The function that joins one more part, and the code of that part."""
@@ -61,14 +60,10 @@ def growing_store(
         if is_shared:
             meter.weigh(value, span)  # it is copied
             meter.made(value, span)
-            value = chained(value) if type(value) is list else copy(value)
+            value = copy(value)
         slots[slot] = None
         if type(value) is dict:
             value |= more
-        elif type(value) is list:
-            value += more if len(more) <= PART_ITEMS else one_by_one(more)
-        elif is_shared or len(more) > _APPENDED_CHARS_MAX:
-            value = joined_texts("", (value, more))
         else:
             value += more
         slots[slot] = value
@@ -76,8 +71,6 @@ def growing_store(
     return store
 
 
-_APPENDED_CHARS_MAX = 16_000_000
-"""More would hold up other threads; so few of them fit into a text that a copy in parts for each costs little."""
 _LIMITS: dict[type, int] = {str: STRING_CHARS_MAX, list: COLLECTION_ITEMS_MAX, dict: COLLECTION_ITEMS_MAX}
 
 
@@ -89,8 +82,8 @@ def _joined(parts: list[Added], frame: Frame, kind: type) -> Any:
     except Exception:
         return None
     if kind is str:
-        return pieces[0] if len(pieces) == 1 else joined_texts("", pieces)
-    return chained(*pieces) if kind is list else dict(ChainMap(*reversed(pieces)))
+        return "".join(pieces)
+    return list(chain(*pieces)) if kind is list else dict(ChainMap(*reversed(pieces)))
 
 
 def _references() -> int:

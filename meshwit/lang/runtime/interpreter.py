@@ -88,18 +88,12 @@ class Interpreter:
         """True if the last `advance` stopped only to let other jobs have a turn."""
         return self._meter.steps >= self._meter.breath
 
-    @property
-    def largest_made(self) -> int:
-        """Items of the largest value that the script has made."""
-        return self._meter.held.largest
-
     def advance(self) -> list[Request]:
         """Runs until everything waits or other jobs should have a turn; returns the new requests in order."""
         self._meter.breath = self._meter.steps + self._limits.steps_per_turn
         while self._ready and self.state is InterpreterState.RUNNING and self._meter.steps < self._meter.breath:
             strand, value, error = self._ready.popleft()
             self._resume(strand, value, error)
-        self._meter.held.free_unused(for_good=self.state is not InterpreterState.RUNNING)
         requests, self._requests = self._requests, []
         return requests
 

@@ -21,7 +21,6 @@ from meshwit.lang.runtime.job_tasks import step_task
 from meshwit.lang.runtime.meter import Meter
 from meshwit.lang.runtime.quick_calls import are_few, may_be_quick
 from meshwit.lang.runtime.wishes import CallWish, Exceeded, Leaving, called_in
-from meshwit.long_lists import free_in_parts
 
 STATEMENTS_AT_ONCE: Final = 50
 """Statements of a block that are compiled in one piece, which takes up to 10 ms."""
@@ -247,7 +246,7 @@ class StatementCompiler:
             if written is not None and frame.branch is not None:
                 claim_file(frame.branch, values[written], span, activity.name)
             result = yield CallWish((*frame.path, site), node, tuple(values), span)
-            free_in_parts(values)
+            values.clear()
             meter.made(result, span, parts=True)
             return result
 
@@ -264,12 +263,10 @@ class StatementCompiler:
                 for part in rest:
                     joined += part
                     meter.made(part, span)
-                    meter.held.largest = max(meter.held.largest, len(joined))
                     if meter.steps >= meter.breath:
                         yield BREATHE
             except (ValueError, ArithmeticError, MemoryError) as reason:
                 raise fail_with(reason, span, node.activity.name) from reason
-            meter.held.keep(joined)
             return joined
 
         return Code(run, waits=True, is_new=True)

@@ -24,7 +24,6 @@ from meshwit.lang.syntax.tree import (
     ParameterNode,
 )
 from meshwit.lazy import lazy_module
-from meshwit.long_lists import empty_in_parts
 
 if TYPE_CHECKING:
     from meshwit.lang.hints import foreign_forms
@@ -51,8 +50,6 @@ def parse(text: str, limits: SourceLimits = DEFAULT_LIMITS) -> tuple[FileNode, l
     if len(found) >= limits.diagnostics:
         last = found[-1].span
         found.append(Diagnostic("WIT153", f"more than {limits.diagnostics} errors; the rest is not shown", last))
-    for each in (tokens.texts, tokens.starts, tokens.ends):
-        empty_in_parts(each)
     return FileNode(tuple(jobs)), found
 
 

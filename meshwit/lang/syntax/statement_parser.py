@@ -5,7 +5,6 @@ A broken statement is reported once and left out of its block; reading continues
 
 from __future__ import annotations
 
-from meshwit.lang.gc_pause import settle
 from meshwit.lang.hints.foreign_statements import ForeignStatements
 from meshwit.lang.hints.foreign_words import plain_type_for
 from meshwit.lang.syntax.parser_recovery import OPERAND_START, BrokenStatementError
@@ -70,7 +69,6 @@ class StatementParser(ForeignStatements):
             return self._too_deep_block(opener)
         statements: list[Statement] = []
         while True:
-            settle()
             pos = self.pos
             kind = kinds[pos]
             if kind == "}":

@@ -2,17 +2,25 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any, Final
 
 import msgspec
 
+from meshwit.codec import Codec
 from meshwit.lang.value_files import places
 from meshwit.lang.value_text import NESTING_MAX
-from meshwit.long_lists import PART_ITEMS
 from meshwit.outcome import Outcome
+from meshwit.peer.control.job_messages import outcome_messages, wanted
 
 ITEMS_KEPT: Final = 1000
 """Of one value, at all depths together; their text is longer than any line."""
+
+
+def requested_messages(only: Sequence[str] | None, is_brief: bool, outcome: Outcome, codec: Codec) -> list[bytes]:
+    """The messages with the part of an outcome that a client asked for."""
+    outcome = wanted(outcome, only)
+    return list(outcome_messages(brief(outcome) if is_brief else outcome, codec))
 
 
 def brief(outcome: Outcome) -> Outcome:
@@ -33,8 +41,7 @@ def _shortened(value: Any) -> Any:
     if type(value) not in (list, tuple) or next(places(value), None) is not None:
         return value
     items, _ = _first_items(value, ITEMS_KEPT, 1)
-    while len(items) < len(value):  # in parts, so that other threads run
-        items += [None] * min(PART_ITEMS, len(value) - len(items))
+    items += [None] * (len(value) - len(items))
     return items if type(value) is list else tuple(items)
 
 

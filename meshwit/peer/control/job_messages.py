@@ -11,7 +11,7 @@ have an outcome and `StreamEnded` follows.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Any, Final, Literal, TypeAlias, cast
+from typing import Any, Final, Literal, TypeAlias
 
 import msgspec
 
@@ -20,7 +20,6 @@ from meshwit.events import JobEvent
 from meshwit.lang.diagnostics import Diagnostic
 from meshwit.lang.value_text import short_text
 from meshwit.lazy import lazy_object
-from meshwit.long_messages import packed
 from meshwit.outcome import JobError, JobState, Outcome, TaskFault
 from meshwit.peer.control.job_outline import JobOutline
 from meshwit.peer.protocol.calling_program import CallingProgram
@@ -252,11 +251,6 @@ def encode(message: ToPeer | ToClient | JobEvent) -> bytes:
     return encode_printable(message)
 
 
-def encode_long(message: object) -> bytes:
-    """The same in parts, between which other threads run."""
-    return encode_printable(message, packed)
-
-
 def fragments(message: bytes) -> Iterator[bytes]:
     """An encoded message as `Fragment`s; a short one as it is."""
     if len(message) <= 2 * PIECE_BYTES:
@@ -290,11 +284,6 @@ def happened(event: JobEvent) -> bytes:
     return encode(Happened(msgspec.Raw(encode(event))))
 
 
-def happened_long(event: JobEvent) -> bytes:
-    """The same, as by `encode_long`."""
-    return encode_long(Happened(cast(msgspec.Raw, event)))
-
-
 def event_of(message: Happened) -> JobEvent | None:
     """The event; None if this version does not know it."""
     return decode_event(message.event)
@@ -320,9 +309,9 @@ def outcome_messages(outcome: Outcome, codec: Codec) -> Iterator[bytes]:
     partial = {name: {str(number): value for number, value in items.items()} for name, items in outcome.partial.items()}
     values = {"variables": outcome.variables, "returned": outcome.returned, "partial": partial}
     try:
-        header, buffers = codec.encode_in_pieces(values)
+        header, buffers = codec.encode(values)
     except CodecError:
-        header, buffers = codec.encode_in_pieces(
+        header, buffers = codec.encode(
             {
                 "variables": {name: _crossing(value, codec) for name, value in outcome.variables.items()},
                 "returned": [_crossing(value, codec) for value in outcome.returned],
@@ -332,23 +321,10 @@ def outcome_messages(outcome: Outcome, codec: Codec) -> Iterator[bytes]:
                 },
             }
         )
-    yield from _block(header)
-    for buffer in buffers:
-        yield from _block([buffer])
-    yield encode_long(Ended(outcome.state, outcome.trace, outcome.error))
-
-
-def _block(parts: list[Any]) -> Iterator[bytes]:
-    """The messages of one block; its parts are freed as they go."""
-    parts.reverse()
-    piece = bytearray()
-    while parts:
-        part = memoryview(parts.pop())
-        while len(part) > (room := PIECE_BYTES - len(piece)):
-            yield encode(Piece(memoryview(piece + part[:room]) if piece else part[:room], False))
-            piece, part = bytearray(), part[room:]
-        piece += part
-    yield encode(Piece(memoryview(piece), True))
+    for block in (memoryview(header), *buffers):
+        for at in range(0, max(1, len(block)), PIECE_BYTES):
+            yield encode(Piece(block[at : at + PIECE_BYTES], at + PIECE_BYTES >= len(block)))
+    yield encode(Ended(outcome.state, outcome.trace, outcome.error))
 
 
 def _crossing(value: Any, codec: Codec) -> Any:

@@ -11,7 +11,7 @@ import asyncio
 import itertools
 
 from meshwit.events import JobEvent, LanesChanged, Progressed
-from meshwit.peer.control.job_messages import PIECE_BYTES, happened, happened_long
+from meshwit.peer.control.job_messages import happened
 from meshwit.peer.protocol.event_encoding import shortened, text_chars
 
 
@@ -28,7 +28,7 @@ class JobOutbox:
 
     def __init__(self, bytes_max: int) -> None:
         self.bytes_max = bytes_max
-        self._waiting: dict[object, bytes | JobEvent] = {}
+        self._waiting: dict[object, bytes] = {}
         self._bytes = 0
         self._numbers = itertools.count()
         self._ended = False
@@ -48,17 +48,17 @@ class JobOutbox:
                 key = next(self._numbers)
         if self._bytes + text_chars(event) > self.bytes_max // 2:
             event = shortened(event)
-        self._put(key, event if text_chars(event) > PIECE_BYTES else happened(event))
+        self._put(key, happened(event))
 
     def say(self, message: bytes) -> None:
         """Add a message in its turn, as `put` does for an event."""
         if not self._ended:
             self._put(next(self._numbers), message)
 
-    def _put(self, key: object, message: bytes | JobEvent) -> None:
-        self._bytes -= _size(self._waiting.pop(key, b""))
+    def _put(self, key: object, message: bytes) -> None:
+        self._bytes -= len(self._waiting.pop(key, b""))
         self._waiting[key] = message
-        self._bytes += _size(message)
+        self._bytes += len(message)
         if self._bytes > self.bytes_max:
             self._waiting.clear()
             self._overflowed = self._ended = True
@@ -77,13 +77,9 @@ class JobOutbox:
             if self._waiting:
                 key = next(iter(self._waiting))
                 message = self._waiting.pop(key)
-                self._bytes -= _size(message)
-                return message if isinstance(message, bytes) else await asyncio.to_thread(happened_long, message)
+                self._bytes -= len(message)
+                return message
             if self._ended:
                 return None
             self._changed.clear()
             await self._changed.wait()
-
-
-def _size(message: bytes | JobEvent) -> int:
-    return len(message) if isinstance(message, bytes) else text_chars(message)

@@ -2,24 +2,25 @@
 
 from __future__ import annotations
 
-import asyncio
 from itertools import islice
 from typing import Any, Final
 
 import msgspec
 
+from meshwit.codec import Codec
 from meshwit.lang.value_files import digits_of, file_stem, places
 from meshwit.lang.value_text import short_text
-from meshwit.long_lists import PART_ITEMS
 from meshwit.outcome import JobState, Outcome
-from meshwit.peer.control.api import JobsApi
+from meshwit.peer.control.api import JobsApi, PeerError
 from meshwit.peer.control.job_messages import RETURNED
 from meshwit.peer.control.job_steering import unheard
 from meshwit.peer.protocol.job_script import JobScript
+from meshwit.peer.protocol.large_outcome import ScriptProcessError, convert_outcome
 from meshwit.peer.protocol.timeline import TimelineView, TimelineWindow
 
 FILES_MAX: Final = 10_000
 """Files of one result that are listed."""
+_SEARCHED_ITEMS_MAX: Final = 2_500
 TEXT_CHARS_MAX: Final = 20_000
 
 
@@ -82,17 +83,24 @@ async def job_results(jobs: JobsApi, job: str) -> ResultsView:
     run = await jobs.attach(job, unheard)
     try:
         outcome = await run.outcome()
+        results, trace = await convert_outcome(outcome, jobs.codec, _views_and_trace)
+    except ScriptProcessError as reason:
+        raise PeerError(str(reason)) from None
     finally:
         run.detach()
     error = outcome.error
     return ResultsView(
         state=outcome.state,
         script=run.script,
-        results=await asyncio.to_thread(result_views, outcome) or await jobs.pictures(job),
+        results=results or await jobs.pictures(job),
         error=error.message if error is not None else "",
         line=error.line if error is not None else 0,
-        trace=outcome.trace,
+        trace=trace,
     )
+
+
+def _views_and_trace(outcome: Outcome, _: Codec) -> tuple[list[ResultView], list[str]]:
+    return result_views(outcome), outcome.trace
 
 
 def result_views(outcome: Outcome, *, only_files: bool = False) -> list[ResultView]:
@@ -111,7 +119,7 @@ def result_views(outcome: Outcome, *, only_files: bool = False) -> list[ResultVi
 
 def _begins_with_files(value: object) -> bool:
     """A search through all rows of a long table would hold up the sending of that table."""
-    return next(places(value, items_max=PART_ITEMS), None) is not None
+    return next(places(value, items_max=_SEARCHED_ITEMS_MAX), None) is not None
 
 
 async def job_timeline(jobs: JobsApi, job: str, window: TimelineWindow) -> TimelineView:

@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import logging
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple, Protocol
@@ -19,10 +19,8 @@ import msgspec
 
 from meshwit.codec import CodecError
 from meshwit.lang.diagnostics import ScriptError
-from meshwit.long_messages import PART_WEIGHT, weight
-from meshwit.outcome import Outcome
 from meshwit.peer.control.api import JobRun, JobsApi, PeerError, Submission
-from meshwit.peer.control.brief_outcomes import brief
+from meshwit.peer.control.brief_outcomes import requested_messages
 from meshwit.peer.control.guard import Receive, Scope, Send
 from meshwit.peer.control.job_ends import check_target
 from meshwit.peer.control.job_messages import (
@@ -41,14 +39,12 @@ from meshwit.peer.control.job_messages import (
     ToPeer,
     decode_to_peer,
     encode,
-    encode_long,
     fragments,
-    outcome_messages,
-    wanted,
 )
 from meshwit.peer.control.job_outbox import JobOutbox, ReaderTooSlow
 from meshwit.peer.control.stream_socket import OutcomeQueue, StreamMisused, serve_stream
 from meshwit.peer.protocol.job_script import JobScript
+from meshwit.peer.protocol.large_outcome import ScriptProcessError, convert_outcome
 
 _log = logging.getLogger(__name__)
 
@@ -259,16 +255,17 @@ class JobSocket:
                     turn_ends = time.monotonic() + TURN_S
 
         accepted = Accepted(report.job.id, script=report.script, outline=report.job.outline)
-        is_long = weight(accepted) > PART_WEIGHT
-        await tell(await asyncio.to_thread(encode_long, accepted) if is_long else encode(accepted))
+        await tell(encode(accepted))
         ending = asyncio.create_task(report.job.outcome())
         ending.add_done_callback(lambda _: report.outbox.end())
         try:
             while (message := await report.outbox.next()) is not None:
                 await tell(message)
-            messages = self._outcome_messages(await ending, report.asked)
-            while (piece := await asyncio.to_thread(_next, messages)) is not None:
+            write = partial(requested_messages, report.asked.only, report.asked.brief)
+            for piece in await convert_outcome(await ending, self.jobs.codec, write):
                 await tell(piece)
+        except ScriptProcessError as reason:
+            await self._send(send, encode(JobRefused(str(reason))))
         except PeerError as reason:
             await self._send(send, encode(JobRefused(reason.message, reason.hint)))
         except (OSError, ReaderTooSlow, TimeoutError, asyncio.CancelledError):
@@ -280,19 +277,10 @@ class JobSocket:
             ending.cancel()
             await asyncio.gather(ending, return_exceptions=True)
 
-    def _outcome_messages(self, outcome: Outcome, asked: Submit | Attach) -> Iterator[bytes]:
-        outcome = wanted(outcome, asked.only)
-        yield from outcome_messages(brief(outcome) if asked.brief else outcome, self.jobs.codec)
-
     async def _send(self, send: Send, message: bytes) -> None:
         """Send a message. Raises TimeoutError if the client does not take it."""
         async with asyncio.timeout(self.limits.send_timeout_s):
             await send({"type": "websocket.send", "bytes": message})
-
-
-def _next(messages: Iterator[bytes]) -> bytes | None:
-    """The next message. Runs in a thread, because encoding a large result would block the event loop."""
-    return next(messages, None)
 
 
 async def _obey(job: JobRun, outbox: JobOutbox, receive: Receive) -> None:

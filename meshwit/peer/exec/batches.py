@@ -7,8 +7,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any, TypeAlias
 
-from meshwit.codec import Buffer, Codec
-from meshwit.long_messages import LongBytes
+from meshwit.codec import Buffer, Codec, LargeBytes
 from meshwit.peer.exec.messages import TaskFailure
 
 
@@ -19,7 +18,7 @@ class EncodedItems:
     They go to a worker process unchanged, and are decoded only if some of them must be sent without the others.
     """
 
-    header: LongBytes
+    header: LargeBytes
     buffers: Sequence[Buffer]
     count: int
 
@@ -64,11 +63,11 @@ class BatchResults:
     worker: int
     finished: bool
     _codec: Codec = field(repr=False)
-    _encoded: tuple[LongBytes, list[Buffer]] | None = field(repr=False)
+    _encoded: tuple[LargeBytes, list[Buffer]] | None = field(repr=False)
     blobs: Sequence[tuple[str, int]] = ()
 
     @property
-    def encoded(self) -> tuple[LongBytes, list[Buffer]] | None:
+    def encoded(self) -> tuple[LargeBytes, list[Buffer]] | None:
         """The list of values as it arrived, header and buffers, for forwarding; None if no item ran to its end."""
         return self._encoded
 

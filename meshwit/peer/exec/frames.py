@@ -11,7 +11,7 @@ import struct
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from meshwit.long_messages import COPIED_BYTES_MAX
+from meshwit.codec import COPIED_BYTES_MAX
 from meshwit.peer.exec.messages import Place
 
 PREFIX: Final = struct.Struct("<II")

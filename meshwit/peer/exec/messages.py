@@ -14,9 +14,8 @@ from typing import Final, Literal, TypeAlias
 
 import msgspec
 
-from meshwit.codec import Buffer
+from meshwit.codec import Buffer, LargeBytes, uncopied
 from meshwit.lazy import lazy_object
-from meshwit.long_messages import LongBytes, uncopied
 
 
 class SegmentRef(msgspec.Struct, frozen=True, array_like=True):
@@ -40,7 +39,7 @@ class Encoded(msgspec.Struct, frozen=True, array_like=True):
     header: memoryview
     places: list[Place] = []
 
-    def parts(self, found: list[Buffer]) -> tuple[LongBytes, list[Buffer]]:
+    def parts(self, found: list[Buffer]) -> tuple[LargeBytes, list[Buffer]]:
         """Header and buffers, given the bytes at all places."""
         return (uncopied(self.header), found) if self.header or not found else (memoryview(found[-1]), found[:-1])
 

@@ -8,8 +8,16 @@ import itertools
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
-from meshwit.codec import Buffer, Codec, CodecError, UnreadValue
-from meshwit.long_messages import PART_BYTES, LongBytes, item_bounds, picked_pieces
+import msgspec
+
+from meshwit.codec import (
+    INLINE_BYTES_MAX,
+    Buffer,
+    Codec,
+    CodecError,
+    LargeBytes,
+    UnreadValue,
+)
 from meshwit.peer.exec import pool_effects as do
 from meshwit.peer.exec.batches import BatchResults, EncodedItems, OnResults, OnStarted, TaskBatch
 from meshwit.peer.exec.messages import RunResults, TaskFailure
@@ -26,7 +34,16 @@ class OpenBatch:
     """
 
     __slots__ = (
-        "_bounds", "_encoded", "_items", "back", "batch", "codec", "numbers", "on_results", "on_started", "positions",
+        "_encoded",
+        "_items",
+        "_raw_items",
+        "back",
+        "batch",
+        "codec",
+        "numbers",
+        "on_results",
+        "on_started",
+        "positions",
         "uncrossable",
     )  # fmt: skip
 
@@ -45,7 +62,7 @@ class OpenBatch:
         self.uncrossable: dict[int, TaskFailure] = {}
         self._encoded: tuple[bytes, list[memoryview]] | None = None  # of all items, until it is first used
         self._items: Sequence[Any] | None = None
-        self._bounds: list[int] | None = None
+        self._raw_items: list[msgspec.Raw] = []
         if isinstance(items, EncodedItems):
             return
         self._items = items
@@ -55,7 +72,7 @@ class OpenBatch:
             self.uncrossable = _uncrossable(items, codec)
             self.positions = [position for position in self.positions if position not in self.uncrossable]
 
-    def encoded(self, positions: Sequence[int]) -> tuple[LongBytes, list[memoryview]]:
+    def encoded(self, positions: Sequence[int]) -> tuple[LargeBytes, list[memoryview]]:
         """Return the items at those positions as one encoded list. Raises CodecError."""
         given = self.batch.items
         encoded, self._encoded = self._encoded, None
@@ -85,12 +102,12 @@ class OpenBatch:
     def _unread(self, positions: Sequence[int]) -> UnreadValue | None:
         """Some of the items of a long batch: to decode them would hold up the loop."""
         given = self.batch.items
-        if not isinstance(given, EncodedItems) or given.buffers or len(given.header) <= PART_BYTES:
+        if not isinstance(given, EncodedItems) or given.buffers or len(given.header) <= INLINE_BYTES_MAX:
             return None
-        self._bounds = self._bounds or item_bounds(given.header)
-        if self._bounds is None or len(self._bounds) != given.count + 1:
+        self._raw_items = self._raw_items or _split_list(given.header)
+        if len(self._raw_items) != given.count:
             return None
-        return UnreadValue([*picked_pieces(given.header, self._bounds, positions)])
+        return UnreadValue(msgspec.msgpack.encode([self._raw_items[position] for position in positions]))
 
     def _decoded(self) -> Sequence[Any]:
         given = self.batch.items
@@ -248,3 +265,11 @@ def _uncrossable(items: Sequence[Any], codec: Codec) -> dict[int, TaskFailure]:
         except Exception as error:
             failures[position] = TaskFailure("unencodable", type(error).__qualname__, str(error))
     return failures
+
+
+def _split_list(data: LargeBytes) -> list[msgspec.Raw]:
+    """The items of an encoded list, without decoding them; empty if it is not a list."""
+    try:
+        return msgspec.msgpack.decode(data, type=list[msgspec.Raw])
+    except (msgspec.DecodeError, RecursionError):
+        return []

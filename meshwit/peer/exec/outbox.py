@@ -11,8 +11,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from itertools import starmap
 
-from meshwit.codec import Buffer
-from meshwit.long_messages import COPIED_BYTES_MAX, LongBytes
+from meshwit.codec import COPIED_BYTES_MAX, Buffer, LargeBytes
 from meshwit.peer.exec.frames import frame, split_inline
 from meshwit.peer.exec.messages import Encoded, PrepareProgram, RunItems, SegmentsFreed, ToWorker, write_message
 from meshwit.peer.exec.pool_effects import SendRun
@@ -38,11 +37,11 @@ class WorkerOutbox:
         self.programs: dict[int, tuple[Encoded, list[memoryview]]] = {}
         self._unsent: dict[WorkerProcess, list[bytes | memoryview]] = {}
 
-    def keep(self, step_id: int, header: LongBytes, buffers: Sequence[Buffer]) -> None:
+    def keep(self, step_id: int, header: LargeBytes, buffers: Sequence[Buffer]) -> None:
         """Place the program of a step for all worker processes."""
         self.programs[step_id] = self._placed(header, buffers, f"step{step_id}")
 
-    def _placed(self, header: LongBytes, buffers: Sequence[Buffer], reader: str) -> tuple[Encoded, list[memoryview]]:
+    def _placed(self, header: LargeBytes, buffers: Sequence[Buffer], reader: str) -> tuple[Encoded, list[memoryview]]:
         is_long = len(header) > COPIED_BYTES_MAX
         views = [memoryview(each) for each in ([*buffers, header] if is_long else buffers)]
         places, inline = self._segments.place_all(views, reader, self._later)
@@ -95,7 +94,7 @@ class WorkerOutbox:
             self._segments.share(program.places, worker.name)
             self.send(slot, PrepareProgram(step_id, program), inline)
 
-    def send_run(self, run: SendRun, header: LongBytes, buffers: Sequence[memoryview]) -> None:
+    def send_run(self, run: SendRun, header: LargeBytes, buffers: Sequence[memoryview]) -> None:
         """Send items, encoded as one list. Raises FrameError if they are too large."""
         worker = self._workers[run.slot]
         if worker is not None:

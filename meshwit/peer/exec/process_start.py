@@ -53,7 +53,7 @@ def take(errors: IO[bytes]) -> StartedProcess:
     return start(errors)
 
 
-def start(errors: IO[bytes] | int) -> StartedProcess:
+def start(errors: IO[bytes] | int, module: str = "meshwit.peer.exec.worker_main") -> StartedProcess:
     """Start a process, which blocks for about a millisecond. Raises OSError."""
     with contextlib.ExitStack() as theirs, contextlib.ExitStack() as ours:
         their_in, our_out = _pipe(theirs, ours)
@@ -66,7 +66,7 @@ def start(errors: IO[bytes] | int) -> StartedProcess:
         root = str(Path(next(iter(meshwit.__path__))).parent)
         path = os.pathsep.join(filter(None, (root, os.environ.get("PYTHONPATH"))))
         popen = subprocess.Popen(
-            [sys.executable, "-P", "-m", "meshwit.peer.exec.worker_main", str(their_lifeline)],
+            [sys.executable, "-P", "-m", module, str(their_lifeline)],
             stdin=their_in,
             stdout=their_out,
             stderr=errors,

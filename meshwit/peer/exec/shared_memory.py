@@ -25,7 +25,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from meshwit.long_messages import COPIED_BYTES_MAX
+from meshwit.codec import COPIED_BYTES_MAX
 from meshwit.peer.exec.messages import Later, Place, SegmentRef
 from meshwit.peer.exec.segment_files import SegmentFiles
 from meshwit.system import SYSTEM

@@ -29,7 +29,7 @@ from typing import Any, Final
 import msgspec
 
 from meshwit.codec import Codec, CodecError
-from meshwit.lang.gc_pause import lasting
+from meshwit.lang.gc_pause import startup_imports
 from meshwit.peer.exec import progress_page
 from meshwit.peer.exec.frames import PREFIX, FrameReader, frame, split_inline
 from meshwit.peer.exec.import_clock import ImportClock
@@ -401,7 +401,7 @@ def main() -> None:
     SYSTEM.set_binary(fd_out)
     sys.argv[1:] = []
     # While the configuration is on its way; the first step will report an error.
-    with contextlib.suppress(Exception), lasting():
+    with contextlib.suppress(Exception), startup_imports():
         importlib.import_module(_USUAL_LOADER)
     config = given or _read_config(fd_in)
     if config is None:

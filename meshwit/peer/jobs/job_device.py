@@ -15,6 +15,7 @@ from meshwit.blob import Blob
 from meshwit.codec import Buffer, Codec
 from meshwit.ids import PeerId
 from meshwit.lang import program as ir
+from meshwit.peer.leader.process.runtime import ScriptHost, ScriptRuntime
 from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.protocol.messages import PeerMessage
 from meshwit.peer.protocol.software import ControllerVersion
@@ -94,3 +95,9 @@ class JobDevice(msgspec.Struct, frozen=True):
     package_change: Callable[[Sequence[str]], str] = lambda _: ""
     past: PastJobs | None = None
     find_file: Callable[[str, int], Path | None] = lambda *_: None
+    script_processes: ScriptHost | None = None
+    """Run the scripts of stored jobs; None runs them in this process."""
+
+    def script_host(self) -> ScriptHost:
+        """Where work on the values of stored jobs runs."""
+        return self.script_processes or ScriptHost(ScriptRuntime(self.registry, self.codec, self.compile_script, {}))

@@ -12,11 +12,13 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 import msgspec
 
+from meshwit.codec import Codec
 from meshwit.lazy import lazy_object
 from meshwit.outcome import Outcome
 from meshwit.peer.control.job_results import FileView, ResultView, result_views
 from meshwit.peer.jobs.previews import Previews
 from meshwit.peer.leader.running_job import RunningJob
+from meshwit.peer.protocol.large_outcome import ScriptProcessError, convert_outcome
 
 if TYPE_CHECKING:
     from meshwit.peer.replication.past_jobs import PastJobs
@@ -71,7 +73,11 @@ class JobPictures:
             task.add_done_callback(self._tasks.discard)
 
     async def _keep(self, job: str, outcome: Outcome, ask: Ask) -> None:
-        views = await asyncio.to_thread(result_views, outcome, only_files=True)
+        try:
+            views = await convert_outcome(outcome, Codec(), _file_views)
+        except ScriptProcessError:
+            return
+        del outcome  # its process may end now
         shown = [(view, file) for view in views for file in view.files if _is_picture(file)]
         chosen = [shown[at * len(shown) // KEPT_MAX] for at in range(KEPT_MAX)] if len(shown) > KEPT_MAX else shown
         pictures: dict[str, bytes] = {}
@@ -95,3 +101,7 @@ class JobPictures:
 
 def _is_picture(file: FileView) -> bool:
     return file.media_type.startswith("image/")
+
+
+def _file_views(outcome: Outcome, _: Codec) -> list[ResultView]:
+    return result_views(outcome, only_files=True)

@@ -38,7 +38,7 @@ from meshwit.peer.jobs.job_peers import JobPeers
 from meshwit.peer.jobs.known_jobs import HELD, INTERRUPTED
 from meshwit.peer.jobs.led_stream import LedStream
 from meshwit.peer.jobs.typed_scripts import checked, submission
-from meshwit.peer.leader.job_leader import JobLeader
+from meshwit.peer.leader.process.leader_proxy import ScriptLeader
 from meshwit.peer.leader.progress.plan_preview import intended_shares, plan_lines
 from meshwit.peer.leader.running_job import OnOutcomes
 from meshwit.peer.leader.stream_leader import StreamLeader
@@ -305,7 +305,7 @@ class JobRequests:
         if self.engine.me in replay.paused_at:  # others may have gone on without knowing that
             return True
         # A job is held for its files only while it is not paused; the record that says so may not be here.
-        return bool(replay.journal.undecided()) if self.known_jobs.is_held(job) else replay.paused
+        return bool(replay.undecided()) if self.known_jobs.is_held(job) else replay.paused
 
     async def abandon(self, job: str) -> bool:
         """Record a job that no peer leads as cancelled; False if a peer leads it. Raises PeerError."""
@@ -323,7 +323,7 @@ class JobRequests:
                 "that was a Python program: its calls are explained only while it runs", "see: meshwit jobs"
             )
         with contextlib.suppress(PeerError):
-            return self.known_jobs.explain(job, item)
+            return await self.known_jobs.explain(job, item)
         with contextlib.suppress(LookupError, StoreError):
             return await self.known_jobs.explain_stored(job, item)
         return await self._remote_jobs.explain(await self._leader_of(job), job, item)
@@ -382,7 +382,7 @@ class JobRequests:
     @property
     def leads_any(self) -> bool:
         """True if this peer leads a job. Streams do not count, since they may go on for ever."""
-        return any(isinstance(job.leader, JobLeader) for job in self.engine.leader_service.jobs)
+        return any(isinstance(job.leader, ScriptLeader) for job in self.engine.leader_service.jobs)
 
     def stop_takeovers(self) -> None:
         """Take over no more jobs. To be called before the links close, since that looks like the death of all
@@ -409,6 +409,7 @@ def settings_of(slots: int, options: UpOptions, journal: Path | None = None) -> 
         functions=options.functions or (),
         allow_pickle=options.allow_pickle,
         journal=journal,
+        script_processes=True,
     )
 
 

@@ -5,13 +5,16 @@ from __future__ import annotations
 import asyncio
 import logging
 import stat
+import threading
 import time
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Collection, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final
 
-from meshwit.codec import Buffer, Codec, CodecError
+import msgspec
+
+from meshwit.codec import Buffer, CodecError
 from meshwit.lang import program as ir
 from meshwit.lang.check.job_analysis import names_used
 from meshwit.lang.diagnostics import Diagnostic
@@ -19,8 +22,11 @@ from meshwit.lang.runtime.retracing import Retracer
 from meshwit.outcome import JobState
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control.api import PeerError
+from meshwit.peer.jobs.recovered_values import pack_kept_work
+from meshwit.peer.leader.process.runtime import ScriptHost, ScriptRuntime
 from meshwit.peer.leader.script.recovered_work import KeptWork
 from meshwit.peer.leader.script.resume_plan import JobFiles, ResumePlan, outdated_inputs, plan_resume
+from meshwit.peer.protocol.large_outcome import ScriptProcessError
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.tasks import span
 from meshwit.peer.replication.job_store import StoreError
@@ -37,32 +43,31 @@ LOOK_S: Final = 2.0
 _log = logging.getLogger(__name__)
 
 
+class PackedWork(msgspec.Struct, frozen=True):
+    """A `KeptWork` as the peer holds it: its failed paths, and the whole from `pack_kept_work` unless it is empty."""
+
+    failed: set[tuple[int, ...]] = set()
+    data: bytes = b""
+
+
 class JobResumer:
-    """See the module.
+    """Plans how a stored job continues; the script is retraced in `scripts`."""
 
-    Args:
-        compiled: compiles the script of a job.
-    """
-
-    def __init__(
-        self, replication: ReplicationService, codec: Codec, compiled: Callable[[JobSpec], Awaitable[ir.Program]]
-    ) -> None:
+    def __init__(self, replication: ReplicationService, scripts: ScriptHost) -> None:
         self._replication = replication
-        self._codec = codec
-        self._compiled = compiled
-        self._kept: dict[str, tuple[Term | None, KeptWork]] = {}
+        self._scripts = scripts
+        self._kept: dict[str, tuple[Term | None, PackedWork]] = {}
 
     async def resume(self, job: str, again: bool | None, items: Collection[int] | None) -> None:
         """Lead a job on. With `again`, work runs again that may have run and must not twice; with False it fails. Of a
         completed job the skipped `items` run again, or all. Raises PeerError."""
-        kept = KeptWork()
+        kept = PackedWork()
 
         async def plan() -> ResumePlan:
             nonlocal kept
-            made = await self._plan(job, items)
+            made, kept = await self._plan(job, items)
             if made.repeated and not again:
                 raise _would_repeat(job, made.repeated)
-            kept = made.kept
             return made
 
         try:
@@ -73,48 +78,66 @@ class JobResumer:
                 f"this device cannot resume the job {job}: it {reason}",
                 f"resume it on one that can, or end it: meshwit cancel {job}",
             ) from None
-        except (StoreError, LookupError, CodecError) as reason:
+        except (StoreError, LookupError, CodecError, ScriptProcessError) as reason:
             raise PeerError(str(reason)) from None
 
-    def take_kept(self, job: str, term: Term) -> KeptWork:
+    def take_kept(self, job: str, term: Term) -> PackedWork:
         """The work that stays, for the leader of that term."""
-        planned_for, kept = self._kept.pop(job, (None, KeptWork()))
-        return kept if planned_for == term else KeptWork()
+        planned_for, kept = self._kept.pop(job, (None, PackedWork()))
+        return kept if planned_for == term else PackedWork()
 
     async def outdated(self, taken: TakenOverJob, program: ir.Program) -> list[Diagnostic]:
         """Warnings of files that have changed since an interrupted job of this device read them."""
         spec, folder = taken.spec, next(iter(taken.roots), "")
         if spec.submitter != self._replication.me or not await asyncio.to_thread(_has_files, program, spec.name):
             return []
-        script = await asyncio.to_thread(self._retracer, program, spec, taken.arguments)
-        look = partial(outdated_inputs, script, taken.replay.journal, _files(folder, spec, time.time()))
         try:
-            return await asyncio.wait_for(asyncio.to_thread(look), LOOK_S)
+            return await self._scripts.run(_outdated, spec, taken.arguments, taken.replay, folder)
         except Exception as reason:  # the job must go on
             _log.warning("the inputs of the job %s were not compared: %r", spec.id, reason)
             return []
-        finally:
-            script.is_stopped = True
 
-    def _retracer(self, program: ir.Program, spec: JobSpec, buffers: Sequence[Buffer]) -> Retracer:
-        return Retracer(program, spec.name, self._codec.decode(spec.arguments.header, buffers))
-
-    async def _plan(self, job: str, items: Collection[int] | None) -> ResumePlan:
+    async def _plan(self, job: str, items: Collection[int] | None) -> tuple[ResumePlan, PackedWork]:
         spec, buffers, replay = await self._replication.replay(job)
         if replay.end is None or replay.end.state not in (JobState.FAILED, JobState.COMPLETED):
             raise LookupError("it has ended")
         folder = next(iter(await self._replication.stored_jobs.roots(job)), "")
-        program = await self._compiled(spec)
-        if spec.submitter != self._replication.me and _has_files(program, spec.name):
-            raise PeerError(f"the job works on files on {spec.submitter_name}", f"there: meshwit resume {job}")
-        return await asyncio.to_thread(
-            plan_resume,
-            partial(self._retracer, program, spec, buffers),
-            replay.journal,
-            _files(folder, spec, replay.end.ended_at),
-            has_failed=replay.end.state is JobState.FAILED,
-            items=items,
-        )
+        is_submitter = spec.submitter == self._replication.me
+        return await self._scripts.run(_plan, spec, buffers, replay, folder, items, is_submitter)
+
+
+def _plan(
+    runtime: ScriptRuntime, spec: JobSpec, buffers: Sequence[Buffer], replay: Replay, folder: str,
+    items: Collection[int] | None, is_submitter: bool,
+) -> tuple[ResumePlan, PackedWork]:  # fmt: skip
+    assert replay.end is not None
+    program, codec, job = runtime.compile(spec.text, spec.filename), runtime.codec, spec.id
+    if not is_submitter and _has_files(program, spec.name):
+        raise PeerError(f"the job works on files on {spec.submitter_name}", f"there: meshwit resume {job}")
+    plan = plan_resume(
+        lambda: Retracer(program, spec.name, codec.decode(spec.arguments.header, buffers)),
+        replay.decode(codec).journal,
+        _files(folder, spec, replay.end.ended_at),
+        has_failed=replay.end.state is JobState.FAILED,
+        items=items,
+    )
+    kept = plan.kept
+    data = pack_kept_work(codec, kept) if kept.failed or kept.answers or kept.results else b""
+    return msgspec.structs.replace(plan, kept=KeptWork()), PackedWork(kept.failed, data)
+
+
+def _outdated(
+    runtime: ScriptRuntime, spec: JobSpec, buffers: Sequence[Buffer], replay: Replay, folder: str
+) -> list[Diagnostic]:
+    program, codec = runtime.compile(spec.text, spec.filename), runtime.codec
+    script = Retracer(program, spec.name, codec.decode(spec.arguments.header, buffers))
+    timeout = threading.Timer(LOOK_S, setattr, (script, "is_stopped", True))
+    timeout.start()
+    try:
+        warnings = outdated_inputs(script, replay.decode(codec).journal, _files(folder, spec, time.time()))
+    finally:
+        timeout.cancel()
+    return [] if script.is_stopped else warnings
 
 
 def _has_files(program: ir.Program, job: str) -> bool:
@@ -155,4 +178,4 @@ def _would_repeat(job: str, repeated: list[str]) -> PeerError:
 
 def _decisions(again: bool, replay: Replay) -> list[DecisionRecord]:
     """Records of a person's decision about all intended items that the job stopped with."""
-    return [DecisionRecord(path, span(items), again) for path, items, _ in replay.journal.undecided()]
+    return [DecisionRecord(path, span(items), again) for path, items, _ in replay.undecided()]

@@ -90,7 +90,8 @@ class JobServices:
             device.me, device.name, self.leader_service, self.replicated, self._name_of, self._pictures
         )
         self.remote_jobs = RemoteJobsClient(
-            device.me, device.codec, self.say, device.linked_peers, blobs.fetch, mesh.find_leader, self.known_jobs
+            device.me, device.codec, self.say, device.linked_peers, blobs.fetch, mesh.find_leader, self.known_jobs,
+            device.script_processes,
         )  # fmt: skip
         self.router = MessageRouter(
             device.me, self.say, self.worker_service, self.leader_service, replication, self.remote_jobs, device.wall

@@ -20,8 +20,8 @@ from meshwit.peer.control.api import JobView, PeerError, PictureView
 from meshwit.peer.control.job_names import OF_A_PROGRAM
 from meshwit.peer.jobs.job_pictures import JobPictures
 from meshwit.peer.jobs.program_runs import ProgramRuns
-from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.leader_service import LeaderService
+from meshwit.peer.leader.process.leader_proxy import ScriptLeader
 from meshwit.peer.leader.progress.event_log import EventLog
 from meshwit.peer.leader.progress.recorded_events import recorded_events
 from meshwit.peer.leader.running_job import RunningJob
@@ -200,12 +200,12 @@ class KnownJobs:
                 case _:
                     raise PeerError(f"a job cannot be asked to {what[:40]}")
 
-    def explain(self, job: str, item: int | None) -> list[str]:
+    async def explain(self, job: str, item: int | None) -> list[str]:
         """Explain which peers run a job that is led here, or one item of it, and why. Raises PeerError."""
         running = self._led(job)
         if running is None:
             raise PeerError("this peer has not led that job")
-        return self._leader_service.explain(running, item)
+        return await self._leader_service.explain(running, item)
 
     def timeline(self, job: str, window: TimelineWindow) -> TimelineView:
         """A part of the timeline of a job that is or was led here. Raises PeerError."""
@@ -258,7 +258,7 @@ class KnownJobs:
         return log.lasting()
 
     def _is_job(self, job: RunningJob) -> bool:
-        return isinstance(job.leader, JobLeader) and not self._goes_on(job)
+        return isinstance(job.leader, ScriptLeader) and not self._goes_on(job)
 
     def _tracked(self, job: str) -> TrackedJob | None:
         return self._replicated.replication.core.jobs.get(job) if self._replicated is not None else None
@@ -282,7 +282,7 @@ class KnownJobs:
         if state is JobState.RUNNING:
             if progress is not None:
                 expected = _expected(progress, until - job.started)
-        elif isinstance(job.leader, JobLeader):
+        elif isinstance(job.leader, ScriptLeader):
             counted = job.leader.counted
             done, total, done_by, expected = counted.done, counted.total, counted.done_by, {"failed": counted.failed}
         return JobView(
@@ -299,7 +299,7 @@ class KnownJobs:
             standbys=[] if tracked is None else [self._name_of(peer) for peer in tracked.standbys],
             submitter="" if job.submitter is None else self._name_of(job.submitter),
             held_question=failure.message if state is JobState.HELD and failure is not None else "",
-            to_decide=isinstance(job.leader, JobLeader) and bool(job.leader.questions),
+            to_decide=isinstance(job.leader, ScriptLeader) and bool(job.leader.questions),
             picture=None if file is None else PictureView(file.hash, file.size, file.media_type),
             **expected,
         )

@@ -11,6 +11,7 @@ import asyncio
 import logging
 import time
 from collections.abc import Callable, Collection, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -25,18 +26,16 @@ from meshwit.lang.check.job_analysis import names_used
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.outcome import Outcome
 from meshwit.peer.control.api import PeerError
+from meshwit.peer.jobs import recovered_values
 from meshwit.peer.jobs.earlier_runs import same_runs
 from meshwit.peer.jobs.job_device import JobDevice
 from meshwit.peer.jobs.job_resumer import JobResumer
 from meshwit.peer.jobs.stored_outcomes import StoredOutcomes
-from meshwit.peer.jobs.value_release import release_values
-from meshwit.peer.leader.effects import RecordEffect, RecordIntent, WorkerReport
-from meshwit.peer.leader.job_leader import JobLeader
+from meshwit.peer.leader.effects import Effect, RecordEffect, RecordIntent, WorkerReport
 from meshwit.peer.leader.leader_service import LeaderService, new_id
-from meshwit.peer.leader.progress.explanations import account_of
+from meshwit.peer.leader.process.leader_proxy import LeaderProxy, ScriptLeader
 from meshwit.peer.leader.progress.job_feed import OnEvent
 from meshwit.peer.leader.running_job import RunningJob
-from meshwit.peer.leader.script.recovered_work import KeptWork
 from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.software import installed, unlike, wanted_for
@@ -97,10 +96,9 @@ class ReplicatedJobs:
         self._jobs: dict[str, RunningJob] = {}
         self._prepared: dict[str, ir.Program | ScriptError] = {}
         self._tasks: set[asyncio.Task[Any]] = set()
-        self._resumer = JobResumer(self.replication, device.codec, self._prepared_program)
-        self._outcomes = StoredOutcomes(
-            self.replication, leader_service, device.codec, self._prepared_program, self._software
-        )
+        self._scripts = device.script_host()
+        self._resumer = JobResumer(self.replication, self._scripts)
+        self._outcomes = StoredOutcomes(self.replication, self._scripts, self._software)
 
     async def close(self) -> None:
         """Stop leading: standbys take over the jobs that run."""
@@ -161,7 +159,9 @@ class ReplicatedJobs:
     ) -> RunningJob:
         """Lead a new job by its specification; `buffers` are those of the arguments."""
         defaults = self._defaults(spec.time_limit_s, spec.memory_max_bytes)
-        leader = self._leader_service.leader_of(program, spec.name, arguments, defaults, replicated_id=spec.id)
+        leader = self._leader_service.leader_of(
+            program, spec.name, arguments, defaults, host=self._scripts, replicated_id=spec.id
+        )
         running = self._add_job(
             spec, leader, roots, self.replication.begin(spec, buffers, [str(root) for root in roots])
         )
@@ -175,10 +175,12 @@ class ReplicatedJobs:
         self._leader_service.run(running)
         return running
 
-    def _add_job(self, spec: JobSpec, leader: JobLeader, roots: tuple[Path, ...], term: Term) -> RunningJob:
+    def _add_job(self, spec: JobSpec, leader: ScriptLeader, roots: tuple[Path, ...], term: Term) -> RunningJob:
         running = self._jobs[spec.id] = RunningJob(
             spec.id, leader, None, roots, name=spec.name, recorder=self
         )  # fmt: skip
+        if isinstance(leader, LeaderProxy):
+            leader.on_effects = partial(self._leader_service.perform, running)
         running.started = spec.started_at
         running.submitter = spec.submitter
         running.epoch, running.rank = term.epoch, term.rank
@@ -213,11 +215,6 @@ class ReplicatedJobs:
             self._prepared[spec.id] = reason.with_traceback(None)
         self._loop.call_later(PREPARED_S, self._prepared.pop, spec.id, None)
 
-    async def _prepared_program(self, spec: JobSpec) -> ir.Program:
-        """Compile the script of a job, a long one on another thread. Raises ScriptError."""
-        await self.prepare(spec)
-        return self._compiled(spec)
-
     def _compiled(self, spec: JobSpec) -> ir.Program:
         """The program of a job. Raises ScriptError."""
         prepared = self._prepared.pop(spec.id, None)
@@ -240,26 +237,27 @@ class ReplicatedJobs:
         try:
             program = self.check_leadable(spec)
             arguments = self._codec.decode(spec.arguments.header, taken.arguments)
-        except (CannotLeadError, CodecError) as reason:
+            leader = self._leader_service.leader_of(
+                program, spec.name, arguments, self._defaults(spec.time_limit_s, spec.memory_max_bytes),
+                host=self._scripts, replicated_id=spec.id,
+                files_at="" if spec.submitter == self._me else spec.submitter_name,
+            )  # fmt: skip
+            kept = self._resumer.take_kept(spec.id, taken.term)
+            effects = self._leader_service.apply(leader, recovered_values.restore, taken.replay, kept.data)
+        except (CannotLeadError, CodecError, StoreError) as reason:
             _log.error("the job %s cannot be resumed: %s", spec.id, reason)
             self.replication.give_up(spec.id)
             return
-        leader = self._leader_service.leader_of(
-            program, spec.name, arguments, self._defaults(spec.time_limit_s, spec.memory_max_bytes),
-            journal=taken.replay.journal, replicated_id=spec.id,
-            files_at="" if spec.submitter == self._me else spec.submitter_name,
-        )  # fmt: skip
         _log.info("resumes the job %s, %s of %s", spec.id, spec.name, spec.submitter_name)
         roots = tuple(Path(root) for root in taken.roots)
         running = self._add_job(spec, leader, roots, taken.term)
         running.feed.resume(taken.replay.events)
-        kept = self._resumer.take_kept(spec.id, taken.term)
-        leader.keep(kept)
         running.failed_before = kept.failed
-        self._learn(running, leader, taken.replay)
-        self._spawn(self._run(running, taken, is_planned=bool(kept.failed or kept.answers or kept.results)))
+        running.limits = taken.replay.limits
+        self._leader_service.perform(running, effects)
+        self._spawn(self._run(running, taken, program, is_planned=bool(kept.data)))
 
-    async def _run(self, running: RunningJob, taken: TakenOverJob, *, is_planned: bool) -> None:
+    async def _run(self, running: RunningJob, taken: TakenOverJob, program: ir.Program, *, is_planned: bool) -> None:
         """Start a job that was taken over, after a wait for the blobs that workers hold: results that are being fetched
         must not be computed again."""
         began = self._loop.time()
@@ -267,9 +265,9 @@ class ReplicatedJobs:
         fetching = [task for task in fetches if task is not None]
         if fetching:
             await asyncio.wait(fetching, timeout=FETCH_S)
-        assert isinstance(running.leader, JobLeader)
+        assert isinstance(running.leader, ScriptLeader)
         if not is_planned:  # the plan of a resume has such warnings
-            running.leader.keep(KeptWork(warnings=await self._resumer.outdated(taken, running.leader.program)))
+            self._apply(running, recovered_values.add_warnings, await self._resumer.outdated(taken, program))
         if self._jobs.get(running.id) is not running:
             return  # another peer leads it by now
         self._update_workers(running)
@@ -287,7 +285,7 @@ class ReplicatedJobs:
 
     def _update_workers(self, running: RunningJob) -> None:
         """Give a leader the present workers: some may have come or gone since it was made."""
-        assert isinstance(running.leader, JobLeader)
+        assert isinstance(running.leader, ScriptLeader)
         now, workers = self._loop.time(), self._leader_service.workers
         for worker in workers.values():
             self._leader_service.perform(running, running.leader.worker_joined(worker, now))
@@ -297,8 +295,10 @@ class ReplicatedJobs:
     def learn(self, job: str, replay: Replay) -> None:
         """Take records of other leaders for a job that is led here."""
         running = self._jobs.get(job)
-        if running is not None and isinstance(running.leader, JobLeader):
-            self._learn(running, running.leader, replay)
+        if running is not None and isinstance(running.leader, ScriptLeader):
+            running.limits = replay.limits
+            if replay.extras:
+                self._apply(running, recovered_values.learn_records, replay)
             if replay.cancelled and running in self._leader_service.jobs:
                 self._leader_service.cancel(running)
 
@@ -306,14 +306,6 @@ class ReplicatedJobs:
         """Pause a job that is led here: a person did so at another leader while the two were apart."""
         if (running := self._jobs.get(job)) in self._leader_service.jobs and running is not None:
             self._leader_service.pause(running)
-
-    def _learn(self, running: RunningJob, leader: JobLeader, replay: Replay) -> None:
-        now = self._loop.time()
-        running.limits = replay.limits
-        for path, numbers, values in replay.results:
-            self._leader_service.perform(running, leader.learned(path, numbers, values, now))
-        for path, answer in replay.answers:
-            self._leader_service.perform(running, leader.answer_learned(path, answer, now))
 
     def handover_received(
         self, job: str, peer: PeerId, message: HeldBatches | KeptResults, buffers: Sequence[Buffer]
@@ -327,7 +319,7 @@ class ReplicatedJobs:
         self, running: RunningJob, peer: PeerId, message: HeldBatches | KeptResults, buffers: Sequence[Buffer]
     ) -> asyncio.Task[None] | None:
         """Give the leader what a worker holds. Returns a task if blobs of the results are fetched first."""
-        assert isinstance(running.leader, JobLeader)
+        assert isinstance(running.leader, ScriptLeader)
         if not self._is_usable(running, peer, message):
             return None
         if isinstance(message, HeldBatches):
@@ -336,7 +328,7 @@ class ReplicatedJobs:
         elif message.blobs and peer != self._me:
             return self._spawn(self._take_results_with_blobs(running, peer, message, buffers))
         else:
-            self._take_results(running, message, buffers)
+            self._apply(running, recovered_values.learn_results, message, buffers)
         return None
 
     def _is_usable(self, running: RunningJob, peer: PeerId, message: HeldBatches | KeptResults) -> bool:
@@ -353,24 +345,15 @@ class ReplicatedJobs:
         self, running: RunningJob, peer: PeerId, message: KeptResults, buffers: Sequence[Buffer]
     ) -> None:
         if not await self._fetch(message.blobs, [peer]):
-            self._take_results(running, message, buffers)
+            self._apply(running, recovered_values.learn_results, message, buffers)
 
-    def _take_results(self, running: RunningJob, message: KeptResults, buffers: Sequence[Buffer]) -> None:
-        assert isinstance(running.leader, JobLeader)
-        numbers = message.items.numbers
-        try:
-            values = self._codec.decode(message.header, buffers)
-        except CodecError:
-            return
-        if isinstance(values, list) and len(values) == len(numbers):
-            self._leader_service.perform(
-                running, running.leader.learned(message.path, numbers, values, self._loop.time())
-            )  # fmt: skip
+    def _apply(self, running: RunningJob, function: Callable[..., list[Effect]], *arguments: Any) -> None:
+        self._leader_service.perform(running, self._leader_service.apply(running.leader, function, *arguments))
 
     def intended(self, job: str, intent: RecordIntent) -> None:
         """Send the items of an intent, which is durable now."""
         running = self._jobs.get(job)
-        if running is not None and isinstance(running.leader, JobLeader):
+        if running is not None and isinstance(running.leader, ScriptLeader):
             now = self._loop.time()
             effects = running.leader.intended(intent.step, intent.peer, intent.numbers, now)
             self._leader_service.perform(running, effects)
@@ -388,9 +371,9 @@ class ReplicatedJobs:
 
     def _release(self, job: str) -> None:
         for running in self._leader_service.ended:
-            if running.id == job and isinstance(running.leader, JobLeader):
+            if running.id == job and isinstance(running.leader, ScriptLeader):
                 running.released = True
-                self._spawn(release_values(running.leader))
+                running.leader.release()
 
     def term_changed(self, job: str, term: Term, took_over: bool) -> None:
         """Pass a new term of a job on."""
@@ -424,8 +407,8 @@ class ReplicatedJobs:
         """Record the outcome of a job."""
         if self._jobs.pop(running.id, None) is not None:
             leader = running.leader
-            assert isinstance(leader, JobLeader)
-            account = msgspec.structs.replace(account_of(leader), events=running.feed.log.lasting())
+            assert isinstance(leader, ScriptLeader)
+            account = msgspec.structs.replace(self._leader_service.account(leader), events=running.feed.log.lasting())
             end = EndRecord(leader.state, running.ended_at or self._wall(), leader.failure, account)
             _log.info("the job %s, %s, is %s", running.id, running.name, end.state.value)
             self.replication.ended(running.id, end)

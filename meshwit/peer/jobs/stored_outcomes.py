@@ -1,31 +1,34 @@
 """Outcomes of jobs that have ended, from the records that are stored here. Shell.
 
 Records hold what tasks and waits gave, not the values of variables: the script runs again with those answers. A long
-loop of the script runs again too, so all of it runs on threads, and a slow outcome is read once for all who ask.
+loop of the script runs again too, so all of it runs in a `ScriptHost`, and a slow outcome is read once for all who ask.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+import itertools
+from collections.abc import Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
-from meshwit.codec import Codec, CodecError
-from meshwit.lang import program as ir
+from meshwit.bench.memory import job_memory_bytes
+from meshwit.codec import Buffer, CodecError
 from meshwit.lang.argument_texts import argument_texts
 from meshwit.lang.diagnostics import ScriptError
+from meshwit.lang.limits import JobLimits
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control.api import PeerError
-from meshwit.peer.leader.leader_service import LeaderService
+from meshwit.peer.leader.job_leader import JobLeader
+from meshwit.peer.leader.process.runtime import ScriptHost, ScriptRuntime
 from meshwit.peer.leader.progress.explanations import outcome_of
-from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.protocol.job_script import JobScript
+from meshwit.peer.protocol.large_outcome import ScriptProcessError
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.software import unlike
 from meshwit.peer.remote_jobs.local_jobs import OutcomeTooLargeError
 from meshwit.peer.replication.job_store import StoreError
 from meshwit.peer.replication.records import JobSpec
-from meshwit.peer.replication.replay import RecordsTooLargeError
+from meshwit.peer.replication.replay import RecordsTooLargeError, Replay
 from meshwit.peer.replication.replication_service import ReplicationService
 
 SLOW_S: Final = 1.0
@@ -38,22 +41,17 @@ class StoredOutcomes:
     """See the module. To be made on the running loop.
 
     Args:
-        compiled: compiles the script of a job. Raises ScriptError.
         software: versions of the packages here.
     """
 
     def __init__(
         self,
         replication: ReplicationService,
-        leader_service: LeaderService,
-        codec: Codec,
-        compiled: Callable[[JobSpec], Awaitable[ir.Program]],
+        scripts: ScriptHost,
         software: Mapping[str, str],
     ) -> None:
         self._replication = replication
-        self._leader_service = leader_service
-        self._codec = codec
-        self._compiled = compiled
+        self._scripts = scripts
         self._software = software
         self._loop = asyncio.get_running_loop()
         self._reading: dict[tuple[str, Term | None], asyncio.Task[_Read]] = {}
@@ -89,27 +87,45 @@ class StoredOutcomes:
                 raise LookupError("it has not ended, as far as this device knows")
             if not replay.whole:
                 raise LookupError("some of its records are missing here")
-            program = await self._compiled(spec)
-            arguments = self._codec.decode(spec.arguments.header, buffers)
+            folder = roots[0] if roots else ""
+            return await self._scripts.outcome(_replay_outcome, spec, buffers, replay, folder, self._software)
         except RecordsTooLargeError as reason:
             raise OutcomeTooLargeError(str(reason)) from None
-        except (StoreError, LookupError, CodecError, ScriptError) as reason:
+        except (StoreError, LookupError, CodecError, ScriptProcessError) as reason:
             raise PeerError(f"the outcome of the job {job} is not available on this device: {reason}") from None
-        texts = argument_texts(program.jobs[spec.name].parameters, arguments)
-        script = JobScript(spec.text, spec.filename, spec.name, texts, roots[0] if roots else "")
-        leader = self._leader_service.leader_of(
-            program, spec.name, arguments, StepSettings(), journal=replay.journal, replicated_id=spec.id
+
+
+def _replay_outcome(
+    runtime: ScriptRuntime, spec: JobSpec, buffers: Sequence[Buffer], replay: Replay, folder: str,
+    software: Mapping[str, str],
+) -> _Read:  # fmt: skip
+    assert replay.end is not None
+    try:
+        program, job = runtime.compile(spec.text, spec.filename), spec.id
+    except ScriptError as reason:
+        raise LookupError(str(reason)) from None
+    arguments = runtime.codec.decode(spec.arguments.header, buffers)
+    texts = argument_texts(program.jobs[spec.name].parameters, arguments)
+    script = JobScript(spec.text, spec.filename, spec.name, texts, folder)
+    leader = JobLeader(
+        program,
+        spec.name,
+        arguments,
+        workers=(),
+        numbers=itertools.count(1),
+        replicated=True,
+        id=job,
+        limits=JobLimits(array_bytes=job_memory_bytes()),
+        journal=replay.decode(runtime.codec).journal,
+    )
+    leader.replay(0.0)
+    outcome = outcome_of(leader)
+    end = replay.end
+    if end.state is JobState.COMPLETED and leader.state is not JobState.COMPLETED:
+        raise PeerError(
+            f"the outcome of the job {job} is not available on this device: its script ends differently with the "
+            f"software here; this device {unlike(software, spec.software or {}, or_newer=True) or 'differs'}"
         )
-        await asyncio.to_thread(leader.begin_replay, self._loop.time())
-        while leader.wants_turn:
-            await asyncio.to_thread(leader.turn, self._loop.time())
-        outcome = outcome_of(leader)
-        end = replay.end
-        if end.state is JobState.COMPLETED and leader.state is not JobState.COMPLETED:
-            raise PeerError(
-                f"the outcome of the job {job} is not available on this device: its script ends differently with the "
-                f"software here; this device {unlike(self._software, spec.software or {}, or_newer=True) or 'differs'}"
-            )
-        if end.state is not leader.state:  # cancelled, or failed for a reason that a replay does not repeat
-            outcome = outcome_of(leader, end.state, end.failure)
-        return script, outcome
+    if end.state is not leader.state:  # cancelled, or failed for a reason that a replay does not repeat
+        outcome = outcome_of(leader, end.state, end.failure)
+    return script, outcome

@@ -28,6 +28,8 @@ from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.software import ControllerVersion
 from meshwit.peer.protocol.tasks import PrintedLines
 
+LATE_S = 0.5
+
 
 class Leader(abc.ABC):
     """Leads one job or stream.
@@ -89,6 +91,12 @@ class Leader(abc.ABC):
         """Note a worker's sign of life."""
         self._dispatcher.heard(peer, now)
         return self._after(now)
+
+    def excuse_silence(self, due: float, now: float) -> None:
+        """Count all workers as heard if a tick comes late: this process was busy, and their heartbeats are unread."""
+        if now > due + LATE_S:
+            for peer in list(self._dispatcher.workers):
+                self._dispatcher.heard(peer, now)
 
     def granted(self, step: int, peer: PeerId, slots: int, now: float) -> list[Effect]:
         """Update the slots that a worker grants to a step."""
@@ -262,8 +270,7 @@ class Leader(abc.ABC):
     def _tell_started(self, job: str, now: float, elapsed: float = 0.0) -> None:
         self._started = now - elapsed
         if self.timeline is not None and elapsed:
-            unseen = "; it has not seen earlier attempts" if self.timeline.is_empty else ""
-            self.timeline.mark(elapsed, f"another device leads from here on{unseen}")
+            self.timeline.mark_takeover(elapsed)
         slots = sum(worker.slots for worker in self._dispatcher.workers.values())
         self._tell(events.JobStarted(at=self.elapsed(now), job=job, workers=slots))
 

@@ -7,7 +7,7 @@ from typing import Any, TypeAlias
 
 import msgspec
 
-from meshwit.codec import Buffer
+from meshwit.codec import Buffer, EncodedValue
 from meshwit.events import JobEvent
 from meshwit.ids import PeerId
 from meshwit.lang import program as ir
@@ -21,6 +21,13 @@ from meshwit.peer.sched.effects import Assign
 from meshwit.peer.sched.rate_model import ObservedPace
 
 
+class EncodedTask(msgspec.Struct, frozen=True):
+    """The task of a step with its captured values, and the names of its activities."""
+
+    value: EncodedValue
+    activities: list[str]
+
+
 class PrepareStep(msgspec.Struct, frozen=True):
     """Make a step known to a worker, before its first batch there.
 
@@ -30,7 +37,8 @@ class PrepareStep(msgspec.Struct, frozen=True):
 
     peer: PeerId
     step: int
-    task: ir.Expression
+    task: ir.Expression | EncodedTask | str
+    """A script process sends it encoded, or why that failed; for further workers, an empty string."""
     captured: list[Any]
     settings: StepSettings
     path: Path = ()
@@ -60,10 +68,8 @@ class StepOver(msgspec.Struct, frozen=True):
     items: list[Any] = []
     lengths: list[float] = []
     idle: list[PeerId] = []
-
-
-class AdvanceScript(msgspec.Struct, frozen=True):
-    """Run the script on a thread, and hand what it returns to `JobLeader.advanced`."""
+    fingerprints: list[bytes] | None = None
+    """Replaces `items` when the effect comes from a script process."""
 
 
 class RunInline(msgspec.Struct, frozen=True):
@@ -142,16 +148,7 @@ class JobEnded(msgspec.Struct, frozen=True):
 
 RecordEffect: TypeAlias = RecordAnswer | RecordResults | RecordConclusion | RecordIntent | RecordSleep
 Effect: TypeAlias = (
-    PrepareStep
-    | Assign
-    | SendToWorker
-    | StepOver
-    | AdvanceScript
-    | RunInline
-    | EmitEvent
-    | DeliverOutcomes
-    | JobEnded
-    | RecordEffect
+    PrepareStep | Assign | SendToWorker | StepOver | RunInline | EmitEvent | DeliverOutcomes | JobEnded | RecordEffect
 )
 
 
@@ -168,3 +165,13 @@ class WorkerReport(msgspec.Struct, frozen=True):
     buffers: Sequence[Buffer]
     unfit: bool = False
     values: Sequence[Any] = ()
+
+    def holds_results(self, effect: RecordResults) -> bool:
+        """True if the report's bytes are exactly the values of the effect."""
+        done = self.done
+        is_source = (effect.peer, effect.step) == (self.peer, done.step)
+        return is_source and not self.unfit and not done.failures and len(done.items.numbers) == len(effect.numbers)
+
+    def holds_only(self, value: object) -> bool:
+        """True if the report's bytes are a MessagePack list of just this value."""
+        return not self.unfit and self.done.header[:1] == b"\x91" and self.values[0] is value

@@ -10,14 +10,12 @@ from collections import deque
 from collections.abc import Iterator
 from typing import Final
 
-from meshwit.peer.leader.job_leader import JobLeader
+from meshwit.peer.leader.process.leader_proxy import LeaderProxy
 from meshwit.peer.leader.running_job import RunningJob
 
 ENDED_MAX: Final = 32
 ITEMS_MAX: Final = 1_000_000
 """In the Grid steps of all of them; their ledgers take some ten bytes an item."""
-SHORT_CHARACTERS: Final = 100_000
-"""Beyond these, two characters of a script count as an item: compiled, each takes some 60 bytes."""
 
 
 class EndedJobs:
@@ -33,23 +31,18 @@ class EndedJobs:
     def __reversed__(self) -> Iterator[RunningJob]:
         return (job for job, _ in reversed(self._jobs))
 
-    def add(self, job: RunningJob) -> list[object]:
-        """Add a job, and drop the oldest beyond the limits. The last one stays, however large it is. Returns the long
-        programs of dropped jobs, to be freed in parts."""
-        programs: list[object] = []
+    def add(self, job: RunningJob) -> None:
+        """Add a job, and drop the oldest beyond the limits. The last one stays, however large it is."""
         if not job.is_replicated:
-            return programs
-        items = _items(job) + max(0, len(job.leader.program.text) - SHORT_CHARACTERS) // 2
+            return
+        items = _items(job)
         self._jobs.append((job, items))
         self._items += items
         while len(self._jobs) > 1 and (len(self._jobs) > ENDED_MAX or self._items > ITEMS_MAX):
-            oldest, items = self._jobs.popleft()
-            self._items -= items
-            if len(oldest.leader.program.text) > SHORT_CHARACTERS:
-                programs.append(oldest.leader.program)
-        return programs
+            self._items -= self._jobs.popleft()[1]
 
 
 def _items(job: RunningJob) -> int:
-    assert isinstance(job.leader, JobLeader)
+    if isinstance(job.leader, LeaderProxy):
+        return job.leader.counted.total
     return sum(step.total for step in job.leader.explanations.values())

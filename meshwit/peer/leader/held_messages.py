@@ -1,25 +1,21 @@
 """Holds a leader's messages about a step back until the step is ready to be sent. Shell.
 
-Long values are encoded on a thread first. A step that changes files waits for the records before it: after a crash it
-is made again with the same arguments. Any step waits for a disk that is far behind.
+A step that changes files waits until the records before it are durable, so that after a crash it is repeated with
+the same arguments. Any step waits for a disk that is far behind.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from functools import partial
-from typing import TypeAlias, TypeVar
+from typing import TypeAlias
 
 from meshwit.ids import PeerId
 from meshwit.peer.leader.effects import Effect, PrepareStep, SendToWorker
-from meshwit.peer.leader.long_values import is_long
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.leader.worker_messenger import HEARD_S, WorkerMessenger
-from meshwit.peer.protocol.tasks import CloseStep
 from meshwit.peer.sched.effects import Assign
 
-T = TypeVar("T")
 Waiting: TypeAlias = PrepareStep | Assign | SendToWorker
 
 
@@ -52,12 +48,8 @@ class HeldMessages:
             task.cancel()
 
     def forget(self, step: int) -> None:
-        """Drop the messages of a step that has ended. Workers that know it still hear of its end."""
-        waiting = self._waiting.pop(step, None)
-        if waiting and isinstance(waiting[0], Assign):
-            for each in waiting:
-                if isinstance(each, SendToWorker) and isinstance(each.message, CloseStep):
-                    self._messenger.send(each.peer, each.message)
+        """Drop the messages of a step that has ended."""
+        self._waiting.pop(step, None)
         self._secured.discard(step)
 
     def holds(self, step: int, effect: Waiting) -> bool:
@@ -75,29 +67,16 @@ class HeldMessages:
             recording = job.recorder.secured(job) if effect.settings.changes_files else job.recorder.backlog(job)
         if recording is not None:
             self._secured.add(effect.step)
-            self._delay(job, effect, recording, lambda _: None)
-        elif not self._messenger.knows(effect.step) and is_long(effect.captured):
-            encoding = asyncio.ensure_future(asyncio.to_thread(self._messenger.encode, effect))
-            self._delay(job, effect, encoding, partial(self._messenger.take, effect.step))
+            self._delay(job, effect, recording)
         return effect.step in self._waiting
 
-    def delays_batch(self, job: RunningJob, effect: Assign) -> bool:
-        """The same for a batch with long items."""
-        if not self._messenger.has_batch(effect.step) and is_long([effect.items]):
-            encoding = asyncio.ensure_future(asyncio.to_thread(self._messenger.encode_batch, effect))
-            self._delay(job, effect, encoding, partial(self._messenger.take_batch, effect))
-        return effect.step in self._waiting
-
-    def _delay(
-        self, job: RunningJob, effect: PrepareStep | Assign, until: asyncio.Future[T], take: Callable[[T], None]
-    ) -> None:
+    def _delay(self, job: RunningJob, effect: PrepareStep, until: asyncio.Future[None]) -> None:
         async def wait() -> None:
             while not (await asyncio.wait({until}, timeout=HEARD_S))[0]:
                 for peer in {each.peer for each in self._waiting.get(effect.step, ())}:
                     self._heard(peer)
             waiting = self._waiting.pop(effect.step, None)
             if waiting is not None:
-                take(until.result())
                 self._go_on(job, [*waiting])
 
         self._waiting[effect.step] = [effect]

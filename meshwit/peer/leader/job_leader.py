@@ -7,7 +7,7 @@ spreads over the workers, and emits events. It decides nothing about processes.
 from __future__ import annotations
 
 import itertools
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from meshwit import events
@@ -32,17 +32,16 @@ from meshwit.lang.runtime.wishes import (
 from meshwit.lang.value_text import short_text
 from meshwit.outcome import JobState, TaskFault
 from meshwit.peer.leader.common_leader import Leader
-from meshwit.peer.leader.effects import AdvanceScript, Effect, JobEnded, RunInline
+from meshwit.peer.leader.effects import Effect, JobEnded, RunInline
 from meshwit.peer.leader.progress.progress_reporter import ProgressReporter
 from meshwit.peer.leader.progress.timeline import Timeline
 from meshwit.peer.leader.script.job_steps import JobSteps, StepAnswer
 from meshwit.peer.leader.script.journal import Answer, Journal
-from meshwit.peer.leader.script.made_wishes import LONG, MadeWishes, is_inline
+from meshwit.peer.leader.script.made_wishes import MadeWishes, is_inline
 from meshwit.peer.leader.script.partial_results import partial_results
 from meshwit.peer.leader.script.questions import Question, doubtful_wishes, files_elsewhere, may_have_run
 from meshwit.peer.leader.script.recovered_work import KeptWork, RecoveredBatch
 from meshwit.peer.leader.script.script_remarks import ScriptRemarks
-from meshwit.peer.leader.script.script_runner import ScriptRunner
 from meshwit.peer.leader.script.script_waits import ScriptWaits
 from meshwit.peer.leader.script.wish_answers import WishAnswers
 from meshwit.peer.leader.steps.item_estimates import ItemEstimates
@@ -69,11 +68,11 @@ class JobLeader(Leader):
         replicated: the job outlives this leader, so what becomes known is handed out for recording.
         id: of the job, for messages.
         files_at: name of the device whose files the job works on; empty for this one.
+        clock: read after the script has run, since one statement can take seconds.
 
     Attributes:
         parameters: their texts, for a person who starts the job again.
         questions: about items, for a person to answer; set if the job ended as HELD.
-        script: runs it; after `AdvanceScript` the shell does.
     """
 
     def __init__(
@@ -93,6 +92,7 @@ class JobLeader(Leader):
         replicated: bool = False,
         id: str = "JOB",
         files_at: str = "",
+        clock: Callable[[], float] | None = None,
     ) -> None:
         super().__init__(workers=workers, peer=peer, owners=owners, replicated=replicated)
         self.program = program
@@ -101,7 +101,7 @@ class JobLeader(Leader):
         self.timeline = Timeline()
         self.questions: list[Question] = []
         self._interpreter = Interpreter(program, job, arguments, limits=limits)
-        self.script = ScriptRunner(self._interpreter, arguments)
+        self._clock = clock
         self._numbers = numbers
         self._limits = limits
         self._defaults = defaults
@@ -115,7 +115,7 @@ class JobLeader(Leader):
         )  # fmt: skip
         self._made = MadeWishes(self._steps.slots_of, self._recovered)
         self._id, self._files_at = id, files_at
-        self._begun = self._only_replays = self._had_long_answer = False
+        self._begun = self._only_replays = False
         self._traced = 0
         self._warnings: list[Diagnostic] = []
         self._remarks = ScriptRemarks(program, job)
@@ -124,6 +124,10 @@ class JobLeader(Leader):
     def journal(self) -> Journal:
         """Answers and results known so far."""
         return self._answers.journal
+
+    @journal.setter
+    def journal(self, recorded: Journal) -> None:
+        self._answers.journal = recorded
 
     # --- running the script ------------------------------------------------------------------------------------
 
@@ -137,15 +141,10 @@ class JobLeader(Leader):
 
     def replay(self, now: float) -> None:
         """Run the script as far as the journal has answers, without starting anything."""
-        self.begin_replay(now)
+        self._only_replays = True
+        self.start(now)
         while self.wants_turn:
             self.turn(now)
-
-    def begin_replay(self, now: float) -> None:
-        """Begin to `replay`; each `turn` goes on with it while `wants_turn` is true."""
-        self._only_replays = True
-        self.script.may_leave = False
-        self.start(now)
 
     def step_down(self, now: float, *, over: bool = False) -> list[Effect]:
         """Stop leading, since another peer leads; the state stays.
@@ -165,15 +164,10 @@ class JobLeader(Leader):
     @property
     def wants_turn(self) -> bool:
         """True if `turn` is due: the script ran long without a wish, and yielded to others."""
-        return self._runs and (self.script.ready or len(self._made) > 0)
+        return self._runs and (self._interpreter.ready or len(self._made) > 0)
 
     def turn(self, now: float) -> list[Effect]:
         """Go on after the script has yielded."""
-        return self._go_on(now)
-
-    def advanced(self, requests: list[Request], now: float) -> list[Effect]:
-        """Take what the script wishes after `AdvanceScript`."""
-        self.script.came_back(requests)
         return self._go_on(now)
 
     def inline_answered(self, path: Path, answer: Answer, now: float) -> list[Effect]:
@@ -277,9 +271,10 @@ class JobLeader(Leader):
         """Results of unfinished Grid steps: by variable or line, then by item."""
         return partial_results(self.program, self._interpreter.job, self.journal)
 
-    def take_spent(self) -> list[object]:
-        """Take out the answers that the script has got, and the values of steps that are over, to be freed."""
-        return self.journal.take_spent() + self._reporter.take_spent()
+    def drop_spent(self) -> None:
+        """Drop the results that the script has received, and the values of finished steps."""
+        self.journal.drop_spent()
+        self._reporter.drop_spent()
 
     def release(self) -> None:
         """Drop all values of a job that has ended; its outcome is read from the records."""
@@ -302,26 +297,18 @@ class JobLeader(Leader):
 
     def _go_on(self, now: float) -> list[Effect]:
         """Run the script until all of it waits; its wishes begin once it has made all of them."""
-        if self._had_long_answer:
-            self._had_long_answer = False
-            return self._take_effects()
-        script = self.script
+        script = self._interpreter
         while self._runs and (script.ready or self._made.due):
             if script.ready:
-                advanced = script.advance(self.journal_effects.answers)
-                if advanced is None:
-                    self._effects.append(AdvanceScript())
-                    continue
-                since, requests = advanced
+                since, requests = self.journal_effects.answers, script.advance()
+                now = self._clock() if self._clock else now
                 for request in requests:
                     self._request(request, since, now)
-                if script.is_over:
+                if script.state is not InterpreterState.RUNNING:
                     self._interpreter_ended(now)
                     break
                 if script.ready and not script.out_of_breath:
                     continue
-                if self._made.has_long:
-                    break
             if self._hold(now):
                 break
             if self._only_replays:
@@ -375,8 +362,7 @@ class JobLeader(Leader):
     def _answer(self, path: Path, answer: Answer, *, concludes: bool = False) -> None:
         self._made.over(path)
         self._answers.record(path, answer, concludes=concludes)
-        self.script.answer(path, answer.value, answer.failure)
-        self._had_long_answer |= isinstance(answer.value, list) and len(answer.value) >= LONG
+        self._interpreter.answer(path, answer.value, answer.failure)
 
     def _trace(self, request: Tracing, now: float) -> None:
         self._traced += len(request.text)

@@ -12,17 +12,16 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, assert_never
 
+import msgspec
+
 from meshwit.bench.memory import job_memory_bytes
 from meshwit.codec import Buffer, Codec
 from meshwit.events import Lane
 from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.limits import JobLimits
-from meshwit.lang.runtime.expression_compiler import fail_with
-from meshwit.lang.runtime.wishes import Request
-from meshwit.outcome import JobState, Outcome, TaskFault
+from meshwit.outcome import JobState, Outcome
 from meshwit.peer.leader.effects import (
-    AdvanceScript,
     DeliverOutcomes,
     Effect,
     EmitEvent,
@@ -41,20 +40,24 @@ from meshwit.peer.leader.effects import (
 from meshwit.peer.leader.ended_jobs import EndedJobs
 from meshwit.peer.leader.held_messages import HeldMessages
 from meshwit.peer.leader.job_leader import JobLeader
-from meshwit.peer.leader.long_work import LongWork
-from meshwit.peer.leader.progress.explanations import explain, outcome_of
+from meshwit.peer.leader.process.leader_proxy import LeaderProxy, ScriptLeader
+from meshwit.peer.leader.process.pool import ScriptProcesses
+from meshwit.peer.leader.process.runtime import ScriptHost
+from meshwit.peer.leader.progress.explanations import account_of, explain, outcome_of
 from meshwit.peer.leader.progress.job_feed import OnEvent
 from meshwit.peer.leader.progress.lanes_reporter import LanesReporter
 from meshwit.peer.leader.running_job import OnOutcomes, RunningJob
-from meshwit.peer.leader.script.journal import Answer, Journal
-from meshwit.peer.leader.steps.activity_estimates import ActivityEstimates, fingerprints
+from meshwit.peer.leader.script.journal import Answer
+from meshwit.peer.leader.steps.activity_estimates import ActivityEstimates
 from meshwit.peer.leader.steps.blob_origins import BlobOrigins
 from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.leader.stream_leader import StreamLeader
+from meshwit.peer.leader.value_effects import call_inline, fail_unencodable, learn_from_step
 from meshwit.peer.leader.worker_messenger import BufferStore, WorkerMessenger
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.leader.worker_reports import Fetch, WorkerReports
 from meshwit.peer.protocol.calling_program import CallingProgram
+from meshwit.peer.protocol.job_account import JobAccount
 from meshwit.peer.protocol.sending import MessageSender
 from meshwit.peer.protocol.software import ControllerVersion
 from meshwit.peer.protocol.tasks import (
@@ -125,7 +128,7 @@ class LeaderService:
         self._origins = BlobOrigins()
         self._messenger = WorkerMessenger(me, codec, store, send, self._origins.of_all, self.heard, stored, owners)
         self._held = HeldMessages(self._messenger, self.heard, self.perform)
-        self._long_work = LongWork()
+        self._holders = partial(self._origins.holders, me)
         self._reports = WorkerReports(
             me, codec, fetch, self._origins, self.workers, self._steps, self.heard, self.perform
         )  # fmt: skip
@@ -136,7 +139,6 @@ class LeaderService:
         for job in list(self.jobs):
             self.cancel(job)
         self._held.close()
-        self._long_work.close()
         self._messenger.close()
         self._lanes_reporter.close()
         self._reports.close()
@@ -165,35 +167,51 @@ class LeaderService:
         arguments: Sequence[Any],
         defaults: StepSettings,
         *,
-        journal: Journal | None = None,
+        host: ScriptHost | None = None,
         replicated_id: str = "",
         files_at: str = "",
-    ) -> JobLeader:
+    ) -> ScriptLeader:
         """Make the leader of a job, without starting it.
 
         Args:
+            host: where the script runs; None for this process.
             replicated_id: id of the job if it outlives its leader.
             files_at: name of the device whose files the job works on; empty for this one.
         """
+        options: dict[str, Any] = {
+            "defaults": defaults, "peer": self.name, "owners": self.owners, "files_at": files_at,
+            "limits": JobLimits(array_bytes=job_memory_bytes()), "replicated": bool(replicated_id), "id": replicated_id,
+        }  # fmt: skip
+        if isinstance(host, ScriptProcesses):
+            proxy = LeaderProxy(host, self.me, program, job, arguments, self.speeds, self.lengths, options)
+            for worker in self.workers.values():
+                proxy.worker_joined(worker, self._loop.time())
+            return proxy
         return JobLeader(
-            program, job, arguments, workers=self.workers.values(), numbers=self._numbers, defaults=defaults,
-            peer=self.name, owners=self.owners, limits=JobLimits(array_bytes=job_memory_bytes()),
-            estimates=ActivityEstimates(self._registry, self._codec, self.lengths, self._holders),
-            journal=journal, replicated=bool(replicated_id), id=replicated_id, files_at=files_at,
+            program, job, arguments, workers=self.workers.values(), numbers=self._numbers, clock=self._loop.time,
+            estimates=ActivityEstimates(self._registry, self._codec, self.lengths, self._holders), **options,
         )  # fmt: skip
+
+    def apply(
+        self, leader: ScriptLeader | StreamLeader, function: Callable[..., list[Effect]], *arguments: Any
+    ) -> list[Effect]:
+        """Call `function(leader, codec, now, *arguments)` in the leader's process. All must be picklable."""
+        if isinstance(leader, LeaderProxy):
+            return leader.request("apply", function, *arguments)
+        return function(leader, self._codec, self._loop.time(), *arguments)
 
     def run(self, running: RunningJob, elapsed: float = 0.0) -> None:
         """Start a job, which has run for `elapsed` seconds under other leaders."""
-        assert isinstance(running.leader, JobLeader)
+        assert isinstance(running.leader, ScriptLeader)
         self.jobs.append(running)
         self.on_change(running)
         self.perform(running, running.leader.start(self._loop.time(), elapsed))
 
     def step_down(self, running: RunningJob, *, over: bool = False) -> None:
         """Stop leading a job that another peer leads now, or has led to its end (`over`); it has no outcome here."""
+        assert isinstance(running.leader, ScriptLeader)
+        self.perform(running, running.leader.step_down(self._loop.time(), over=over))
         if running in self.jobs:
-            assert isinstance(running.leader, JobLeader)
-            self.perform(running, running.leader.step_down(self._loop.time(), over=over))
             self._remove(running)
 
     def open_stream(
@@ -247,11 +265,17 @@ class LeaderService:
 
     def outcome(self, job: RunningJob) -> Outcome:
         """Outcome of a job."""
-        return outcome_of(job.leader)
+        return job.leader.outcome if isinstance(job.leader, LeaderProxy) else outcome_of(job.leader)
 
-    def explain(self, job: RunningJob, item: int | None) -> list[str]:
+    def account(self, leader: ScriptLeader) -> JobAccount:
+        """Who did what in a finished job."""
+        if isinstance(leader, LeaderProxy):
+            return msgspec.structs.replace(leader.counted, timeline=leader.timeline.record())
+        return account_of(leader)
+
+    async def explain(self, job: RunningJob, item: int | None) -> list[str]:
         """Explain to people where a job, or one item of its latest Grid steps, ran and why."""
-        return explain(job.leader, item)
+        return await job.leader.explain(item) if isinstance(job.leader, LeaderProxy) else explain(job.leader, item)
 
     # --- workers -----------------------------------------------------------------------------------------------
 
@@ -299,21 +323,15 @@ class LeaderService:
                 case SendToWorker(peer=peer, message=message):
                     if not self._held.holds(message.step, effect):
                         self._messenger.send(peer, message)
-                case StepOver(step=step, activity=activity, seen=seen, items=items, lengths=lengths, idle=idle):
+                case StepOver(step=step):
                     self._steps.pop(step, None)
                     self._forget(step)
-                    self.speeds.learn(activity, seen)
-                    self.speeds.doubt(activity, idle)
-                    if lengths and (prints := fingerprints(self._codec, items)) is not None:
-                        self.lengths.learn(activity, prints, lengths)
-                case AdvanceScript():
-                    self._long_work.advance(job, self._advanced)
+                    learn_from_step(self._codec, effect, self.speeds, self.lengths)
                 case RunInline() if (calls := calls + 1) > QUICK_CALLS_PER_TURN:
                     self._loop.call_soon(self._go_on, job, effect)
                 case RunInline():
-                    if not self._long_work.calls(effect, self._call_inline, partial(self._answer_inline, job, effect)):
-                        answer = self._call_inline(effect)
-                        pending += job.leader.inline_answered(effect.path, answer, self._loop.time())
+                    assert not isinstance(job.leader, LeaderProxy)
+                    pending += job.leader.inline_answered(effect.path, self._call_inline(effect), self._loop.time())
                 case DeliverOutcomes(outcomes=outcomes):
                     assert job.on_outcomes is not None
                     job.on_outcomes(outcomes)
@@ -322,30 +340,23 @@ class LeaderService:
                     recorded |= isinstance(effect, RecordResults)
                     job.recorder.record(job, effect, report)
                 case JobEnded():
-                    self._long_work.release(self.ended.add(job))
+                    self.ended.add(job)
                     job.ended_at = self._wall()
                     self._remove(job)
                     if job.recorder is not None:
                         job.recorder.ended(job)
-                    if isinstance(job.leader, JobLeader):
+                    if isinstance(job.leader, ScriptLeader):
                         self.on_change(job)
                 case _:
                     assert_never(effect)
         if isinstance(job.leader, JobLeader):
-            self._long_work.free(job.leader.take_spent())
+            job.leader.drop_spent()
+        if report is not None and report.done.number and not recorded and job.recorder is not None:
+            job.recorder.nothing_new(job, report)
         job.schedule(self._loop, self.perform)
         if job.feed.watched and job.leader.state is JobState.RUNNING:
             self._lanes_reporter.start()
         return recorded
-
-    def _advanced(self, job: RunningJob, requests: list[Request]) -> None:
-        if job in self.jobs:
-            assert isinstance(job.leader, JobLeader)
-            self.perform(job, job.leader.advanced(requests, self._loop.time()))
-
-    def _answer_inline(self, job: RunningJob, effect: RunInline, answer: Answer) -> None:
-        if job in self.jobs:
-            self.perform(job, job.leader.inline_answered(effect.path, answer, self._loop.time()))
 
     def _go_on(self, job: RunningJob, effect: Effect) -> None:
         """Perform an effect for which a job had no time in its last turn."""
@@ -372,37 +383,18 @@ class LeaderService:
         self._messenger.open(job, effect, same_person=worker is not None and worker.own)
 
     def _assign(self, job: RunningJob, effect: Assign) -> None:
-        if self._held.holds(effect.step, effect) or self._held.delays_batch(job, effect):
+        if self._held.holds(effect.step, effect):
             return
         unsendable = self._messenger.assign(effect)
         if unsendable is not None:
             self._loop.call_soon(self._fail_unsendable, effect, unsendable)
 
     def _fail_unsendable(self, effect: Assign, reasons: dict[int, str]) -> None:
-        """Fail the items of a batch that cannot be encoded, and return the others to the scheduler."""
-        job = self._steps.get(effect.step)
-        if job is None:
-            return
-        now = self._loop.time()
-        rest = [number for number in effect.numbers if number not in reasons]
-        if rest:
-            self.perform(job, job.leader.given_back(effect.step, effect.peer, rest, now))
-        faults = {number: TaskFault("unencodable", reason) for number, reason in reasons.items()}
-        numbers, none = list(faults), [None] * len(faults)
-        effects = job.leader.results(effect.step, effect.peer, numbers, none, [0.0] * len(faults), faults, {}, -1, now)
-        self.perform(job, effects)
-
-    def _holders(self, blob: str) -> frozenset[PeerId]:
-        """Peers that have a blob of an item: always this one, since results count only when their blobs are here."""
-        return frozenset((self.me, self._origins.of(blob) or self.me))
+        if (job := self._steps.get(effect.step)) is not None:
+            self.perform(job, self.apply(job.leader, fail_unencodable, effect, reasons))
 
     def _call_inline(self, effect: RunInline) -> Answer:
-        function = self._registry.offer.implementation(effect.call.activity.name, effect.call.form)
-        assert function is not None
-        try:
-            return Answer(function(*effect.arguments))
-        except (Exception, SystemExit) as reason:
-            return Answer(failure=fail_with(reason, effect.call.span, effect.call.activity.name).failure)
+        return call_inline(self._registry.offer, effect)
 
 
 def new_id() -> str:

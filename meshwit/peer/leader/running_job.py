@@ -13,7 +13,7 @@ from meshwit import events
 from meshwit.ids import PeerId
 from meshwit.outcome import JobState, TaskFault
 from meshwit.peer.leader.effects import Effect, RecordEffect, WorkerReport
-from meshwit.peer.leader.job_leader import JobLeader
+from meshwit.peer.leader.process.leader_proxy import LeaderProxy, ScriptLeader
 from meshwit.peer.leader.progress.job_feed import JobFeed, OnEvent
 from meshwit.peer.leader.stream_leader import StreamLeader
 from meshwit.peer.protocol.calling_program import CallingProgram
@@ -73,7 +73,7 @@ class RunningJob:
     def __init__(
         self,
         id: str,
-        leader: JobLeader | StreamLeader,
+        leader: ScriptLeader | StreamLeader,
         on_event: OnEvent | None,
         roots: tuple[Path, ...],
         *,
@@ -107,7 +107,7 @@ class RunningJob:
     @cached_property
     def run_start(self) -> tuple[str, int] | None:
         """Its `RunStart`; None unless its script is a file, and the texts of its arguments are whole."""
-        if not isinstance(self.leader, JobLeader):
+        if not isinstance(self.leader, ScriptLeader):
             return None
         file, arguments = Path(*self.roots[:1], self.leader.program.filename), self.leader.all_arguments
         if file.suffix.lower() != ".wit" or arguments is None:
@@ -123,7 +123,7 @@ class RunningJob:
     def script(self) -> JobScript:
         """The script, and the job's name in it."""
         program = self.leader.program
-        parameters = self.leader.parameters if isinstance(self.leader, JobLeader) else {}
+        parameters = self.leader.parameters if isinstance(self.leader, ScriptLeader) else {}
         folder = str(self.roots[0]) if self.roots else ""
         return JobScript(program.text, program.filename, self.name, parameters, folder)
 
@@ -166,6 +166,8 @@ class RunningJob:
         self._timer = None
         deadline, now = self.leader.next_deadline(), loop.time()
         if deadline is not None and deadline <= now:
+            if not isinstance(self.leader, LeaderProxy):
+                self.leader.excuse_silence(deadline, now)
             perform(self, self.leader.tick(now))
         else:
             self.schedule(loop, perform)

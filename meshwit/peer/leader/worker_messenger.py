@@ -17,9 +17,9 @@ from meshwit.bench.allowed_functions import PICKLE
 from meshwit.blob import Blob
 from meshwit.codec import Buffer, Codec
 from meshwit.ids import PeerId
-from meshwit.lang.runtime.task_packing import activities_in, pack
 from meshwit.peer.leader.effects import PrepareStep
 from meshwit.peer.leader.running_job import RunningJob
+from meshwit.peer.leader.value_effects import encode_batch, encode_task
 from meshwit.peer.protocol.sending import MessageSender
 from meshwit.peer.protocol.software import ControllerVersion, Software, wanted_for
 from meshwit.peer.protocol.tasks import (
@@ -59,10 +59,6 @@ class BufferStore(Protocol):
 
 StepMessage: TypeAlias = OpenStep | AssignBatch | ReturnItems | CancelItems | CloseStep
 """A leader's message about a step."""
-
-
-EncodedBatch = tuple[bytes, list[memoryview], list[BlobRef]] | dict[int, str]
-"""Header, buffers and blobs; or why items cannot be encoded, by their numbers."""
 
 
 class EncodedStep:
@@ -123,7 +119,6 @@ class WorkerMessenger:
         self._owners = owners
         self._steps: dict[int, EncodedStep] = {}
         self._unsendable: dict[int, str] = {}
-        self._batches: dict[int, tuple[Assign, EncodedBatch]] = {}
 
     def close(self) -> None:
         """Forget all steps."""
@@ -162,8 +157,7 @@ class WorkerMessenger:
         unsendable = self._unsendable.get(assign.step, "")
         if unsendable:
             return dict.fromkeys(assign.numbers, unsendable)
-        early = self._batches.pop(assign.step, None)
-        encoded = early[1] if early is not None and early[0] is assign else self.encode_batch(assign)
+        encoded = encode_batch(self._codec, assign)
         if isinstance(encoded, dict):
             return encoded
         header, buffers, blobs = encoded
@@ -171,30 +165,6 @@ class WorkerMessenger:
         message = AssignBatch(assign.step, assign.batch, span(assign.numbers), header, list(blobs), holders)
         self.send(assign.peer, message, buffers)
         return None
-
-    def encode_batch(self, assign: Assign) -> EncodedBatch:
-        """Encode the items of a batch, on any thread."""
-        try:
-            return self._codec.encode_with_blobs(assign.items)
-        except Exception:  # a controller's own types may raise anything
-            return self._unencodable(assign)
-
-    def take_batch(self, assign: Assign, encoded: EncodedBatch) -> None:
-        """Take what `encode_batch` returned, for the next batch of its step."""
-        self._batches[assign.step] = (assign, encoded)
-
-    def has_batch(self, step: int) -> bool:
-        """True if the next batch of a step needs no encoding."""
-        return step in self._batches or step in self._unsendable
-
-    def _unencodable(self, assign: Assign) -> dict[int, str]:
-        reasons = {}
-        for number, item in zip(assign.numbers, assign.items, strict=True):
-            try:
-                self._codec.encode(item)
-            except Exception as reason:
-                reasons[number] = str(reason)
-        return reasons
 
     def send(self, peer: PeerId, message: StepMessage, buffers: Sequence[Buffer] = ()) -> None:
         """Send a message about a step, after all earlier ones about it."""
@@ -212,7 +182,6 @@ class WorkerMessenger:
     def forget(self, step: int) -> None:
         """Drop a step that has ended, with its shared buffers and the messages that wait."""
         self._unsendable.pop(step, None)
-        self._batches.pop(step, None)
         encoded = self._steps.pop(step, None)
         if encoded is None:
             return
@@ -227,28 +196,14 @@ class WorkerMessenger:
         """True if a step is encoded, or cannot be."""
         return step in self._steps or step in self._unsendable
 
-    def encode(self, effect: PrepareStep) -> EncodedStep | str:
-        """Encode a step, on any thread; returns the reason if its captured values cannot be encoded."""
-        try:
-            header, buffers, blobs = self._codec.encode_with_blobs(
-                {"task": pack(effect.task), "captured": effect.captured}
-            )
-        except Exception as reason:  # a controller's own types may raise anything
-            return str(reason) or "its values cannot be encoded"
-        names = (call.activity.name for call in activities_in(effect.task))
-        return EncodedStep(header, buffers, list(blobs), wanted_for(names, self._owners))
-
-    def take(self, step: int, encoded: EncodedStep | str) -> None:
-        """Take what `encode` returned."""
-        if isinstance(encoded, str):
-            self._unsendable[step] = encoded
-        else:
-            self._steps[step] = encoded
-
     def _encoded(self, effect: PrepareStep) -> EncodedStep | None:
         """The step, encoded at the first call; None if its captured values cannot be encoded."""
         if not self.knows(effect.step):
-            self.take(effect.step, self.encode(effect))
+            task = encode_task(self._codec, effect)
+            if isinstance(task, str):
+                self._unsendable[effect.step] = task
+            else:
+                self._steps[effect.step] = EncodedStep(*task.value, wanted_for(task.activities, self._owners))
         return self._steps.get(effect.step)
 
     def _with_holders(self, opened: OpenStep, encoded: EncodedStep) -> OpenStep:

@@ -11,11 +11,10 @@ from meshwit.events import Lane
 from meshwit.ids import PeerId
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.effects import Effect, WorkerReport
-from meshwit.peer.leader.job_leader import JobLeader
-from meshwit.peer.leader.long_values import LONG_BYTES
+from meshwit.peer.leader.process.leader_proxy import LeaderProxy
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.leader.steps.blob_origins import BlobOrigins
-from meshwit.peer.leader.steps.reported_results import ReportedResults, read_results
+from meshwit.peer.leader.value_effects import take_report
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.tasks import (
     BatchesBegun,
@@ -82,7 +81,6 @@ class WorkerReports:
         self._perform = perform
         self._loop = asyncio.get_running_loop()
         self._tasks: set[asyncio.Task[None]] = set()
-        self._behind: dict[tuple[PeerId, int], list[tuple[ToLeader, Sequence[Buffer]]]] = {}
         self._told: dict[PeerId, tuple[float, list[ToldFraction]]] = {}
 
     def lanes_elsewhere(self) -> Iterator[Lane]:
@@ -114,18 +112,11 @@ class WorkerReports:
         job = self._steps.get(message.step)
         if job is None:
             return
-        behind = self._behind.get((peer, message.step))
-        if behind is not None:
-            behind.append((message, buffers))
-            return
         leader = job.leader
         match message:
             case TaskResults():
                 if message.blobs and peer != self._me:
                     self._spawn(self._take_with_blobs(peer, message, buffers))
-                elif len(message.header) >= LONG_BYTES and message.items.sane:
-                    self._behind[peer, message.step] = []
-                    self._spawn(self._take_long(peer, message, buffers))
                 else:
                     self._take_results(peer, message, buffers, {})
             case BatchesBegun(step=step, batches=batches):
@@ -153,41 +144,17 @@ class WorkerReports:
         faults = {number: TaskFault("unencodable", reason) for number in report.items.numbers} if reason else {}
         self._take_results(peer, report, buffers, faults)
 
-    async def _take_long(self, peer: PeerId, report: TaskResults, buffers: Sequence[Buffer]) -> None:
-        """Take results that take long to read, on a thread. What the peer says of the step meanwhile comes after
-        them."""
-        try:
-            read = await asyncio.to_thread(self._read, report, buffers, {})
-        finally:
-            behind = self._behind.pop((peer, report.step))
-        self._take_read(peer, report, buffers, read)
-        for message, its_buffers in behind:
-            self.received(peer, message, its_buffers)
-
     def _take_results(
         self, peer: PeerId, report: TaskResults, buffers: Sequence[Buffer], faults: Mapping[int, TaskFault]
     ) -> None:
-        if report.step in self._steps and report.items.sane:
-            self._take_read(peer, report, buffers, self._read(report, buffers, faults))
-
-    def _read(self, report: TaskResults, buffers: Sequence[Buffer], faults: Mapping[int, TaskFault]) -> ReportedResults:
         job = self._steps.get(report.step)
-        is_script = job is not None and isinstance(job.leader, JobLeader)  # a stream hands its results on
-        return read_results(report, buffers, self._codec, faults, measured=is_script)
-
-    def _take_read(self, peer: PeerId, report: TaskResults, buffers: Sequence[Buffer], read: ReportedResults) -> None:
-        job = self._steps.get(report.step)
-        if job is None:
+        if job is None or not report.items.sane:
             return
-        outputs = {item: rest for item, text in report.outputs.items() if (rest := text[report.told.get(item, 0) :])}
-        effects = job.leader.results(
-            report.step, peer, read.numbers, read.values, read.seconds, read.faults, outputs, report.worker,
-            self._loop.time(), read.size,
-        )  # fmt: skip
-        received = WorkerReport(peer, report, buffers, read.unfit, read.values)
-        recorded = self._perform(job, effects, received)
-        if report.number and not recorded and job.recorder is not None:
-            job.recorder.nothing_new(job, received)
+        received = WorkerReport(peer, report, buffers)
+        if isinstance(job.leader, LeaderProxy):
+            job.leader.request("take_report", received, faults, report=received)
+        else:
+            self._perform(job, *take_report(job.leader, self._codec, self._loop.time(), received, faults))
 
     def _spawn(self, work: Any) -> None:
         task = self._loop.create_task(work)

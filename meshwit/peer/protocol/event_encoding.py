@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any, Final
 
 import msgspec
@@ -17,12 +16,12 @@ _ENCODER: Final = msgspec.msgpack.Encoder()
 _DECODER: Final[msgspec.msgpack.Decoder[JobEvent]] = lazy_object(lambda: msgspec.msgpack.Decoder(JobEvent))
 
 
-def encode_printable(message: object, encode: Callable[[object], bytes] = _ENCODER.encode) -> bytes:
+def encode_printable(message: object) -> bytes:
     """The event or message as bytes. Invalid Unicode in its texts becomes `?`, since activities can print anything."""
     try:
-        return encode(message)
+        return _ENCODER.encode(message)
     except UnicodeEncodeError:
-        return encode(_printable(msgspec.to_builtins(message, builtin_types=(bytes, memoryview, msgspec.Raw))))
+        return _ENCODER.encode(_printable(msgspec.to_builtins(message, builtin_types=(bytes, memoryview, msgspec.Raw))))
 
 
 def json_printable(message: object) -> bytes:

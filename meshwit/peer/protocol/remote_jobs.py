@@ -10,8 +10,8 @@ from typing import Final, TypeAlias
 
 import msgspec
 
+from meshwit.codec import LargeBytes
 from meshwit.lang.control import Failure
-from meshwit.long_messages import LongBytes
 from meshwit.outcome import JobState
 from meshwit.peer.protocol.tasks import BlobRef
 from meshwit.peer.protocol.timeline import TimelineView, TimelineWindow
@@ -36,7 +36,7 @@ class JobList(msgspec.Struct, frozen=True, array_like=True, tag=62):
     """Jobs of the sender; `header` is the list of them, as `control.api.JobView`."""
 
     key: int
-    header: LongBytes
+    header: LargeBytes
 
 
 class WatchJob(msgspec.Struct, frozen=True, array_like=True, tag=63):
@@ -76,7 +76,7 @@ class JobOutcome(msgspec.Struct, frozen=True, array_like=True, tag=66):
 
     key: int
     state: JobState = JobState.RUNNING
-    header: LongBytes = b""
+    header: LargeBytes = b""
     failure: Failure | None = None
     error_line: int = 0
     text: str = ""

@@ -12,8 +12,8 @@ from typing import Final, TypeAlias
 
 import msgspec
 
+from meshwit.codec import LargeBytes
 from meshwit.ids import PeerId
-from meshwit.long_messages import LongBytes
 from meshwit.outcome import JobState
 from meshwit.peer.protocol.tasks import BlobRef
 
@@ -65,7 +65,7 @@ class StandbyRequest(msgspec.Struct, frozen=True, array_like=True, tag=42):
 
     job: str
     term: Term
-    header: LongBytes
+    header: LargeBytes
 
 
 class StandbyRefusal(msgspec.Struct, frozen=True, array_like=True, tag=43):
@@ -100,7 +100,7 @@ class AppendRecords(msgspec.Struct, frozen=True, array_like=True, tag=45):
     epoch: int
     leader: PeerId
     first: int
-    header: LongBytes
+    header: LargeBytes
     blobs: list[BlobRef] = []
 
 

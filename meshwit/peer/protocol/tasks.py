@@ -15,7 +15,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from meshwit.long_messages import LongBytes
+from meshwit.codec import LargeBytes
 from meshwit.peer.exec.messages import TaskFailure
 from meshwit.peer.protocol.calling_program import CallingProgram
 
@@ -80,7 +80,7 @@ class OpenStep(msgspec.Struct, frozen=True, array_like=True, tag=1):
 
     step: int
     job: str
-    header: LongBytes
+    header: LargeBytes
     priority: int = 0
     one_at_a_time: bool = False
     exclusive: list[str] = []
@@ -116,7 +116,7 @@ class AssignBatch(msgspec.Struct, frozen=True, array_like=True, tag=2):
     step: int
     batch: int
     items: Span
-    header: LongBytes
+    header: LargeBytes
     blobs: list[BlobRef] = []
     holders: list[str] = []
 
@@ -184,7 +184,7 @@ class TaskResults(msgspec.Struct, frozen=True, array_like=True, tag=14):
 
     step: int
     items: Span
-    header: LongBytes
+    header: LargeBytes
     seconds: bytes
     worker: int = -1
     failures: dict[int, TaskFailure] = {}
@@ -261,7 +261,7 @@ class KeptResults(msgspec.Struct, frozen=True, array_like=True, tag=19):
     job: str
     path: tuple[int, ...]
     items: Span
-    header: LongBytes
+    header: LargeBytes
     blobs: list[BlobRef] = []
     epoch: int = 0
     leader: str = ""

@@ -15,9 +15,8 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from meshwit.codec import Buffer
+from meshwit.codec import Buffer, uncopied
 from meshwit.lazy import lazy_object
-from meshwit.long_messages import uncopied
 from meshwit.peer.exec.messages import Later, SegmentRef
 from meshwit.peer.protocol.messages import PeerMessage
 from meshwit.peer.wire.frames import FrameTarget

@@ -73,6 +73,10 @@ class PeerSpeeds:
             self._benchmarks[peer] = benchmarks
             self._beliefs.clear()
 
+    def reported(self, peer: PeerId) -> tuple[float, Mapping[str, float]]:
+        """The score and benchmarks from a peer's last `report`."""
+        return self._scores.get(peer, 0.0), self._benchmarks.get(peer, {})
+
     def learn(self, activity: str, seen: Mapping[PeerId, ObservedPace]) -> None:
         """Add the observations of a finished step.
 

@@ -14,6 +14,7 @@ from meshwit import events
 from meshwit.codec import Buffer, Codec
 from meshwit.ids import PeerId
 from meshwit.peer.control.api import JobView
+from meshwit.peer.leader.process.runtime import ScriptHost
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.protocol.remote_jobs import (
     ExplainQuery,
@@ -58,9 +59,10 @@ class RemoteJobsClient:
         fetch: Fetch,
         find: Callable[[str], Awaitable[None]],
         local: LocalJobs,
+        scripts: ScriptHost | None = None,
     ) -> None:
         self._queries = JobQueries(me, send, linked)
-        self._outcomes = OutcomeReader(codec, fetch)
+        self._outcomes = OutcomeReader(codec, fetch, scripts)
         self._find = find
         self._local = local
         self._server = RemoteJobsServer(codec, send, local, self._spawn)

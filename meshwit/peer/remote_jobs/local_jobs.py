@@ -59,5 +59,5 @@ class LocalJobs(Protocol):
     def timeline(self, job: str, window: TimelineWindow) -> TimelineView:
         """A part of the timeline of a job that this peer led. Raises PeerError."""
 
-    def explain(self, job: str, item: int | None) -> list[str]:
+    async def explain(self, job: str, item: int | None) -> list[str]:
         """Explain a job that this peer leads, or one item of it. Raises PeerError."""

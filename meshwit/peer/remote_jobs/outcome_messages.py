@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, TypeAlias
 
@@ -11,13 +10,16 @@ import msgspec
 from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.ids import PeerId
 from meshwit.outcome import JobError, Outcome
-from meshwit.peer.leader.long_values import LONG_BYTES
+from meshwit.peer.leader.process.runtime import ScriptHost, ScriptRuntime
 from meshwit.peer.protocol.job_script import JobScript
+from meshwit.peer.protocol.large_outcome import ScriptProcessError
 from meshwit.peer.protocol.remote_jobs import JobOutcome
 from meshwit.peer.protocol.tasks import BlobRef
 
 Fetch: TypeAlias = Callable[[Sequence[BlobRef], Sequence[PeerId]], Awaitable[str]]
 """Fetches blobs from the peers that have them; returns why that failed, or an empty string."""
+LARGE_BYTES: Final = 256 * 1024
+"""A larger outcome is decoded in a script process."""
 _blobs: Final = msgspec.msgpack.Decoder(list[tuple[str, int]])
 
 
@@ -28,7 +30,8 @@ class FilesMissingError(Exception):
 class OutcomeReader:
     """Reads outcomes that other peers send."""
 
-    def __init__(self, codec: Codec, fetch: Fetch) -> None:
+    def __init__(self, codec: Codec, fetch: Fetch, scripts: ScriptHost | None) -> None:
+        self._scripts = scripts
         self._codec = codec
         self._fetch = fetch
 
@@ -38,8 +41,11 @@ class OutcomeReader:
         reason = await self._fetch(blobs, [peer]) if blobs else ""
         if reason:
             raise FilesMissingError(reason)
-        if len(message.header) >= LONG_BYTES:
-            return await asyncio.to_thread(read_outcome, message, buffers, self._codec)
+        if self._scripts is not None and len(message.header) >= LARGE_BYTES:
+            try:
+                return (await self._scripts.outcome(_read_large, message, buffers))[1]
+            except ScriptProcessError as error:
+                raise CodecError(str(error)) from None
         return read_outcome(message, buffers, self._codec)
 
 
@@ -70,6 +76,10 @@ def read_outcome(message: JobOutcome, buffers: Sequence[Buffer], codec: Codec) -
                 error = JobError(message.failure.message, message.error_line, message.failure, message.filename)
             return Outcome(message.state, variables, returned, [str(text) for text in trace], error, _numbered(partial))
     raise CodecError("the message is not an outcome")
+
+
+def _read_large(runtime: ScriptRuntime, message: JobOutcome, buffers: Sequence[Buffer]) -> tuple[None, Outcome]:
+    return None, read_outcome(message, buffers, runtime.codec)
 
 
 def blobs_of(buffers: Sequence[Buffer]) -> list[BlobRef]:

@@ -14,10 +14,10 @@ from meshwit.codec import Codec
 from meshwit.ids import PeerId
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control.api import PeerError
-from meshwit.peer.leader.long_values import is_long
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.protocol.event_encoding import fitted
 from meshwit.peer.protocol.job_script import JobScript
+from meshwit.peer.protocol.large_outcome import LargeOutcome, ScriptProcessError, convert_outcome
 from meshwit.peer.protocol.remote_jobs import (
     EVENT_BYTES_MAX,
     EVENTS_BYTES,
@@ -94,9 +94,15 @@ class RemoteJobsServer:
             case ExplainQuery(key=key, job=job, timeline=TimelineWindow() as window):
                 self._send(peer, _timeline_reply(key, lambda: self._local.timeline(job, window)))
             case ExplainQuery(picture=None, pictures=False, key=key, job=job, item=item):
-                self._send(peer, _reply(key, lambda: self._local.explain(job, item if item >= 0 else None)))
+                self._spawn(self._explain(peer, key, job, item if item >= 0 else None))
             case ExplainQuery():
                 self._spawn(self._send_data(peer, message))
+
+    async def _explain(self, peer: PeerId, key: int, job: str, item: int | None) -> None:
+        try:
+            self._send(peer, JobReply(key, await self._local.explain(job, item)))
+        except PeerError as reason:
+            self._send(peer, JobReply(key, [], reason.message, reason.hint))
 
     async def _send_data(self, peer: PeerId, message: ExplainQuery) -> None:
         if message.picture is not None:
@@ -150,15 +156,18 @@ class RemoteJobsServer:
             self._send_outcome(peer, message.key, script, outcome)
 
     def _send_outcome(self, peer: PeerId, key: int, script: JobScript, outcome: Outcome) -> None:
-        write = partial(outcome_message, key, script, outcome, self._codec)
+        write = partial(outcome_message, key, script)
 
-        async def send_long() -> None:
-            self._send(peer, *await asyncio.to_thread(write))
+        async def send_large() -> None:
+            try:
+                self._send(peer, *await convert_outcome(outcome, self._codec, write))
+            except ScriptProcessError as reason:
+                self._send(peer, JobOutcome(key, why=str(reason)))
 
-        if is_long([*outcome.variables.values(), *outcome.returned, *outcome.partial.values(), outcome.trace]):
-            self._spawn(send_long())
+        if isinstance(outcome, LargeOutcome):
+            self._spawn(send_large())
         else:
-            self._send(peer, *write())
+            self._send(peer, *write(outcome, self._codec))
 
     def _closed(self, key: tuple[PeerId, int], ended: RunningJob | None) -> None:
         """Forget a watcher, and send it the outcome if the job has ended."""

@@ -15,9 +15,8 @@ from typing import Final
 
 import msgspec
 
-from meshwit.codec import Buffer
+from meshwit.codec import COPIED_BYTES_MAX, Buffer, ViewedBytes
 from meshwit.ids import PeerId
-from meshwit.long_messages import COPIED_BYTES_MAX, ViewedBytes, packed_pieces
 from meshwit.peer.protocol.replication import LogId, Versions
 from meshwit.peer.replication.job_database import Database, NotOursError
 from meshwit.peer.replication.records import EndRecord, LogRecord, decode_body, decode_spec
@@ -116,7 +115,7 @@ def set_job_end(db: Database, job: str, log: LogId, body: bytes) -> None:
     """Store the end of a job, unless its row has one from a higher log."""
     stored = job_end(db, job)
     if stored is None or stored.log <= log:
-        sealed = _sealed(packed_pieces(JobEndRow(*log, body)), job, "ended")
+        sealed = _sealed(_encode(JobEndRow(*log, body)), job, "ended")
         db.execute("UPDATE jobs SET ended = ? WHERE id = ?", (sealed, job.encode()))
 
 
@@ -143,7 +142,7 @@ def insert(db: Database, job: str, log: LogId, number: int, body: bytes, buffers
         digest.update(piece)
         db.execute("INSERT INTO pieces VALUES (?, ?, ?, ?, ?, ?)", (*key, place, piece))
     sizes = [memoryview(buffer).nbytes for buffer in buffers]
-    sealed = _sealed(packed_pieces(RecordRow(body, sizes, digest.digest())), *key)
+    sealed = _sealed(_encode(RecordRow(body, sizes, digest.digest())), *key)
     if len(sealed) <= _PIECE_BYTES:
         db.execute("INSERT INTO entries VALUES (?, ?, ?, ?, ?)", (*key, sealed))
     else:
@@ -359,9 +358,9 @@ def _text(raw: object) -> str | None:
         return None
 
 
-def _sealed(pieces: list[bytes], *place: object) -> bytes:
+def _sealed(data: bytes, *place: object) -> bytes:
     """Data with a checksum in front, which covers the data and its key."""
-    return b"".join([_check(pieces, place), *pieces])  # `+` would keep the global lock while it copies
+    return b"".join([_check([data], place), data])  # `+` would keep the global lock while it copies
 
 
 def _unsealed(sealed: object, *place: object) -> memoryview | None:

@@ -18,13 +18,11 @@ from meshwit.bench.memory import job_memory_bytes
 from meshwit.blob import size_text
 from meshwit.codec import Buffer
 from meshwit.ids import PeerId
-from meshwit.long_lists import free_in_parts
-from meshwit.long_messages import COPIED_BYTES_MAX
 from meshwit.peer.leader.effects import RecordEffect, RecordIntent, WorkerReport
 from meshwit.peer.protocol.replication import LogId
 from meshwit.peer.replication.durable_reports import DurableReports
 from meshwit.peer.replication.job_store import StoreError
-from meshwit.peer.replication.record_builder import RECENT_BYTES_MAX, RecordBuilder, record_size
+from meshwit.peer.replication.record_builder import RECENT_BYTES_MAX, RecordBuilder
 from meshwit.peer.replication.records import Body, JobSpec, LogRecord
 from meshwit.peer.replication.store_thread import StoreThread
 
@@ -32,8 +30,6 @@ BACKLOG_BYTES_MAX: Final = 8 * RECENT_BYTES_MAX
 """Records in memory beyond which new steps wait: a loop can read files faster than the disk takes their records."""
 _SMALL_SHARE: Final = 0.01
 """Jobs with less of the memory for refused records go on when others have filled it."""
-FREED_MAX: Final = 8
-"""Records that are freed at once when their job has ended."""
 CONFIRMED_MAX: Final = 64
 """Steps that are confirmed in one turn of the loop."""
 FLUSH_S: Final = 0.05
@@ -127,14 +123,7 @@ class LogRecorder:
                 timer.cancel()
         if log is not None:
             log.release()
-            self._free(log.writer.recent)
-
-    def _free(self, records: deque[LogRecord]) -> None:
-        """Some in each turn of the loop, the latest first: the C library returns memory from the end of its heap."""
-        for _ in range(min(FREED_MAX, len(records))):
-            records.pop()
-        if records and not self._closed:
-            self._loop.call_soon(self._free, records)
+            log.writer.recent.clear()
 
     def secured(self, job: str) -> asyncio.Future[None]:
         """A future that ends when all records so far are durable, or cannot be made so."""
@@ -274,9 +263,7 @@ class LogRecorder:
                 log.retry = self._loop.call_later(RETRY_S, self._write_again, job, log)
         else:
             log.stored = max(log.stored, upto)
-            dropped = log.writer.stored(upto)
-            if sum(map(record_size, dropped)) > COPIED_BYTES_MAX:
-                self._loop.run_in_executor(None, free_in_parts, dropped)
+            log.writer.stored(upto)
             self._listener.stored(job, log.writer.log, upto)
 
 

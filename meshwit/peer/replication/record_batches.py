@@ -7,7 +7,6 @@ from collections.abc import Iterator, Sequence
 import msgspec
 
 from meshwit.codec import Buffer
-from meshwit.long_messages import packed
 from meshwit.peer.protocol.replication import RECORDS_MAX, AppendRecords, LogId
 from meshwit.peer.replication.records import (
     AnswerRecord,
@@ -36,7 +35,7 @@ def append_messages(
         body = encode_body(record.body)
         more = len(body) + sum(memoryview(each).nbytes for each in record.buffers)
         if bodies and (size + more > APPEND_BYTES_MAX or len(bodies) >= RECORDS_MAX):
-            yield AppendRecords(job, *log, number - len(bodies), packed(bodies), list(blobs)), buffers
+            yield AppendRecords(job, *log, number - len(bodies), msgspec.msgpack.encode(bodies), list(blobs)), buffers
             bodies, buffers, blobs, size = [], [], {}, 0
         bodies.append(body)
         buffers += record.buffers
@@ -44,7 +43,7 @@ def append_messages(
         size += more
     if bodies:
         yield (
-            AppendRecords(job, *log, first + len(records) - len(bodies), packed(bodies), list(blobs)),
+            AppendRecords(job, *log, first + len(records) - len(bodies), msgspec.msgpack.encode(bodies), list(blobs)),
             buffers,
         )
 

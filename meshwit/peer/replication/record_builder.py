@@ -13,11 +13,10 @@ from typing import Any, Final
 
 import msgspec
 
-from meshwit.codec import Buffer, Codec, CodecError
+from meshwit.codec import Buffer, Codec, CodecError, EncodedValue, uncopied
 from meshwit.ids import PeerId
 from meshwit.lang.control import Failure
 from meshwit.lang.runtime.wishes import Path
-from meshwit.long_messages import uncopied
 from meshwit.peer.leader.effects import (
     RecordAnswer,
     RecordConclusion,
@@ -48,8 +47,6 @@ RECENT_BYTES_MAX: Final = 64 * 1024 * 1024
 """Limit for the records that stay in memory after they were written, since standbys are about to need them."""
 RECENT_MAX: Final = 2000
 """The same by their number."""
-_LIST_OF_ONE: Final = b"\x91"
-"""In MessagePack; the item follows."""
 
 
 class _Chunk:
@@ -141,16 +138,13 @@ class RecordBuilder:
         self.recent_bytes += sum(map(record_size, records))
         return records
 
-    def stored(self, upto: int) -> list[LogRecord]:
-        """Drop the oldest records from memory beyond the limits, and return them; the first `upto` are on disk."""
-        dropped = []
+    def stored(self, upto: int) -> None:
+        """Drop the oldest records beyond the memory limits; the first `upto` are on disk."""
         while self.recent_first < min(upto, self.count) and (
             self.recent_bytes > RECENT_BYTES_MAX or len(self.recent) > RECENT_MAX
         ):
-            dropped.append(self.recent.popleft())
-            self.recent_bytes -= record_size(dropped[-1])
+            self.recent_bytes -= record_size(self.recent.popleft())
             self.recent_first += 1
-        return dropped
 
     def recent_records(self, first: int, stop: int) -> list[LogRecord] | None:
         """Records from memory; None if some of them were dropped from it."""
@@ -184,12 +178,12 @@ class RecordBuilder:
         numbers = effect.numbers
         if report is not None and (effect.peer, effect.step) != (report.peer, report.done.step):
             report = None  # the results are not from this report: they came up while it was handled
-        plain = report is not None and not report.unfit and not report.done.failures
-        if report is not None and plain and len(report.done.items.numbers) == len(numbers):
+        if report is not None and report.holds_results(effect):
             buffers, header, blobs = list(report.buffers), report.done.header, report.done.blobs
         else:
             try:
-                header, views, blobs = self._codec.encode_with_blobs(list(effect.values))
+                values = effect.values if isinstance(effect.values, EncodedValue) else list(effect.values)
+                header, views, blobs = self._codec.encode_with_blobs(values)
                 buffers = list(views)
             except (CodecError, OSError):
                 return  # without a record they are computed again after a takeover
@@ -209,7 +203,7 @@ def content_of(codec: Codec, value: object) -> tuple[Content, list[Buffer]]:
 
 def _as_reported(value: object, report: WorkerReport | None) -> tuple[Content, list[Buffer]] | None:
     """As `content_of`, without the work, if the value is the only one of a worker's report."""
-    if report is None or report.unfit or report.done.header[:1] != _LIST_OF_ONE or report.values[0] is not value:
+    if report is None or not report.holds_only(value):
         return None
     sizes = [memoryview(each).nbytes for each in report.buffers]
     return Content(uncopied(memoryview(report.done.header)[1:]), sizes, list(report.done.blobs)), list(report.buffers)

@@ -14,11 +14,10 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from meshwit.codec import Buffer
+from meshwit.codec import Buffer, ViewedBytes
 from meshwit.ids import PeerId
 from meshwit.lang.control import Failure
 from meshwit.lang.runtime.wishes import Path
-from meshwit.long_messages import ViewedBytes, packed
 from meshwit.outcome import JobState
 from meshwit.peer.protocol.job_account import JobAccount
 from meshwit.peer.protocol.tasks import BlobRef, Span
@@ -217,7 +216,7 @@ _spec_decoder: Final = msgspec.msgpack.Decoder(JobSpec)
 
 def encode_body(body: Body) -> bytes:
     """Encode a record's body for the disk and for messages."""
-    return packed(body)
+    return msgspec.msgpack.encode(body)
 
 
 def decode_body(data: Buffer) -> Body:
@@ -230,7 +229,7 @@ def decode_body(data: Buffer) -> Body:
 
 def encode_spec(spec: JobSpec) -> bytes:
     """Encode a job's specification for the disk and for messages."""
-    return packed(spec)
+    return msgspec.msgpack.encode(spec)
 
 
 def decode_spec(data: Buffer) -> JobSpec:

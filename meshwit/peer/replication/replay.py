@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import traceback
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
 import psutil
@@ -18,6 +18,7 @@ from meshwit.peer.leader.script.journal import Answer, Journal
 from meshwit.peer.protocol.replication import LogId
 from meshwit.peer.replication.job_store import JobStorage, StoreError
 from meshwit.peer.replication.record_batches import sizes_of
+from meshwit.peer.replication.record_builder import record_size
 from meshwit.peer.replication.records import (
     AnswerRecord,
     Body,
@@ -50,13 +51,25 @@ class _DamageFound(Exception):  # noqa: N818  it is no error: reading begins aga
     """A record could not be read."""
 
 
+class DecodedHistory(NamedTuple):
+    """The values of a `Replay`.
+
+    Attributes:
+        journal: answers and results of the view, with which the leader starts.
+        results, answers: from consistent records outside the view.
+    """
+
+    journal: Journal
+    results: list[tuple[Path, Sequence[int], list[Any]]]
+    answers: list[tuple[Path, Answer]]
+
+
 class Replay(msgspec.Struct, frozen=True):
     """History of a job, prepared for its next leader.
 
     Attributes:
-        journal: answers and results of the view (`replication.valid_records`), with which the leader starts.
-        results: results of items from consistent records outside the view.
-        answers: answers from consistent records outside the view.
+        view: the records that count (`replication.valid_records`). Their values are still encoded.
+        extras: consistent records outside the view.
         elapsed: least number of seconds since the job started, as its waits show.
         limits: highest `since` of each log up to which results still count (`History.limits`).
         paused: true if the job was paused last.
@@ -68,9 +81,9 @@ class Replay(msgspec.Struct, frozen=True):
         paused_at: leaders at which a person has paused it, unknown to those that led it on.
     """
 
-    journal: Journal
-    results: list[tuple[Path, Sequence[int], list[Any]]]
-    answers: list[tuple[Path, Answer]]
+    job: str
+    view: list[LogRecord]
+    extras: list[LogRecord]
     elapsed: float
     limits: dict[LogId, int]
     paused: bool
@@ -81,10 +94,43 @@ class Replay(msgspec.Struct, frozen=True):
     cancelled: bool = False
     paused_at: frozenset[PeerId] = frozenset()
 
+    def decode(self, codec: Codec) -> DecodedHistory:
+        """Decode all values; the peer leaves this to a script process. Raises CodecError and RecordsTooLargeError."""
+        journal, results, answers = history = DecodedHistory(Journal(), [], [])
+        unchecked = 0
+        for record in self.view:
+            _add_to_journal(journal, record, codec)
+            if (unchecked := unchecked + record_size(record)) > READ_BYTES_MAX:
+                unchecked = 0
+                _check_memory(self.job)
+        for record in self.extras:
+            match record.body:
+                case ResultsRecord(path=path):
+                    results += [(path, *part) for part in _late_parts(journal, path, record, codec)]
+                # A failed call is retried, as in a resumed job.
+                case AnswerRecord(path=path, failure=None) if not journal.runs_again(path, 0):
+                    answers.append((path, _decode_answer(record.body, record.buffers, codec)))
+        return history
 
-def replay_of(store: JobStorage, job: str, codec: Codec) -> Replay:
-    """Read the stored history of a job. Raises StoreError and CodecError."""
-    return undamaged(job, lambda: _replay_once(store, job, codec))
+    def undecided(self) -> list[tuple[Path, list[int], str]]:
+        """As `Journal.undecided`, without decoding any value."""
+        journal = Journal()
+        paths = {record.body.path for record in self.view if isinstance(record.body, IntentRecord)}
+        for record in self.view:
+            match record.body:
+                case AnswerRecord(path=path):
+                    journal.record(path, Answer())
+                case ResultsRecord(path=path, parts=parts):
+                    for part in parts if path in paths else ():
+                        journal.record_items(path, part.items.numbers, part.items.numbers)
+                case _:
+                    _add_to_journal(journal, record, Codec())
+        return journal.undecided()
+
+
+def replay_of(store: JobStorage, job: str) -> Replay:
+    """Read the stored history of a job. Raises StoreError."""
+    return undamaged(job, lambda: _replay_once(store, job))
 
 
 def undamaged(job: str, read: Callable[[], _T]) -> _T:
@@ -100,11 +146,9 @@ def undamaged(job: str, read: Callable[[], _T]) -> _T:
     raise StoreError(f"the stored records of the job {job} are too damaged to be read")
 
 
-def _replay_once(store: JobStorage, job: str, codec: Codec) -> Replay:
+def _replay_once(store: JobStorage, job: str) -> Replay:
     history = store.history(job)
-    journal = Journal()
-    results: list[tuple[Path, Sequence[int], list[Any]]] = []
-    answers: list[tuple[Path, Answer]] = []
+    view: list[LogRecord] = []
     sleeps: dict[Path, float] = {}
     end: EndRecord | None = None
     elapsed = 0.0
@@ -126,19 +170,12 @@ def _replay_once(store: JobStorage, job: str, codec: Codec) -> Replay:
                     end = record.body
             if isinstance(record.body, WithEvents):
                 events += record.body.events
-            _add_to_journal(journal, record, codec)
-    for log, number in history.extras():
-        for record in records_of(store, job, log, number, number + 1):
-            match record.body:
-                case ResultsRecord(path=path):
-                    results += [(path, *part) for part in _late_parts(journal, path, record, codec)]
-                # A failure is tried again, as where a person reopened the job.
-                case AnswerRecord(path=path, failure=None) if not journal.runs_again(path, 0):
-                    answers.append((path, _decode_answer(record.body, record.buffers, codec)))
+            view.append(record)
+    extras = [record for log, at in history.extras() for record in records_of(store, job, log, at, at + 1)]
     whole = not history.lacking()
     cancelled = any(_is_cancelled(store, job, log, history.count(log)) for log in history.ended_logs())
     return Replay(
-        journal, results, answers, elapsed, history.limits(), paused, whole, end, timeline, events, cancelled,
+        job, view, extras, elapsed, history.limits(), paused, whole, end, timeline, events, cancelled,
         history.paused_at(),
     )  # fmt: skip
 
@@ -156,11 +193,16 @@ def records_of(store: JobStorage, job: str, log: LogId, first: int, stop: int) -
             raise _DamageFound
         yield from records
         first += len(records)
-        if first < stop and psutil.Process().memory_info().rss > job_memory_bytes():
-            raise RecordsTooLargeError(
-                f"the recorded values of the job {job} do not fit into {job_memory_bytes() / 2**30:.1f} GiB of memory: "
-                "use a device with more, or split the job"
-            )
+        if first < stop:
+            _check_memory(job)
+
+
+def _check_memory(job: str) -> None:
+    if psutil.Process().memory_info().rss > job_memory_bytes():
+        raise RecordsTooLargeError(
+            f"the recorded values of the job {job} do not fit into {job_memory_bytes() / 2**30:.1f} GiB of memory: "
+            "use a device with more, or split the job"
+        )
 
 
 def _add_to_journal(journal: Journal, record: LogRecord, codec: Codec) -> None:

@@ -99,7 +99,7 @@ class ReplicationService:
         self._loop = asyncio.get_running_loop()
         self._tasks: set[asyncio.Task[Any]] = set()
         self._disk = StoreThread(open_store)
-        self.stored_jobs = StoredJobs(self._disk, codec, blobs)
+        self.stored_jobs = StoredJobs(self._disk, blobs)
         self.remembered = RememberedJobs(past, remembers, self.stored_jobs, self._disk, wall)
         self._recorder = LogRecorder(self._disk, self)
         self._shipper = LogShipper(self._disk, self._recorder, say, self._spawn)

@@ -10,7 +10,7 @@ import contextlib
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from meshwit.codec import Buffer, Codec
+from meshwit.codec import Buffer
 from meshwit.ids import PeerId
 from meshwit.outcome import JobState
 from meshwit.peer.leader.script.resume_plan import ResumePlan
@@ -41,11 +41,10 @@ class StoredJobs:
         pins: pinned blobs, to which these jobs refer.
     """
 
-    def __init__(self, disk: StoreThread, codec: Codec, blobs: PinnableBlobs) -> None:
+    def __init__(self, disk: StoreThread, blobs: PinnableBlobs) -> None:
         self.specs: dict[str, JobSpec] = {}
         self.pins = BlobPins(blobs)
         self._disk = disk
-        self._codec = codec
         self._ended_at: dict[str, float] = {}
         self._accounts: dict[str, JobAccount] = {}
 
@@ -140,8 +139,8 @@ class StoredJobs:
         return await self._disk.run(self._disk.store.roots, job)
 
     async def replay(self, job: str) -> Replay:
-        """All that the logs say. Raises StoreError and CodecError."""
-        return await self._disk.run(replay_of, self._disk.store, job, self._codec)
+        """All that the logs say. Raises StoreError."""
+        return await self._disk.run(replay_of, self._disk.store, job)
 
     async def basis_for(self, job: str, leader: PeerId) -> Versions:
         """See `History.basis_for`. Raises StoreError."""

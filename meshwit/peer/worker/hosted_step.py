@@ -10,7 +10,6 @@ import msgspec
 
 from meshwit.codec import Buffer
 from meshwit.ids import PeerId
-from meshwit.long_messages import same_bytes
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.tasks import AssignBatch, OpenStep
 
@@ -169,4 +168,4 @@ def same_call(one: OpenStep, other: OpenStep) -> bool:
     """True if two leaders open the same call, as far as can be seen: equal headers, and equal large buffers where both
     share them."""
     both = one.shared.keys() & other.shared.keys()
-    return same_bytes(one.header, other.header) and all(one.shared[each] == other.shared[each] for each in both)
+    return bytes(one.header) == bytes(other.header) and all(one.shared[each] == other.shared[each] for each in both)

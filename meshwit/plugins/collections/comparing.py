@@ -11,7 +11,6 @@ from typing import Any, Final
 from meshwit.lang.equality import same
 from meshwit.lang.types import describe
 from meshwit.lang.value_text import NESTING_MAX
-from meshwit.long_lists import emptied, sorted_in_parts
 from meshwit.plugins.natural_order import Key, key_for
 
 _PARTS_MAX: Final = 1_000_000
@@ -49,12 +48,11 @@ def in_order(items: Sequence[Any], keys: Sequence[Any], *, descending: bool = Fa
     try:
         made = [_with_missing_last(key, descending) if type(key) is tuple else key for key in sort_keys(keys)]
         # In tuples, equal keys are not asked for their order, which maps and records do not have.
-        places = sorted_in_parts(given, lambda at: (made[at],), reverse=descending)
+        places = sorted(given, key=lambda at: (made[at],), reverse=descending)
     except TypeError:
         message = "only values of one kind can be sorted, such as numbers, dates or strings"
         raise ValueError(message + two_kinds([keys[at] for at in given])) from None
-    with emptied(given, made, places):
-        return [items[at] for part in (places, missing) for at in part]
+    return [items[at] for part in (places, missing) for at in part]
 
 
 def _with_missing_last(key: tuple[Any, ...], descending: bool) -> tuple[Any, ...]:
@@ -115,11 +113,9 @@ def extreme(values: Sequence[Any], choose: Callable[..., Any], name: str) -> Any
         raise ValueError(f"{name} is undefined: the collection has no values")
     if has_nan(given):
         return math.nan
-    with emptied(plain := sort_keys(given)):
-        keys = [_with_missing_last(key, choose is max) if type(key) is tuple else key for key in plain]
+    keys = [_with_missing_last(key, choose is max) if type(key) is tuple else key for key in sort_keys(given)]
     try:
-        with emptied(given, keys):
-            return given[choose(range(len(given)), key=lambda at: (keys[at],))]
+        return given[choose(range(len(given)), key=lambda at: (keys[at],))]
     except TypeError:
         message = f"{name} needs values of one kind, such as numbers, dates or strings"
         raise ValueError(message + two_kinds(given)) from None

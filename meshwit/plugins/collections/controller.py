@@ -17,7 +17,6 @@ from meshwit.lang.control import Control
 from meshwit.lang.offer import Gives
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, describe
 from meshwit.lazy import lazy_module
-from meshwit.long_lists import PART_ITEMS, chained, emptied, hash_tables, one_by_one, picked, sorted_in_parts
 from meshwit.plugins.annotations import Array, Arrow, Bool, Double, Each, Int, Object, Test
 from meshwit.plugins.collections.comparing import are_equal, extreme, has_nan, identity, in_order, two_kinds
 from meshwit.plugins.controller import Controller, activity, composite
@@ -38,24 +37,24 @@ class Collections(Controller):
     @composite(gives=Gives.COLLECTION)
     def Filter(self, each: Each, test: Test) -> Control:
         """The items for which the value behind `=>` is true, in their order."""
-        return list(one_by_one(compress(each, (yield from _truths("Filter", each, test)))))
+        return list(compress(each, (yield from _truths("Filter", each, test))))
 
     @activity(inline=True, gives=Gives.COLLECTION)
     def Take(self, items: Array, count: Int) -> Array:
         """The first items, or all if there are fewer."""
-        return picked(items, range(len(items))[: _count("Take", count)])
+        return items[: _count("Take", count)]
 
     @activity(inline=True, gives=Gives.COLLECTION)
     def Skip(self, items: Array, count: Int) -> Array:
         """The items without the first ones."""
-        return picked(items, range(len(items))[_count("Skip", count) :])
+        return items[_count("Skip", count) :]
 
     @activity(inline=True, gives=Gives.COLLECTION)
     def With(self, items: Array, place: Int, value: Object) -> Array:
         """The items with another value at one place, counted from 0."""
         if not 0 <= place < len(items):
             raise ValueError(f"there is no item {place}: the collection has {len(items)}")
-        changed = chained(items)
+        changed = list(items)
         changed[place] = value
         return changed
 
@@ -88,7 +87,7 @@ class Collections(Controller):
     @activity(inline=True, gives=Gives.COLLECTION)
     def Reverse(self, items: Array) -> Array:
         """The items from the last to the first."""
-        return list(one_by_one(reversed(items)))
+        return list(reversed(items))
 
     # --- other collections ---------------------------------------------------------------------------------------
 
@@ -97,13 +96,13 @@ class Collections(Controller):
         """Tuples (value, items) for each value behind `=>`, in the order in which the values first come."""
         values = yield from _values(each, arrow)
         groups: list[tuple[Any, list[Any]]] = []
-        with hash_tables(len(values)) as table_of:
-            for item, value in zip(each, values, strict=True):
-                key = identity(value)
-                members = table_of(key).setdefault(key, [])
-                if not members:
-                    groups.append((value, members))
-                members.append(item)
+        by_key: dict[object, list[Any]] = {}
+        for item, value in zip(each, values, strict=True):
+            key = identity(value)
+            members = by_key.setdefault(key, [])
+            if not members:
+                groups.append((value, members))
+            members.append(item)
         return groups
 
     @activity(inline=True, gives=Gives.ITEM)
@@ -217,13 +216,10 @@ def _truths(name: str, items: Sequence[Any], test: control.Arrow) -> Control:
 
 def _first_of_each(items: Sequence[Any], values: Sequence[Any]) -> list[Any]:
     """The first item for each value."""
-    first = []
-    with hash_tables(len(items)) as table_of:
-        for item, key in zip(items, map(identity, values), strict=True):
-            if key not in (seen := table_of(key)):
-                seen[key] = None
-                first.append(item)
-    return first
+    first: dict[object, Any] = {}
+    for item, key in zip(items, map(identity, values), strict=True):
+        first.setdefault(key, item)
+    return list(first.values())
 
 
 def _count(name: str, count: int) -> int:
@@ -254,8 +250,8 @@ def _sum(values: Sequence[Any]) -> Any:
     given = _numbers(values, "Sum")
     try:
         if any(isinstance(each, float) for each in given):
-            return math.fsum(one_by_one(given))
-        return sum(one_by_one(islice(given, 1, None)), start=given[0]) if given else 0
+            return math.fsum(given)
+        return sum(islice(given, 1, None), start=given[0]) if given else 0
     except TypeError:
         message = "Transform.Sum takes values of one kind: a Decimal or TimeSpan can only be added to the same type"
         raise ValueError(message + two_kinds(given)) from None
@@ -270,18 +266,14 @@ def _median(values: Sequence[Any]) -> float:
     given = _plain_numbers(values, "Median")
     if has_nan(given):
         return math.nan
-    if len(given) <= PART_ITEMS:
-        return float(statistics.median(given))
-    with emptied(given, ordered := sorted_in_parts(given, lambda each: each)):
-        return float(statistics.median(ordered[(len(given) - 1) // 2 : len(given) // 2 + 1]))
+    return float(statistics.median(given))
 
 
 def _deviation(values: Sequence[Any]) -> float:
     given = _plain_numbers(values, "Deviation")
     if len(given) < 2:
         raise ValueError("Deviation of one value: a sample has two or more")
-    with emptied(given):
-        return float(statistics.stdev(given)) if all(math.isfinite(each) for each in given) else math.nan
+    return float(statistics.stdev(given)) if all(math.isfinite(each) for each in given) else math.nan
 
 
 def _plain_numbers(values: Sequence[Any], name: str) -> list[Any]:

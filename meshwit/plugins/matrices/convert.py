@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from meshwit.lang.types import describe
 from meshwit.lazy import lazy_module
-from meshwit.long_lists import PART_ITEMS, parts_of, types_in
 from meshwit.plugins.matrices.sparse import SparseMatrix, SparseVector
 from meshwit.plugins.variables.numbers import plain_number
 
@@ -91,16 +90,14 @@ def _number(item: object, at: int) -> float:
 
 
 def _numbers(values: Sequence[object]) -> Floats:
-    if types_in(values) == {float}:
+    if set(map(type, values)) == {float}:
         return doubles_of(values)
     return doubles_of([_number(item, at) for at, item in enumerate(values)])
 
 
 def doubles_of(values: Sequence[Any]) -> Floats:
-    """Numbers as an array; a long one is filled in parts."""
-    if len(values) <= PART_ITEMS:
-        return np.array(values, np.float64)
-    return np.concatenate([np.array(part, np.float64) for part in parts_of(values)])
+    """Numbers as an array."""
+    return np.array(values, np.float64)
 
 
 def as_vector(value: Any) -> Floats:

@@ -9,7 +9,6 @@ from decimal import Decimal
 from typing import Any, TypeAlias
 
 from meshwit.lang.value_text import text_of
-from meshwit.long_lists import chained, emptied, hash_tables, one_by_one
 from meshwit.plugins.collections.comparing import identity
 from meshwit.plugins.tables.writing import columns_of, named_alike
 
@@ -25,20 +24,20 @@ def joined_rows(left: _Rows, right: _Rows, columns: Sequence[str], *, keeps_all:
         for column in columns if rows else ():
             if not any(column in row for row in rows):
                 raise ValueError(f'the {side} table has no column "{column}": it has {", ".join(columns_of(rows))}')
-    both = chained(left, right)
+    both = left + right
     cells = [[row.get(column) for row in both] for column in columns]
     by_column = [_keys(each) for each in cells]
-    keys = list(one_by_one(zip(*by_column, strict=True)))
+    keys = list(zip(*by_column, strict=True))
     names = columns_of(right)
     joined = []
-    with emptied(both, keys, *cells, *by_column), hash_tables(len(right)) as partners:
-        for at, row in enumerate(right, len(left)):
-            if None not in (key := keys[at]):
-                partners(key).setdefault(key, []).append(row)
-        for row, key in zip(left, keys, strict=False):
-            found = partners(key).get(key, ())
-            own = {column: row[column] for column in columns} if found else {}  # "8010" stays a text beside "0101"
-            joined += [row | partner | own for partner in found] or ([row | _nothing(names, row)] if keeps_all else [])
+    partners: dict[object, _Rows] = {}
+    for at, row in enumerate(right, len(left)):
+        if None not in (key := keys[at]):
+            partners.setdefault(key, []).append(row)
+    for row, key in zip(left, keys, strict=False):
+        found = partners.get(key, ())
+        own = {column: row[column] for column in columns} if found else {}  # "8010" stays a text beside "0101"
+        joined += [row | partner | own for partner in found] or ([row | _nothing(names, row)] if keeps_all else [])
     return joined
 
 

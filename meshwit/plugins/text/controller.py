@@ -19,17 +19,6 @@ from meshwit.files.encoding import decode_text
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, STRING_CHARS_MAX, describe
 from meshwit.lang.value_text import text_of
 from meshwit.lang.whole_arrays import whole_text
-from meshwit.long_lists import emptied
-from meshwit.long_texts import (
-    find,
-    joined_texts,
-    occurrences,
-    sliced,
-    split_in_parts,
-    stripped,
-    substituted,
-    word_by_word,
-)
 from meshwit.plugins.annotations import Array, Blob, Bool, Int, Object, String, StringCollection, TupleCollection
 from meshwit.plugins.controller import Controller, activity
 from meshwit.plugins.text.patterns import compiled, replaced, replacement_parts, tell_of_line_ends
@@ -106,17 +95,16 @@ class Text(Controller):
             texts.append(value if type(value) is str else whole_text(value))
             size += len(texts[-1]) + len(separator)
             _check_size(size)
-        with emptied(texts):
-            return joined_texts(separator, texts)
+        return separator.join(texts)
 
     @activity(inline=True)
     def Split(self, text: String, separator: String) -> StringCollection:
         """The parts of a text between the separators; a text without separators is one part."""
         if not separator:
             raise ValueError("the separator is empty: use Text.Lines or Text.Matches to divide a string differently")
-        if len(text) >= COLLECTION_ITEMS_MAX and occurrences(text, separator) >= COLLECTION_ITEMS_MAX:
+        if len(text) >= COLLECTION_ITEMS_MAX and text.count(separator) >= COLLECTION_ITEMS_MAX:
             raise ValueError(f"the text has more than {COLLECTION_ITEMS_MAX:,} parts")
-        return split_in_parts(text, separator)
+        return text.split(separator)
 
     @activity(inline=True)
     def Lines(self, text: String) -> StringCollection:
@@ -128,8 +116,8 @@ class Text(Controller):
         """The text with each `old` replaced by `new`; neither is a pattern."""
         if not old:
             raise ValueError("the text to be replaced is empty")
-        _check_size(len(text) + occurrences(text, old) * (len(new) - len(old)))
-        return substituted(text, old, new)
+        _check_size(len(text) + text.count(old) * (len(new) - len(old)))
+        return text.replace(old, new)
 
     @activity(inline=True)
     def Format(self, template: String, *values: Object) -> String:
@@ -161,22 +149,22 @@ class Text(Controller):
     @activity(inline=True)
     def Upper(self, text: String) -> String:
         """The text in upper case."""
-        return _bounded(word_by_word(str.upper, text))
+        return _bounded(text.upper())
 
     @activity(inline=True)
     def Lower(self, text: String) -> String:
         """The text in lower case."""
-        return _bounded(word_by_word(str.lower, text))
+        return _bounded(text.lower())
 
     @activity(inline=True)
     def Normalize(self, text: String) -> String:
         """The text with letters such as `é` in one piece, as they are typed. Macs write accents of file names apart."""
-        return word_by_word(lambda part: unicodedata.normalize("NFC", part), text)
+        return unicodedata.normalize("NFC", text)
 
     @activity(inline=True)
     def Trim(self, text: String) -> String:
         """The text without white space at its ends."""
-        return stripped(text)
+        return text.strip()
 
     @activity(inline=True)
     def Part(self, text: String, start: Int, length: Int | None = None) -> String:
@@ -184,17 +172,17 @@ class Text(Controller):
         if start < 0 or (length is not None and length < 0):
             what, wrong = ("start", start) if start < 0 else ("length", length)
             raise ValueError(f"the {what} of a part may not be negative, it is {wrong}")
-        return sliced(text, start, len(text) if length is None else start + length)
+        return text[start : None if length is None else start + length]
 
     @activity(inline=True)
     def IndexOf(self, text: String, part: String) -> Int:
         """The place where a text first contains another one, from 0; -1 if it does not."""
-        return find(text, part)
+        return text.find(part)
 
     @activity(inline=True)
     def Contains(self, text: String, part: String) -> Bool:
         """True if a text contains another, letter for letter."""
-        return find(text, part) >= 0
+        return part in text
 
     @activity(inline=True)
     def StartsWith(self, text: String, part: String) -> Bool:
@@ -225,13 +213,12 @@ def _assembled(parts: Iterable[str]) -> str:
         size += len(part)
         _check_size(size)
         taken.append(part)
-    return joined_texts("", taken)
+    return "".join(taken)
 
 
 def _lines(text: str) -> list[str]:
-    if find(text, "\r") >= 0:
-        text = substituted(substituted(text, "\r\n", "\n"), "\r", "\n")
-    lines = split_in_parts(text, "\n")
+    text = text.replace("\r\n", "\n").replace("\r", "\n")
+    lines = text.split("\n")
     if not lines[-1]:
         lines.pop()
     return lines

@@ -11,7 +11,8 @@ from itertools import chain
 from typing import Any
 
 from meshwit.lang.types import describe
-from meshwit.long_texts import PART_CHARS
+
+PART_CHARS = 128 * 1024
 
 _PLAIN_WORD = re.compile(r"[^\W_]+(?:'[^\W_]+)*")
 _BLOCK = 256

@@ -10,7 +10,6 @@ from typing import Annotated, Any
 
 from meshwit.lang.time_texts import parse_span
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, ScriptType, describe
-from meshwit.long_lists import chained, listed, one_by_one
 from meshwit.plugins.annotations import (
     Array,
     Blob,
@@ -106,9 +105,9 @@ class Variables(Controller):
     def array_of_numbers(self, values: Object) -> Array:
         """An array of the numbers in a Vector, or of the rows of a Matrix."""
         if isinstance(values, list | tuple):
-            return chained(values)
+            return list(values)
         if getattr(values, "ndim", 0):
-            return listed(values)
+            return list(values.tolist())
         raise ValueError(f"{describe(values)} has no items for an Array")
 
     @activity(local=True, name="Blob")
@@ -276,7 +275,7 @@ class Variables(Controller):
     @activity(inline=True)
     def Zip(self, first: Array, second: Array, *more: Array) -> TupleCollection:
         """Tuples of the first items, the second items and so on, as many as the shortest collection has."""
-        return list(one_by_one(zip(first, second, *more, strict=False)))
+        return list(zip(first, second, *more, strict=False))
 
 
 def _span(**parts: int) -> datetime.timedelta:

@@ -17,11 +17,8 @@ from typing import Any, Final
 from meshwit.lang.offer import Operator
 from meshwit.lang.types import ScriptType, article, describe
 from meshwit.lang.value_text import float_text
-from meshwit.long_texts import PART_CHARS
 
 DECIMAL_MAX = decimal.Decimal(2**96 - 1)
-_NO_NUMBER = re.compile(r"[^\s\d.eE+-]")
-"""Python would quote all of a long text in its error."""
 _WITH_COMMA = re.compile(r"\s*-?\d+,\d+\s*")
 _DECIMAL = decimal.Context(prec=28)
 
@@ -36,7 +33,7 @@ def plain_number(value: object) -> object:
 def _digits(value: Any) -> Any:
     """A number unchanged, a text without white space around it. Raises ValueError for `_`, which Python accepts."""
     if isinstance(value, str):
-        if "_" in value or (len(value) > PART_CHARS and _NO_NUMBER.search(value, 0, PART_CHARS)):
+        if "_" in value:
             raise ValueError(f"{describe(value)} is not a number")
         if _WITH_COMMA.fullmatch(value):
             other = f", or no thousands separator, {value.replace(',', '')}" if value.strip()[-4:-3] == "," else ""

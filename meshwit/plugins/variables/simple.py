@@ -15,8 +15,6 @@ from meshwit.codec import WireType
 from meshwit.lang.offer import Operator
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, STRING_CHARS_MAX, Member, ScriptType, article, describe
 from meshwit.lang.value_text import text_of
-from meshwit.long_lists import chained
-from meshwit.long_texts import PART_CHARS, joined_texts
 from meshwit.plugins.variables.maps import MapType, merged, named_value
 from meshwit.plugins.variables.numbers import comparisons, plain_number
 
@@ -251,15 +249,14 @@ def check_length(characters: int) -> None:
 
 
 def _joined(left: str, right: str) -> str:
-    size = len(left) + len(right)
-    check_length(size)
-    return joined_texts("", (left, right)) if size > PART_CHARS and left and right else left + right
+    check_length(len(left) + len(right))
+    return left + right
 
 
 def _joined_items(left: list[Any], right: list[Any]) -> list[Any]:
     if len(left) + len(right) > COLLECTION_ITEMS_MAX:
         raise ValueError(f"a collection holds at most {COLLECTION_ITEMS_MAX:,} items")
-    return chained(left, right)
+    return left + right
 
 
 def simple_operators() -> Iterator[Operator]:

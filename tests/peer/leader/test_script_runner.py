@@ -1,10 +1,10 @@
 """A script leaves the leader's loop before it works on a long value."""
 
 import pytest
+from meshwit.peer.leader.script.script_runner import ScriptRunner
 
 import meshwit
 from meshwit.lang.runtime.interpreter import Interpreter
-from meshwit.peer.leader.script.script_runner import ScriptRunner
 
 
 @pytest.mark.parametrize("made", ["Int.Range(0, count)", "Random.Numbers(count)"])

@@ -12,7 +12,6 @@ from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.syntax.tree import Span
 from meshwit.lang.value_files import are_plain, file_of
-from meshwit.long_lists import picked
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.progress.step_progress import StepProgress
 from meshwit.peer.leader.steps.step_run import StepRun
@@ -100,7 +99,7 @@ class ProgressReporter:
     def finished(self, step: StepRun, items: Sequence[int], now: float) -> None:
         """Report the results of items that are files."""
         values = step.values
-        if are_plain(picked(values, items)):
+        if are_plain(step.values_at(items)):
             return
         files = [
             events.ItemFile(item, file.hash, file.size, file.media_type)
@@ -152,10 +151,10 @@ class ProgressReporter:
         """Items of all Grid steps that are over; without any, the peers have their single calls."""
         return JobAccount(self.done, self.total, dict(self.done_by or self._calls_by), failed=self.failed)
 
-    def take_spent(self) -> list[object]:
-        """Take items and results out of the steps that are over; explanations do without them."""
-        over, self._over = self._over, []
-        return [values for step in over for values in step.take_values()]
+    def drop_spent(self) -> None:
+        """Drop the items and results of finished steps; explanations do not need them."""
+        while self._over:
+            self._over.pop().take_values()
 
     def release(self) -> None:
         """Drop the notes on items of the steps that are kept for explanations."""

@@ -63,6 +63,11 @@ class Timeline:
         if len(self._marks) < MARKS_MAX:
             self._marks.append((at, text))
 
+    def mark_takeover(self, at: float) -> None:
+        """Record that another leader continues the job."""
+        unseen = "" if self._rows else "; it has not seen earlier attempts"
+        self.mark(at, f"another device leads from here on{unseen}")
+
     def ran(
         self,
         lane: tuple[str, int],
@@ -144,11 +149,6 @@ class Timeline:
         np.maximum.at(ends, bars["lane"], (bars["begin"] + bars["length"]) / 1000)
         self._ends = ends.tolist()
         self._told = len(self._marks), len(self._rows)
-
-    @property
-    def is_empty(self) -> bool:
-        """True if nothing was noted."""
-        return not self._rows
 
     def _bars(self) -> _Bars:
         return np.frombuffer(bytes(self._rows), ROW)

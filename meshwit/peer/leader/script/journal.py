@@ -14,7 +14,6 @@ import msgspec
 
 from meshwit.lang.control import Failure
 from meshwit.lang.runtime.wishes import Path, StepWish, Wish
-from meshwit.long_lists import PART_ITEMS
 
 
 class Answer(msgspec.Struct, frozen=True):
@@ -29,14 +28,12 @@ class Journal:
 
     def __init__(self) -> None:
         self._used: list[Path] = []
-        self._dropped: list[object] = []
         self._spent: set[Path] = set()
         """Wishes whose answers were used and have been taken out."""
         self._answers: dict[Path, Answer] = {}
         self._items: dict[Path, dict[int, Any]] = {}
-        self._latest: dict[Path, list[tuple[array[int], list[Any]]]] = {}
-        """Numbers and values that are in `_items` once somebody asks: that takes three times the memory. In parts,
-        since a long list is copied when it grows."""
+        self._latest: dict[Path, tuple[array[int], list[Any]]] = {}
+        """Numbers and values that move to `_items` on first access, where they take three times the memory."""
         self._concluded: dict[Path, Failure | None] = {}
         self._sleeps: dict[Path, float] = {}
         self._intents: dict[Path, dict[int, str]] = {}
@@ -68,33 +65,26 @@ class Journal:
             self._drop_items(path)
 
     def _drop_items(self, path: Path) -> None:
-        if path in self._items:
-            self._dropped += [self._items.pop(path), self._latest.pop(path, None)]
+        self._items.pop(path, None)
+        self._latest.pop(path, None)
 
     def used(self, path: Path) -> None:
         """Note that the script has got an answer. It makes no wish twice."""
         self._used.append(path)
 
-    def take_spent(self) -> list[object]:
-        """Take out the values that this run of the script needs no more: a loop over files would pile them all up."""
-        spent, self._dropped = self._dropped, []
+    def drop_spent(self) -> None:
+        """Drop the values that the script has received: a loop over files would accumulate them all."""
         for path in self._used:
             if path in self._answers and self._answers[path].failure is None:
-                spent.append(self._answers.pop(path).value)
+                del self._answers[path]
                 self._spent.add(path)
         self._used.clear()
-        return spent
-
-    def values(self) -> list[Any]:
-        """The values of all answers."""
-        return [answer.value for answer in self._answers.values()]
 
     def items(self, path: Path) -> dict[int, Any]:
         """Results of a Grid step so far, by item; see `record_items`."""
         results = self._items.get(path, {})
-        for part in self._latest.pop(path, ()):
-            for number, value in zip(*part, strict=True):
-                results.setdefault(number, value)
+        for number, value in zip(*self._latest.pop(path, ()), strict=True):
+            results.setdefault(number, value)
         return results
 
     def record_items(self, path: Path, numbers: Sequence[int], values: Sequence[Any]) -> None:
@@ -109,11 +99,9 @@ class Journal:
         except OverflowError:  # no step has such items: another peer made them up
             return
         self._items.setdefault(path, {})
-        parts = self._latest.setdefault(path, [])
-        if not parts or len(parts[-1][1]) >= PART_ITEMS:
-            parts.append((array("q"), []))
-        parts[-1][0].extend(added)
-        parts[-1][1].extend(values)
+        latest = self._latest.setdefault(path, (array("q"), []))
+        latest[0].extend(added)
+        latest[1].extend(values)
 
     def give_up(self, path: Path, numbers: Iterable[int], reason: str) -> None:
         """Record why items of a Grid step have no results."""

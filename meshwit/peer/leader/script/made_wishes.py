@@ -7,15 +7,11 @@ the step queue.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import Final, TypeAlias
+from typing import TypeAlias
 
-from meshwit.lang.runtime.wishes import CallWish, Path, SleepWish, StepWish, Wish
+from meshwit.lang.runtime.wishes import CallWish, Path, SleepWish, Wish
 from meshwit.peer.leader.script.recovered_work import RecoveredWork
 from meshwit.peer.leader.steps.step_queue import StepQueue
-
-LONG: Final = 1_000_000
-"""Items of a Grid step whose begin and whose end take a turn of their own, some 10 ms for each million: other jobs and
-peers wait meanwhile."""
 
 CountedWish: TypeAlias = tuple[Wish, int]
 """A wish, and the count of answers that were recorded when the script made it."""
@@ -50,11 +46,6 @@ class MadeWishes:
     def due(self) -> bool:
         """True if there are new wishes, or a step that waits may begin."""
         return bool(self._new) or self._queue.due
-
-    @property
-    def has_long(self) -> bool:
-        """True if one of the new wishes is a step that begins in a turn of its own."""
-        return any(isinstance(wish, StepWish) and len(wish.items) >= LONG for wish, _ in self._new.values())
 
     def take(self) -> Iterator[CountedWish]:
         """Yield the wishes that begin now; each must be open or over before the next one is taken."""

@@ -13,7 +13,6 @@ from typing import Any, Final
 from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.runtime.wishes import Path, SleepWish, StepWish
-from meshwit.long_lists import picked
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.script.journal import Answer, Journal
 from meshwit.peer.leader.script.journal_effects import JournalEffects
@@ -94,7 +93,7 @@ class WishAnswers:
     def record_results(self, step: StepRun, items: Sequence[int], peer: PeerId) -> None:
         """Record results of items of a Grid step; `peer` reported all of them at once, or is empty."""
         if items:
-            values = picked(step.values, items)
+            values = step.values_at(items)
             self.journal.record_items(step.path, items, values)
             self._effects.results(step.path, step.number, peer, items, values)
 

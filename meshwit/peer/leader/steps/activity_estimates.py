@@ -11,8 +11,7 @@ import msgspec
 from meshwit.codec import Codec, CodecError
 from meshwit.ids import PeerId
 from meshwit.lang import program as ir
-from meshwit.long_messages import extent
-from meshwit.peer.leader.long_values import LONG_PARTS, is_long
+from meshwit.lang.value_sizes import LARGE_ITEMS, extent, is_large
 from meshwit.peer.leader.steps.item_estimates import ItemEstimates
 from meshwit.peer.rates.item_durations import ITEMS_MAX, ItemDurations
 from meshwit.peer.sched.config import LINK_BYTES_PER_S
@@ -67,12 +66,12 @@ class ActivityEstimates(ItemEstimates):
             return 0.0
 
     def _bytes(self, value: Any, levels: int) -> float:
-        """Long values are estimated: to encode them would hold up the loop."""
-        if not is_long([value]):
+        """Large values are estimated from a sample."""
+        if not is_large([value]):
             header, buffers = self._codec.encode(value)
             return len(header) + sum(buffer.nbytes for buffer in buffers)
-        items, size = extent(value, LONG_PARTS)
-        if items <= LONG_PARTS or not levels:
+        items, size = extent(value, LARGE_ITEMS)
+        if items <= LARGE_ITEMS or not levels:
             return size + 8 * (items - 1)
         if isinstance(value, msgspec.Struct):
             value = msgspec.structs.astuple(value)
@@ -95,7 +94,7 @@ class ActivityEstimates(ItemEstimates):
 
     def _blobs(self, item: Any) -> list[tuple[str, int]]:
         try:
-            return [] if is_long([item]) else self._codec.encode_with_blobs(item)[2]
+            return [] if is_large([item]) else self._codec.encode_with_blobs(item)[2]
         except (CodecError, OSError):
             return []
 
@@ -103,11 +102,11 @@ class ActivityEstimates(ItemEstimates):
 def fingerprints(codec: Codec, items: Sequence[Any]) -> list[bytes] | None:
     """Hashes of the encoded items; None if one cannot be encoded, or they are so large that hashing costs more
     than it gives."""
-    may_be_long = is_long([items])
+    may_be_long = is_large([items])
     prints = []
     size = 0
     for item in items:
-        if size > HASHED_BYTES_MAX or (may_be_long and is_long([item])):
+        if size > HASHED_BYTES_MAX or (may_be_long and is_large([item])):
             return None
         try:
             header, buffers = codec.encode(item)

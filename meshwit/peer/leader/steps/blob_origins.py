@@ -31,6 +31,10 @@ class BlobOrigins:
         """Maker of a blob."""
         return self._makers.get(name)
 
+    def holders(self, leader: PeerId, name: str) -> frozenset[PeerId]:
+        """Peers that have a blob: always the leader, since results count only once their blobs are there."""
+        return frozenset((leader, self.of(name) or leader))
+
     def of_all(self, blobs: Iterable[BlobRef]) -> list[PeerId]:
         """Makers of any of these blobs, in their order."""
         return list(dict.fromkeys(self._makers[name] for name, _ in blobs if name in self._makers))

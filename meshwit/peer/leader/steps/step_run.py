@@ -134,6 +134,12 @@ class StepRun:
             self._retries.forget(number)
             self._attribution.forget(number)
 
+    def values_at(self, items: Sequence[int]) -> list[Any]:
+        """The results of these items."""
+        if type(items) is range:
+            return self.values[items.start : items.stop : items.step]
+        return [self.values[item] for item in items]
+
     def take_values(self) -> list[object]:
         """Take the items, values and captured values out of a step that has ended."""
         self._total = self.total

@@ -1,0 +1,240 @@
+"""Stands in the peer for a `JobLeader` that runs in a script process. Shell.
+
+Its methods return no effects: these arrive later through `on_effects`, in order, with their values encoded. It mirrors
+the state that the peer reads, so listing a job never waits for the script.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import pickle
+import weakref
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any, Concatenate, Final, ParamSpec
+
+import msgspec
+
+from meshwit import events
+from meshwit.ids import PeerId
+from meshwit.lang import program as ir
+from meshwit.lang.argument_texts import all_argument_texts, argument_texts
+from meshwit.lang.control import Failure
+from meshwit.lang.runtime.wishes import Path
+from meshwit.outcome import JobError, JobState, Outcome
+from meshwit.peer.leader.effects import Effect, EmitEvent, JobEnded, PrepareStep, SendToWorker, StepOver, WorkerReport
+from meshwit.peer.leader.job_leader import JobLeader
+from meshwit.peer.leader.process.hosted_leader import REPORTED, LeaderReply, call_leader, create_leader
+from meshwit.peer.leader.process.pool import ScriptProcesses
+from meshwit.peer.leader.progress.timeline import Timeline
+from meshwit.peer.leader.script.questions import Question
+from meshwit.peer.leader.worker_peer import WorkerPeer
+from meshwit.peer.protocol.job_account import JobAccount
+from meshwit.peer.protocol.large_outcome import ScriptProcessError
+from meshwit.peer.protocol.tasks import CloseStep
+from meshwit.peer.rates.item_durations import ItemDurations
+from meshwit.peer.rates.peer_speeds import PeerSpeeds
+
+P = ParamSpec("P")
+CANCEL_S: Final = 3.0
+"""A script that is busy for longer after a cancellation ends without its partial results."""
+_log = logging.getLogger(__name__)
+
+
+def _forward(
+    method: Callable[Concatenate[JobLeader, P], object],
+) -> Callable[Concatenate[LeaderProxy, P], list[Effect]]:
+    """Forward a method whose last argument is the time; the script process reads the clock itself."""
+
+    def call(proxy: LeaderProxy, /, *arguments: P.args, **_: P.kwargs) -> list[Effect]:
+        return proxy.request("call", method.__name__, *arguments[:-1])
+
+    return call
+
+
+class LeaderProxy:
+    """See `JobLeader` for the methods and attributes that both have, and for `options`.
+
+    Attributes:
+        on_effects: performs effects, with the worker's report that caused them.
+        outcome: set when the job ends, as is `counted`.
+    """
+
+    def __init__(
+        self, processes: ScriptProcesses, me: PeerId, program: ir.Program, job: str, arguments: Sequence[Any],
+        speeds: PeerSpeeds, durations: ItemDurations, options: dict[str, Any],
+    ) -> None:  # fmt: skip
+        self.program = ir.Program({}, [], program.text, program.filename, program.offer)
+        self.parameters = argument_texts(program.jobs[job].parameters, arguments)
+        self.all_arguments = all_argument_texts(arguments)
+        self.timeline = Timeline()
+        self.names: dict[PeerId, str] = {}
+        self.questions: list[Question] = []
+        self.counted = JobAccount()
+        self.outcome = Outcome(JobState.RUNNING, {}, [], [])
+        self.paused = False
+        self.on_effects: Callable[[list[Effect], WorkerReport | None], object] | None = None
+        self._me, self._speeds, self._codec = me, speeds, processes.runtime.codec
+        self._loop = asyncio.get_running_loop()
+        self._started: float | None = None
+        self._early_error: Exception | None = None
+        self._deadline: float | None = None
+        self._leads, self._wants_turn, self._ticking = True, False, False
+        self._unanswered = 0
+        self._steps: dict[int, tuple[Path, set[PeerId]]] = {}
+        self._process, self._key = processes.choose(), next(processes.keys)
+        self._process.request(
+            self._check, create_leader, self._key, me, (program.text, program.filename, job),
+            self._codec.encode_with_blobs(list(arguments)), pickle.dumps((speeds, durations)), options,
+        )  # fmt: skip
+        self._process.users[self._key] = self._check
+        self._drop = weakref.finalize(self, self._process.drop, self._key)  # it explains the job after its end
+
+    heard = _forward(JobLeader.heard)
+    worker_left = _forward(JobLeader.worker_left)
+    granted = _forward(JobLeader.granted)
+    begun = _forward(JobLeader.begun)
+    given_back = _forward(JobLeader.given_back)
+    printed = _forward(JobLeader.printed)
+    refused = _forward(JobLeader.refused)
+    worker_died = _forward(JobLeader.worker_died)
+    held = _forward(JobLeader.held)
+    intended = _forward(JobLeader.intended)
+    begin_paused = _forward(JobLeader.begin_paused)
+    turn = _forward(JobLeader.turn)
+    fail = _forward(JobLeader.fail)
+
+    # --- mirrored state ----------------------------------------------------------------------------------------
+
+    @property
+    def state(self) -> JobState:
+        return self.outcome.state
+
+    @property
+    def failure(self) -> Failure | None:
+        return self.outcome.error.failure if self.outcome.error else None
+
+    @property
+    def wants_turn(self) -> bool:
+        return self._leads and self._wants_turn and not self._unanswered
+
+    def next_deadline(self) -> float | None:
+        return self._deadline if self._leads and not self._ticking else None
+
+    def elapsed(self, now: float) -> float:
+        return 0.0 if self._started is None else now - self._started
+
+    def given(self, path: Path, peer: PeerId) -> bool:
+        return any(at == path and peer in peers for at, peers in self._steps.values())
+
+    def release(self) -> None:
+        self.outcome = Outcome(self.state, {}, [], [], self.outcome.error)
+
+    # --- requests ----------------------------------------------------------------------------------------------
+
+    def request(self, method: str, *arguments: Any, report: WorkerReport | None = None) -> list[Effect]:
+        """Call a method of `HostedLeader`."""
+        if self._leads:
+            self._unanswered += 1
+            self._process.request(partial(self._replied, method, report), call_leader, self._key, method, *arguments)
+        return []
+
+    def start(self, now: float, elapsed: float = 0.0) -> list[Effect]:
+        self._started = now - elapsed
+        self._loop.call_soon(self._check, self._early_error)
+        return [] if self._early_error else self.request("start", self._started, elapsed > 0)
+
+    def tick(self, now: float) -> list[Effect]:
+        self._ticking = True
+        return self.request("tick", now)
+
+    def worker_joined(self, worker: WorkerPeer, now: float) -> list[Effect]:
+        self.names[worker.id] = worker.name
+        fields = msgspec.structs.asdict(worker)
+        del fields["speed_at"]
+        return self.request(
+            "worker_joined", fields, {each: self._speeds.reported(each) for each in (worker.id, self._me)}
+        )
+
+    def pause(self, now: float) -> list[Effect]:
+        self.paused = True
+        return self.request("call", "pause")
+
+    def resume(self, now: float) -> list[Effect]:
+        self.paused = False
+        return self.request("call", "resume")
+
+    def cancel(self, now: float) -> list[Effect]:
+        self._loop.call_later(CANCEL_S, self._end_here, None)
+        return self.request("call", "cancel")
+
+    def step_down(self, now: float, *, over: bool = False) -> list[Effect]:
+        self._leads, self.on_effects = False, None
+        self._drop()
+        self._process.drop(-self._key)  # the script may have ended meanwhile
+        self._process.release(self._key, abandoned=self._unanswered > 0)
+        steps = self._steps.items() if over else ()
+        return [SendToWorker(peer, CloseStep(step, True)) for step, (_, peers) in steps for peer in peers]
+
+    async def explain(self, item: int | None) -> list[str]:
+        """See `explanations.explain`. Once the process is gone, only the job's account is left."""
+        if self._drop.alive and (self._leads or item is not None):
+            with contextlib.suppress(ScriptProcessError):
+                return list(await self._process.call(call_leader, self._key, "explain", item))
+        return self.counted.explain(item)
+
+    # --- replies -----------------------------------------------------------------------------------------------
+
+    def _replied(self, method: str, report: WorkerReport | None, reply: LeaderReply | Exception) -> None:
+        self._unanswered -= 1
+        self._ticking &= method != "tick"
+        if isinstance(reply, Exception):
+            self._check(reply)
+            return
+        if (on_effects := self.on_effects) is None:
+            return
+        self._deadline, self._wants_turn = reply.deadline, reply.wants_turn
+        for name, arguments in reply.timeline:
+            getattr(self.timeline, name)(*arguments)
+        for effect in reply.effects:
+            if isinstance(effect, PrepareStep):
+                self._steps.setdefault(effect.step, (effect.path, set()))[1].add(effect.peer)
+            elif isinstance(effect, StepOver):
+                self._steps.pop(effect.step, None)
+        if (ending := reply.ending) is not None:
+            self.outcome = self._process.unpack_outcome(-self._key, ending.outcome, self._codec)
+            self.counted, self.questions = ending.account, ending.questions
+            self._leads, self.on_effects = False, None
+            self._process.release(self._key)
+        on_effects(reply.effects, report and msgspec.structs.replace(report, unfit=reply.unfit, values=[REPORTED]))
+
+    def _check(self, error: Exception | None) -> None:
+        """Fail the job if its process has died or raised; `resume` can continue it from its records."""
+        if error is None or not self._leads:
+            return
+        if self._started is None:
+            self._early_error = self._early_error or error
+            return
+        _log.error("a script cannot continue", exc_info=error)
+        self._end_here(Failure(str(error) or type(error).__name__))
+
+    def _end_here(self, failure: Failure | None) -> None:
+        """End the job without the script process: as failed, or without a failure as cancelled."""
+        if (on_effects := self.on_effects) is None:
+            return
+        now = self._loop.time()
+        event: events.JobEvent
+        if failure is None:
+            self.outcome, event = Outcome(JobState.CANCELLED, {}, [], []), events.Cancelled(at=self.elapsed(now))
+        else:
+            self.outcome = Outcome(
+                JobState.FAILED, {}, [], [], JobError(failure.message, 0, failure, self.program.filename)
+            )
+            event = events.JobFailed(at=self.elapsed(now), failure=failure)
+        on_effects([*self.step_down(now, over=True), EmitEvent(event), JobEnded()], None)
+
+
+ScriptLeader = JobLeader | LeaderProxy
+"""The leader of a script, in this process or in another."""
