@@ -6,7 +6,7 @@ import sys
 
 if __name__ == "__main__":
     with contextlib.suppress(OSError):
-        if sys.path[0] == os.getcwd():  # an `av.py` in this folder must not take the place of the library
+        if sys.path[0] == os.getcwd():  # a local `av.py` must not shadow the library
             sys.path.append(sys.path.pop(0))
 
     from meshwit.cli import main

@@ -1,6 +1,6 @@
-"""The mesh from asyncio and trio: `await meshwit.aio.peers()`.
+"""Async API for asyncio and trio: `await meshwit.aio.peers()`.
 
-Each function is that of `meshwit` or `meshwit.control` with the same name, called on a thread. A job is awaited itself.
+Each function runs its counterpart in `meshwit` or `meshwit.control` on a thread. Jobs are directly awaitable.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ fmt = _on_a_thread(control.fmt)
 
 
 async def events(after: int | None = None) -> AsyncIterator[MeshEvent]:
-    """The events of the mesh from the first one that is asked for on, or `after` a number; ends when the peer stops."""
+    """Yield mesh events from the first iteration onward, or `after` an event number, until the peer stops."""
     found = await anyio.to_thread.run_sync(control.events, after)
     while (event := await anyio.to_thread.run_sync(next, found, None, abandon_on_cancel=True)) is not None:
         yield event

@@ -22,11 +22,11 @@ class BlobSource(Protocol):
         ...
 
     def put_file(self, path: Path, media_type: str = ..., name: str = ...) -> Blob:
-        """Store a copy of a file; returns its handle. `name` is its name for people. Raises OSError."""
+        """Store a copy of a file and return its handle. `name` is its display name. Raises OSError."""
         ...
 
     def name(self, blob: Blob) -> str:
-        """The name for people of the file that was stored last with these bytes; empty if it is not known here."""
+        """The display name of the file last stored with these bytes; empty if unknown here."""
         ...
 
     def path(self, blob: Blob) -> Path:
@@ -124,12 +124,12 @@ SUFFIXES = {
 
 @cache
 def usual_types() -> mimetypes.MimeTypes:
-    """Python's own table of types. The global one also reads files of the device, so types would differ there."""
+    """Python's built-in type table. The global one also reads system files, so it varies by device."""
     return mimetypes.MimeTypes()
 
 
 def size_text(size: int) -> str:
-    """A size in bytes for people: `1.2 MB`."""
+    """Format a byte count: `1.2 MB`."""
     if size < 1000:
         return f"{size} B"
     value = float(size)

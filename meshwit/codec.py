@@ -42,7 +42,7 @@ else:
 COPIED_BYTES_MAX: Final = 4 * 1024 * 1024
 """Larger buffers are passed on as views."""
 INLINE_BYTES_MAX: Final = 64 * 1024 - 1
-"""Longer buffers travel beside the header."""
+"""Larger buffers are sent separately from the header."""
 DEPTH_MAX: Final = 100
 """Nesting depth of containers; deeper values are refused on encoding."""
 ITEMS_MAX: Final = 5_000_000
@@ -80,8 +80,8 @@ class EncodedValue(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class UnreadValue:
-    """A value that is encoded already, for a process that passes it on and does not read it. It arrives as the value.
-    A value may hold one of them: with more, a few bytes could stand for endless values. Its header may be in pieces."""
+    """An already encoded value that a process forwards without reading; it decodes as the original. A value may
+    contain only one, or a few bytes could expand without bound. Its header may be chunked."""
 
     header: Buffer | list[Buffer]
     buffers: Sequence[Buffer] = ()
@@ -163,8 +163,8 @@ class Codec:
             raise CodecError(f"not an encoded value: {type(error).__name__}: {error}") from error
 
     def decode_around(self, header: Buffer, buffers: Sequence[Buffer], name: str) -> dict[str, Any]:
-        """Return a dict, with the value under a name as it came, perhaps a table of a million rows, to be passed on.
-        Raises CodecError."""
+        """Decode a dict, leaving the named value (perhaps a million-row table) encoded for forwarding. Raises
+        CodecError."""
         try:
             found: dict[str, Any] = msgspec.msgpack.decode(header, type=dict[str, msgspec.Raw])
         except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:

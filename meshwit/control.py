@@ -1,7 +1,7 @@
-"""The commands for this device and its mesh, from Python: `meshwit.control.rest(3600)`.
+"""Device and mesh commands for Python: `meshwit.control.rest(3600)`.
 
-Each function does what the command of its name does, and asks no question. They raise `PeerError` where the command
-ends with an error, as when it needs the peer of this device and none runs. Texts that they return are for people.
+Each function mirrors the command of the same name, without prompting. It raises `PeerError` where the command would
+fail, such as when it needs a local peer and none is running. Returned strings are human-readable.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ from meshwit.plugins.discovery import installed
 
 
 def up(*options: str) -> str:
-    """Start the peer of this device in the background, with options of the command: `up("--name", "desk")`.
+    """Start this device's peer in the background, with CLI options: `up("--name", "desk")`.
 
-    The peer may then still wait to be admitted, which the text says.
+    The returned message says if the peer still awaits approval.
     """
     return _command("up", "--background", *options)
 
@@ -42,7 +42,7 @@ def state() -> MeshView:
 
 
 def events(after: int | None = None) -> Iterator[MeshEvent]:
-    """The events of the mesh from now on, or the kept ones `after` a number too; ends when the peer stops."""
+    """Yield new mesh events, plus retained ones `after` a number, until the peer stops."""
     found = running_peer().events(after)
     next(found, None)  # the first heartbeat: no event after it is missed
     return (each for each in found if each is not None)
@@ -54,7 +54,7 @@ def doctor() -> list[Finding]:
 
 
 def metrics() -> str:
-    """Figures of the mesh and its jobs, in the text format of Prometheus."""
+    """Mesh and job metrics in the Prometheus text format."""
     return running_peer().metrics()
 
 
@@ -64,21 +64,21 @@ def bench() -> PeerView:
 
 
 def rest(seconds: float = 3600.0) -> str:
-    """Work for no other device for so long; 0 ends that. Raises ValueError for less."""
+    """Stop working for other devices for this long; 0 resumes. Raises ValueError if negative."""
     if not seconds >= 0:
         raise ValueError("seconds must not be negative")
     return running_peer().rest(seconds)
 
 
 def limit(slots: int) -> str:
-    """Run only so many tasks at the same time. Raises ValueError for less than 1."""
+    """Limit the number of concurrent tasks. Raises ValueError if below 1."""
     if slots < 1:
         raise ValueError("slots must be at least 1; `rest` gives none to others")
     return running_peer().limit(slots)
 
 
 def invite(kind: InviteKind = "code", hours: float = 24.0, *, mine: bool = False) -> InviteView:
-    """Make a code or a token by which a device joins; `mine` if it is for your own devices."""
+    """Create a join code or token; set `mine` for your own devices."""
     return running_peer().invite(kind, hours, mine=mine)
 
 
@@ -88,12 +88,12 @@ def approve(name: str, *, mine: bool = False) -> str:
 
 
 def mine(name: str = "", *, end: bool = False) -> str:
-    """Say that a member is yours, like this device; with `end` it is nobody's, or without a name this one."""
+    """Mark a member as yours. `end` clears its owner, or this device's if no name is given."""
     return running_peer().mine(name, end=end)
 
 
 def expel(name: str) -> str:
-    """Remove a member for good."""
+    """Remove a member permanently."""
     return running_peer().expel(name)
 
 
@@ -103,27 +103,27 @@ def forget(name: str) -> str:
 
 
 def leave() -> str:
-    """Leave the mesh for good."""
+    """Leave the mesh permanently."""
     return _command("leave", "--yes")
 
 
 def plan(script: str | Path | Program, *args: object, job: str | None = None, **params: object) -> list[str]:
-    """How the peers would share a job, as `meshwit run --plan` tells it. Takes and raises what `submit` does."""
+    """How peers would share a job, as in `meshwit run --plan`. Arguments and errors as for `submit`."""
     return submitted_jobs.plan(running_peer(), session.load_program(script), job, args, params)
 
 
 def resume(job: str, *, again: bool | None = None) -> MeshJob:
-    """Continue a job, by its id or name; of one that has ended, compute what failed.
+    """Resume a job by id or name; for a finished job, recompute what failed.
 
     Args:
-        again: items that may have run already run again, or with False count as failed.
+        again: rerun items that may already have run; if False, count them as failed.
     """
     peer = running_peer()
     return attach(peer.resume_job(job_meant(job, peer).id, again))
 
 
 def install(package: str | Path) -> str:
-    """Put a package with controllers, a folder or a wheel, on this device and on all others that are yours."""
+    """Install a controller package (folder or wheel) on this device and all your others."""
     return _command("install", "--", str(package))
 
 
@@ -133,7 +133,7 @@ def service(what: Literal["install", "remove", "status", "print"], *options: str
 
 
 def dashboard(*options: str) -> str:
-    """An address of the page that shows devices and jobs; with `"--share", "NAME"` a link for somebody else."""
+    """Return the dashboard URL; with `"--share", "NAME"`, a link for someone else."""
     return _command("dashboard", "--print", *options)
 
 
@@ -143,7 +143,7 @@ def render(file: str | Path, *options: str) -> str:
 
 
 def blender() -> str:
-    """Put the add-on into each Blender of this device."""
+    """Add the add-on to every Blender installation on this device."""
     return _command("blender", "install")
 
 
@@ -158,7 +158,7 @@ def activities() -> dict[str, Activity]:
 
 
 def fmt(text: str) -> str:
-    """The text of a script in the standard layout. Raises ScriptError."""
+    """Format a script in the standard layout. Raises ScriptError."""
     return format_source(text, "<script>")
 
 

@@ -28,7 +28,7 @@ class Event(msgspec.Struct, frozen=True, tag_field="event", kw_only=True):
 
 
 class JobStarted(Event, frozen=True, tag="started"):
-    """The job began. `job` is its name in the script, `workers` the number of worker processes that it may use."""
+    """The job started. `job` is its name in the script, `workers` the number of worker processes it may use."""
 
     job: str
     workers: int
@@ -49,8 +49,8 @@ class Traced(Event, frozen=True, tag="trace"):
 
 
 class StepStarted(Event, frozen=True, tag="step"):
-    """A Grid step began. `step` is its number within the job, `activity` is applied to `total` items; `planned` is the
-    share (0 to 1) that each peer gets if all run as fast as is known before."""
+    """A Grid step started. `step` is its number in the job, `activity` is applied to `total` items, and `planned` is
+    each peer's share (0 to 1) based on known speeds."""
 
     step: int
     activity: str
@@ -98,18 +98,18 @@ class FilesMade(Event, frozen=True, tag="files"):
 
 
 class PeersLeftOut(Event, frozen=True, tag="left-out"):
-    """Peers that do not work for a Grid step, with the reason by name."""
+    """Peers excluded from a Grid step, with reasons by name."""
 
     activity: str
     peers: dict[str, str]
 
 
 class WarningFound(Event, frozen=True, tag="warning"):
-    """The values of the run show what is probably not meant at a place of the script; told once for each place.
+    """Runtime values suggest a mistake in the script; reported once per location.
 
     Attributes:
-        code: as `meshwit check` has it, `WIT905`.
-        span: the place, as character offsets into the script; `line` is its line.
+        code: as in `meshwit check`: `WIT905`.
+        span: character offsets into the script; `line` is its line.
     """
 
     code: str
@@ -120,11 +120,11 @@ class WarningFound(Event, frozen=True, tag="warning"):
 
 
 class FilesRewritten(Event, frozen=True, tag="rewritten"):
-    """One call of the script wrote these files more than once: only what came last is in them.
+    """One call in the script wrote these files repeatedly; only the last write survives.
 
     Attributes:
-        files: how often it wrote each of the first ones.
-        count: number of all.
+        files: write counts for the first few.
+        count: total number of files.
     """
 
     files: dict[str, int]
@@ -132,11 +132,11 @@ class FilesRewritten(Event, frozen=True, tag="rewritten"):
 
 
 class FoldersFilled(Event, frozen=True, tag="filled"):
-    """The script wrote files with computed names: other files of their kind may be results of an earlier run.
+    """The script wrote files with computed names; similar files may be from an earlier run.
 
     Attributes:
-        counts: of different files, by folder and ending; empty if there are `patterns`.
-        patterns: the same by a pattern of their paths, in which `*` is any part of a name.
+        counts: distinct files by folder and extension; empty if there are `patterns`.
+        patterns: counts by path pattern, where `*` matches any part of a name.
     """
 
     counts: dict[str, dict[str, int]] = {}
@@ -162,10 +162,10 @@ class EarlierRunFound(Event, frozen=True, tag="earlier-run"):
 
 
 class Lane(msgspec.Struct, frozen=True):
-    """The activity of one worker process: `state` is `idle`, `running` or `starting`; `item` is being computed.
+    """One worker process's activity: `state` is `idle`, `running` or `starting`; `item` is being computed.
 
-    `fraction` of it is done, if its activity says so. `peer` is another device that works for the job; its
-    tasks are known only if they tell their fraction.
+    `fraction` is its progress, if reported. `peer` is another device working on the job, whose tasks are known only
+    if they report progress.
     """
 
     worker: int
@@ -212,7 +212,7 @@ class ItemFailed(Event, frozen=True, tag="item-failed"):
 
 
 class WorkerDied(Event, frozen=True, tag="worker-died"):
-    """A worker process died and is replaced; `cause` is a text for people."""
+    """A worker process died and is replaced; `cause` is human-readable."""
 
     worker: int
     cause: str
@@ -271,7 +271,7 @@ class Completed(Event, frozen=True, tag="completed"):
 
 
 StreamEvent: TypeAlias = Printed | PeersLeftOut
-"""An event of which the program learns whose functions run."""
+"""An event delivered to the caller whose functions are running."""
 
 JobEvent: TypeAlias = (
     JobStarted

@@ -41,13 +41,13 @@ def is_id(text: object) -> bool:
 
 
 def short(any_id: str) -> str:
-    """The short form of an id for people: its first 8 characters, as `abcd-efgh`."""
+    """An id's display form: its first 8 characters, as `abcd-efgh`."""
     return f"{any_id[:4]}-{any_id[4:SHORT_LENGTH]}"
 
 
 @lru_cache(maxsize=REMEMBERED_MAX)
 def id_bytes(any_id: str) -> bytes:
-    """The 20 bytes of an id, which are the node id in the directory. Raises ValueError for other texts."""
+    """An id's 20 bytes, also its directory node id. Raises ValueError if invalid."""
     if not is_id(any_id):
         raise ValueError(f"{any_id[:40]!r} is not an id")
     return base64.b32decode(any_id.upper())

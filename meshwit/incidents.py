@@ -1,6 +1,6 @@
-"""Incidents of a job: items that failed and were skipped or tried again, and peers that were left out.
+"""Job incidents: skipped or retried items, and excluded peers.
 
-Nobody should have to watch a job to know what its results lack, so they are summed up after it.
+They are summarized at the end, so users need not watch a job to know what its results lack.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ class JobIncidents:
         self.skipped_count = 0
         self._epoch = 0
         self._told: dict[object, Counter[int]] = {}
-        """How often each leader, by its epoch, has told of a skipped item."""
+        """How often each leader, by epoch, reported a skipped item."""
         self.retried: dict[str, tuple[int, str]] = {}
         self.retried_items: dict[str, list[Failure]] = {}
         self.left_out: dict[tuple[str, str], str] = {}
@@ -76,7 +76,7 @@ class JobIncidents:
 
     def note(self, event: events.JobEvent) -> None:
         """Take the next event."""
-        match event:  # lines and retries of earlier leaders may come first: they do not show since when it is followed
+        match event:  # earlier leaders' output and retries may come first, so they do not mark when following started
             case events.JobStarted() | events.StepStarted() | events.ItemFailed(retried=False):
                 self._epoch = self._epoch or event.epoch
         match event:
@@ -114,7 +114,7 @@ class JobIncidents:
                 self.left_out |= {(name, activity): reason for name, reason in peers.items()}
 
     def _was_told(self, event: events.ItemFailed) -> bool:
-        """Counts a skipped item; True if it is known from a leader before. The next one passes the script again."""
+        """Count a skipped item; True if an earlier leader reported it. Each new leader replays the script."""
         failure = event.failure
         key = failure.span, failure.item, failure.item_text, failure.message
         counts = self._told.get(key, Counter())
@@ -125,7 +125,7 @@ class JobIncidents:
         return counts[event.epoch] <= most or (event.repeated and event.epoch > self._epoch > 0)
 
     def missing(self, error: Failure | None, more: str = ": --json lists them") -> Iterator[str]:
-        """For people, what the results lack, but for the `error` that ended the job; `more` follows a cut list."""
+        """Describe what the results lack, apart from the fatal `error`; `more` follows a truncated list."""
         skipped = [each for each in self.skipped if error is None or not _is_same_item(each, error)]
         count = self.skipped_count - len(self.skipped) + len(skipped)
         if count:
@@ -136,7 +136,7 @@ class JobIncidents:
                 yield f"  and {count - SHOWN_MAX:,} more{more}"
 
     def notes_before(self, at: float, job: str) -> Iterator[str]:
-        """For people who follow a job from some time on, what its activities printed until then."""
+        """Summarize earlier activity output for users who attach mid-job."""
         missed = [each for each in self.notes if each.at < at]
         lines = list(dict.fromkeys((each.activity, line) for each in missed for line in each.text.splitlines() if line))
         alike = Counter(gist_of(*each) for each in lines)
@@ -146,7 +146,7 @@ class JobIncidents:
             yield f"activities printed more: meshwit logs {job}"
 
     def lines(self) -> Iterator[str]:
-        """The other incidents for people."""
+        """The other incidents as human-readable lines."""
         for peer, (count, message) in self.retried.items():
             where = f" on {one_line(peer, 60)}" if peer else ""
             yield f"retried after {count_text(count, 'failure')}{where}: {one_line(message, 200)}"
@@ -178,7 +178,7 @@ class JobIncidents:
             yield "to use all of your devices, put one version on them: meshwit install PACKAGE"
 
     def json(self) -> dict[str, Any]:
-        """The incidents for programs."""
+        """The incidents as JSON data."""
         return {
             "skipped": [
                 {
@@ -215,7 +215,7 @@ class JobIncidents:
 
 
 def earlier_run_text(job: str) -> str:
-    """For people, that an interrupted run of the same script has not ended."""
+    """The warning that an interrupted run of the same script is unfinished."""
     job = one_line(job, 60)
     return f"an interrupted run of this script may continue and write the same files; to end it: meshwit cancel {job}"
 
@@ -225,7 +225,7 @@ def _is_same_item(one: Failure, other: Failure) -> bool:
 
 
 def _is_own(reason: str) -> bool:
-    """True if the reason to leave a peer out lies with it, not with the step."""
+    """True if the exclusion is due to the peer rather than the step."""
     return not reason.startswith("the step ")
 
 

@@ -14,7 +14,7 @@ from meshwit.extras import install_command
 T = TypeVar("T")
 
 _EXTRAS: Final = {"av": "media", "PIL": "media", "scipy": "matrices"}
-"""The extra of the package that brings a module."""
+"""The package extra that provides each module."""
 
 
 class LazyModule:

@@ -11,7 +11,7 @@ from meshwit.lang.control import Failure
 
 
 class JobState(enum.StrEnum):
-    """The state of a job; equal to its name as a text."""
+    """A job's state; compares equal to its name as a string."""
 
     RUNNING = "running"
     COMPLETED = "completed"
@@ -21,11 +21,11 @@ class JobState(enum.StrEnum):
 
 
 class JobError(msgspec.Struct, frozen=True):
-    """The reason why a job failed.
+    """Why a job failed.
 
     Attributes:
-        message: a text for people.
-        line: line of the script, counted from 1; 0 if unknown.
+        message: human-readable description.
+        line: 1-based script line; 0 if unknown.
         failure: all details: activity, item, peer, worker process, remote traceback, output.
         filename: name of the script.
     """
@@ -89,7 +89,7 @@ class TaskFault(msgspec.Struct, frozen=True):
 
 
 class PickledError(Exception):
-    """An exception of a task with its pickle, which the program that made the call gets."""
+    """A task's exception with its pickle, for delivery to the caller."""
 
     def __init__(self, reason: BaseException, pickled: bytes) -> None:
         super().__init__(reason, pickled)

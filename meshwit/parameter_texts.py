@@ -1,11 +1,11 @@
-"""Reads the values of parameters from texts that a person typed, by the type of the parameter: syntax only.
+"""Parse user-typed parameter values by parameter type (syntax only).
 
-- `String`, dates, colours and similar types take the text unchanged;
+- `String`, dates, colours and similar types take the string unchanged;
 - a file type (`Blob`, `Image`, `Video`) takes it as a path;
-- numbers, `true`, `false` and `NULL` are read; a text that starts like JSON is read as JSON;
-- a collection takes `1,2,3`, ranges with both ends included (`1:240`, `1:240:10`), and `[1, 2]`.
+- numbers, `true`, `false` and `NULL` are parsed; a string that starts like JSON is parsed as JSON;
+- a collection takes `1,2,3`, inclusive ranges (`1:240`, `1:240:10`), and `[1, 2]`.
 
-Whether a value fits its type is checked when it is bound. All functions raise ValueError.
+Values are type-checked when bound. All functions raise ValueError.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _WORDS: dict[str, bool | None] = {"true": True, "false": False, "null": None}
 
 
 def read_texts(times: list[list[str]], kind: ScriptType) -> object:
-    """The value of a parameter that was given so often, each time with these texts."""
+    """Parse a parameter from the strings given at each of its occurrences."""
     if element_of(kind) is not None:
         if not all(times):
             raise ValueError("a value is missing")
@@ -53,7 +53,7 @@ def read_texts(times: list[list[str]], kind: ScriptType) -> object:
 
 
 def read_items(texts: list[str], kind: ScriptType) -> list[object]:
-    """The items that the texts describe, in order. Raises ValueError."""
+    """Parse the strings into items, in order. Raises ValueError."""
     element = element_of(kind)
     items: list[object] = []
     doubtful = next(filter(_WITH_COMMA.fullmatch, texts), "") if len(texts) > 1 else ""
@@ -67,7 +67,7 @@ def read_items(texts: list[str], kind: ScriptType) -> list[object]:
         elif is_media_collection(kind):
             items.append(existing_file(Path(text)))
         elif element is not None and element.name == "String" and "," in text and (len(texts) > 1 or _is_file(text)):
-            items.append(text)  # several texts are given apart, and a comma may be part of each
+            items.append(text)  # separately given strings may contain commas
         else:
             for part in text.split(","):
                 items += _range(part.strip(), element) or [read_scalar(part.strip(), element)]
@@ -186,7 +186,7 @@ def usage_text(parameter: JobParameter, kind: ScriptType | None) -> str:
 
 
 def _json_form(kind: ScriptType) -> str:
-    """How a value is written that scripts make of named values; empty for others."""
+    """The JSON form of a type built from named values; empty for other types."""
     is_record = kind in TYPES_OF_RECORDS.values() and kind.literal_forms == f"{kind.name}(...)"
     names = list(kind.members) if is_record else ["Name"] if kind.name == "Map" else []
     return "{" + ", ".join(f'"{name}": …' for name in names) + "}" if names else ""

@@ -18,7 +18,7 @@ from meshwit.plugins.owned_files import media_type_of
 
 
 class ParameterError(ValueError):
-    """A parameter is missing, unknown or of the wrong type; the message is for people."""
+    """A parameter is missing, unknown or of the wrong type; the message is human-readable."""
 
 
 def named_job(program: ir.Program, name: str | None) -> ir.CheckedJob:
@@ -80,16 +80,16 @@ def _listed(job: ir.CheckedJob) -> str:
 
 
 def _plain(value: Any, *, is_table: bool) -> Any:
-    """A number, text or date of numpy or pandas as Python's own, also inside a list or a row. Imports neither.
+    """Convert numpy or pandas numbers, strings and dates to Python types, even in lists and rows. Imports neither.
 
-    In a table `nan` is what pandas writes where a value is missing: there it is None.
+    In a table, `nan` is pandas' missing value and becomes None.
     """
     kind = type(value)
     if kind in (list, tuple):
         return kind(_plain(one, is_table=is_table) for one in value)
     if kind is dict:
         return {name: _plain(one, is_table=is_table) for name, one in value.items()}
-    if kind is datetime.date and is_table:  # a day is its beginning
+    if kind is datetime.date and is_table:  # a date means midnight
         return datetime.datetime(value.year, value.month, value.day)
     origin = kind.__module__.partition(".")[0]
     if origin == "pandas" and kind.__name__ in ("Timestamp", "NaTType", "NAType"):
@@ -104,12 +104,12 @@ def _plain(value: Any, *, is_table: bool) -> Any:
 
 
 def _in_microseconds(value: Any) -> Any:
-    """Dates and time spans of numpy as fine as Python's: it would make numbers of finer ones."""
+    """Reduce numpy dates and time spans to Python's precision; finer ones would convert to numbers."""
     return value.astype(f"{value.dtype.kind}8[us]") if value.dtype.kind in "Mm" else value
 
 
 def _rows_of(frame: Any) -> Any:
-    """The rows of a DataFrame; its index is a column if it has a name, or holds more than numbers of rows."""
+    """A DataFrame's rows; the index becomes a column if it is named or not just row numbers."""
     if any(frame.index.names) or frame.index.dtype.kind not in "iu":
         frame = frame.reset_index(allow_duplicates=True)
     names = [*map(str, frame.columns)]

@@ -1,11 +1,10 @@
-"""Texts of scripts, activities and other peers as they are shown to people."""
+"""Prepare strings from scripts, activities and other peers for display."""
 
 from __future__ import annotations
 
 
 def harmless(text: str) -> str:
-    """Text from a script or an activity without control characters, which could steer the terminal. Line breaks and
-    tabs stay."""
+    """Strip terminal control characters from script or activity output, keeping line breaks and tabs."""
     if text.isprintable():
         return text
     return "".join(one if one.isprintable() or one in "\n\t" else "\ufffd" for one in text)
@@ -14,7 +13,7 @@ def harmless(text: str) -> str:
 def one_line(text: str, chars_max: int) -> str:
     """The text on one line, cut with `…` where it is longer than `chars_max`."""
     lines = harmless(text[: 4 * chars_max]).replace("\t", "\n").split("\n")
-    joined = " ".join(filter(None, map(str.strip, lines)))  # other blanks stay: they may be those of a file's name
+    joined = " ".join(filter(None, map(str.strip, lines)))  # keep other spaces: they may be part of a file name
     cut = len(text) > 4 * chars_max or len(joined) > chars_max
     return f"{joined[: chars_max - 1]}…" if cut else joined
 

@@ -1,4 +1,4 @@
-"""The surroundings of a command that its job finds on this device, as it would in processes of the command's own."""
+"""Pass a command's environment to its job on this device, as if the job ran in the command's own processes."""
 
 from __future__ import annotations
 
@@ -13,24 +13,24 @@ import msgspec
 from meshwit.system import SYSTEM
 
 _OF_THE_PEER: Final = ("MESHWIT_", "PYTHON")
-"""Beginnings of variables by which a peer has found what it offers."""
+"""Prefixes of the variables that determine what a peer offers."""
 _OF_THE_PROCESS: Final = frozenset({"TZ", "TMPDIR", "TEMP", "TMP", "PWD", "OLDPWD", "SHLVL", "_"})
-"""A job has one clock, that of its leader. Python keeps its temporary folder for good, and others tell of a shell."""
+"""Not passed on: a job uses its leader's clock, Python caches its temporary folder, and the rest describe a shell."""
 
 
 class Surroundings(msgspec.Struct, frozen=True):
-    """They stay in the memory of the device's own peer: no record and no other device has them.
+    """A command's environment. Kept only in the local peer's memory, never recorded or sent to other devices.
 
     Attributes:
-        variables: of the environment.
-        umask: permissions that new files do not get; None for those of the peer.
+        variables: environment variables.
+        umask: file mode mask; None for the peer's.
     """
 
     variables: dict[str, str] = {}
     umask: int | None = None
 
     def within(self, bytes_max: int) -> Surroundings:
-        """These without the longest variables, as far as they are too long for so much JSON."""
+        """Drop the longest variables until the rest fit in `bytes_max` of JSON."""
         kept: dict[str, str] = {}
         for name, text in sorted(self.variables.items(), key=lambda each: len(each[1])):
             bytes_max -= len(json.dumps({name: text}))
@@ -39,7 +39,7 @@ class Surroundings(msgspec.Struct, frozen=True):
         return Surroundings(kept, self.umask)
 
     def over(self, own: Mapping[str, str]) -> dict[str, str]:
-        """The variables of a process with these on top; programs that it found are still found."""
+        """Overlay these variables on a process's, keeping the programs on its path reachable."""
         given = {
             name: text
             for name, text in self.variables.items()
@@ -52,10 +52,10 @@ class Surroundings(msgspec.Struct, frozen=True):
 
 
 def own_surroundings() -> Surroundings:
-    """The surroundings of this process."""
+    """The environment of this process."""
     return Surroundings({name: text for name, text in os.environ.items() if _can_be_set(name, text)}, SYSTEM.umask())
 
 
 def _can_be_set(name: str, text: str) -> bool:
-    """False for what the system refuses, and for bytes that are no text."""
+    """False for variables that the system rejects, or that contain undecodable bytes."""
     return bool(name) and "=" not in name and not re.search("[\0\ud800-\udfff]", name + text)

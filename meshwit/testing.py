@@ -1,4 +1,4 @@
-"""Tests of controllers: scripts that run in the process of the test, with the code that the test has imported.
+"""Test controllers by running scripts in the test process, with the code that the test imported.
 
     from meshwit.testing import scripts_with
     from primes import Primes
@@ -9,9 +9,9 @@
     def test_primes_are_counted(scripts):
         assert scripts.value("Primes.Count(0, 100)") == 25
 
-Methods can also be called as they are: `Primes().Count(0, 100)`, with `context_in(tmp_path)` for a `Context`.
+Methods can also be called directly: `Primes().Count(0, 100)`, with `context_in(tmp_path)` for a `Context`.
 
-A running peer takes no part. pytest is needed only here.
+No running peer is involved. Only this module needs pytest.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class ScriptRuns:
         self.registry = registry
 
     def run(self, script: str, **parameters: Any) -> Outcome:
-        """The outcome of a script, also of one that fails. Raises ScriptError if it cannot run."""
+        """Run a script and return its outcome, even if it fails. Raises ScriptError if it cannot run."""
         return self.session.run(script, **parameters)
 
     def value(self, expression: str) -> Any:
@@ -55,9 +55,9 @@ def context_in(folder: Path) -> Context:
 
 
 def scripts_with(*controllers: type[Controller], workers: int = 1) -> Any:
-    """A fixture for pytest: `ScriptRuns` with these controllers, beside the installed ones.
+    """A pytest fixture: `ScriptRuns` with these controllers in addition to the installed ones.
 
-    Each test module has one; `workers` are its worker processes. Raises TypeError for a controller with a fault.
+    There is one per test module, with `workers` worker processes. Raises TypeError for an invalid controller.
     """
 
     @pytest.fixture(scope="module")

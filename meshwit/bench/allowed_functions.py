@@ -1,7 +1,7 @@
-"""Python functions and pickles that the owner of a device allows others to run, as capabilities for requirements.
+"""Capabilities for the Python functions and pickles that a device's owner lets others run.
 
     python.functions      the packages, "numpy,scipy.signal"
-    python.functions.X    for each of them
+    python.functions.X    one per package
     python.pickle         true if pickles are accepted
 
 Anything not allowed is absent, so it meets no requirement.
@@ -20,9 +20,9 @@ _NAMED: Final = re.compile(r"python\.(?:functions|pickle)\b[\w.]*")
 
 
 def function_capabilities(functions: Sequence[str], *, pickle: bool) -> dict[str, object]:
-    """The capabilities of a device that allows the functions of these packages, and pickles if `pickle` is true.
+    """The capabilities of a device that allows functions from these packages, and pickles if `pickle` is true.
 
-    A package that is not installed is no capability.
+    Only installed packages are included.
     """
     functions = [package for package in functions if is_installed(package.partition(".")[0])]
     found: dict[str, object] = {f"python.functions.{package}": True for package in functions}
@@ -34,12 +34,12 @@ def function_capabilities(functions: Sequence[str], *, pickle: bool) -> dict[str
 
 
 def with_any_function(capabilities: Mapping[str, object], requirement: str) -> dict[str, object]:
-    """The capabilities for somebody who may run any function: whatever of it a requirement names is true."""
+    """The capabilities for a user who may run any function: every function capability in the requirement is true."""
     return {**capabilities, **dict.fromkeys(_NAMED.findall(requirement), True)}
 
 
 def capabilities_for(module: str) -> list[str]:
-    """The capabilities of which each allows the functions of a module."""
+    """The capabilities that each allow a module's functions."""
     parts = module.split(".")
     return [f"python.functions.{'.'.join(parts[:count])}" for count in range(1, len(parts) + 1)]
 

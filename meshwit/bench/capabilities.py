@@ -68,7 +68,7 @@ def _system() -> dict[str, object]:
 
 @cache
 def has_opencl() -> bool:
-    """True if the OpenCL loader is installed. Its devices, perhaps only a CPU, are not listed: that takes long."""
+    """True if the OpenCL loader is installed. Its devices, possibly just a CPU, are too slow to enumerate."""
     return bool(SYSTEM.opencl_library) and can_load(SYSTEM.opencl_library)
 
 

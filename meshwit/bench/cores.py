@@ -10,7 +10,7 @@ from typing import Final
 from meshwit.system import SYSTEM
 
 ALL_CORES: Final = 1 << 20
-"""A task that wants so many takes all that a device gives."""
+"""Requesting this many cores takes all that a device offers."""
 
 
 def usable_cores() -> int:

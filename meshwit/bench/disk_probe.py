@@ -1,4 +1,4 @@
-"""Measures the speed of a folder's disk, by writing and reading a file of up to 64 MiB in sequence."""
+"""Measure a folder's disk speed by sequentially writing and reading up to 64 MiB."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from typing import IO
 from meshwit.system import SYSTEM
 
 SIZES = tuple(size << 20 for size in (1, 1, 2, 4, 8, 16, 32))
-"""Bytes of the pieces, 64 MiB in all; each is flushed to the disk before the next begins. They grow, because the first
-ones tell whether a slow disk (an SD card at 10 MB/s) can take the next one in the remaining time."""
+"""Chunk sizes in bytes, 64 MiB in total; each is flushed before the next. They grow so that early chunks show
+whether a slow disk (an SD card at 10 MB/s) can finish the next in time."""
 
 
 def probe_disk(folder: Path, limit_s: float = 0.6, clock: Callable[[], float] = time.perf_counter) -> float:
-    """MB/s of writing, flushing and reading together; 0 if the folder accepts no file.
+    """Combined write, flush and read speed in MB/s; 0 if the folder is not writable.
 
-    The file has no name, or the system deletes it with its last handle, so none is ever left. Linux lets its cache be
-    emptied, so there the disk itself is read. On other systems the cache is read, and the result is up to twice the
-    write speed. After the first piece, only pieces that fit into `limit_s` are begun.
+    The file is unnamed or deleted on last close, so it is never left behind. On Linux its cache is dropped, so reads
+    hit the disk. Elsewhere they hit the cache, and the result is up to twice the write speed. Chunks after the first
+    start only if they fit in `limit_s`.
     """
     try:
         folder.mkdir(parents=True, exist_ok=True)

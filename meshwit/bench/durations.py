@@ -1,10 +1,10 @@
-"""Durations as text for people."""
+"""Human-readable durations."""
 
 from __future__ import annotations
 
 
 def duration_text(seconds: float) -> str:
-    """A duration for people: `0.4 s`, `12 s`, `3 min 20 s`, `2 h 5 min`."""
+    """Format a duration: `0.4 s`, `12 s`, `3 min 20 s`, `2 h 5 min`."""
     if seconds < 9.95:
         return f"{seconds:.1f} s"
     whole = round(seconds)

@@ -34,10 +34,10 @@ class Hardware(msgspec.Struct, frozen=True):
 
     @property
     def fingerprint(self) -> str:
-        """The fingerprint as 16 hexadecimal digits.
+        """The fingerprint as 16 hex digits.
 
-        Memory counts in quarters of a power of two. The part that the system reserves differs from start to start, and
-        common sizes (12, 16, 24, 32 GB) lie in the middle of such a step.
+        Memory is bucketed in quarter powers of two: reserved memory varies between boots, and common sizes (12, 16,
+        24, 32 GB) fall mid-bucket.
         """
         rough = msgspec.structs.replace(self, memory=round(4 * math.log2(max(1, self.memory))))
         return hashlib.sha256(msgspec.json.encode(rough)).hexdigest()[:16]

@@ -93,7 +93,7 @@ def is_idle(load: DeviceLoad) -> bool:
 
 
 def busy_share(before: tuple[float, float], after: tuple[float, float]) -> float:
-    """The busy part of the time between two readings, 0 to 1. A reading is (busy seconds, all seconds)."""
+    """The busy fraction, 0 to 1, between two (busy seconds, total seconds) readings."""
     passed = after[1] - before[1]
     if passed <= 0:
         return 0.0
@@ -108,8 +108,8 @@ def cpu_seconds() -> tuple[float, float]:
     everything = idle = 0.0
     for one in _times_of_cores():
         fields = one._asdict()
-        # On Linux `user` and `nice` include the time of guests. `steal`, the time that the host of a virtual machine
-        # takes, is no work of this device.
+        # On Linux `user` and `nice` include guest time. `steal`, the time taken by the hypervisor, is not this device's
+        # work.
         everything += sum(seconds for name, seconds in fields.items() if not name.startswith("guest"))
         idle += fields["idle"] + fields.get("iowait", 0.0) + fields.get("steal", 0.0)
     return everything - idle, everything

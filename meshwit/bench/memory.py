@@ -1,4 +1,4 @@
-"""The memory that this process may use: that of the machine, or less under a control group."""
+"""Memory available to this process: physical memory, or a lower cgroup limit."""
 
 from __future__ import annotations
 
@@ -17,5 +17,5 @@ def usable_memory_bytes() -> int:
 
 @cache
 def job_memory_bytes() -> int:
-    """The most memory that a peer gives to the values of one job: the rest is for workers and the system."""
+    """Memory limit for one job's values; the rest is for workers and the system."""
     return usable_memory_bytes() * 3 // 4

@@ -60,7 +60,7 @@ class Gpus(msgspec.Struct, frozen=True):
 
 
 def probe_gpus() -> Gpus:
-    """Asks the driver; never raises. Without one it takes less than 1 ms, and `pynvml` is not imported."""
+    """Query the driver; never raises. Without one, takes under 1 ms and does not import `pynvml`."""
     if not (SYSTEM.may_have_nvidia_driver() and is_installed("pynvml")):
         return Gpus()
     try:
@@ -103,7 +103,7 @@ def _gpu(handle: Any) -> Gpu:
 
 
 def _optional_number(ask: Callable[[], Any]) -> int:
-    """The answer of an optional function; 0 if the driver, the GPU or the Python binding does not have it."""
+    """Call an optional function; 0 if the driver, GPU or Python binding lacks it."""
     with contextlib.suppress(pynvml.NVMLError, AttributeError, TypeError, ValueError):
         return max(0, int(ask()))
     return 0

@@ -1,7 +1,7 @@
-"""Child processes that measure together, one per core to measure. Orders and answers are lines of JSON.
+"""Benchmark child processes, one per measured core. Commands and results are JSON lines.
 
-A single core is measured in a child too: in the peer's own process the work and the event loop would slow each other
-down. All waits end when the crew's time is up, because its processes are killed then.
+Even a single core is measured in a child, to avoid contention with the peer's event loop. The processes are killed
+at the time limit, which ends all waits.
 """
 
 from __future__ import annotations
@@ -70,7 +70,8 @@ class ProbeCrew:
         self._close()
 
     def run(self, order: Order, size: int = 0) -> list[list[float]]:
-        """Runs one order on the first `size` processes, or on all, at once. Their answers in order. Raises OSError."""
+        """Run a command concurrently on the first `size` processes, or all. Returns results in order. Raises
+        OSError."""
         chosen = self._processes[: size or self.size]
         line = msgspec.json.encode(order) + b"\n"
         for process in chosen:

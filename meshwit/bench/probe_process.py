@@ -1,7 +1,7 @@
-"""The program of a measuring process: ``python -m meshwit.bench.probe_process``, started by `probe_crew`.
+"""Benchmark process entry point: ``python -m meshwit.bench.probe_process``, started by `probe_crew`.
 
-Orders come as lines of JSON on stdin, answers go as lines of JSON to stdout. It reports that it is ready once
-everything is imported and warm, and ends when stdin closes.
+Reads commands from stdin and writes results to stdout, as JSON lines. Reports ready after imports and warm-up, and
+exits when stdin closes.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ READY: Final = "ready"
 
 
 class Compute(msgspec.Struct, frozen=True, tag=True):
-    """Measure CPU work: answered with the units per second of each round."""
+    """Measure CPU work; the result is units per second for each round."""
 
     count: int
     round_s: float
@@ -25,7 +25,7 @@ class Compute(msgspec.Struct, frozen=True, tag=True):
 
 
 class Copy(msgspec.Struct, frozen=True, tag=True):
-    """Measure copies of memory: answered with the GB/s of each."""
+    """Measure memory copies; the result is GB/s for each."""
 
     array_bytes: int
     count: int
@@ -36,7 +36,7 @@ Order = Compute | Copy
 
 
 def carry_out(order: Order, mix: Mix) -> list[float]:
-    """Carries out an order; returns the rates of its rounds."""
+    """Run a command and return the rate of each round."""
     match order:
         case Compute(count=count, round_s=round_s, limit_s=limit_s):
             return unit_rounds(mix.unit, count, round_s, limit_s)
@@ -45,7 +45,7 @@ def carry_out(order: Order, mix: Mix) -> list[float]:
 
 
 def main() -> None:
-    """Carries out orders until stdin ends."""
+    """Run commands until stdin closes."""
     mix = Mix()
     mix.unit()
     _send(READY)

@@ -100,7 +100,7 @@ def _sees_our_cores_alone(cores: int) -> bool:
 
 
 def others_share(before: tuple[float, float], after: tuple[float, float], ours_s: float) -> float:
-    """The part of the cores' time between two readings that other programs used. A reading is (busy, all) seconds."""
+    """The fraction of CPU time used by other programs between two (busy, total) readings, in seconds."""
     return busy_share(before, (after[0] - ours_s, after[1]))
 
 

@@ -1,4 +1,4 @@
-"""Parser of requirement expressions: text to a tree of conditions, by recursive descent."""
+"""Recursive descent parser for requirement expressions."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ _NAME: Final = re.compile(r"[^\W\d][\w-]*(?:\.[\w-]+)*")
 
 @lru_cache(maxsize=256)
 def parse_requirement(text: str) -> Requirement:
-    """The requirement that a text describes; `NOTHING` for an empty text.
+    """Parse a requirement; `NOTHING` for an empty string.
 
     Raises:
-        ValueError: with the position, counted from 1, and what was expected there.
+        ValueError: with the 1-based position and what was expected there.
     """
     if len(text) > LENGTH_MAX:
         raise ValueError(f"a requirement has at most {LENGTH_MAX:,} characters, this one has {len(text):,}")
@@ -179,7 +179,7 @@ class _Parser:
         except ValueError:
             raise self._expected("a number, or a size such as 8GiB or 500MB") from None
 
-    # faults
+    # errors
 
     def _expected(self, what: str, hint: str = "") -> ValueError:
         token = self._token

@@ -1,6 +1,6 @@
-"""Requirements as a tree of conditions, and the check against the capabilities of a device.
+"""Requirement condition trees, evaluated against device capabilities.
 
-An unknown capability meets no condition; only `not` turns that around.
+An unknown capability meets no condition; only `not` inverts that.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ OPERATORS: Final[dict[str, Callable[[Any, Any], bool]]] = {
 
 
 class Requirement(msgspec.Struct, frozen=True):
-    """Conditions on the capabilities of a device. `str` gives a text that parses to an equal requirement."""
+    """Conditions on a device's capabilities. `str` round-trips through the parser."""
 
     binds: ClassVar[int] = 3
     """Precedence, for parentheses: 0 `or`, 1 `and`, 2 `not`, 3 the rest."""

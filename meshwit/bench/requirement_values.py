@@ -1,9 +1,9 @@
-"""Values in requirement expressions, and how the capabilities of a device compare with them.
+"""Values in requirement expressions, and their comparison with capabilities.
 
-A value of another kind than the one asked for compares with nothing. Versions compare to the precision that is asked
-for: 3.11.7 is `== 3.11` and `<= 3.11`, not `> 3.11`. Texts are equal letter by letter, and ordered only as versions.
+Values of different types never match. Versions compare at the requested precision: 3.11.7 is `== 3.11` and `<=
+3.11`, not `> 3.11`. Strings match exactly, and are ordered only as versions.
 
-Capabilities come from other devices, so no function here raises on any of them.
+Capabilities come from other devices, so nothing here raises on them.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class Size(msgspec.Struct, frozen=True):
 
 
 class Text(msgspec.Struct, frozen=True):
-    """A text. It holds at most one kind of quotes, since there are no escapes."""
+    """A string. Contains at most one kind of quote, since there are no escapes."""
 
     text: str
 
@@ -103,7 +103,7 @@ def _number(digits: str) -> int | float:
 
 
 def _versions(given: str, wanted: str) -> tuple[tuple[int, ...], tuple[int, ...]] | None:
-    """The two versions as numbers, to the precision of `wanted`; None if one is no version."""
+    """Both versions as numbers, at the precision of `wanted`; None if either is not a version."""
     found, asked = _VERSION.fullmatch(given.strip()), _VERSION.fullmatch(wanted.strip())
     if found is None or asked is None:
         return None

@@ -110,7 +110,7 @@ def _write(file: Path, history: History) -> None:
 
 
 def write_whole(file: Path, content: bytes) -> bool:
-    """Replaces a file so that readers see the old or the new content; False if it failed. Not flushed to the disk."""
+    """Replace a file atomically, without flushing to disk; False on failure."""
     try:
         file.parent.mkdir(parents=True, exist_ok=True)
         descriptor, name = tempfile.mkstemp(prefix=f".{file.name}.", dir=file.parent)

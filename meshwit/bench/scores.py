@@ -45,7 +45,7 @@ _REFERENCE: Final = {
     "gpu": (GPU_TFLOPS, "TFLOPS"),
 }
 _CEILING: Final = {"single": 1e4, "all": 1e7, "memory": 1e5, "disk": 1e5, "gpu": 1e7}
-"""Higher scores are clock faults or lies: a hundred times the fastest core, a thousand cores of those, ..."""
+"""Higher scores are clock errors or forged: 100 times the fastest core, 1,000 such cores, ..."""
 
 
 class Measured(msgspec.Struct, frozen=True):

@@ -1,4 +1,4 @@
-"""Sizes of memory as people write them: `8GiB`, `500 MB`."""
+"""Human-readable memory sizes: `8GiB`, `500 MB`."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def parse_size(text: str) -> int:
 
 
 def size_in_bytes(size: int | str) -> int:
-    """Bytes of a size that is a number of them, or a text for `parse_size`. Raises ValueError."""
+    """Convert a byte count or a `parse_size` string to bytes. Raises ValueError."""
     return parse_size(size) if isinstance(size, str) else size
 
 
@@ -48,7 +48,7 @@ def exact_size(size: int) -> str:
 
 
 def rough_size(size: float, digits: int = 1) -> str:
-    """The size for people, in a binary unit: `4.0 GiB`."""
+    """Format a size in a binary unit: `4.0 GiB`."""
     for unit in ("TiB", "GiB", "MiB", "KiB"):
         if size >= UNITS[unit]:
             return f"{size / UNITS[unit]:.{digits}f} {unit}"

@@ -1,6 +1,6 @@
-"""Unmet requirements of a device in words: "lacks gpu", "has memory 4 GiB, 8 GiB are required".
+"""Describe unmet requirements: "lacks gpu", "has memory 4 GiB, 8 GiB are required".
 
-The texts follow the name of one of several devices. `Requirement.lacks` describes "this device" instead.
+These messages follow a device name. `Requirement.lacks` describes "this device" instead.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Decides whether the device may work for the mesh now, by the condition that its owner has set."""
+"""Decide whether the owner's condition lets the device work for the mesh now."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ IDLE_AFTER_S: Final = 300.0
 
 
 def may_work(when: When, load: DeviceLoad) -> str:
-    """The reason why the device may not work for the mesh now; empty if it may.
+    """Why the device may not work for the mesh now; empty if it may.
 
-    If the system does not tell, the device may not work, since its owner set a condition.
+    A condition that the system cannot report counts as unmet.
     """
     match when:
         case "always":

@@ -1,4 +1,4 @@
-"""The table of commands, the group that imports a command when it is called, and the errors that end the process."""
+"""The command table, the lazily importing command group, and fatal error handling."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ else:
 
 
 OBJECTS_PER_COLLECTION: Final = 20_000
-"""New objects between two searches for cycles. Lower, and they take a tenth of a short command; higher, and a peer
-keeps garbage for longer."""
+"""Allocations between garbage collections. If lower, they take a tenth of a short command; if higher, a peer keeps
+garbage longer."""
 
 
 COMMANDS = {
@@ -111,7 +111,7 @@ class LazyCommands(click.Group):
             formatter.write_dl(list(COMMANDS.items()))
 
     def shell_complete(self, ctx: Any, incomplete: str) -> list[Any]:
-        """Commands or options that begin like this, without importing a command."""
+        """Commands or options with this prefix, without importing any command."""
         if incomplete.startswith("-"):
             return click.Command.shell_complete(self, ctx, incomplete)
         return [CompletionItem(name, help=summary) for name, summary in COMMANDS.items() if name.startswith(incomplete)]
@@ -176,7 +176,7 @@ def _no_space(error: OSError) -> CommandError:
 
 
 def main() -> None:
-    """Run the command line on `sys.argv` and leave the process with its exit code."""
+    """Run the CLI on `sys.argv` and exit with its code."""
     gc.set_threshold(OBJECTS_PER_COLLECTION)
     _open_closed_streams()
     _buffer_output()
@@ -203,11 +203,11 @@ def main() -> None:
         sys.exit(ExitCode.BUG)
     finally:
         signal.signal(signal.SIGINT, signal.SIG_IGN)  # a late Ctrl-C must not change the exit code
-        gc.freeze()  # nothing is left to find, and the search at the end of a process takes a tenth of its time
+        gc.freeze()  # the collection at exit finds nothing and takes a tenth of the run time
 
 
 def _complete(instruction: str) -> None:
-    """Answer a completion script that an earlier release installed, and leave. Click answers the others."""
+    """Serve a completion script from an earlier release, then exit. Click handles the others."""
     answer = completion.answer(meshwit, instruction)
     if answer is not None:
         print(answer)

@@ -1,6 +1,6 @@
-"""Measures through the running peer of this device, which then tells the result to all other peers.
+"""Benchmark through the local peer, which publishes the result to all others.
 
-If the peer cannot answer, the functions return None and the caller measures by itself.
+If the peer cannot respond, the functions return None and the caller measures directly.
 """
 
 from __future__ import annotations

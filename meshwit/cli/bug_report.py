@@ -1,4 +1,4 @@
-"""What a bug report needs, in one file: versions, findings, the mesh as this device sees it, and its log."""
+"""Bundle a bug report in one file: versions, findings, this device's view of the mesh, and its log."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ LOGS: Final = ("peer.log", "peer.log.1", "events.jsonl", "events.jsonl.1")
 
 
 def parts_of(home: Path | None, client: ControlClient | None, findings: Sequence[Finding]) -> Iterator[tuple[str, str]]:
-    """Name and text of each part. Keys, tokens, scripts and results are in none."""
+    """Name and text of each part. Excludes keys, tokens, scripts and results."""
     system = {"meshwit": __version__, "python": sys.version, "system": platform.platform()}
     yield "about.json", _json(system)
     yield "findings.json", _json(findings)

@@ -1,12 +1,12 @@
-"""Commands whose arguments and options stand in the signature of a function; click parses them.
+"""Build click commands from function signatures.
 
     app = CommandLine()
 
 
     @app.command()
-    def jobs(everything: Annotated[bool, Option("--all", help="List ended jobs too.")] = False) -> None: ...
+    def jobs(everything: Annotated[bool, Option("--all", help="List finished jobs too.")] = False) -> None: ...
 
-A parameter is a `bool`, `int`, `float`, `str`, `Path`, a `Literal` of texts, or a list of one of them.
+A parameter is a `bool`, `int`, `float`, `str`, `Path`, a string `Literal`, or a list of one of these.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _PLAIN = {str: click.STRING, int: click.INT, float: click.FLOAT, bool: click.BOO
 
 
 class Argument(NamedTuple):
-    """A value that is told by its place."""
+    """A positional argument."""
 
     metavar: str
     help: str
@@ -32,7 +32,7 @@ class Argument(NamedTuple):
 
 
 class Option:
-    """A value that is told by its name; without `names` that of the parameter is used."""
+    """A named option; `names` defaults to the parameter name."""
 
     def __init__(
         self,
@@ -42,7 +42,7 @@ class Option:
         default_shown: bool = True,
         **settings: Any,
     ) -> None:
-        """The limits include their values. Other settings are those of `click.Option`."""
+        """Limits are inclusive. Other settings go to `click.Option`."""
         self.names = names
         self.range = min, max
         self.default_shown = default_shown
@@ -122,7 +122,7 @@ class CommandLine:
         return add
 
     def built(self) -> click.Command:
-        """The command of click."""
+        """Build the click command."""
         commands = {name: _command(name, *made) for name, made in self._commands.items()}
         if self._group is None:
             (only,) = commands.values()
@@ -150,7 +150,7 @@ def _command(name: str, function: Callable[..., None], settings: Mapping[str, An
 
 
 def _plain(hint: Any) -> Any:
-    """The type without its notes, and without None."""
+    """The type with annotations and None stripped."""
     if get_origin(hint) is Annotated:
         hint = get_args(hint)[0]
     if get_origin(hint) in (Union, UnionType):
@@ -200,6 +200,6 @@ def _type(kind: Any, low: float | None, high: float | None) -> click.ParamType[A
         return click.Path(path_type=Path)
     if (low, high) != (None, None):
         limited: click.ParamType[Any] = (click.IntRange if kind is int else click.FloatRange)(low, high)  # type: ignore[arg-type]
-        limited.name = _PLAIN[kind].name  # the name stands in the error for a text that is no number
+        limited.name = _PLAIN[kind].name  # shown in the error for non-numeric input
         return limited
     return _PLAIN[kind]

@@ -1,7 +1,7 @@
-"""Completes words of the command line in shells: `meshwit --install-completion`.
+"""Shell completion: `meshwit --install-completion`.
 
-Scripts for bash, zsh and fish are those of click. Scripts that release 0.1.0 installed ask in another form
-(`complete_SHELL`), which PowerShell uses still; both get their answer.
+bash, zsh and fish use click's scripts. PowerShell and scripts installed by release 0.1.0 use another protocol
+(`complete_SHELL`); both are supported.
 """
 
 from __future__ import annotations
@@ -54,13 +54,13 @@ def this_shell() -> str:
 
 
 def script(command: click.Command, shell: str) -> str:
-    """The text that a shell reads to complete `meshwit`."""
+    """The shell's completion script for `meshwit`."""
     known = get_completion_class(shell)
     return POWERSHELL if known is None else known(command, {}, "meshwit", VARIABLE).source()
 
 
 def install(command: click.Command) -> str:
-    """Make the shell complete `meshwit` from its next start on; returns the file. Raises CommandError."""
+    """Install `meshwit` completion for new shells and return the file. Raises CommandError."""
     shell = this_shell()
     text = script(command, shell)
     home = Path.home()

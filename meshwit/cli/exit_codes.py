@@ -22,11 +22,11 @@ class ExitCode(enum.IntEnum):
 
 
 class CommandError(Exception):
-    """Ends a command with a message for people, without a traceback.
+    """Aborts a command with a user-facing message and no traceback.
 
     Attributes:
         message: what happened, with the values.
-        hint: how to solve it, perhaps several lines; may be empty.
+        hint: how to fix it; may be multiline or empty.
         code: the exit code.
     """
 

@@ -54,14 +54,14 @@ def follow_attached(
     resumed: bool = False,
     doubt: str = "",
 ) -> ExitCode:
-    """Follow the job to its end, then print and write its results; a signal ends the following, not the job.
+    """Follow the job to its end, then print and write its results. A signal only detaches.
 
     Args:
-        resumed: the job had ended as `view` tells, and goes on; what it computed before is kept.
+        resumed: the job had finished as in `view` and was resumed, keeping earlier results.
         doubt: why it may not be the latest, for `--json`.
 
     Raises:
-        CommandError: the job cannot be followed, or it has no result of a given name.
+        CommandError: the job cannot be followed, or a named result does not exist.
     """
     with in_process_peer() as block:
         code = _followed(client, view, options, home, resumed=resumed, doubt=doubt)
@@ -99,7 +99,7 @@ def _followed(
 
 
 def _kept(view: JobView, program: Program) -> str:
-    """Says that a resumed job is not run anew: its files and its script may have changed since."""
+    """Note that a resumed job does not start over, though its files and script may have changed."""
     ended = time.strftime("%H:%M", time.localtime(view.started + view.elapsed_s))
     kept = f"results from before {ended} may be used again, even if their files have changed since"
     with suppress(OSError, ValueError):
@@ -136,7 +136,7 @@ def _left(view: JobView, options: ResultOptions) -> ExitCode:
 
 
 def once_led(client: ControlClient, view: JobView) -> JobView:
-    """The job, after a wait if it is about to go on by itself with the devices that have just come back."""
+    """Return the job, first waiting if reconnected devices are about to resume it."""
     until = time.monotonic() + (LED_WITHIN_S if view.state == "held" else RESUMED_WITHIN_S)
     if view.state == "interrupted" and _goes_on_soon(client, view):
         print(f"{view.name} is interrupted: waiting a moment for it to continue by itself", file=sys.stderr)
@@ -163,7 +163,7 @@ def of_no_leader(view: JobView) -> CommandError:
 
 
 def until_back(view: JobView) -> str:
-    """What ends the wait of a job that is held without a decision."""
+    """Describe what a held job is waiting for when no decision is pending."""
     return f"it continues by itself when {view.submitter} is back"
 
 

@@ -1,8 +1,7 @@
-"""Handles Ctrl-C while a job runs: the first cancels it cleanly, the second kills it, the third stops waiting. A
-command that only follows a job stops following at the first.
+"""Handle Ctrl-C during a job: the first cancels it, the second kills it, the third stops waiting. A command that
+only follows a job detaches at the first.
 
-The signal handler only counts. The count is read between two looks at the job, so that no operation is interrupted
-halfway.
+The signal handler only counts. The count is read between polls, so no operation is interrupted halfway.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Finds the job that a person names: by its id, by the start of the id, or by its name."""
+"""Look up a job by id, id prefix or name."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def find_job(name: str, client: Lists) -> JobView:
 
 
 def find_doubted_job(name: str, client: Lists) -> tuple[JobView, str]:
-    """The same, and why it may not be the latest; that is printed too."""
+    """Find a job; also print and return why it may not be the latest."""
     jobs, me = jobs_for(name, client)
     try:
         meant = pick_job(name, jobs, me)
@@ -41,7 +41,7 @@ def find_doubted_job(name: str, client: Lists) -> tuple[JobView, str]:
 
 
 def pick_job(name: str, jobs: Sequence[JobView], me: str = "") -> JobView:
-    """The job that the name means on the device `me`. Texts that come from peers are made fit for one line.
+    """Resolve a job name on device `me`. Strings from peers are sanitized to one line.
 
     Raises:
         CommandError: no job matches, or several do.
@@ -77,7 +77,7 @@ def _fit(job: JobView) -> JobView:
 
 
 def ways_back(job: str, flags: str) -> list[str]:
-    """The commands for a job that continues while nobody follows it; see `result_flags`."""
+    """The commands for returning to a detached job; see `result_flags`."""
     return [
         f"follow it:        meshwit attach {job}{flags}",
         f"wait for results: meshwit result {job} --wait{flags}",

@@ -1,5 +1,4 @@
-"""Chooses the peer that a command about jobs asks. Each peer of the mesh knows all jobs, so the first of this device
-will do."""
+"""Choose the peer for job commands. Every peer knows all jobs, so the first local one will do."""
 
 from __future__ import annotations
 
@@ -35,7 +34,7 @@ def peer_for_jobs(home: Path | None, on: str) -> Iterator[ControlClient]:
 
 
 def tell_if_cut_off(client: ControlClient, job: JobView) -> None:
-    """Say that a command has reached no other device, where one may have taken the job over."""
+    """Warn that a command reached no other device, though one may have taken over the job."""
     others = [each for each in client.peers() if not each.me and each.state != "left"]
     if others and not job.program and all(each.state != "alive" for each in others):
         print(

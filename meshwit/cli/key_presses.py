@@ -1,4 +1,4 @@
-"""Single keys that a person presses at a terminal, without Enter."""
+"""Read single key presses from a terminal, without Enter."""
 
 from __future__ import annotations
 

@@ -85,7 +85,7 @@ def confirmed(question: str, yes: bool) -> None:
         return
     try:
         sure = click.confirm(question, err=True)
-    except click.Abort:  # Ctrl-C, or the end of what can be read
+    except click.Abort:  # Ctrl-C or EOF
         print(file=sys.stderr)
         if sys.stdin.isatty():
             raise CommandError("nothing was done", code=ExitCode.CANCELLED) from None
@@ -102,7 +102,7 @@ def stop(client: ControlClient, ask: Callable[[], object]) -> object:
     if not _gone(lambda: client.stopped_serving(), GONE_WITHIN_S):
         hint = f"end its process: {client.runtime.pid}"
         raise CommandError(f"the peer has not stopped within {GONE_WITHIN_S:g} s", hint, ExitCode.FAILED)
-    with contextlib.suppress(TrustError):  # else the next peer would begin beside this one
+    with contextlib.suppress(TrustError):  # or the next peer would start alongside this one
         _gone(lambda: FileLock.is_free(client.folder / LOCK_FILE), GONE_WITHIN_S)
     _gone(lambda: not client.process_lives(), PROCESS_GONE_WITHIN_S)
     return answer

@@ -1,8 +1,8 @@
-"""Reads the values of a job's parameters from the words of the command line: syntax only.
+"""Parse job parameters from the command line (syntax only).
 
 `--name value`, `--name=value`, `--name value value …` and a repeated `--name` for collections.
-`meshwit.parameter_texts` reads the texts by the type of the parameter. The job's start checks whether a value fits its
-type, with the conversions of the language.
+`meshwit.parameter_texts` parses the strings by parameter type. Values are type-checked at job start, using the
+language's conversions.
 """
 
 from __future__ import annotations
@@ -93,10 +93,10 @@ def read_parameters(
 def read_parameters_file(
     path: Path, parameters: Sequence[JobParameter], types: Mapping[str, ScriptType]
 ) -> dict[str, object]:
-    """The values in a JSON, TOML (`.toml`) or MessagePack file (`.msgpack`): an object with the parameters as keys.
+    """Read a JSON, TOML (`.toml`) or MessagePack (`.msgpack`) object keyed by parameter name.
 
-    A text for a number, a Bool or a collection is read as on the command line (`"12"`, `"1:240"`), a text for a file
-    type as a path relative to the folder of the file. Raises CommandError.
+    Strings for numbers, Bools and collections are parsed as on the command line (`"12"`, `"1:240"`); for file types,
+    as paths relative to the file's folder. Raises CommandError.
     """
     by_name = {one.name: one for one in parameters}
     values: dict[str, object] = {}
@@ -157,7 +157,7 @@ def unknown_parameter(name: str, parameters: Sequence[JobParameter], types: Mapp
 
 
 def list_parameters(parameters: Sequence[JobParameter], types: Mapping[str, ScriptType]) -> list[str]:
-    """The parameters of a job for people, one per line."""
+    """Format a job's parameters, one per line."""
     if not parameters:
         return ["it takes no parameters"]
     typed = {one.name: PREFIX * (one.name in OPTIONS) + one.name for one in parameters}

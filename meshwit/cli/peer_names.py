@@ -1,4 +1,4 @@
-"""Finds the peer that a person names: by name, by id, or by the start of either if it is unique."""
+"""Look up a peer by name, id, or a unique prefix of either."""
 
 from __future__ import annotations
 
@@ -59,5 +59,5 @@ def pick(name: str, candidates: Sequence[N], what: str = "peer is known") -> N:
 
 
 def shown(name: str) -> str:
-    """A name that a device gave itself, made fit for one line."""
+    """Sanitize a device's self-chosen name to one line."""
     return one_line(name, NAME_CHARS_MAX)

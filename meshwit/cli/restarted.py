@@ -1,4 +1,4 @@
-"""Runs `meshwit up` and starts it again when it fails, for systems that do not do that themselves.
+"""Restart `meshwit up` on failure, for systems that do not do so themselves.
 
 python -m meshwit.cli.restarted [options of `meshwit up`]
 """
@@ -14,7 +14,7 @@ from meshwit.system.service_plans import RESTART_AFTER_S, USAGE_CODE
 
 
 def run_restarted(command: Sequence[str], pause_s: float = RESTART_AFTER_S) -> int:
-    """Run the command until it ends well, or because of wrong options, and return its exit code."""
+    """Rerun the command until it succeeds or has a usage error; return its exit code."""
     while True:
         code = subprocess.call(command)
         if code in (0, USAGE_CODE):

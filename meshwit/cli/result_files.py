@@ -1,9 +1,8 @@
-"""Writes results that are files, and gives each its name.
+"""Name and write file results.
 
-A blob becomes `<name><suffix>`; several in one value become `<name>/0000<suffix>`, numbered by their place. What is
-there of the user's own stays, since the script may read it: then they become `<name>-result<suffix>` or go to
-`<name>-results/`. Each file is written whole or not at all and replaces a file of that name. One that cannot be written
-does not stop the others.
+A blob becomes `<name><suffix>`; several in one value become `<name>/0000<suffix>`, numbered by position. User files
+are preserved, since the script may read them: results then go to `<name>-result<suffix>` or `<name>-results/`. Each
+file is written atomically, replacing any of that name. One failed write does not stop the others.
 """
 
 from __future__ import annotations
@@ -33,15 +32,15 @@ _CHUNK_BYTES = 1 << 20
 
 
 class Written(NamedTuple):
-    """The files of one result, by blob; `folder` is None for a single file.
+    """The files of one result; `folder` is None for a single file.
 
     Attributes:
-        files: blob -> file, for those that were written.
-        written: number of places written; a blob in two places is two files.
-        errors: errors, one line each.
+        files: blob -> written file.
+        written: file count; a blob that occurs twice is two files.
+        errors: one line each.
         older: number of files in the folder from earlier runs.
-        moved: files of the user's own that had one of these names, with their new ones.
-        kept: the file of the user's own that has the name of the result, and stays as it is.
+        moved: conflicting user files, with their new names.
+        kept: the user file with the result's name, left untouched.
     """
 
     files: dict[Blob, Path]
@@ -87,13 +86,13 @@ def _files_in(folder: Path) -> list[Path]:
 
 
 def _is_own(folder: Path) -> bool:
-    """True for a folder of the user's own: it has files, of which none was written by a command."""
+    """True for a user folder: it has files, none written by a command."""
     return bool(found := _files_in(folder)) and not any(WrittenFiles().among(found))
 
 
 def _write(folder: Path | None, named: dict[Path, Blob]) -> Written:
     files: dict[Blob, Path] = {}
-    fresh: dict[Blob, Path] = {}  # without the user's own files, which get no second names
+    fresh: dict[Blob, Path] = {}  # excludes user files, which are never hard-linked
     moved: dict[Path, Path] = {}
     failed: dict[str, list[Path]] = {}
     count = 0
@@ -117,8 +116,7 @@ def _write(folder: Path | None, named: dict[Path, Blob]) -> Written:
 
 
 def _linked(file: Path, path: Path) -> bool:
-    """Give a file that was just written a second name, so that equal ones take the disk's room once; False if the disk
-    knows no such names."""
+    """Hard-link a newly written file so duplicates share disk space; False if unsupported."""
     fresh = path.with_name(f".{path.name}.part")
     try:
         fresh.unlink(missing_ok=True)
@@ -127,7 +125,7 @@ def _linked(file: Path, path: Path) -> bool:
     except OSError:
         return False
     finally:
-        with contextlib.suppress(OSError):  # renaming one name of a file to another one does nothing
+        with contextlib.suppress(OSError):  # renaming between hard links to one file is a no-op
             fresh.unlink(missing_ok=True)
     return True
 
@@ -146,6 +144,6 @@ def _older(folder: Path | None, named: dict[Path, Blob]) -> int:
 
 
 def write_blob(blob: Blob, path: Path) -> None:
-    """Copy a blob's bytes to a file, whole or not at all. Raises OSError."""
+    """Copy a blob to a file atomically. Raises OSError."""
     with blob.open() as source:
         write_whole(path, iter(lambda: source.read(_CHUNK_BYTES), b""))

@@ -18,7 +18,7 @@ _JOBS_MAX: Final = 256
 
 
 def remember_out(job: str, out: Path) -> None:
-    """Note the folder that a command has named for a job. A cache that cannot be written is no reason to fail."""
+    """Record a job's output folder. Ignores an unwritable cache."""
     if job and out != Path():
         known = {**_read(), job: os.fsencode(out.absolute())}
         with contextlib.suppress(OSError):
@@ -28,7 +28,7 @@ def remember_out(job: str, out: Path) -> None:
 
 
 def out_of(job: str, given: Path | None, *, quiet: bool) -> Path:
-    """The folder that is given; without one that of the job's run, which is said."""
+    """Return the given folder, or else report and return the one from the job's run."""
     if given is not None or (known := _read().get(job)) is None:
         return given or Path()
     if not quiet:

@@ -1,8 +1,8 @@
-"""Runs a job by the peer of this device: the peer has the mesh, this process only follows the job.
+"""Run a job through the local peer; this process only follows it.
 
-If no peer runs but the device is a member of a mesh, this process is a peer itself for as long as it needs one. If the
-device is in no mesh, or its peer leads no jobs for others, the functions return None and the caller runs the job
-itself. Modules that only a peer needs are imported once there is one.
+On a mesh member with no running peer, this process becomes a peer for as long as needed. If the device is in no
+mesh, or its peer does not lead jobs for others, the functions return None and the caller runs the job itself.
+Peer-only modules are imported lazily.
 """
 
 from __future__ import annotations
@@ -76,7 +76,7 @@ RESTART = (
     else "to use the mesh, wait until the peer is idle: it then restarts"
 )
 NOTICED_WITHIN_S = 4.0
-"""Time in which a peer without work notices what was installed, and begins to start again."""
+"""Time for an idle peer to notice an installation and begin restarting."""
 
 
 def start_by_peer(
@@ -97,7 +97,7 @@ def start_by_peer(
 
 
 def _started(client: ControlClient, asked: Submit, codec: Codec, watching: Watcher) -> WatchedJob:
-    """Start a job, and say so if the mesh refuses this device: the job runs here alone then."""
+    """Start a job; warn if the mesh rejects this device, since the job then runs only here."""
     job = job_submission.start(client, asked, codec, _onlooker(watching))
     if is_marked(client.folder):
         with contextlib.suppress(PeerError):
@@ -107,7 +107,7 @@ def _started(client: ControlClient, asked: Submit, codec: Codec, watching: Watch
 
 
 class CodecAsNeeded(Codec):
-    """Knows all types of the installed controllers, but imports these only for a value that is not plain."""
+    """Codec for all installed controller types; imports controllers only for non-plain values."""
 
     def tagged(self, tag: str) -> WireType:
         """The type of a wire tag."""
@@ -160,7 +160,7 @@ def leave_to_peer(program: Program, job: CheckedJob, params: Mapping[str, object
 def plan_by_peer(
     program: Program, job: CheckedJob, params: Mapping[str, object], options: RunOptions
 ) -> list[str] | None:
-    """The shares of the peers in the job, led by the first running peer, for people; None if no peer can lead it.
+    """A human-readable plan of each peer's share, with the first running peer as leader; None if none can lead.
     Raises as `start_by_peer`."""
     return _asked(program, job, params, options, lambda client, asked, _codec: job_submission.plan(client, asked))
 
@@ -233,7 +233,7 @@ def _asked(
         newer = peer_controllers.newer_than_peer(
             client.peers(), compiling.installed_registry(), job_analysis.names_used(program, job.name)
         )
-        if client.runtime != refusing:  # it has started again meanwhile
+        if client.runtime != refusing:  # it has since restarted
             return _asked(program, job, params, options, ask)
         if not newer:
             print(OTHERS, file=sys.stderr)
@@ -256,7 +256,7 @@ def _leading_peer(options: RunOptions) -> ControlClient | None:
 
 
 def explained_by_peers(faults: list[Diagnostic]) -> list[Diagnostic]:
-    """The faults of a script; those that a controller of other peers may explain say so."""
+    """Annotate the script errors that a controller on another peer may explain."""
     if not any(one.code in ("WIT202", "WIT203") for one in faults) or first_running() is None:
         return faults
     try:

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from meshwit.cli import compiling
     from meshwit.client import session as local_session
     from meshwit.lang.check import job_analysis
-else:  # most of all modules: a job that the running peer checks and leads needs none of them
+else:  # the bulk of the imports; not needed when the running peer checks and leads the job
     local_session, job_analysis = lazy_module("meshwit.client.session"), lazy_module("meshwit.lang.check.job_analysis")
     parameters, compiling = lazy_module("meshwit.parameters"), lazy_module("meshwit.cli.compiling")
 
@@ -57,7 +57,7 @@ class FinishedJob(NamedTuple):
 
 
 class TypesAsNeeded(Mapping[str, ScriptType]):
-    """The types of results by name, but for those whose values look the same without: these need no controllers."""
+    """Result types by name, omitting those that do not affect display, to avoid loading controllers."""
 
     PLAIN: Final = frozenset(("Bool", "Int", "Long", "Double", "String", "Object", "Array", "Tuple"))
 
@@ -127,7 +127,7 @@ def run_unchecked(source: ScriptSource, options: RunOptions) -> tuple[FinishedJo
 
 @contextmanager
 def _watched(options: RunOptions) -> Iterator[tuple[Incidents, Interrupts]]:
-    """A block in which a job is shown, can be interrupted, and errors of its peer are those of the command."""
+    """Within the block, show the job, handle interrupts and convert peer errors to command errors."""
     with watcher(options) as shown, Interrupts() as interrupts, peer_errors_reported():
         watches, reads = options.watch and not options.as_json, not (options.quiet or options.as_json)
         yield Incidents(shown, names_left_out=watches, names_earlier_runs=reads), interrupts
@@ -197,7 +197,7 @@ def _started(
 
 
 def plan_job(program: Program, job: CheckedJob, options: RunOptions) -> list[str]:
-    """The shares of the peers in the job, for people. Raises what `run_job` raises."""
+    """A human-readable plan of each peer's share. Raises as `run_job`."""
     params = _parameters(program, job, options)
     with parameter_errors_reported(job, program.offer.types), peer_errors_reported():
         lines = None if options.alone else plan_by_peer(program, job, params, options)

@@ -21,9 +21,9 @@ _POWERS = {"": 0, "k": 1, "m": 2, "g": 3, "t": 4}
 class RunOptions(NamedTuple):
     """The options of one run.
 
-    `arguments` are the words that are not options of the command: the parameters of the script. With `detach` nobody
-    follows the job. Its outcome is kept for `keep_s` seconds; `standbys` peers can take it over. `on_end`
-    says how the peer tells of its end. `typed` are the names of the options that were given.
+    `arguments` holds the non-option words: the script's parameters. With `detach` the job is not followed. Its
+    outcome is kept for `keep_s` seconds; `standbys` peers can take it over. `on_end` sets the completion
+    notification. `typed` names the options given explicitly.
     """
 
     script: str

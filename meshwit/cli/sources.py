@@ -1,4 +1,4 @@
-"""Reads scripts from files, folders and stdin, and writes files whole or not at all."""
+"""Read scripts from files, folders and stdin, and write files atomically."""
 
 from __future__ import annotations
 
@@ -86,9 +86,9 @@ def _scripts_of(folder: Path) -> str:
 
 
 def write_whole(path: Path, source: Iterable[bytes]) -> None:
-    """Write a file whole or not at all.
+    """Write a file atomically.
 
-    A file that was there keeps its permissions; a link stays a link. Raises OSError; then nothing has changed.
+    Preserves existing permissions and links. Raises OSError, leaving the file unchanged.
     """
     with whole_file(path.resolve()) as file:
         file.writelines(source)

@@ -1,7 +1,7 @@
-"""Sends short calls of a `map` in groups: a task and a future of its own cost fifty times as much as an empty call.
+"""Group the short calls of a `map`: a task and a future cost 50 times as much as an empty call.
 
-A group is one task, see `exec.grouped_calls`. Calls that it has not made become tasks of their own, and so do all
-if the task fails, and one that failed on another device: failures are judged call by call.
+A group is one task; see `exec.grouped_calls`. Failures are handled per call, so a call becomes its own task if the
+group did not run it, the group's task failed, or it failed on another device.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ class CallGroup:
         self._task.add_done_callback(self._ended)
 
     def cancel(self) -> None:
-        """Cancel the calls that have not left."""
+        """Cancel unsent calls."""
         self._is_cancelled = True
         for future in (self._task, *self.rest):
             future.cancel()
@@ -102,7 +102,7 @@ class CallGroup:
                 again.append(Entry(Future(), (head, buffers, *self._code), place=place))
             self.rest += [entry.future for entry in again]
             self.future.set_result(None)
-        except Exception as reason:  # as for a function whose module was loaded again meanwhile
+        except Exception as reason:  # e.g. the function's module was reloaded
             self.future.set_exception(reason)
         finally:
             self._stream.follow(again, max(0, made - 1))
@@ -111,7 +111,7 @@ class CallGroup:
         unpickled = (loaded(*each) if type(each) is tuple else each for each in outcome.values)
         try:
             self.values.extend(outcome.values if FIXED.issuperset(map(type, outcome.values)) else unpickled)
-        except Exception:  # a result cannot be read: its own future tells why
+        except Exception:  # unreadable result: its own future reports why
             left = outcome.values[len(self.values) :]
             for each in left:
                 self._settle(True, *(each if type(each) is tuple else (pickle.dumps(each), [])))

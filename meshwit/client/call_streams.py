@@ -1,7 +1,7 @@
-"""Streams for the calls of one executor: chooses how each function crosses, and which peers may run it.
+"""An executor's call streams: choose how each function is serialized and which peers may run it.
 
-The devices that may run any function of the program get all calls in one form. Where another device allows functions
-of a package by name only, calls of such functions take that form, with plain arguments, so that it can help.
+Devices that may run any of the caller's functions get all calls in one form. If another device allows a package's
+functions only by name, those calls are sent by name with plain arguments so it can help.
 """
 
 from __future__ import annotations
@@ -60,19 +60,19 @@ NO_FUNCTION: Final = (
 )
 SAME_PYTHON: Final = f"python == {sys.version_info.major}.{sys.version_info.minor}"
 FIELD_BYTES_MAX: Final = 4 * 1024 * 1024
-"""Longer settings and initializers cross as blobs: a message between peers holds 16 MiB."""
+"""Larger settings and initializers are sent as blobs: peer messages are limited to 16 MiB."""
 _log = logging.getLogger("meshwit")
 Call = tuple[tuple[Any, ...], dict[str, Any]]
 """Positional and keyword arguments."""
 
 
 class CallForm(NamedTuple):
-    """A way in which calls cross.
+    """A serialization format for calls.
 
     Attributes:
-        activity: that makes the calls.
-        arguments: number of its arguments, see `lang.runtime.item_calls`.
-        needs: requirement for other peers, besides that of the activity.
+        activity: runs the calls.
+        arguments: its argument count; see `lang.runtime.item_calls`.
+        needs: requirement for other peers, besides the activity's.
         hint: what to do if no peer can run it.
     """
 
@@ -90,11 +90,11 @@ BY_VALUE: Final = CallForm("Python.CallPickled", 3, SAME_PYTHON, NO_PICKLE)
 
 @dataclass(slots=True)
 class ProgramMoment:
-    """The program as it is now.
+    """A snapshot of the caller.
 
     Attributes:
-        version: of its code, environment and settings.
-        programs: as the activities that make calls get it, by their names; filled when it is first needed.
+        version: covers its code, environment and settings.
+        programs: the snapshot as each call activity receives it, by activity name; filled lazily.
     """
 
     version: object = field(default_factory=lambda: (code_version(), environment_version(), settings_version()))
@@ -103,11 +103,11 @@ class ProgramMoment:
 
 @dataclass(slots=True)
 class CallSeries:
-    """Calls that all find their function and the program as the first did: those of a `map`, or a single one.
+    """Calls that share one snapshot of the function and caller: a `map`, or a single call.
 
     Attributes:
-        function: or the name of an activity.
-        copies: all arguments of the next calls are copied, large arrays too: they may change before the calls leave.
+        function: a callable or an activity name.
+        copies: copy all arguments of later calls, even large arrays, since they may change before being sent.
     """
 
     function: Callable[..., Any] | str
@@ -118,11 +118,11 @@ class CallSeries:
 
 
 class CallStreams:
-    """See the module. Safe for threads.
+    """Routes an executor's calls to streams. Thread-safe.
 
     Args:
-        here: use a peer in this process even if one runs on this device.
-        tasks_max: limit for the tasks that run at the same time.
+        here: use an in-process peer even if one runs on this device.
+        tasks_max: maximum concurrent tasks.
         initializer: called with its arguments in each process before its first task.
         per_process: calls after which a process is replaced; 0 for never.
     """
@@ -140,12 +140,12 @@ class CallStreams:
         self._limit = None if tasks_max is None else TaskLimit(tasks_max)
         self._initializer = initializer
         self.id = uuid.uuid4().hex
-        """Worker processes empty the caches of functions for each new one."""
+        """Worker processes clear function caches for each new id."""
         self.reuses_processes = False
         """True to share worker processes with the program's other executors that set this."""
         self._lock = threading.Lock()
         self._streams: dict[tuple[CallForm, StreamNeeds], tuple[ProgramMoment, Stream]] = {}
-        """Each with the state of the program that it was opened for."""
+        """Each stream with the caller snapshot it was opened for."""
         self._former: list[Stream] = []
         self._peer = None if here or in_task() else first_peer()
         if self._peer is None and not (here or in_task()):
@@ -166,7 +166,7 @@ class CallStreams:
 
     @property
     def is_used(self) -> bool:
-        """True once calls may have left."""
+        """True once calls may have been sent."""
         return bool(self._streams)
 
     @property
@@ -180,8 +180,8 @@ class CallStreams:
         return self._stream(PICKLED, StreamNeeds()).slots
 
     def call_function(self, series: CallSeries, calls: list[Call], places: Sequence[int] = ()) -> list[Future[Any]]:
-        """Run calls of a function; `places` are theirs in their `map`. Those that cannot be pickled fail. Raises
-        RuntimeError once closed."""
+        """Run function calls; `places` are their `map` indices. Unpicklable calls fail. Raises RuntimeError once
+        closed."""
         function = series.function
         if not callable(function):
             raise TypeError(f"{type(function).__name__} is not a function")
@@ -201,7 +201,7 @@ class CallStreams:
         self._check_open()
         try:
             packed = series.packed = series.packed or self._functions.packed(function)
-        except Exception as reason:  # pickle raises all kinds
+        except Exception as reason:  # pickle can raise anything
             explained(reason, function)
             return [_failed(reason) for _ in calls]
         form = self._form_for(packed)
@@ -218,7 +218,7 @@ class CallStreams:
         return [next(submitted) if isinstance(each, tuple) else each for each in found]
 
     def call_group(self, series: CallSeries, calls: FlatCalls, first: int) -> CallGroup | None:
-        """Run further calls of a `map` as one task, from the place `first` on; None if they have to go one by one."""
+        """Run `map` calls from index `first` as one task; None if they must run individually."""
         packed = series.packed
         if packed is None or isinstance(packed.code, Blob) or series.needs.retries or self._per_process:
             return None
@@ -252,20 +252,20 @@ class CallStreams:
         return stream.submit((call, crossing))
 
     def close(self, *, cancel_waiting: bool = False) -> None:
-        """Accept no more calls; with `cancel_waiting` cancel those that have not left."""
+        """Stop accepting calls; `cancel_waiting` cancels unsent ones."""
         for stream in self._closing():
             if cancel_waiting:
                 stream.cancel_waiting()
             stream.close()
 
     def cancel(self) -> None:
-        """Accept no more calls, and end all that wait or run."""
+        """Stop accepting calls and cancel all pending and running ones."""
         for stream in self._closing():
             stream.cancel()
 
     def wait(self) -> None:
         """Wait for the end of all calls."""
-        for _ in range(2):  # calls of the first ones may go on in others
+        for _ in range(2):  # calls may move on to other streams
             for stream in self._all():
                 stream.wait()
 
@@ -287,7 +287,7 @@ class CallStreams:
             raise BrokenExecutor(self._broken)
 
     def _copied(self, items: list[Any]) -> list[Any]:
-        """Items of native types as they are now: a stream encodes them later."""
+        """Snapshot items of native types, since the stream encodes them later."""
         try:
             header, buffers = self._codec.encode(items)
         except (CodecError, OSError):  # the stream gives each call its error
@@ -332,7 +332,7 @@ class CallStreams:
             return stream
 
     def _open_here(self, form: CallForm, needs: StreamNeeds, moment: ProgramMoment) -> Stream:
-        """The stream that goes on in this process when the peer of this device is gone."""
+        """Open the in-process fallback stream for when the local peer is gone."""
         with self._lock:
             if self._peer is not None:
                 self._peer = None
@@ -391,7 +391,7 @@ class CallStreams:
         return remote_streams.open_stream(self._peer, asked, self._codec)
 
     def _program(self, form: CallForm) -> CallingProgram:
-        """This program, with its modules for devices that run pickled calls; others have no business with them."""
+        """Describe the caller. Only devices that run pickled calls get its modules."""
         archive = MODULES.current() if self._peer is not None and form.activity == PICKLED.activity else b""
         modules = [self._kept(archive)] if archive else []
         return current_program(
@@ -404,7 +404,7 @@ class CallStreams:
         )
 
     def _shortened(self, program: CallingProgram) -> CallingProgram:
-        """The program for a message to the peer, with its long fields as blobs."""
+        """The caller's description for a peer message, with large fields as blobs."""
         for name in ("settings", "values", "initializer"):
             if len(data := getattr(program, name)) > FIELD_BYTES_MAX:
                 blob = self._blobs.put(data)
@@ -413,7 +413,7 @@ class CallStreams:
         return program
 
     def _kept(self, archive: bytes) -> Blob:
-        """The archive of the program's modules, for other devices. On a full disk these get none, and do not help."""
+        """Store the caller's module archive for other devices. If the disk is full they get none and cannot help."""
         try:
             return self._blobs.put(archive)
         except OSError as reason:

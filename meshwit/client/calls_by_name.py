@@ -1,8 +1,8 @@
-"""Calls of functions by name, with plain values: the form in which devices of other people can help.
+"""Call functions by name with plain values, so that other users' devices can help.
 
-A program must not notice that form. So its arrays are its own, and a call that raises an exception, or whose result
-is no plain value, is made again as a pickled one, on the devices of the program's person. Settings cross as pickles
-too: a call whose outcome they may change stays there, unless the program has chosen the devices.
+This must be transparent to the caller. It owns its arrays, and a call that raises or returns a non-plain value is
+rerun pickled on the owner's devices. Settings are pickled too, so calls they may affect stay on those devices unless
+the caller chose the devices.
 """
 
 from __future__ import annotations
@@ -53,10 +53,10 @@ class SharedFunctions:
 
 
 class RepeatedCalls:
-    """Calls by name that are made once more as pickled ones. They share a stream for as long as any of them runs.
+    """Reruns by-name calls as pickled calls. They share a stream while any is running.
 
     Args:
-        open: opens that stream. Raises any error.
+        open: opens that stream; may raise anything.
     """
 
     def __init__(self, shared: SharedFunctions, open: Callable[[], Stream]) -> None:
@@ -67,7 +67,7 @@ class RepeatedCalls:
         self._running = 0
 
     def again(self, entry: Entry, fault: TaskFault) -> None:
-        """Give the future of an entry the outcome of the second call; its first fault if no device can make that."""
+        """Resolve an entry's future with the rerun's outcome, or the original error if no device can rerun it."""
         name, arguments, named = entry.item
         if fault.kind == "unencodable":
             self._shared.need_pickle.add(name)
@@ -76,7 +76,7 @@ class RepeatedCalls:
             try:
                 call = pack_call(PackedFunction(find_function(name, None)), tuple(arguments), named or {})
                 future = self._submit(call)
-            except Exception:  # of pickling, or of a peer that is gone
+            except Exception:  # pickling failed, or the peer is gone
                 future = Future()
                 future.set_exception(StreamEndedError())
         future.add_done_callback(partial(self._settle, entry, fault))

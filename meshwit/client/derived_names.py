@@ -1,4 +1,4 @@
-"""Finds the names that the program's own modules have computed on import from settings that have changed."""
+"""Find names that the caller's modules derived at import time from settings that have changed."""
 
 from __future__ import annotations
 
@@ -9,20 +9,20 @@ from typing import Any, Final, TypeAlias
 from meshwit.client.module_names import CALLED, NamePath, ValueOrigin, sources
 
 _ANY_MODULE: Final = ""
-"""The home of a name that was imported by `from`."""
+"""Placeholder module for a name imported with `from`."""
 _Place: TypeAlias = tuple[str, str]
 """Module and name."""
 
 
 class DerivedNames:
-    """Remembers each name that has ever changed: a worker may have imported a module while it was."""
+    """Tracks every name that ever changed: a worker may have imported a module in the meantime."""
 
     def __init__(self) -> None:
         self._sources: dict[str, dict[str, set[_Place]]] = {}
         self._changed: set[_Place] = set()
 
     def read(self, name: str, module: ModuleType, text: bytes, origins: Mapping[str, Any]) -> Iterable[str]:
-        """Note from what a module computes its names, and return these."""
+        """Record the dependencies of a module's names, and return the names."""
         found = sources(text)
         set_here = {each for each, origin in origins.items() if origin is not ValueOrigin.IMPORTED}
         set_here |= {each.removesuffix(CALLED) for each in found}
@@ -52,12 +52,12 @@ class DerivedNames:
         return (_ANY_MODULE, name) in self._changed
 
     def _note(self, module: str, name: str) -> None:
-        """A class changes with its attributes, which its body names alone."""
+        """A class changes with its attributes, which its body refers to unqualified."""
         self._changed.update((home, part) for home in (module, _ANY_MODULE) for part in name.split("."))
 
 
 def _place(name: str, module: ModuleType, path: NamePath, set_here: set[str]) -> _Place:
-    """Where the value lies that a module reads by that path."""
+    """Locate the value that a module reads through that path."""
     while len(path) > 1 and isinstance(inner := vars(module).get(path[0]), ModuleType):
         module, path = inner, path[1:]
         name, set_here = module.__name__, {path[0]}

@@ -1,8 +1,8 @@
-"""Direct calls: a program that waits for each of its calls has a worker process of this device to itself.
+"""Direct calls: dedicate a local worker process to a caller that waits for each call.
 
-Calls usually pass the leader, which spreads them. That helps nobody who makes one short call after the other. So after
-`IN_A_ROW` of them a task is started that answers such calls itself, see `exec.served_calls`. It takes one slot for
-about `LENT_S`, and ends as soon as the program pauses, makes several calls at a time, or makes long or large ones.
+Calls normally go through the leader for distribution, which does not help short sequential calls. After `IN_A_ROW`
+of them, a task starts to serve them directly; see `exec.served_calls`. It holds one slot for about `LENT_S`, and
+exits once the caller pauses or makes concurrent, long or large calls.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ from meshwit.plugins.python import pickled
 _log: Final = logging.getLogger(__name__)
 IN_A_ROW: Final = 8
 ROW_MAX: Final = 512
-"""The same after attempts for which no worker process was free in time."""
+"""Upper bound on that threshold after attempts that found no free worker in time."""
 PAUSE_S: Final = 0.05
-"""Calls that take longer, or follow later, would gain nothing that anybody notices."""
+"""Longer calls or gaps would gain nothing noticeable."""
 LENT_S: Final = 0.5
-"""Then others who wait for the slot have their turn."""
+"""After this, the slot is released to other waiters."""
 OPENING_MAX_S: Final = 0.1
 """A device whose slots are all taken runs direct calls later; others may be free."""
 BYTES_MAX: Final = 64 * 1024
@@ -41,11 +41,11 @@ Item: TypeAlias = tuple[Any, ...]
 
 
 class DirectCalls:
-    """The direct calls of one stream. Safe for threads.
+    """The direct calls of one stream. Thread-safe.
 
     Args:
         stream: runs all other calls.
-        lend: opens a stream to this device alone. Raises any error.
+        lend: opens a local-only stream; may raise anything.
     """
 
     def __init__(self, stream: Stream, lend: Callable[[], Stream]) -> None:
@@ -53,7 +53,7 @@ class DirectCalls:
         self._lend = lend
         self._lock = threading.Lock()
         self._row = 0
-        """Short calls so far, each made when the one before had ended."""
+        """Number of consecutive short sequential calls."""
         self._enough = IN_A_ROW
         self._last = 0.0
         self._is_closed = False
@@ -62,11 +62,11 @@ class DirectCalls:
         self._call: Entry | None = None
         """The call that runs."""
         self._served = 0
-        """Answers of the present line."""
+        """Results received on the current connection."""
         self._lent: Stream | None = None
 
     def submit(self, item: Item) -> Future[Any] | None:
-        """Run a call directly; None if the stream shall run it."""
+        """Run a call directly; None if the stream should run it."""
         now, limit = time.monotonic(), self._stream.limit
         with self._lock:
             line, is_free = self._line, self._call is None
@@ -94,7 +94,7 @@ class DirectCalls:
         return future
 
     def close(self) -> None:
-        """End the task that answers calls, after the one that runs."""
+        """Stop the serving task after the current call."""
         with self._lock:
             self._is_closed = True
             if self._line is not None and self._call is None:
@@ -103,7 +103,7 @@ class DirectCalls:
             self._lent.close()
 
     def cancel(self) -> None:
-        """End it now."""
+        """Stop the serving task now."""
         self.close()
         if self._lent is not None:
             self._lent.cancel()
@@ -116,7 +116,7 @@ class DirectCalls:
     # --- the thread that reads answers ---------------------------------------------------------------------------
 
     def _main(self, first: Item) -> None:
-        """Have a worker process answer calls, from the first one on, until they stop."""
+        """Serve calls from a worker process, starting with `first`, until they stop."""
         task: Future[Any] | None = None
         self._served = 0
         try:
@@ -148,7 +148,7 @@ class DirectCalls:
         self._has_thread = False
 
     def _read(self, line: LocalLine) -> None:
-        """Deliver answers until the calls stop. Raises OSError."""
+        """Deliver results until the calls stop. Raises OSError."""
         ends = time.monotonic() + LENT_S
         while True:
             answer = line.receive(PAUSE_S)
@@ -174,7 +174,7 @@ class DirectCalls:
 
 
 def _accepted(listener: Listener, task: Future[Any]) -> LocalLine:
-    """The line to the worker process that runs the task. Raises OSError if none comes in time."""
+    """Accept the connection from the task's worker process. Raises OSError on timeout."""
     ends = time.monotonic() + OPENING_MAX_S
     while time.monotonic() < ends and not task.done():
         line = listener.accept(OPENING_MAX_S / 10)

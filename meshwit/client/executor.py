@@ -1,11 +1,11 @@
-"""Runs Python functions and activities on the mesh, with the interface of `concurrent.futures`.
+"""Run Python functions and activities on the mesh through the `concurrent.futures` interface.
 
     with meshwit.Executor() as executor:
         futures = [executor.submit(lambda row: sum(row), row) for row in rows]
 
-The peer of this device spreads the calls over its mesh. Without a running peer, or with `here`, a peer in this process
-runs them. Any function works, with the program's modules, folder and environment as they are now. Devices of other
-people run only functions of packages that their owners allow, and accept pickles only if their owners allow that.
+The local peer distributes calls over its mesh. Without a running peer, or with `here`, an in-process peer runs them.
+Any function works, and sees the caller's current modules, folder and environment. Other users' devices run functions
+only from packages their owners allow, and accept pickles only if allowed.
 """
 
 from __future__ import annotations
@@ -42,25 +42,25 @@ from meshwit.peer.protocol.stream_needs import StreamNeeds
 
 Function = str | Callable[..., Any]
 _AHEAD_SHARE_MAX: Final = 1 / 16
-"""Of the memory, for the arguments that `map` reads from a generator before their results are taken."""
+"""Fraction of memory for arguments that `map` reads ahead from a generator."""
 
 
 class Executor(FuturesExecutor):
-    """An executor for calls on the mesh. Safe for threads; use it as a block, or call `shutdown`.
+    """An executor for calls on the mesh. Thread-safe; use it as a context manager or call `shutdown`.
 
-    Each executor has worker processes of its own, so its tasks find no state that those of another have left.
+    Each executor has its own worker processes, so tasks never see another executor's state.
 
-    A future is running once its task has left for a peer; until then it can be cancelled. If its function raised, the
-    future has that exception, with the end of the traceback as a note, provided that exceptions can cross; otherwise a
-    `TaskError` with the same information.
+    A future can be cancelled until its task is sent to a peer; it is then running. If the function raises, the
+    future holds that exception with the end of the traceback as a note, or an equivalent `TaskError` if the
+    exception cannot be sent.
 
     Args:
-        max_workers: limit for the tasks that run at the same time; by default as many as the devices take.
-        initializer: called once in each process before its first task, with `initargs`.
-        initargs: arguments for it.
-        max_tasks_per_child: calls after which a process is replaced by a new one.
-        mp_context, thread_name_prefix: as other executors take them; without effect.
-        here: use a peer in this process even if one runs on this device.
+        max_workers: maximum concurrent tasks; by default as many as the devices accept.
+        initializer: called with `initargs` once per process, before its first task.
+        initargs: arguments for the initializer.
+        max_tasks_per_child: calls after which a process is replaced.
+        mp_context, thread_name_prefix: accepted for compatibility and ignored.
+        here: use an in-process peer even if one runs on this device.
         requires, retries, cores, memory: see `options`.
 
     Raises:
@@ -99,7 +99,7 @@ class Executor(FuturesExecutor):
         self._runs: list[MapRun] = []
         """Calls of `map` that have not all been submitted."""
         self.on_demand = False
-        """The program may end before the calls have."""
+        """The caller may exit before the calls finish."""
 
     @property
     def here(self) -> bool:
@@ -108,13 +108,13 @@ class Executor(FuturesExecutor):
 
     @property
     def _broken(self) -> str | bool:
-        """As the executors of the standard library have it: the reason why no call can run any more, or False."""
+        """Why no more calls can run, or False, as in the standard library's executors."""
         return self._streams.broken or False
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> bool | None:
-        """Wait for all calls. If an exception leaves the block, as by Ctrl-C, end them instead."""
+        """Wait for all calls, or cancel them on an exception such as Ctrl-C."""
         if error is not None:
             self.cancel()
         return super().__exit__(kind, error, trace)
@@ -127,13 +127,13 @@ class Executor(FuturesExecutor):
         cores: int | None = None,
         memory: int | str | None = None,
     ) -> Executor:
-        """This executor for calls with other needs: `executor.options(cores=4).submit(fit, table)`.
+        """Return this executor with different task options: `executor.options(cores=4).submit(fit, table)`.
 
         Args:
-            requires: a requirement for the peers: `"gpu.cuda and memory >= 8GiB"`.
+            requires: a peer requirement: `"gpu.cuda and memory >= 8GiB"`.
             retries: number of retries for a failed task.
-            cores: that each task uses, one by default. Numerical libraries get as many threads.
-            memory: that each task needs, `"2GB"` or a number of bytes. A device runs no more tasks than fit.
+            cores: cores per task, one by default. Numerical libraries get as many threads.
+            memory: memory per task, as `"2GB"` or in bytes. A device runs no more tasks than fit.
 
         Raises:
             ValueError: `cores` is negative, or `memory` is not a size.
@@ -172,18 +172,18 @@ class Executor(FuturesExecutor):
         buffersize: int | None = None,
         progress: bool = False,
     ) -> Iterator[Any]:
-        """The results in order. All calls run, whether their results are taken or not.
+        """Yield results in order. All calls run, whether or not their results are consumed.
 
-        At most `AHEAD_MAX` run before their results are taken; `shutdown`, and the end of a block, run the rest. Inputs
-        without a length may be endless: of these the rest is not run, which a warning says.
+        At most `AHEAD_MAX` run ahead of the consumer; `shutdown` or leaving the block runs the rest. Unsized inputs
+        may be infinite, so their remainder is skipped with a warning.
 
         Args:
             fn: as for `submit`.
-            iterables: the arguments; those without a length are read by the thread that takes the results.
+            iterables: the arguments; unsized ones are read by the consuming thread.
             timeout: seconds to wait for any one result.
-            chunksize: ignored: the number of tasks that are sent together depends on how long they take.
-            buffersize: a lower limit than `AHEAD_MAX`, as in the standard library since Python 3.14.
-            progress: show how many calls have ended, and the time left, in terminals and notebooks.
+            chunksize: ignored; batch size adapts to task duration.
+            buffersize: a limit below `AHEAD_MAX`, as in the standard library since Python 3.14.
+            progress: show finished calls and time left, in terminals and notebooks.
         """
         if buffersize is not None and not isinstance(buffersize, int):
             raise TypeError("buffersize must be an integer or None")
@@ -199,7 +199,7 @@ class Executor(FuturesExecutor):
         def submit_group(calls: FlatCalls, first: int) -> CallGroup | None:
             return self._streams.call_group(series, calls, first) if timeout is None else None
 
-        inputs = [tuple(each) if isinstance(each, list | set | dict) else each for each in iterables]  # as they are now
+        inputs = [tuple(each) if isinstance(each, list | set | dict) else each for each in iterables]  # snapshot
         line = ProgressLine(min(sizes, default=None)) if progress else None
         bytes_max = int(_AHEAD_SHARE_MAX * usable_memory_bytes()) if self.on_demand and not sizes else None
         run = MapRun(inputs, bool(sizes), submit, submit_group, line, bytes_max, buffersize or math.inf)
@@ -209,7 +209,7 @@ class Executor(FuturesExecutor):
         return run.results(timeout)
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
-        """Accept no more calls; `cancel_futures` cancels those that have not left."""
+        """Stop accepting calls; `cancel_futures` cancels unsent ones."""
         with self._lock:
             runs = self._runs[:]
             self._runs.clear()
@@ -221,7 +221,7 @@ class Executor(FuturesExecutor):
             _open_executors.discard(self)
 
     def cancel(self) -> None:
-        """Accept no more calls, and end all that wait or run."""
+        """Stop accepting calls and cancel all pending and running ones."""
         _open_executors.discard(self)
         with self._lock:
             self._runs.clear()
@@ -263,7 +263,7 @@ class Executor(FuturesExecutor):
 
 
 def _checked(needs: StreamNeeds) -> StreamNeeds:
-    """The needs with plain integers, also for `2e9` and numpy's numbers. Raises ValueError."""
+    """Normalize the needs to plain integers, including `2e9` and numpy numbers. Raises ValueError."""
     if needs.cores < 0 or needs.cores != int(needs.cores):
         raise ValueError("cores must be a whole number, and not negative")
     if needs.memory_bytes < 0:
@@ -276,15 +276,15 @@ _open_executors: set[Executor] = set()
 
 
 def _finish_at_exit(executor: Executor) -> None:
-    """Have a program that ends wait for its calls, as with `concurrent.futures`."""
+    """Wait for the calls at exit, as `concurrent.futures` does."""
     if executor not in _open_executors:
         _open_executors.add(executor)
-        # Again with each one: what is registered last runs first, and so before the peer of this process stops.
+        # Re-register each time: the last handler runs first, before the in-process peer stops.
         atexit.unregister(_finish_all)
         atexit.register(_finish_all)
 
 
-if hasattr(os, "register_at_fork"):  # the calls are those of the parent
+if hasattr(os, "register_at_fork"):  # the calls belong to the parent
     os.register_at_fork(after_in_child=_open_executors.clear)
 
 
@@ -306,14 +306,14 @@ def map(fn: Function, /, *iterables: Iterable[Any], timeout: float | None = None
         TypeError, ValueError: as `Executor.submit`.
     """
     executor = Executor(here=here)._with_warm_caches()
-    executor.on_demand = True  # what nobody takes is not computed
+    executor.on_demand = True  # unconsumed results are not computed
     return _mapped(executor, executor.map(fn, *iterables, timeout=timeout))
 
 
 def _mapped(executor: Executor, results: Iterator[Any]) -> Iterator[Any]:
     try:
         yield from results
-    except KeyboardInterrupt:  # in a notebook the program goes on
+    except KeyboardInterrupt:  # a notebook keeps running
         executor.cancel()
         raise
     finally:

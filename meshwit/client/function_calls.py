@@ -1,7 +1,7 @@
-"""Packs calls of Python functions for the activity `Python.CallPickled`.
+"""Serialize Python calls for the `Python.CallPickled` activity.
 
-What another process can import crosses by its name. All else crosses by value, see `plugins.by_value`: lambdas,
-functions and classes of `__main__` or a notebook, closures, and whatever holds one of these.
+Importable objects are sent by name. The rest is sent by value (see `plugins.by_value`): lambdas, closures, functions
+and classes from `__main__` or a notebook, and anything containing them.
 """
 
 from __future__ import annotations
@@ -23,20 +23,20 @@ from meshwit.plugins.python import pickled, with_short_head
 from meshwit.plugins.shared_tensors import tensor_reducers
 
 INLINE_BYTES_MAX: Final = 64 * 1024
-"""A larger function crosses once to each device, as a blob; a smaller one with each call."""
+"""Larger functions are sent once per device as a blob; smaller ones with each call."""
 KEPT_BYTES_MAX: Final = 1 << 20
 """Arrays up to this size are copied when a call is made; a copy of larger ones would cost as much as sending them."""
 _MAIN: Final = b"main__"
-"""In each name of the main module: `__main__`, `__mp_main__`. Other texts with it only cost time."""
+"""Substring of both main module names, `__main__` and `__mp_main__`. False matches only cost time."""
 _generators = CopiedGenerators()
 
 
 class PackedFunction(NamedTuple):
-    """A function as its calls carry it.
+    """A serialized function.
 
     Attributes:
-        by_reference: it can be imported by name, and is part of the pickled call.
-        code: the function itself, else.
+        by_reference: it is importable by name, and part of the pickled call.
+        code: otherwise, the function itself.
     """
 
     by_reference: Any = None
@@ -44,19 +44,19 @@ class PackedFunction(NamedTuple):
 
 
 def pack_function(function: Callable[..., Any], blobs: BlobStore) -> PackedFunction:
-    """Pack a function. Raises the errors of pickling."""
+    """Pack a function. Raises pickling errors."""
     try:
         head = _dumps(function)
         if _MAIN not in head:
             return PackedFunction(function)
-    except Exception:  # pickle raises all kinds for what has no name
+    except Exception:  # pickle can raise anything for unnamed objects
         head = b""
     head = dumps_with_files(function)
     return PackedFunction(None, head if len(head) <= INLINE_BYTES_MAX else blobs.put(head))
 
 
 def pack_call(function: PackedFunction, arguments: tuple[Any, ...], named: dict[str, Any]) -> tuple[Any, ...]:
-    """Pack one call as the arguments of the activity: two, or three with the code. Raises the errors of pickling."""
+    """Pack a call as activity arguments: two, or three with the code. Raises pickling errors."""
     code = () if function.code is None else (function.code,)
     call = (function.by_reference, arguments, named)
     try:
@@ -71,12 +71,12 @@ def pack_call(function: PackedFunction, arguments: tuple[Any, ...], named: dict[
 
 
 def pack_initializer(call: object) -> bytes:
-    """Pickle an initializer with its arguments. Raises the errors of pickling."""
+    """Pickle an initializer and its arguments. Raises pickling errors."""
     return dumps_by_value(call, reducers=tuple((reducers() | tensor_reducers() | inherited_reducers()).items()))
 
 
 def _kept(head: bytes, buffers: list[memoryview]) -> tuple[bytes, list[memoryview]]:
-    """A pickle with its buffers as they are now: the program may use an array again before the call is sent."""
+    """Snapshot a pickle's buffers: the caller may reuse an array before the call is sent."""
     return head, [memoryview(bytes(each)) if each.nbytes <= KEPT_BYTES_MAX else each for each in buffers]
 
 
@@ -90,5 +90,5 @@ def _dumps(value: object, protocol: int = 5, buffer_callback: Callable[[Any], ob
 
 
 def dumps_with_files(value: object, protocol: int = 5, buffer_callback: Callable[[Any], object] | None = None) -> bytes:
-    """Pickle by value, and mapped arrays by their files. Raises the errors of pickling."""
+    """Pickle by value, with mapped arrays as file references. Raises pickling errors."""
     return dumps_by_value(value, protocol, buffer_callback, (*reducers().items(), *tensor_reducers().items()))

@@ -1,4 +1,4 @@
-"""Logs what `meshwit run` tells beside the results of a job: notes of activities, skipped items, doubtful values."""
+"""Log what `meshwit run` reports besides results: activity notes, skipped items and suspicious values."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from meshwit.lang.program import Program
 from meshwit.shown_texts import harmless
 
 PRINTED_MAX: Final = 100
-"""Texts of activities that are logged; a job may have millions of items."""
+"""Maximum activity messages logged; a job may have millions of items."""
 _log = logging.getLogger("meshwit")
 
 
 def tell_of_warnings(program: Program) -> None:
-    """Log the warnings of the checker, once for a script that runs again and again."""
+    """Log checker warnings, once per script even if it runs repeatedly."""
     lines = LineIndex(program.text if program.warnings else "")
     for each in program.warnings[:PRINTED_MAX]:
         text = harmless(": ".join(filter(None, (each.code, each.message, each.help))))
@@ -45,7 +45,7 @@ class JobNotes:
         """Log a note at once, and the incidents at the end of the job."""
         self._incidents.note(event)
         if isinstance(event, events.Printed):
-            self._printed += not event.early  # these are few in a second
+            self._printed += not event.early  # only a few per second
             if event.early or self._printed <= PRINTED_MAX:
                 item = "" if event.item is None else f", item {event.item}"
                 peer = f" at {harmless(event.peer)}" if event.peer and item else ""
@@ -60,7 +60,7 @@ class JobNotes:
                 self.tell_of_files(self._folder)
 
     def tell_of_files(self, folder: JobFolder) -> None:
-        """Log the files of earlier runs that lie among those of the completed job, and its edited inputs."""
+        """Log files from earlier runs among the completed job's output, and its edited inputs."""
         older, edited = older_files(folder, self._incidents.filled), edited_inputs(folder, self._incidents.read)
         for line in (*older_lines(older, more=""), *edited_lines(edited, more="")):
             _log.warning("%s", line)

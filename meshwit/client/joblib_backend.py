@@ -1,8 +1,8 @@
 """The joblib backend "meshwit": `with joblib.parallel_config("meshwit"): GridSearchCV(..., n_jobs=-1).fit(x, y)`.
 
-joblib passes objects with their methods, so every call is sent as a pickle. The devices of one's own person accept it,
-others only if their owners allow it (`meshwit up --allow-pickle`). Importing this module registers the backend. joblib
-is not a dependency of meshwit.
+joblib passes objects with their methods, so every call is pickled. Your own devices accept pickles; others do only
+if their owners allow it (`meshwit up --allow-pickle`). Importing this module registers the backend. joblib is not a
+dependency of meshwit.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from meshwit.plugins.python import pickled
 
 
 def call(batch: Callable[[], Any]) -> Any:
-    """Run a batch. Its process imports this module for it, and so knows the backend where the batch names it."""
+    """Run a batch. This makes the worker import this module, registering the backend in case the batch names it."""
     return batch()
 
 
@@ -71,7 +71,7 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
         return max(self._at_a_time(n_jobs), 2 if self._requires else 1)
 
     def _at_a_time(self, n_jobs: int | None) -> int:
-        """Number of calls at a time: the number asked for, or for -1 the slots of all peers, for -2 one less."""
+        """Number of concurrent calls: as requested, all peers' slots for -1, or one fewer for -2."""
         if n_jobs == 0:
             raise ValueError("n_jobs == 0 in Parallel has no meaning")
         if n_jobs is not None and n_jobs > 0:

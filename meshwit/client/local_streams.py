@@ -1,6 +1,6 @@
-"""A stream whose leader is a peer in this process.
+"""A stream led by an in-process peer.
 
-A thread of its own hands out the outcomes, because their receivers may take long and must not block the event loop.
+A dedicated thread delivers outcomes, so that slow receivers do not block the event loop.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The calls of one `map`: how many run ahead of the results that are taken, and which of them go in groups."""
+"""Read-ahead and call grouping for one `map`."""
 
 from __future__ import annotations
 
@@ -20,32 +20,32 @@ from meshwit.peer.exec.grouped_calls import FlatCalls
 from meshwit.plugins.fresh_callables import FIXED
 
 AHEAD_MAX: Final = 4096
-"""Results that `map` computes before they are taken."""
+"""Results that `map` computes ahead of the consumer."""
 AHEAD_MIN: Final = 4
 CHUNK: Final = 64
 CHUNK_MAX: Final = 1024
 SHORT_S: Final = 0.001
 """Calls go in groups once their results follow each other within this time."""
 GROUP_S: Final = 0.01
-"""Work of a group. Lower: tasks cost more than their calls; higher: slots end unevenly."""
+"""Target group duration. If lower, task overhead dominates; if higher, slots finish unevenly."""
 
 Submit: TypeAlias = Callable[[FlatCalls, int, bool], list[Future[Any]]]
 SubmitGroup: TypeAlias = Callable[[FlatCalls, int], CallGroup | None]
 
 
 class MapRun:
-    """See the module.
+    """Submits the calls of one `map` and yields their results.
 
     Args:
-        inputs: one for each argument of the calls.
-        is_sized: they are known to end.
-        submit: runs calls, of which the first has that place; with True their arguments may change right afterwards.
-        submit_group: runs them as a group, if they can be one.
-        ahead_bytes_max: for arguments that are read before their results are taken, judged by the latest.
-        ahead_max: calls that are submitted before their results are taken.
+        inputs: one per call argument.
+        is_sized: the inputs are known to be finite.
+        submit: runs calls from a given index; True means their arguments may change right after.
+        submit_group: runs them as a group, if possible.
+        ahead_bytes_max: size limit for arguments read ahead, estimated from the latest.
+        ahead_max: calls submitted ahead of the consumer.
 
     Attributes:
-        more: calls may be left that are not submitted.
+        more: unsubmitted calls may remain.
     """
 
     def __init__(
@@ -62,7 +62,7 @@ class MapRun:
         self._arity = max(1, len(inputs))
         self._arguments = iter(inputs[0]) if len(inputs) == 1 else chain.from_iterable(zip(*inputs, strict=False))
         self._may_reuse = any(isinstance(each, GeneratorType) for each in inputs)
-        """A generator may give one object again and again, and change it in between: then each call leaves at once."""
+        """A generator may mutate and re-yield one object, so each of its calls is sent immediately."""
         self._before: list[Any] | None = None
         self._is_sized = is_sized
         self._submit = submit
@@ -74,7 +74,7 @@ class MapRun:
         self._group = 0
         """Calls in a group; 0 while they go one by one."""
         self._groups_from = 0
-        """Groups that did not pay are tried again after as many calls again."""
+        """If grouping did not pay off, it is retried once the call count doubles."""
         self._since = 0.0, 0
         self._ahead_bytes_max = ahead_bytes_max
         self._ahead_max = ahead_max
@@ -83,7 +83,7 @@ class MapRun:
         self._fill(CHUNK)
 
     def finish(self) -> None:
-        """Submit the rest of the calls; of endless ones there is none."""
+        """Submit the remaining calls, unless the input may be infinite."""
         if self._is_sized:
             self._fitting = math.inf
             self._fill(math.inf)
@@ -176,10 +176,10 @@ class MapRun:
 
 
 def _bytes_of(argument: Any) -> int:
-    """The size of an array, a text or a table, also in a tuple; of other values that of their outer part."""
+    """The size of an array, string or table, even inside a tuple; the shallow size of other values."""
     if type(argument) is tuple:
         return sum(map(_bytes_of, argument[:CHUNK]))
     try:
         return int(argument.nbytes) if hasattr(type(argument), "nbytes") else sys.getsizeof(argument)
-    except Exception:  # of the program's own classes
+    except Exception:  # raised by the caller's classes
         return 0

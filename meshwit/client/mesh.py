@@ -1,11 +1,11 @@
-"""The mesh from Python: its peers and its jobs, by the running peer of this device.
+"""Python API for the mesh's peers and jobs, through the local peer.
 
     job = meshwit.submit("film.wit", frames=240)
     for event in job.events():
         print(event)
     print(job.result().returned)
 
-Jobs go on without this program. All calls raise `PeerError` if no peer runs here.
+Jobs outlive the caller. All calls raise `PeerError` if no peer is running here.
 """
 
 from __future__ import annotations
@@ -80,9 +80,9 @@ class MeshJob:
         return f"<meshwit job {self.id}>"
 
     def events(self, after: int = 0) -> Iterator[JobEvent]:
-        """The events that are kept of it, or those `after` a number, then further ones as they come; ends with the job.
+        """Yield retained events, or those `after` a number, then new ones until the job finishes.
 
-        Of more than `EVENTS_MAX` that nobody has taken yet the first are dropped.
+        Beyond `EVENTS_MAX` unconsumed events, the oldest are dropped.
         """
         at = 0
         while True:
@@ -136,11 +136,11 @@ class MeshJob:
             return self._outcome
 
     def done(self) -> bool:
-        """True if the job has ended."""
+        """True if the job has finished."""
         return self._outcome is not None
 
     def pause(self) -> None:
-        """Start no new task until `resume`; running tasks end."""
+        """Start no new tasks until `resume`; running tasks finish."""
         self._job.pause()
 
     def resume(self) -> None:
@@ -148,11 +148,11 @@ class MeshJob:
         self._job.resume()
 
     def cancel(self) -> None:
-        """End the job within a second; results so far stay."""
+        """Cancel the job within a second, keeping results so far."""
         self._job.cancel()
 
     def explain(self, item: int | None = None) -> list[str]:
-        """Why the job, or one item of its latest Grid steps, is where it is."""
+        """Explain the job's state, or the placement of an item in its latest Grid steps."""
         return running_peer().explain(self.id, item)
 
     def __await__(self) -> Generator[Any, Any, Outcome]:
@@ -186,7 +186,7 @@ class MeshJob:
 
 
 def peers() -> list[PeerView]:
-    """All known peers of the mesh, as `meshwit peers --json` tells of them."""
+    """All known peers, as reported by `meshwit peers --json`."""
     return running_peer().peers()
 
 
@@ -196,15 +196,15 @@ def jobs() -> list[JobView]:
 
 
 def submit(script: str | Path | Program, *args: object, job: str | None = None, **params: object) -> MeshJob:
-    """Start a job and go on; the mesh leads it, also without this program.
+    """Start a job without waiting; it keeps running if the caller exits.
 
     Args:
-        script: as for `run`, like the others.
-        params: besides those of the job `keep_s`, the seconds for which its results are kept, and `standbys`.
+        script: as for `run`, like the other arguments.
+        params: the job's parameters, plus `keep_s` (seconds to keep results) and `standbys`.
 
     Raises:
         ScriptError: the script has errors.
-        ParameterError: a parameter is missing, unknown or wrong, or there is no such job.
+        ParameterError: a parameter is missing, unknown or invalid, or there is no such job.
         PeerError: no peer runs on this device, or it refuses the job.
     """
     program = session.load_program(script)
@@ -219,7 +219,7 @@ def submit(script: str | Path | Program, *args: object, job: str | None = None, 
 
 
 def attach(job: str) -> MeshJob:
-    """Follow a job of the mesh: by its id, the start of it, or its name. Raises PeerError if it is not just one."""
+    """Follow a job by id, id prefix or name. Raises PeerError unless exactly one matches."""
     peer = running_peer()
     meant = job_meant(job, peer)
     codec = installed().codec(BlobStore(user_folder()).wire_type())
@@ -233,7 +233,7 @@ def attach(job: str) -> MeshJob:
 
 
 def job_meant(job: str, peer: ControlClient) -> JobView:
-    """The one job with this id, start of an id, or name. Raises PeerError."""
+    """The unique job with this id, id prefix or name. Raises PeerError."""
     jobs, me = jobs_for(job, peer)
     found = jobs_meant(job, jobs, me)
     if len(found) != 1:

@@ -1,7 +1,7 @@
-"""Keeps the code of the program's own modules as it has loaded them, and notices edits of their files.
+"""Snapshot the caller's modules as loaded, and detect edits to their files.
 
-Worker processes import the kept code. Modules that only tasks import are read as they are, so after an edit a process
-that may have their old code must not be used again.
+Worker processes import the snapshot. Modules that only tasks import are read from disk, so after an edit, processes
+that may hold the old code must not be reused.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from meshwit.peer.exec.loaded_code import code_object, is_compiled
 from meshwit.system import SYSTEM
 
 ENTRIES_MAX: Final = 2_000
-"""Of one package or of the program's folder, which may hold data too; further ones are not looked at."""
+"""Maximum entries scanned per package or in the caller's folder, which may also hold data."""
 GONE: Final = (0, 0)
 """State of a file that does not exist."""
 AUTORELOAD: Final = "IPython.extensions.autoreload"
@@ -36,9 +36,9 @@ class ModuleCode(NamedTuple):
     """The code of a loaded module.
 
     Attributes:
-        spec: by which it was loaded.
-        state: of its file when that held this code, see `file_state`; None if it was edited before it was first seen.
-        code: its source; with such an edit the compiled file that the import has left.
+        spec: its import spec.
+        state: the `file_state` when the file held this code; None if edited before first seen.
+        code: its source or, after such an edit, the bytecode cached by the import.
     """
 
     name: str
@@ -48,7 +48,7 @@ class ModuleCode(NamedTuple):
 
 
 class ModuleEdits:
-    """The Python files of the program's own modules, and those beside them that tasks may import. Safe for threads."""
+    """Tracks the caller's module files, and sibling files that tasks may import. Thread-safe."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -116,7 +116,7 @@ class ModuleEdits:
 
 
 def tell_of_old_names(loaded: Mapping[str, ModuleType]) -> None:
-    """Warn of a module that took a function from another one before that was reloaded: tasks import both anew."""
+    """Warn if a module imported a function from one that was later reloaded: tasks import both afresh."""
     for name, module in loaded.items():
         for value in list(vars(module).values()):
             if type(value) is FunctionType and value.__module__ != name and value.__module__ in loaded:
@@ -143,7 +143,7 @@ def _compiled_before_edit(file: str) -> bytes:
 
 
 def _has_other_functions(module: ModuleType, code: bytes) -> bool:
-    """True if a function of a module is not the one that this source or compiled file gives."""
+    """True if a module's function differs from that in this source or bytecode."""
     try:
         whole = code_object(code, str(module.__file__))
     except (SyntaxError, ValueError, EOFError):
@@ -151,12 +151,12 @@ def _has_other_functions(module: ModuleType, code: bytes) -> bool:
     codes = (each.__code__ for each in list(vars(module).values()) if type(each) is FunctionType)
     own = (each for each in codes if each.co_filename == module.__file__ and each.co_qualname.isidentifier())
     written = {each for each in whole.co_consts if isinstance(each, CodeType)}
-    names = {each.co_name for each in written}  # a reload leaves functions that the file has no more
+    names = {each.co_name for each in written}  # a reload keeps functions since removed from the file
     return any(each not in written and each.co_name in names for each in own)
 
 
 def _files_beside(loaded: Mapping[str, ModuleType]) -> Iterator[str]:
-    """The Python files in the program's folder and in its packages, but for its main file."""
+    """The Python files in the caller's folder and packages, except its main file."""
     main = os.path.abspath(getattr(sys.modules["__main__"], "__file__", None) or "notebook")
     found = [*islice(_entries(os.path.dirname(main), deep=False), ENTRIES_MAX)]
     for name, module in loaded.items():
@@ -166,7 +166,7 @@ def _files_beside(loaded: Mapping[str, ModuleType]) -> Iterator[str]:
 
 
 def _entries(folder: str, *, deep: bool) -> Iterator[os.DirEntry[str]]:
-    """All in a folder; with `deep` then all in those below it that may be packages."""
+    """A folder's entries; with `deep`, also those of subfolders that may be packages."""
     folders = [folder]
     for each in folders:
         with contextlib.suppress(OSError), os.scandir(each) as entries:

@@ -1,4 +1,4 @@
-"""Reads from the text of a module which names it sets, from which others, and which it may change."""
+"""Analyze module source for the names it assigns, their dependencies, and the names it may mutate."""
 
 from __future__ import annotations
 
@@ -11,18 +11,18 @@ from functools import lru_cache
 from typing import Any, Final, TypeAlias
 
 ALL: Final = ".*"
-"""Behind the name of a module or class whose attributes are set by computed names."""
+"""Suffix for a module or class whose attributes are set by computed names."""
 _SHOWING: Final = frozenset({"print", "display", "pprint", "debug", "info", "warning", "error", "write", "append"})
 CALLED: Final = "()"
-"""Behind the name of a function or class, for what a call of it gives."""
+"""Suffix for the result of calling a function or class."""
 INSIDE: Final = "[]"
-"""Behind a name whose value may be changed in place, unless it is a number or a text."""
+"""Suffix for a name whose value may be mutated in place, unless it is a number or string."""
 NamePath: TypeAlias = tuple[str, ...]
 """`("conf", "VAT")` for `conf.VAT`."""
 
 
 class ValueOrigin(enum.Enum):
-    """Where a value comes from that is no literal."""
+    """The origin of a non-literal value."""
 
     COMPUTED = enum.auto()
     IMPORTED = enum.auto()
@@ -45,8 +45,8 @@ def _set_by(lines: list[ast.stmt], prefix: str) -> Iterator[tuple[str, Any]]:
 
 
 def sources(text: bytes) -> dict[str, set[NamePath]]:
-    """The names from which a module computes each of its own on import, as in `GROSS = 100 + settings.VAT`; for a
-    function those in its default arguments, and behind `CALLED` all that it uses. Names in classes as `Class.name`."""
+    """The import-time dependencies of each module-level name, as in `GROSS = 100 + settings.VAT`. For a function:
+    the names in its defaults and, under `CALLED`, all that it uses. Class attributes appear as `Class.name`."""
     found: dict[str, set[NamePath]] = {}
     for name, read in _computed_by(parsed(text).body, ""):
         found.setdefault(name, set()).update(read)
@@ -75,7 +75,7 @@ def _computed_by(lines: list[ast.stmt], prefix: str) -> Iterator[tuple[str, set[
 
 
 def _read_by(*parts: ast.AST | None) -> set[NamePath]:
-    """The names that parts of a text read and do not set, with their attributes."""
+    """The names that these nodes read but do not assign, with their attributes."""
     nodes = [each for part in parts if part is not None for each in ast.walk(part)]
     own = {each.arg for each in nodes if isinstance(each, ast.arg)}
     own |= {each.id for each in nodes if isinstance(each, ast.Name) and isinstance(each.ctx, ast.Store)}
@@ -85,10 +85,10 @@ def _read_by(*parts: ast.AST | None) -> set[NamePath]:
 
 @lru_cache(4096)
 def changed_names(text: str | bytes, module: str = "") -> frozenset[str]:
-    """Names whose values a text may change: `tools.RATE = 3`, `TABLE["a"] = 1`, `CONFIG.load()`, `global RATE`.
+    """Names that the source may mutate: `tools.RATE = 3`, `TABLE["a"] = 1`, `CONFIG.load()`, `global RATE`.
 
     Args:
-        module: its name, if it is imported: then it does the same to its own names in each process.
+        module: its name, if imported; changes to its own names then repeat in every process.
     """
     lines = parsed(text).body
     own = {name for name, origin in _set_by(lines, "") if module and origin is not ValueOrigin.IMPORTED}
@@ -107,7 +107,7 @@ def changed_names(text: str | bytes, module: str = "") -> frozenset[str]:
 
 
 def _behind_aliases(lines: list[ast.stmt], changed: set[str]) -> set[str]:
-    """Names whose values are changed under another one: `rates = tools.RATES`, then `rates["a"] = 1`."""
+    """Names mutated through an alias: `rates = tools.RATES`, then `rates["a"] = 1`."""
     sources: defaultdict[str, set[str]] = defaultdict(set)
     for node in (each for line in lines for each in ast.walk(line)):
         for alias, value in _bound_by(node):
@@ -121,7 +121,7 @@ def _behind_aliases(lines: list[ast.stmt], changed: set[str]) -> set[str]:
 
 
 def _bound_by(node: ast.AST) -> list[tuple[str, ast.expr]]:
-    """The names that get a value, each with it; a value that a dictionary gives counts as the dictionary."""
+    """Bound names with their values; a dictionary lookup counts as the dictionary."""
     match node:
         case ast.Assign([ast.Tuple(targets)], ast.Tuple(values)):
             pairs = list(zip(targets, values, strict=False))
@@ -183,11 +183,11 @@ def _changed_by(node: ast.AST, module: str) -> list[str]:
 
 
 def parsed(text: str | bytes) -> ast.Module:
-    """The tree of a text; an empty one if it is no Python."""
+    """Parse source; an empty tree if it is not valid Python."""
     try:
-        with warnings.catch_warnings(action="ignore"):  # the program has had them
+        with warnings.catch_warnings(action="ignore"):  # the caller has already seen them
             return ast.parse(text)
-    except (SyntaxError, ValueError):  # a module written in C, a cell with a fault
+    except (SyntaxError, ValueError):  # a C module, or a cell with an error
         return ast.Module([], [])
 
 

@@ -1,10 +1,10 @@
-"""Settings that the program has changed in its own modules, as `tools.RATE = 50`, so that tasks find them so.
+"""Propagate settings changed in the caller's modules, such as `tools.RATE = 50`, to tasks.
 
-Worker processes import the modules anew, and would have the values of their files. A name that its file sets to a
-literal has changed if its value is another one now. Of other names that cannot be known, and they may describe a
-device or hold a random generator: they travel from modules beside the program if its text may change them. Workers
-compare them with their own. Data that such a module computes from a changed name travels too: a worker may import it
-before or after that name is set. All names are searched only when one of those that may change has done so.
+Workers import the modules afresh and would see the values in the files. A name assigned a literal has changed if its
+value now differs. For other names this is unknowable, and they may describe a device or hold a random generator, so
+they are sent only from the caller's sibling modules, if its source may change them. Workers compare them with their
+own. Data derived from a changed name is sent too, since a worker may import the module before or after that name is
+set. A full scan runs only when a watched name changes.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ COMPARED_BYTES_MAX: Final = 256 * 1024
 """Values other than literals are pickled for each call, to see whether they have changed. Larger ones are pickled once
 for each executor, and for each cell of a notebook."""
 SENT_BYTES_MAX: Final = 256 * 1024 * 1024
-"""For one value: the program and each worker process hold it as a pickle too."""
+"""Per-value limit: the caller and each worker process also hold the pickle."""
 _PLAIN: Final = FIXED | {tuple, list, dict, set, frozenset}
 _DATA: Final = frozenset({
     "datetime", "decimal", "fractions", "pathlib", "uuid", "zoneinfo", "collections", "types", "argparse", "re",
@@ -66,7 +66,7 @@ class _ModuleText(NamedTuple):
 
 
 class _Look(NamedTuple):
-    """All on which the last search rests. `mutable` has arguments of `_sent_as`, with its answer."""
+    """The inputs of the last scan. `mutable` holds `_sent_as` arguments with their results."""
 
     modules: Mapping[str, ModuleType]
     names: WatchedNames
@@ -74,7 +74,7 @@ class _Look(NamedTuple):
 
 
 class ModuleSettings:
-    """Finds the changed settings. Safe for threads."""
+    """Finds changed settings. Thread-safe."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -89,7 +89,7 @@ class ModuleSettings:
         self._packed = PackedSettings()
         self._look: _Look | None = None
         self.sources: tuple[bytes, ...] = ()
-        """The texts of the modules beside the program that were read so far."""
+        """Source of the caller's sibling modules read so far."""
 
     def look_anew(self) -> None:
         """Pickle large values again at the next call: they may have been changed in place."""
@@ -98,7 +98,7 @@ class ModuleSettings:
             self._files.look_anew()
 
     def current(self, modules: Mapping[str, ModuleType]) -> PackedSettings:
-        """The settings in the program's own modules, which are given by name: by the same mapping while they last."""
+        """The settings in the caller's modules, given by name in a mapping that is reused until they change."""
         with self._lock:
             if modules and self._read_program():
                 self._look = None
@@ -113,7 +113,7 @@ class ModuleSettings:
             return self._packed
 
     def _holds(self, look: _Look, modules: Mapping[str, ModuleType]) -> bool:
-        """True if a search would find the same again."""
+        """True if a new scan would give the same result."""
         return (
             look.modules is modules
             and look.names.are_unchanged()
@@ -121,7 +121,7 @@ class ModuleSettings:
         )
 
     def _search(self, modules: Mapping[str, ModuleType]) -> tuple[tuple[_Pickles, _Pickles], _Look]:
-        """Go through all names: `settings` and `values`, and what to look at before the next call."""
+        """Scan all names for `settings`, `values`, and what to recheck before the next call."""
         texts = {name: self._text_of(name, module) for name, module in modules.items()}
         for name in [name for name, text in texts.items() if text.is_beside]:
             self._follow_functions(modules[name])
@@ -178,7 +178,7 @@ class ModuleSettings:
         return _differs(value, origin) and (type(value) in _PLAIN or _is_data(value, own))
 
     def _may_be_changed(self, module: str, name: str, value: object, own: Container[str]) -> bool:
-        """True if the program's text names the value, or a field of it, where it changes something."""
+        """True if the caller's source mentions the value, or one of its fields, in a mutation."""
         fields = getattr(value, "__dict__", ()) if type(value).__module__ in own else ()
         return not self._assigned.isdisjoint(fields) or self._is_assigned(module, name, value)
 
@@ -201,7 +201,7 @@ class ModuleSettings:
         is_literal = not isinstance(origin, ValueOrigin)
         try:
             data = _dumps(value)
-        except Exception as reason:  # pickle raises all kinds
+        except Exception as reason:  # pickle can raise anything
             data = b""
             if self._texts[module].is_beside:
                 _tell_once(f"tasks do not get the current value of {module}.{name}: {reason}")
@@ -214,7 +214,7 @@ class ModuleSettings:
 
     def _text_of(self, name: str, module: ModuleType) -> _ModuleText:
         known = self._texts.get(name)
-        if known is None or known.spec is not module.__spec__:  # it was loaded again
+        if known is None or known.spec is not module.__spec__:  # reloaded
             text = _read(module.__file__)
             folder = Path(getattr(sys.modules["__main__"], "__file__", None) or "notebook").absolute().parent
             is_beside = Path(os.path.realpath(str(module.__file__))).is_relative_to(os.path.realpath(folder))
@@ -242,7 +242,7 @@ class ModuleSettings:
 
 
 SETTINGS: Final = ModuleSettings()
-"""Of this program."""
+"""Process-wide instance."""
 
 
 def _named(
@@ -265,7 +265,7 @@ def _named(
 
 
 def _is_fixed(value: object) -> bool:
-    """True if a value cannot change, or crosses by its name."""
+    """True if a value is immutable or sent by name."""
     if isinstance(value, tuple | frozenset):
         return all(map(_is_fixed, value))
     return type(value) in FIXED or isinstance(value, type | PurePath | re.Pattern)
@@ -285,7 +285,7 @@ def _defaults_among(
 
 
 def _is_data(value: Any, own: Container[str], depth: int = 3) -> bool:
-    """False for what belongs to a process, or counts by its identity: a registry of functions, a sentinel."""
+    """False for process-specific or identity-compared values, such as a function registry or sentinel."""
     kind = type(value)
     if kind in FIXED or kind is range:
         return True
@@ -306,7 +306,7 @@ def _differs(value: object, literal: object) -> bool:
 
 
 class _Limited(io.BytesIO):
-    """Ends a pickle that grows too long."""
+    """Aborts a pickle that grows too large."""
 
     def write(self, data: Any) -> int:
         if self.tell() + memoryview(data).nbytes > SENT_BYTES_MAX:
@@ -331,7 +331,7 @@ def _read(file: str | None) -> bytes:
 
 
 def main_texts() -> list[str | bytes]:
-    """The cells of a notebook so far, or the one text of another program."""
+    """The notebook's cells so far, or the main source of any other caller."""
     return vars(sys.modules["__main__"]).get("_ih") or [_main_text()]
 
 

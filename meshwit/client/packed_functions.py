@@ -1,7 +1,7 @@
-"""Remembers functions that were packed by value, since a loop may call the same one a thousand times.
+"""Cache functions packed by value, since a loop may call one a thousand times.
 
-A function packed by value holds its global variables as they are at that moment. So it is packed anew unless all that
-it refers to is the same as before and cannot change: numbers, texts, modules, and functions of which the same holds.
+Packing captures the function's current globals, so it is repacked unless everything it refers to is unchanged and
+immutable: numbers, strings, modules, and other such functions.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _seen: weakref.WeakSet[CodeType] = weakref.WeakSet()
 
 
 class PackedFunctions(Generic[P]):
-    """The latest functions, with the form `pack` gives them."""
+    """Cache of `pack` results for recent functions."""
 
     def __init__(self, pack: Callable[[Callable[..., Any]], P]) -> None:
         self._pack = pack
@@ -52,12 +52,12 @@ class PackedFunctions(Generic[P]):
 
 
 def tell_of_shared_state(function: object) -> None:
-    """Warn once for each function that counts on state which all its calls share."""
+    """Warn once per function that relies on state shared between calls."""
     method, plain = unbound(function)
     if type(plain) is FunctionType and plain.__code__ not in _seen:
         _seen.add(plain.__code__)
         bound = function if type(function) is partial else partial(plain)
-        with suppress(Exception):  # objects such as proxies raise all kinds when they are looked at
+        with suppress(Exception):  # proxies and the like can raise anything when inspected
             tell_of_randomness(plain, bound, getattr(method, "__self__", None))
             if is_own_file(plain.__code__.co_filename):
                 tell_of_lost_additions(plain)
@@ -68,7 +68,7 @@ def _same(one: object, other: object) -> bool:
 
 
 def parts_of(function: object) -> list[object] | None:
-    """All that a packed function holds; None if some of it can change without becoming another object."""
+    """Everything a packed function captures; None if any of it is mutable."""
     parts: list[object] = []
     seen: set[int] = set()
     pending = [function]
@@ -88,6 +88,6 @@ def parts_of(function: object) -> list[object] | None:
             if type(value) in _CONSTANT or value is _ABSENT:
                 continue
             if isinstance(value, FunctionType | type) and value.__module__ not in _MAIN:
-                continue  # crosses by its name
+                continue  # sent by name
             pending.append(value)
     return parts

@@ -1,4 +1,4 @@
-"""Names the variable or argument for which a call cannot be pickled: Python's own error names only its type."""
+"""Identify the unpicklable variable or argument of a call; Python's error names only its type."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def explained(
     arguments: tuple[Any, ...] = (),
     named: Mapping[str, Any] | None = None,
 ) -> Exception:
-    """The error of pickling, with a note that names what cannot leave this process."""
+    """The pickling error, with a note naming the unpicklable object."""
     culprit = next(_culprits(function, arguments, named or {}), "")
     if culprit:
         reason.add_note(f"{culprit} cannot leave this process: create it inside the function")
@@ -51,6 +51,6 @@ def _variables_of(function: object, seen: set[int]) -> Iterator[str]:
 def _crosses(value: object) -> bool:
     try:
         dumps_by_value(value)
-    except Exception:  # pickle raises all kinds
+    except Exception:  # pickle can raise anything
         return False
     return True

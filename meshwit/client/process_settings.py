@@ -1,8 +1,7 @@
-"""Settings of the whole process that the program has changed, as `decimal.getcontext().prec = 50`, so that tasks have
-them too.
+"""Propagate changed process-wide settings, such as `decimal.getcontext().prec = 50`, to tasks.
 
-Each is read from a module that the program has loaded, and compared with the default there. What differs becomes a call
-that worker processes repeat.
+Each is read from a module the caller has loaded and compared with its default. Differences become calls that worker
+processes replay.
 """
 
 from __future__ import annotations
@@ -29,8 +28,8 @@ class Setting(NamedTuple):
     """A setting with its default.
 
     Attributes:
-        setter: the function that makes it, with its module.
-        before: its arguments before the value; None if the value goes by the name of the setting.
+        setter: the function that applies it, with its module.
+        before: arguments preceding the value; None to pass the value by keyword.
     """
 
     name: str
@@ -40,7 +39,7 @@ class Setting(NamedTuple):
     before: tuple[Any, ...] | None = ()
 
     def call(self, value: object) -> tuple[str, str, tuple[Any, ...], dict[str, Any]]:
-        """Module, function, arguments and named ones that set this value."""
+        """The module, function, args and kwargs that set this value."""
         module, _, function = self.setter.rpartition(".")
         if self.before is None:
             return module, function, (), {self.name: value}
@@ -88,7 +87,7 @@ def _of_command(_: ModuleType) -> Iterator[Setting]:
 
 
 def _rules(context: decimal.Context) -> tuple[Any, ...]:
-    """What counts in a context: all but the flags of what has happened."""
+    """A context's settings, excluding its status flags."""
     signals = [signal for signal, is_trap in context.traps.items() if is_trap]
     return context.prec, context.rounding, context.Emin, context.Emax, context.capitals, context.clamp, signals
 
@@ -190,16 +189,16 @@ _READERS: Final[dict[str, tuple[Callable[[ModuleType], Iterator[Setting]], Calla
     "matplotlib": (_of_matplotlib, lambda: repr([*dict.values(sys.modules["matplotlib"].rcParams)])),
     "sklearn": (_of_sklearn, lambda: sys.modules["sklearn"].get_config()),
 }
-"""For each module: its settings, and something that differs whenever one of them has changed, in microseconds."""
+"""Per module: its settings, and a change marker computed in microseconds."""
 
 
 _OF_THREADS: Final = {"decimal", "numpy", "scipy.special", "sklearn", "warnings"}
-"""Threads have their own settings there, or change them for moments. The main thread counts: libraries make calls from
-others too."""
+"""Modules with thread-local or temporarily changed settings. The main thread's apply, since libraries also call from
+other threads."""
 
 
 class ProcessSettings:
-    """Finds the changed settings. Safe for threads."""
+    """Finds changed settings. Thread-safe."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -209,7 +208,7 @@ class ProcessSettings:
         self._calls = SettingCalls()
 
     def current(self) -> SettingCalls:
-        """The calls that make the changed settings."""
+        """The calls that apply the changed settings."""
         is_main = threading.current_thread() is threading.main_thread()
         with self._lock:
             is_new = False
@@ -226,7 +225,7 @@ class ProcessSettings:
             return self._calls
 
     def change_results(self, package: str) -> bool:
-        """True if a function of a package may end otherwise without the settings that `current` has found."""
+        """True if the settings found by `current` may affect a package's functions."""
         packages = package, "numpy", "decimal"
         with self._lock:
             modules = [module for module in self._found if module.partition(".")[0] in packages]
@@ -244,10 +243,10 @@ class ProcessSettings:
 
 
 def _is_loaded(module: str) -> bool:
-    """True if a module is there as a whole; another thread may just import it."""
+    """True if a module is fully loaded; another thread may still be importing it."""
     found = sys.modules.get(module)
     return found is not None and not getattr(found.__spec__, "_initializing", False)
 
 
 PROCESS_SETTINGS: Final = ProcessSettings()
-"""Of this program."""
+"""Process-wide instance."""

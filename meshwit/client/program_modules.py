@@ -1,8 +1,8 @@
-"""Packs the program's own modules, so that other devices can import them under the same names.
+"""Archive the caller's modules so other devices can import them under the same names.
 
-These are the loaded modules outside of Python and its installed packages, editable packages among them, with all files
-of their packages, and the modules beside the program, which its functions may import later. Equal files give equal
-bytes: so an archive crosses once to each device.
+Includes loaded modules outside Python and its installed packages (so editable packages too), all files of their
+packages, and the caller's sibling modules, which may be imported later. Archives are reproducible, so each is sent
+once per device.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ from meshwit.client.program_state import edited_modules, is_own_file, own_module
 from meshwit.peer.exec.loaded_code import is_compiled
 
 PACKAGE_BYTES_MAX: Final = 32 * 1024 * 1024
-"""Of a larger package only the modules that are loaded cross, and no data."""
+"""For larger packages, only loaded modules are sent, without data."""
 BESIDE_MAX: Final = 256
-"""A folder with more modules is no program's folder."""
+"""A folder with more modules is not treated as the caller's."""
 _TIME: Final = (1980, 1, 1, 0, 0, 0)
 
 
 class ModuleArchive:
-    """The archive of the program's own modules, made anew when a file changes."""
+    """The archive of the caller's modules, rebuilt when a file changes."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -52,7 +52,7 @@ class ModuleArchive:
 
 
 MODULES: Final = ModuleArchive()
-"""Of this program."""
+"""Process-wide instance."""
 
 
 def _packed(files: dict[str, Path], edited: dict[Path, bytes], zipped: dict[str, zipimporter]) -> bytes:

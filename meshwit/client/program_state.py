@@ -1,9 +1,8 @@
-"""Describes the running Python program, so that worker processes can take its place.
+"""Describe the calling Python program so worker processes can reproduce its state.
 
-Its own modules are all that lie outside of Python and its installed packages. They are imported from the same files. A
-module that the program has loaded again since (`importlib.reload`) makes it another tenant, whose functions run in new
-processes: never in one that has the old code. So does an edit of their files, though tasks run the loaded
-code until then.
+Its own modules are those outside Python and its installed packages; workers import them from the same files.
+Reloading one (`importlib.reload`) makes the caller a new tenant, whose functions run in new processes, never with
+old code. So does editing their files, though tasks run the loaded code until a reload.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ from meshwit.client.watched_names import WatchedNames
 from meshwit.peer.protocol.calling_program import CallingProgram
 
 SOURCE_BYTES_MAX: Final = 1024 * 1024
-"""Of more code only edited modules go with each stream: a process that starts after a later edit reads the file."""
+"""Above this size, streams carry only edited modules; a process started after a later edit reads the file."""
 _RUN: Final = uuid.uuid4().hex
 _INSTALLED: Final = tuple({
     os.path.join(sysconfig.get_path(name), "")
@@ -39,7 +38,7 @@ _NEVER_OWN: Final = ("__main__", "__mp_main__", "meshwit")
 
 
 class _LoadedCode:
-    """The program's own modules, each with the specification that it was loaded by."""
+    """The caller's modules, each with its import spec."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -50,7 +49,7 @@ class _LoadedCode:
         self._version = 0
 
     def version(self) -> int:
-        """A number that changes whenever one of the modules has been loaded again."""
+        """A number that changes whenever a module is reloaded."""
         with self._lock:
             known = sys.modules
             is_new = not self._names.are_unchanged()
@@ -77,7 +76,7 @@ class _LoadedCode:
     def _note(self, modules: dict[str, ModuleType]) -> None:
         self._modules, self._names = modules, WatchedNames()
         for name, module in modules.items():
-            if name not in self._files:  # a notebook may begin to load by itself later
+            if name not in self._files:  # a notebook may enable autoreload later
                 self._files[name] = file_state(str(module.__file__))
             self._names.add(sys.modules, name, module)
             self._names.add(vars(module), "__spec__", vars(module).get("__spec__"))
@@ -88,7 +87,7 @@ _edits = ModuleEdits()
 
 
 class _Environment:
-    """The environment variables of the program, its current folder, and the folders in which it finds modules."""
+    """The caller's environment variables, working directory and module search path."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -125,12 +124,12 @@ def in_task() -> bool:
 
 
 def code_version() -> int:
-    """A number that changes whenever the program has loaded one of its own modules again. Takes microseconds."""
+    """A number that changes whenever the caller reloads one of its modules. Takes microseconds."""
     return _code.version()
 
 
 def settings_version() -> int:
-    """A number that changes whenever a setting of the process, or in one of the program's own modules, has."""
+    """A number that changes with any setting of the process or of the caller's modules."""
     return SETTINGS.current(_code.modules()).version + PROCESS_SETTINGS.current().version
 
 
@@ -143,13 +142,13 @@ def current_program(
     *,
     reuses_processes: bool = False,
 ) -> CallingProgram:
-    """The program as it is now.
+    """Snapshot the caller.
 
     Args:
-        modules: the archive of its modules, see `program_modules`.
-        packages: versions of the packages that it has loaded.
-        initializer: a function and its arguments, for one call in each process that takes the program's place.
-        owner: id of the executor. It gets processes of its own, unless it `reuses_processes`.
+        modules: its module archive; see `program_modules`.
+        packages: versions of its loaded packages.
+        initializer: a function and its arguments, called once per worker process.
+        owner: the executor's id. It gets its own processes unless it `reuses_processes`.
         tasks_max: see `CallingProgram`.
     """
     prepared = b"" if initializer is None else pack_initializer(initializer)
@@ -186,7 +185,7 @@ def _name() -> str:
 
 
 def program_for(activity: str) -> CallingProgram | None:
-    """The program as it is now, if the activity calls functions; others do not notice where they are called from."""
+    """Snapshot the caller if the activity calls functions; other activities do not depend on it."""
     return current_program() if activity.casefold().startswith("python.") else None
 
 

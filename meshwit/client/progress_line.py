@@ -1,6 +1,6 @@
-"""A line on stderr that shows how many calls of a `map` have ended, and the time left: in terminals and notebooks.
+"""Show a `map`'s finished calls and time left on stderr, in terminals and notebooks.
 
-What tasks print appears above the line. Elsewhere, as in a log, nothing is shown.
+Task output appears above the line. Nothing is shown elsewhere, such as in logs.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ DRAW_EVERY_S: Final = 0.1
 BAR_CHARS: Final = 30
 _lock = threading.RLock()
 _lines: list[ProgressLine] = []
-"""Those that are open; the last one is shown."""
+"""Open lines; the last is shown."""
 
 
 class ProgressLine:
-    """The progress of one `map`. Safe for threads.
+    """The progress of one `map`. Thread-safe.
 
     Args:
-        total: number of its calls; None if that is not known.
+        total: number of calls; None if unknown.
     """
 
     def __init__(self, total: int | None) -> None:
@@ -47,7 +47,7 @@ class ProgressLine:
                 self.draw()
 
     def close(self) -> None:
-        """Leave the line as it is now; the program goes on below it."""
+        """Leave the line on screen; output continues below it."""
         with _lock:
             if self in _lines:
                 self.draw()
@@ -62,7 +62,7 @@ class ProgressLine:
         self._shown = text
 
     def clear(self) -> None:
-        """Free the line of the screen for other text."""
+        """Clear the line for other output."""
         self._write(f"\r{' ' * len(self._shown)}\r" if self._shown else "")
         self._shown = ""
 
@@ -85,7 +85,7 @@ class ProgressLine:
 
 @contextlib.contextmanager
 def put_aside() -> Iterator[None]:
-    """Free the line while something else is printed."""
+    """Hide the line while something else is printed."""
     with _lock:
         shown = _lines[-1] if _lines else None
         if shown is not None:

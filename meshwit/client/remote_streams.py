@@ -83,7 +83,7 @@ class RemoteStream(Stream):
                 self._signal.wait()
                 self._signal.clear()
                 with self._lock:
-                    self._woken = False  # without room nothing is taken, and yet a cancel has to wake it
+                    self._woken = False  # nothing is taken while full, but a cancel must still wake it
                 if self._over is not None:
                     return
                 if self._cancelled:
@@ -102,7 +102,7 @@ class RemoteStream(Stream):
                     return
 
     def _has_room(self) -> bool:
-        """Large items take more than the usual bytes only until each slot has one to run and one that waits."""
+        """Large items may exceed the byte limit until each slot has one running and one queued."""
         slots_wait = len(self._sizes) < 2 * self.slots
         return self._bytes_out <= (self._bytes_max if slots_wait else UNACKNOWLEDGED_BYTES_MAX)
 
@@ -140,7 +140,7 @@ class RemoteStream(Stream):
         except ClosedError as closed:
             why = job_client.lost(closed)
             if isinstance(why, job_client.PeerGoneError):
-                with contextlib.suppress(Exception):  # as at the end of the program: then `why` ends the calls
+                with contextlib.suppress(Exception):  # e.g. at exit; the calls then fail with `why`
                     self._hand_over()
         except Exception as bug:  # an unknown type of value, or a bug on either side
             hint = "the peer may run a different version: restart it"

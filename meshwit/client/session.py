@@ -1,8 +1,8 @@
-"""Compiles and runs scripts from Python.
+"""Compile and run scripts from Python.
 
-`run` gives the job to the running peer of this device, which leads it on the mesh. If no peer runs, a local peer in
-this Python process runs the job alone. There is one per process; it starts on first need, and its worker processes end
-when idle. A `Session` is such a local peer with settings of its own.
+`run` submits the job to this device's peer, which leads it on the mesh. If none is running, an in-process peer runs
+the job alone. There is one per process; it starts on demand, and its workers exit when idle. A `Session` is an
+in-process peer with its own settings.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ class Handle(Protocol):
         ...
 
     def cancel(self) -> None:
-        """End the job within a second; results so far stay."""
+        """Cancel the job within a second, keeping results so far."""
         ...
 
 
@@ -99,7 +99,7 @@ class JobHandle:
         return outcome
 
     def pause(self) -> None:
-        """Start no new task until `resume`; running tasks end."""
+        """Start no new tasks until `resume`; running tasks finish."""
         self._session._post(lambda peer: peer.leader_service.pause(self._job))
 
     def resume(self) -> None:
@@ -107,11 +107,11 @@ class JobHandle:
         self._session._post(lambda peer: peer.leader_service.resume(self._job))
 
     def cancel(self) -> None:
-        """End the job within a second; results so far stay."""
+        """Cancel the job within a second, keeping results so far."""
         self._session._post(lambda peer: peer.leader_service.cancel(self._job))
 
     def kill(self) -> None:
-        """End the job, as `cancel` does; it waits for nothing."""
+        """Stop the job like `cancel`, without waiting."""
         self.cancel()
 
     def _ended(self, outcome: Outcome) -> None:
@@ -232,7 +232,7 @@ class Session:
         return handle.result()
 
     def run(self, script: str | Path | Program, *args: object, job: str | None = None, **params: object) -> Outcome:
-        """Run a script to its end. Raises ScriptError and ParameterError."""
+        """Run a script to completion. Raises ScriptError and ParameterError."""
         notes = JobNotes(*self._settings.roots[:1])
         return self.start(load_program(script, self._registry), job, args, params, notes).result()
 
@@ -251,16 +251,16 @@ class Session:
 
         Args:
             activity: name of the activity.
-            arguments: number of parts that each item, a tuple, has for the activity's arguments; 0 if the item itself
-                is the one argument. By default as many as the activity needs.
-            requires: a further requirement for the peers.
+            arguments: number of arguments in each item tuple; 0 if the item itself
+                is the only argument. By default as many as the activity needs.
+            requires: an additional peer requirement.
             retries: number of retries for a failed task.
-            cores: that each task uses.
-            memory: that each task needs, "2GB" or a number of bytes.
-            calling: the program whose functions the activity calls; by default this one as it is now.
+            cores: cores per task.
+            memory: memory per task, as "2GB" or in bytes.
+            calling: the program whose functions the activity calls; by default a snapshot of this one.
 
         Raises:
-            ValueError: there is no such activity, it cannot be called like this, or the requirement cannot be parsed.
+            ValueError: the activity is unknown or cannot be called this way, or the requirement cannot be parsed.
         """
         if self._closed:
             raise RuntimeError("the session is closed")
@@ -370,19 +370,19 @@ if hasattr(os, "register_at_fork"):
 
 
 def run(script: str | Path | Program, *args: object, job: str | None = None, **params: object) -> Outcome:
-    """Run a script to its end, on the mesh if a peer runs on this device. An interrupt cancels the job.
+    """Run a script to completion, on the mesh if a peer runs on this device. An interrupt cancels the job.
 
-    Notes of activities, skipped items and doubtful values are logged as warnings of the logger `meshwit`.
+    Activity notes, skipped items and suspicious values are logged as warnings to the `meshwit` logger.
 
     Args:
-        script: text of the script, path of its file, or a compiled program.
-        args: parameter values by position.
-        job: name of the job; by default the first one.
-        params: parameter values by name; `here=True` uses this process alone, unless the job has such a parameter.
+        script: source text, a file path, or a compiled program.
+        args: positional parameter values.
+        job: name of the job; by default the first.
+        params: named parameter values; `here=True` runs in this process only, unless the job has such a parameter.
 
     Raises:
         ScriptError: the script has errors; nothing was run.
-        ParameterError: a parameter is missing, unknown or wrong.
+        ParameterError: a parameter is missing, unknown or invalid.
         OSError: the file cannot be read.
         PeerError: the peer refuses the job, or is gone and the job could not be found again.
     """

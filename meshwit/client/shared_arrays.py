@@ -1,8 +1,7 @@
-"""Shares large buffers among the calls of a program, so that an array for sixty tasks crosses once to each device.
+"""Share large buffers between calls, so an array used by 60 tasks is sent once per device.
 
-A buffer that comes again is written to the blob store of this device, from which worker processes map it. So is one
-that is too large for a message. Others cross beside their calls, which is quicker. The program may change an array
-between two calls: its bytes are compared each time.
+Buffers that repeat or exceed the message size go to the local blob store, where workers map them. Others are sent
+with their calls, which is faster. Bytes are compared each time, since the caller may mutate an array between calls.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ ALONE_BYTES_MAX: Final = 64 * 1024 * 1024
 """A larger buffer is written to the store at once."""
 REMEMBERED_MAX: Final = 64
 DISK_FREE_SHARE_MIN: Final = 0.05
-"""Share of the disk that stays free; with less, buffers cross beside their calls."""
+"""Fraction of the disk kept free; below it, buffers are sent with their calls."""
 _PIECE: Final = 4096
 _PIECES: Final = 64
 _COMPARED: Final = 1024 * 1024
@@ -41,10 +40,10 @@ class _Known(NamedTuple):
 
 
 class SharedArrays:
-    """The large buffers that a program has sent. Safe for threads.
+    """The large buffers a caller has sent. Thread-safe.
 
     Args:
-        here: a peer in this process runs all calls, which hold the handles of their blobs until they have ended.
+        here: an in-process peer runs all calls, which hold their blob handles until they finish.
     """
 
     def __init__(self, blobs: BlobStore, *, here: bool) -> None:
@@ -54,7 +53,7 @@ class SharedArrays:
         self._known: OrderedDict[tuple[int, int], _Known] = OrderedDict()
 
     def share(self, calls: Sequence[list[Any]]) -> None:
-        """Put blobs in the places of shared buffers, among those of calls that are made at one moment."""
+        """Replace shared buffers with blobs in calls submitted together."""
         places: dict[tuple[int, int], list[tuple[list[Any], int]]] = {}
         for buffers in calls:
             for at, buffer in enumerate(buffers):
@@ -68,12 +67,12 @@ class SharedArrays:
                 buffers[at] = crossing
 
     def forget(self) -> None:
-        """Keep no blobs for further calls."""
+        """Release the blobs kept for later calls."""
         with self._lock:
             self._known.clear()
 
     def _crossing(self, key: tuple[int, int], buffer: memoryview, *, is_repeated: bool) -> memoryview | Blob:
-        """The buffer at an address as it crosses: as it is, or as a blob with its bytes."""
+        """The wire form of the buffer at an address: itself or a blob."""
         data = np.frombuffer(buffer, np.uint8)
         with self._lock:
             sample = _sample(data)
@@ -110,7 +109,7 @@ class SharedArrays:
 
 
 def _sample(data: NDArray[np.uint8]) -> bytes:
-    """A hash of parts of the bytes: another array may lie where one was."""
+    """Hash a sample of the bytes: another array may have reused the address."""
     digest = hashlib.blake2b(digest_size=16)
     for at in range(0, len(data), max(_PIECE, len(data) // _PIECES)):
         digest.update(data[at : at + _PIECE].data)

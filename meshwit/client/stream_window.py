@@ -1,4 +1,4 @@
-"""The window of a stream: the number of items that may be under way, enough to keep the peers busy.
+"""A stream's window: enough items in flight to keep the peers busy.
 
 It doubles while items return within `EARLY_S` of being sent, and halves if they take longer than `LATE_S`.
 """
@@ -14,10 +14,10 @@ LATE_S: Final = 2.0
 
 
 class StreamWindow:
-    """See the module.
+    """Adaptive limit on items in flight.
 
     Attributes:
-        slots: tasks that can run at the same time, as far as known.
+        slots: known number of tasks that can run concurrently.
     """
 
     def __init__(self, slots: int) -> None:
@@ -26,7 +26,7 @@ class StreamWindow:
 
     @property
     def size(self) -> int:
-        """Items that may be under way."""
+        """Maximum items in flight."""
         return max(self.slots * WINDOW_PER_SLOT, self._size)
 
     def returned(self, took_s: float, *, others_wait: bool) -> None:

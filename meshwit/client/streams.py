@@ -26,7 +26,7 @@ from meshwit.events import PeersLeftOut, StreamEvent
 from meshwit.outcome import TaskFault
 
 _OF_CALLS: Final = re.compile(r"`Python\.Call\w*`")
-"""The activities by which functions are called; a program does not know them."""
+"""Matches the internal activities that call functions, which callers never see."""
 LACKS: Final = "lacks python."
 """Part of the reason if peers allow no functions or pickles."""
 WAIT_SLICE_S: Final = 0.5
@@ -37,8 +37,8 @@ class Entry(NamedTuple):
     """An item and its future.
 
     Attributes:
-        sent: time at which the item left.
-        place: of the item in its `map`; None for a single call.
+        sent: when the item was sent.
+        place: its `map` index; None for a single call.
     """
 
     future: Future[Any]
@@ -48,25 +48,25 @@ class Entry(NamedTuple):
 
 
 class Shortcut(Protocol):
-    """A quicker way than the stream for some of its calls."""
+    """A fast path for some of a stream's calls."""
 
     def submit(self, item: Any) -> Future[Any] | None:
-        """Run a call; None if the stream shall run it."""
+        """Run a call; None if the stream should run it."""
 
     def close(self) -> None:
         """Run no more calls."""
 
     def cancel(self) -> None:
-        """End now."""
+        """Stop immediately."""
 
     def wait(self) -> None:
         """Wait for the end."""
 
 
 class Stream(abc.ABC):
-    """A stream of calls. Its methods can be called from any thread. Use it as a block, or call `close`.
+    """A thread-safe stream of calls. Use it as a context manager or call `close`.
 
-    The end of the block waits for all outcomes; an exception in the block cancels the stream instead.
+    Leaving the block waits for all outcomes; an exception cancels the stream instead.
     """
 
     def __init__(self, slots: int) -> None:
@@ -77,31 +77,31 @@ class Stream(abc.ABC):
         """Items taken from the queue but not yet in `_flying`."""
         self._next = self._followed = 0
         self.convert: Callable[[Any], Any] = lambda value: value
-        """Makes the result of a future from the value that arrived, or raises the exception of the future."""
+        """Converts a received value to the future's result, or raises its exception."""
         self.fault: Callable[[TaskFault], BaseException] = task_error
         """Makes the exception of a future whose task failed without one."""
         self.instead: Callable[[Entry, TaskFault], None] | None = None
-        """Settles a call in another way that raised an exception, or whose result cannot cross."""
+        """Fallback for a call that raised or whose result cannot be serialized."""
         self.device = ""
-        """Name of this device in the marks of printed lines; empty if it is alone."""
+        """This device's name in output prefixes; empty if it is alone."""
         self.hint = ""
         """Advice that is added to the error if the stream ends without all outcomes."""
         self.takes_blobs = True
         """Large buffers of pickled calls may be blobs; False at a running peer of the first release."""
         self.tasks_max = WINDOW_MAX
-        """Limit for the items that have left and have no outcome."""
+        """Maximum items in flight."""
         self.limit: TaskLimit | None = None
-        """The same together with other streams."""
+        """In-flight limit shared with other streams."""
         self.successor: Callable[[], Stream] | None = None
-        """Opens the stream that goes on with the calls if the peer that leads this one is gone."""
+        """Opens the stream that takes over the calls if this one's leader is gone."""
         self.repeatable = True
-        """Calls that have left may run again in the successor; else only those that still wait go there."""
+        """Whether sent calls may rerun in the successor; otherwise only unsent ones move."""
         self.shortcut: Shortcut | None = None
         """For calls that are made alone, see `client.direct_calls`. It ends with the stream."""
         self.direct = 0
-        """Calls that its tasks have answered besides their items, and that its leader has not counted."""
+        """Extra calls served by its tasks that the leader has not counted."""
         self._carriers: WeakSet[Future[Any]] = WeakSet()
-        """Of tasks that make several calls, and tell by themselves what each has printed."""
+        """Futures of multi-call tasks, which attribute their own output."""
         self._heir: Stream | None = None
         self._window = StreamWindow(slots)
         self._closed = False
@@ -127,11 +127,11 @@ class Stream(abc.ABC):
         return self.submit_many([item])[0]
 
     def submit_many(self, items: Iterable[Any], places: Iterable[int | None] = ()) -> list[Future[Any]]:
-        """Run the call with many items, at little more cost than with one. Raises RuntimeError.
+        """Submit many items at little more than the cost of one. Raises RuntimeError.
 
         Args:
-            items: one for each call.
-            places: of the items in their `map`, for what their tasks print.
+            items: one per call.
+            places: their `map` indices, used to label task output.
         """
         numbered = zip(items, chain(places, repeat(None)), strict=False)
         entries = [Entry(Future(), item, 0.0, place) for item, place in numbered]
@@ -139,7 +139,7 @@ class Stream(abc.ABC):
         return [entry.future for entry in entries]
 
     def _adopt(self, entries: Iterable[Entry]) -> None:
-        """Run calls, some of which may have left in another stream. Raises RuntimeError if this one is closed."""
+        """Run calls, some possibly already sent by another stream. Raises RuntimeError if closed."""
         with self._lock:
             if self._heir is None:
                 if self._closed:
@@ -181,7 +181,7 @@ class Stream(abc.ABC):
             self._want()
 
     def begin_after(self, former: Stream) -> None:
-        """Let no item leave until another stream has ended, so that `tasks_max` holds for both."""
+        """Send nothing until another stream finishes, so `tasks_max` holds across both."""
         tasks_max, self.tasks_max, self.shortcut = self.tasks_max, 0, None
 
         def wait() -> None:
@@ -193,16 +193,16 @@ class Stream(abc.ABC):
 
     @property
     def is_idle(self) -> bool:
-        """True if none of its calls waits or runs."""
+        """True if no call is pending or running."""
         return not (self._waiting or self._flying)
 
     def leave(self) -> None:
-        """Note a call that somebody else runs. It counts as one of the stream's until it `settled` or `returned`."""
+        """Track a call that runs elsewhere. It counts toward the stream until `settled` or `returned`."""
         with self._lock:
             self._taken += 1
 
     def settled(self, entry: Entry, outcome: Any | TaskFault) -> None:
-        """Deliver the outcome of a call that somebody else ran."""
+        """Deliver the outcome of a call that ran elsewhere."""
         self.deliver(entry, outcome)
         with self._lock:
             self._taken -= 1
@@ -211,7 +211,7 @@ class Stream(abc.ABC):
             self._want()
 
     def returned(self, entry: Entry) -> None:
-        """Run a call that somebody else could not end."""
+        """Run a call that could not finish elsewhere."""
         with self._lock:
             self._taken -= 1
             heir = self._heir
@@ -264,7 +264,7 @@ class Stream(abc.ABC):
         self._want()
 
     def cancel_waiting(self) -> None:
-        """Cancel the items that have not left yet, except those that were about to leave for a free slot."""
+        """Cancel unsent items, except those about to be sent to a free slot."""
         if self._heir is not None:
             self._heir.cancel_waiting()
         free = max(0, min(self.slots, self.tasks_max) - len(self._flying))
@@ -277,7 +277,7 @@ class Stream(abc.ABC):
         for entry in waiting[count:]:
             if entry.future.cancel():
                 entry.future.set_running_or_notify_cancel()
-            else:  # it had left in another way, and came back
+            else:  # it was sent another way and returned
                 entry.future.set_exception(StreamEndedError("the stream was cancelled"))
 
     def wait(self, timeout_s: float | None = None) -> bool:
@@ -306,7 +306,7 @@ class Stream(abc.ABC):
         self._wake()
 
     def _take(self, count_max: int = WINDOW_MAX) -> list[Entry]:
-        """Items that may leave now; they cannot be cancelled any more."""
+        """Take items to send now; they can no longer be cancelled."""
         found: list[Entry] = []
         admitted: list[Future[Any]] = []
         with self._lock:
@@ -326,7 +326,7 @@ class Stream(abc.ABC):
         return found
 
     def _launch(self, entries: Sequence[Entry]) -> int:
-        """Note that these items leave. Returns the number of the first; the others follow it."""
+        """Mark items as sent. Returns the first of their consecutive numbers."""
         now = time.monotonic()
         with self._lock:
             first = self._next
@@ -344,7 +344,7 @@ class Stream(abc.ABC):
         entry.future.set_exception(reason)
 
     def _all_left(self) -> bool:
-        """True if the last item has left and no more will come."""
+        """True if the last item was sent and no more will come."""
         with self._lock:
             return self._closed and not (self._waiting or self._taken or self._followed)
 
@@ -380,7 +380,7 @@ class Stream(abc.ABC):
             entry.future.set_result(result)
 
     def _happened(self, event: StreamEvent) -> None:
-        """Show what the task of an item printed, or which devices of one's own do not help."""
+        """Show task output, or which of the user's devices are excluded."""
         if isinstance(event, PeersLeftOut):
             task_output.show_left_out(event.peers)
             return
@@ -390,7 +390,7 @@ class Stream(abc.ABC):
             task_output.show(event.text, None if entry is None else entry.place, event.peer, stderr=event.stderr)
 
     def _hand_over(self) -> None:
-        """Have the successor run what has no outcome; called before the stream ends."""
+        """Move unfinished calls to the successor; called before the stream ends."""
         if self.successor is None or self._cancelled:
             return
         heir = self.successor()
@@ -415,7 +415,7 @@ class Stream(abc.ABC):
         self._done.set()
 
     def _fail_all(self) -> None:
-        """End all calls with the reason why the stream has ended."""
+        """Fail all calls with the reason the stream ended."""
         with self._lock:
             entries, self._flying = list(self._flying.values()), {}
             waiting = (entry for entry in self._waiting if not entry.future.done())

@@ -25,7 +25,7 @@ from meshwit.plugins.discovery import installed
 
 _log = logging.getLogger(__name__)
 _OPTIONS = ("keep_s", "standbys")
-"""Fields of a submission that are given like parameters, unless the job has such."""
+"""Submission fields passed like parameters, unless the job has parameters of those names."""
 
 
 def start(
@@ -64,7 +64,7 @@ def start(
     except ScriptError:
         refusing = peer.runtime
         newer = newer_than_peer(peer.peers(), installed(), names_used(program, asked.job))
-        if peer.runtime != refusing:  # it has started again meanwhile
+        if peer.runtime != refusing:  # it has since restarted
             return start(program, job, args, params, on_event)
         if not newer:
             raise
@@ -80,7 +80,7 @@ def start(
 def plan(
     peer: ControlClient, program: Program, job: str | None, args: Sequence[object], params: Mapping[str, object]
 ) -> list[str]:
-    """The shares of the peers in a job, for people. Raises what `start` raises."""
+    """A human-readable plan of each peer's share of a job. Raises as `start`."""
     return job_submission.plan(peer, _submission(program, job, args, params)[0])
 
 

@@ -77,7 +77,7 @@ def _missing_global(reason: BaseException, lines: str) -> str:
 
 
 def _with_source(lines: str) -> str:
-    """The traceback with the lines of a notebook or a console, which only this process knows."""
+    """Add notebook or console source lines, known only to this process, to the traceback."""
     found: list[str] = []
     given = lines.splitlines()
     for line, following in zip(given, [*given[1:], ""], strict=True):

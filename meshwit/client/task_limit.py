@@ -1,4 +1,4 @@
-"""The `max_workers` of an executor, for all of its streams together: calls with other needs go by other streams."""
+"""Enforce an executor's `max_workers` across its streams; calls with different needs use different streams."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 
 
 class TaskLimit:
-    """Counts the calls that have left and are not done. Safe for threads."""
+    """Counts calls in flight. Thread-safe."""
 
     def __init__(self, tasks_max: int) -> None:
         self._tasks_max = tasks_max
@@ -19,12 +19,12 @@ class TaskLimit:
 
     @property
     def room(self) -> int:
-        """Number of further calls that may leave."""
+        """How many more calls may be sent."""
         with self._lock:
             return max(0, self._tasks_max - len(self._running))
 
     def admits(self, future: Future[Any], wake: Callable[[], None]) -> bool:
-        """Count a call if it may leave; `follow` it then. Else `wake` is called when another one is done."""
+        """Count a call if it may be sent; then `follow` it. Otherwise `wake` is called when another finishes."""
         with self._lock:
             if future in self._running or len(self._running) < self._tasks_max:
                 self._running.add(future)
@@ -39,7 +39,8 @@ class TaskLimit:
         future.add_done_callback(self.release)
 
     def release(self, future: Future[Any]) -> None:
-        """Count a call no more. Called before its future is done, no call waits for the program's callbacks."""
+        """Stop counting a call. Doing so before its future resolves keeps other calls from waiting on user
+        callbacks."""
         with self._lock:
             self._running.discard(future)
             waiting, self._waiting = self._waiting, {}

@@ -1,4 +1,4 @@
-"""Shows what tasks print, and which devices do not help, where their caller is."""
+"""Show task output and excluded devices in the caller's process."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _NUMBERS = lazy_pattern(r"\d+")
 
 
 def show_left_out(peers: Mapping[str, str]) -> None:
-    """Log devices that are left out, by name with the reason: each reason once in a program."""
+    """Log excluded devices by name, once per reason and process."""
     news: dict[str, list[str]] = {}
     for name, reason in peers.items():
         key = name, _NUMBERS.sub("", reason)
@@ -52,20 +52,20 @@ def named_loggers() -> list[logging.Logger]:
 
 
 def logs_elsewhere() -> bool:
-    """True if the program logs in more ways than by the root logger to stderr: then it logs for its tasks too."""
+    """True if the caller logs anywhere besides the root logger's stderr; it then logs for its tasks too."""
     return any(getattr(each, "stream", each) is not sys.stderr for each in logging.root.handlers) or any(
         not isinstance(each, logging.NullHandler) for logger in named_loggers() for each in logger.handlers
     )
 
 
 def show(text: str, place: int | None, peer: str, *, stderr: bool = False) -> None:
-    """Print the text of a task, each line with its source: `[3 at laptop]`.
+    """Print task output, prefixing each line with its source: `[3 at laptop]`.
 
     Args:
-        text: that the task printed.
-        place: of its item in its `map`; None for a single call.
-        peer: name of the device; empty if there is no other.
-        stderr: the stream that the task wrote to.
+        text: the task's output.
+        place: its `map` index; None for a single call.
+        peer: device name; empty if there is no other.
+        stderr: whether the task wrote to stderr.
     """
     if place is None and (lines := _OF_GROUP.findall(text)):
         for item, some in groupby(lines, key=lambda line: line[0]):

@@ -1,6 +1,6 @@
-"""Tells quickly whether names in modules and classes still stand for the same objects.
+"""Quickly detect rebound names in modules and classes.
 
-A program may have hundreds of modules, and this is asked for each call: so no loop of Python runs over them.
+This runs for every call, over possibly hundreds of modules, so it avoids Python-level loops.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import Any
 
 
 class WatchedNames:
-    """Namespaces with their sizes, and some of their names with their objects, as they were when they were added."""
+    """A snapshot of namespace sizes and selected name bindings."""
 
     def __init__(self) -> None:
         self._spaces: list[Mapping[str, Any]] = []
@@ -21,18 +21,18 @@ class WatchedNames:
         self._objects: list[object] = []
 
     def add_space(self, space: Mapping[str, Any]) -> None:
-        """Notice when this namespace gains or loses a name."""
+        """Watch this namespace for added or removed names."""
         self._spaces.append(space)
         self._sizes.append(len(space))
 
     def add(self, space: Mapping[str, Any], name: str, value: object) -> None:
-        """Notice when this name stands for another object than `value`."""
+        """Watch for this name being rebound from `value`."""
         self._getters.append(space.get)
         self._names.append(name)
         self._objects.append(value)
 
     def are_unchanged(self) -> bool:
-        """True if all is as it was."""
+        """True if nothing changed."""
         return list(map(len, self._spaces)) == self._sizes and all(
             map(is_, map(call, self._getters, self._names), self._objects)
         )

@@ -1,4 +1,4 @@
-"""Tells a program that works in its own process why the other devices of its mesh do not help."""
+"""Explain to a caller running in-process why the mesh's other devices are not used."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from meshwit.peer.system.home import ADDRESS_BOOK_FILE
 
 @cache
 def tell_of_working_alone() -> None:
-    """Say so once in a process, if the device has met others or waits to."""
+    """Warn once per process, if the device has met others or is waiting to."""
     tell_of_waiting()
     with contextlib.suppress(OSError, RuntimeError):  # RuntimeError: a user without a home
         if any((folder / ADDRESS_BOOK_FILE).exists() for folder in profile_folders(home_folder())):

@@ -1,11 +1,10 @@
-"""The directory as a peer uses it: publishes the peer's own records, and finds those of others.
+"""The directory API: publish this peer's records and find those of others.
 
-Corrected against `kademlia.Server`: joining is repeated when datagrams are lost. An empty routing table is no error. A
-record counts as stored once a majority of its nodes has it (the package always reports success). Only its owner
-publishes it again, and withdraws it by an empty record, which stays until the last copy has expired. No state is
-written to disk.
+Changes from `kademlia.Server`: joins are retried after datagram loss. An empty routing table is not an error. A
+record counts as stored once a majority of its nodes have it (upstream always reports success). Only its owner
+republishes it, or withdraws it with an empty record that outlives the last copy. Nothing is written to disk.
 
-Everything runs in the running asyncio loop and takes its time from there; `clock` only decides when records expire.
+Everything runs on the current asyncio loop and uses its time; `clock` only governs record expiry.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ from meshwit.ids import PeerId, id_bytes, is_id
 from meshwit.records import Record, Signer, Verifier, signed_record
 
 CONTACTS_MAX = 64
-"""Contacts remembered, to join again by if all nodes are lost."""
+"""Contacts kept for rejoining if all nodes are lost."""
 PINGS_AT_ONCE = 16
 LOOKUPS_MAX = 128
 """Lookups in one `find` of a crowded capability."""
@@ -64,7 +63,7 @@ class Directory:
         self._maintenance: asyncio.Task[None] | None = None
 
     def received(self, sender: PeerId, address: Address, payload: bytes) -> None:
-        """Handles an opened datagram of that peer. Never raises."""
+        """Handle a decrypted datagram from that peer. Never raises."""
         self.protocol.received(sender, address, payload)
 
     async def join(self, contacts: Sequence[tuple[PeerId, Address]]) -> int:

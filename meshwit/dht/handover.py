@@ -44,7 +44,7 @@ class Handover:
         self._task: asyncio.Task[None] | None = None
 
     def welcome(self, node: Contact) -> None:
-        """Handles a node that was heard of. At the first time, or the first after `forget`, it gets its records."""
+        """Send a node its records on first contact, or the first after `forget`."""
         if node.id in self._welcomed:
             return
         self._welcomed[node.id] = None

@@ -40,7 +40,7 @@ def key_of(topic: str, prefix: str = "") -> Key:
 
 
 def topic_fault(topic: str, owner: PeerId, level: int) -> str:
-    """The reason why a record with that topic and owner does not belong into the directory; empty if it does."""
+    """Why a record with this topic and owner is invalid in the directory; empty if valid."""
     kind, _, name = topic.partition(":")
     if kind not in KINDS or not name:
         return "no topic of the directory"

@@ -97,11 +97,11 @@ class Lookup(SpiderCrawl):  # type: ignore[misc]
         return False
 
     def request(self, node: Contact) -> Any:
-        """The request for a node."""
+        """Build the request for a node."""
         return FindNode(self.protocol.me.id, self.node.id)
 
     def read(self, node: Contact, answer: Any) -> list[NodeAddress]:
-        """Processes an answer; returns the nodes in it."""
+        """Process a response and return its nodes."""
         told: list[NodeAddress] = answer
         return told
 

@@ -65,7 +65,7 @@ class Stored(msgspec.Struct, frozen=True, array_like=True):
 
 
 class StoreRecords(msgspec.Struct, frozen=True, array_like=True):
-    """Asks to store records. The answer has one `StoreReply` for each."""
+    """Request to store records. The response has one `StoreReply` for each."""
 
     node: bytes
     records: list[Stored]
@@ -81,7 +81,7 @@ class StoreReply(msgspec.Struct, frozen=True, array_like=True):
 
 
 class FindNode(msgspec.Struct, frozen=True, array_like=True):
-    """Asks for the nodes close to a key. The answer is a list of `NodeAddress`, closest first."""
+    """Request for the nodes near a key. The response lists `NodeAddress`es, closest first."""
 
     node: bytes
     key: bytes
@@ -134,7 +134,7 @@ _ENCODER: Final = msgspec.msgpack.Encoder()
 
 
 class MalformedError(ValueError):
-    """Bytes that are no valid message."""
+    """The bytes are not a valid message."""
 
 
 def encode_request(message_id: bytes, request: Request) -> bytes:
@@ -143,7 +143,7 @@ def encode_request(message_id: bytes, request: Request) -> bytes:
 
 
 def encode_answer(message_id: bytes, answer: Any) -> bytes:
-    """The datagram of an answer."""
+    """Encode a response datagram."""
     return bytes([ANSWER]) + message_id + _ENCODER.encode(answer)
 
 
@@ -156,12 +156,12 @@ def decode_request(body: bytes) -> Request | None:
 
 
 def decode_answer(form: type[Any], body: bytes) -> Any:
-    """The answer to a request of that type. Raises MalformedError."""
+    """Decode the response to a request of that type. Raises MalformedError."""
     return _decode(_ANSWERS[form], body)
 
 
 def encode_record(record: Record) -> bytes:
-    """The record in its form on the wire."""
+    """Encode a record for the wire."""
     return _ENCODER.encode(
         DirectoryRecord(record.topic, record.version, record.payload, record.expires_at, record.key, record.signature)
     )

@@ -1,4 +1,4 @@
-"""Data about other nodes: round trips for time-outs, shunned nodes, and the requests that each may still make."""
+"""Per-node state: round-trip times for timeouts, shunned nodes and request budgets."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from meshwit.dht.routing import Contact
 from meshwit.dht.settings import DirectorySettings
 
 KNOWN_MAX = 4096
-"""Nodes remembered; the one unused for longest is dropped first."""
+"""Nodes remembered, with LRU eviction."""
 
 
 class RoundTrips:
@@ -20,7 +20,7 @@ class RoundTrips:
         self._of_all: tuple[float, float] | None = None
 
     def took(self, node_id: bytes, seconds: float) -> None:
-        """Records the time of an answer to a request that was sent once."""
+        """Record the response time of a request that was sent only once."""
         self._of[node_id] = _smoothed(self._of.pop(node_id, None), seconds)
         self._of_all = _smoothed(self._of_all, seconds)
         if len(self._of) > KNOWN_MAX:

@@ -1,9 +1,9 @@
-"""One node: its answers to others, and the nodes that it knows. A corrected `KademliaProtocol`.
+"""A node's request handlers and known contacts: a corrected `KademliaProtocol`.
 
-Corrected: the sender is the one proved by the seal, never the one named in the message. Only members are served, at a
-limited rate. Malformed messages are counted and dropped (the package raises exceptions in tasks that nobody awaits).
-Records are verified before they are stored. An answer always fits into a datagram. Node addresses from others are used
-only for possible members, and never override an address heard from the node itself.
+Changes: the sender is authenticated by the seal, never taken from the message. Only members are served, with rate
+limits. Malformed messages are counted and dropped (upstream raises in unawaited tasks). Records are verified before
+storage. Responses always fit in a datagram. Second-hand addresses are used only for possible members, and never
+override first-hand ones.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ from meshwit.dht.storage import RecordStorage, StoreOutcome
 from meshwit.ids import PeerId, id_bytes
 
 TOLD_BYTES: Final = 46
-"""Largest size of a node address in an answer."""
+"""Maximum size of a node address in a response."""
 TOLD_BESIDES_MIN: Final = 6
 """Node addresses for which a page of records leaves room."""
 STORE_COST: Final = 4.0
@@ -78,7 +78,7 @@ class DirectoryProtocol(RetryingProtocol, KademliaProtocol):  # type: ignore[mis
         self._rates = RequestLimits(settings.requests_per_s, settings.requests_burst)
 
     def received(self, sender: PeerId, address: Address, payload: bytes) -> None:
-        """Handles an opened datagram of that peer. Never raises."""
+        """Handle a decrypted datagram from that peer. Never raises."""
         if self.closed:
             return
         if not HEAD_BYTES < len(payload) <= DATAGRAM_BYTES_MAX or payload[0] not in (REQUEST, ANSWER):
@@ -129,7 +129,7 @@ class DirectoryProtocol(RetryingProtocol, KademliaProtocol):  # type: ignore[mis
             self.handover.forget(node.id)
 
     def learned(self, addresses: Iterable[NodeAddress]) -> list[Contact]:
-        """The nodes of an answer that may be asked."""
+        """The nodes in a response that may be queried."""
         found = []
         now = self.now()
         for each in list(addresses)[: self.settings.k]:
@@ -143,7 +143,7 @@ class DirectoryProtocol(RetryingProtocol, KademliaProtocol):  # type: ignore[mis
         return found
 
     def ping(self, node: Contact) -> Any:
-        """Asks a node for a sign of life; the result is None without an answer."""
+        """Ping a node; the result is None if it does not respond."""
         return self.ask(node, NodePing(self.me.id))
 
     def tell(self, node: Contact, records: list[Stored]) -> None:

@@ -28,7 +28,7 @@ AGAIN_SHARE = 3
 PERMIT_PAUSE_S = 0.4
 """Pause between two uses of a permit: with four permits, ten records a second, half of what a node serves."""
 VERSION_LEAP_MAX = 2 * 24 * 3600 * 1000
-"""Largest lead of a version that another node claims to hold, in milliseconds: two days."""
+"""How far ahead a version claimed by another node may be, in milliseconds: two days."""
 GROWN = 8
 """A publisher that knew this many times k nodes knew the relevant ones."""
 VERSIONS_MAX = 4096
@@ -53,8 +53,7 @@ class Publication:
 
 
 class _Stores:
-    """The answers of the nodes that were asked to store a record; ready after a majority has stored it, or all have
-    answered."""
+    """Responses to a store request; ready once a majority has stored the record or all have responded."""
 
     def __init__(self, targets: int, owners_max: int) -> None:
         self._targets = targets

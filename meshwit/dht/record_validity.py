@@ -1,4 +1,4 @@
-"""Decides which records are valid, when they are stored and again when they are read."""
+"""Validate records, both when stored and when read."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from meshwit.records import Record, Verifier, record_fault
 
 
 class Validity:
-    """Judges records; the clock shows seconds since 1970."""
+    """Validates records; the clock returns Unix time."""
 
     def __init__(self, verify: Verifier, admits: Callable[[PeerId], bool], clock: Callable[[], float]) -> None:
         self._verify = verify
@@ -30,7 +30,7 @@ class Validity:
         )
 
     def age_fault(self, record: Record) -> str:
-        """The fault of its lifetime: expired, or longer than allowed; empty if there is none."""
+        """Why the lifetime is invalid (expired or too long); empty if valid."""
         now = self._clock()
         if record.expires_at < now - SKEW_S:
             return "expired"

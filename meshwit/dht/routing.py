@@ -52,7 +52,7 @@ class Contact(Node):  # type: ignore[misc]
 
 
 class Bucket(KBucket):  # type: ignore[misc]
-    """Contacts of one range of ids, the one unheard for longest first."""
+    """Contacts in one id range, least recently seen first."""
 
     def __init__(self, first: int, last: int, k: int, time: Callable[[], float]) -> None:
         self._time = time

@@ -26,7 +26,7 @@ from meshwit.dht.routing import Address, Contact
 from meshwit.dht.settings import DirectorySettings
 
 Answered = Callable[[Contact, Any], None]
-"""Called with the node and its answer; with None if there was no answer."""
+"""Called with the node and its response, or None if there was none."""
 
 
 class _Call:
@@ -66,7 +66,7 @@ class RetryingProtocol(RPCProtocol):  # type: ignore[misc]
         raise AttributeError(name)
 
     def failed(self, node: Contact) -> None:
-        """Handles a node that answered no try."""
+        """Handle a node that responded to no attempt."""
         self.shunned.add(node, self.now())
 
     def now(self) -> float:
@@ -93,7 +93,7 @@ class RetryingProtocol(RPCProtocol):  # type: ignore[misc]
         self._transmit(message_id, call)
 
     def ask(self, node: Contact, request: Request) -> asyncio.Future[Any]:
-        """Like `begin`, as a future; its result is None if there was no answer."""
+        """Like `begin`, but returns a future; its result is None without a response."""
         future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
 
         def answered(_: Contact, answer: Any) -> None:
@@ -104,7 +104,7 @@ class RetryingProtocol(RPCProtocol):  # type: ignore[misc]
         return future
 
     def take_answer(self, sender: bytes, datagram: bytes) -> Contact | None:
-        """Handles an answer; returns the node that was asked, None if there was no request. Raises MalformedError."""
+        """Handle a response; return the queried node, or None if unsolicited. Raises MalformedError."""
         message_id = datagram[1:HEAD_BYTES]
         call = self._outstanding.get(message_id)
         if call is None or call.node.id != sender:

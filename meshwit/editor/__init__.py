@@ -1,4 +1,4 @@
-"""The language server: what an editor asks about a script, answered by the real checker and the installed controllers.
+"""The language server, backed by the real checker and the installed controllers.
 
-`server` speaks the protocol; every other module answers from a text and an offer alone.
+`server` implements the protocol; all other modules work from just source text and an offer.
 """

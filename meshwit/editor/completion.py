@@ -1,4 +1,4 @@
-"""What could be typed at the cursor: the names that the checker would accept there, with their signatures."""
+"""Completions: the names the checker would accept at the cursor, with their signatures."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _STAND_IN = "_"
 
 
 def completions(places: Places, offset: int, offer: Offer) -> list[CompletionItem]:
-    """The names that can stand at an offset. The editor leaves out those that do not fit what is typed."""
+    """The names valid at an offset. The editor filters them by what is typed."""
     text = places.text
     cursor = cursor_after(text[:offset])
     if cursor.place is CursorPlace.FREE:
@@ -54,7 +54,7 @@ def completions(places: Places, offset: int, offer: Offer) -> list[CompletionIte
 
 
 def signatures(text: str, offset: int, offer: Offer) -> SignatureHelp | None:
-    """The forms of the call whose arguments are being typed, and which argument it is."""
+    """The overloads of the call being typed, and the active argument."""
     cursor = cursor_after(text[:offset])
     if cursor.call is None:
         return None
@@ -132,7 +132,7 @@ def _of_activity(name: str, activity: Activity) -> CompletionItem:
 
 
 def _summary(doc: str) -> MarkupContent:
-    """The first paragraph of a documentation."""
+    """The first paragraph of a docstring."""
     return MarkupContent(MarkupKind.Markdown, " ".join(doc.partition("\n\n")[0].split()))
 
 
@@ -142,5 +142,5 @@ def _taken(form: Form) -> list[Parameter]:
 
 
 def _parameters(form: Form) -> list[ParameterInformation]:
-    """The parameters as they stand in the signature."""
+    """The parameters as written in the signature."""
     return [ParameterInformation(f"{one.type} {one.name}") for one in _taken(form)]

@@ -1,4 +1,4 @@
-"""The place of the cursor in a script that is being typed: the name before it, and what can stand there."""
+"""Cursor context in an incomplete script: the preceding name, and what is valid there."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from meshwit.lang.syntax.tokens import CONSTANT, END, NAME, tokenize
 
 
 class CursorPlace(enum.Enum):
-    """What can stand at the cursor."""
+    """What is valid at the cursor."""
 
     STATEMENT = enum.auto()
     VALUE = enum.auto()
@@ -20,17 +20,17 @@ class CursorPlace(enum.Enum):
     JOB = enum.auto()
     """Outside of all jobs."""
     FREE = enum.auto()
-    """A comment, a text, or a name that is being declared."""
+    """A comment, a string, or a name being declared."""
 
 
 class TextCursor(NamedTuple):
-    """The cursor after a part of a script.
+    """The cursor at the end of a script prefix.
 
     Attributes:
-        place: what can stand here.
-        start: offset of the dotted name that ends at the cursor; the cursor itself if there is none.
-        of_value: the dots of that name follow a value: `F(x).Na`.
-        call: the name of the innermost call whose arguments are open, and how many of them are complete.
+        place: what is valid here.
+        start: offset of the dotted name ending at the cursor, or else of the cursor.
+        of_value: the name's dots follow a value: `F(x).Na`.
+        call: the innermost open call's name, and its number of complete arguments.
         closers: the brackets that would complete the statement.
     """
 
@@ -90,7 +90,7 @@ def _opened(kinds: list[str]) -> list[tuple[int, int]]:
 
 
 def _place(kinds: list[str], opened: list[int]) -> CursorPlace:
-    """What can stand after these tokens."""
+    """What may follow these tokens."""
     previous = kinds[-1] if kinds else ""
     if not opened:
         return CursorPlace.FREE if previous == ":" else CursorPlace.JOB

@@ -1,4 +1,4 @@
-"""What a name means, in Markdown, for the box that an editor opens beside it."""
+"""Markdown hover text for names."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Places in a text: character offsets, and the lines and columns of the editor.
+"""Convert between character offsets and editor lines and columns.
 
-An editor counts columns in units of an encoding, mostly UTF-16, where a letter beyond U+FFFF takes two.
+Editors count columns in code units, usually UTF-16, where a character above U+FFFF takes two.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ _CODECS = {
     PositionEncodingKind.Utf16: ("utf-16-le", 2),
     PositionEncodingKind.Utf32: ("utf-32-le", 4),
 }
-"""How each encoding is called in Python, and how many bytes one of its units has."""
+"""Each encoding's Python name and bytes per code unit."""
 
 
 class Places:
-    """The places of one text, in the encoding that the editor and the server agreed on."""
+    """Position mapping for one document, in the negotiated encoding."""
 
     def __init__(self, text: str, encoding: PositionEncodingKind | str | None = None) -> None:
         self.text = text

@@ -1,4 +1,4 @@
-"""Gives a variable or a job of a script another name."""
+"""Rename a variable or job in a script."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from meshwit.lang.syntax.tree import Span
 
 
 def renamed(names: ScriptNames, offset: int, name: str) -> list[Span]:
-    """The places that get the new name. Raises ValueError if it would change what the script means."""
+    """The spans to rename. Raises ValueError if the script's meaning would change."""
     found = names.at(offset)
     if found is None or not isinstance(found[1], Variable | tree.JobNode):
         raise ValueError("only variables and jobs of the script can be renamed")

@@ -1,6 +1,6 @@
-"""What each name in a script means: the variable, job, activity, type or member that the checker takes it for.
+"""Resolve each name in a script to its variable, job, activity, type or member, as the checker does.
 
-A script is read while it is typed, so parts of it may be missing. What can be read has its names.
+The script may be incomplete; names are resolved in whatever parses.
 """
 
 from __future__ import annotations
@@ -100,7 +100,7 @@ class ScriptNames:
         return sorted(span for span, other in self.meanings.items() if other is meaning)
 
     def visible_at(self, offset: int) -> dict[str, Variable]:
-        """The variables that a statement at an offset can name: declared before it, in no block that ended."""
+        """The variables in scope at an offset: declared earlier, in a block that is still open."""
         ended: list[Span] = []
         for span in sorted(each for each in self._extents if each[1] <= offset):
             if not ended or span[0] >= ended[-1][1]:
@@ -115,7 +115,7 @@ class ScriptNames:
 
 
 class _NotingChecker(ExpressionChecker):
-    """Checks expressions, and notes their types and the variables in them."""
+    """Checks expressions, recording their types and variables."""
 
     def __init__(self, offer: Offer, jobs: ScriptJobs, findings: Findings, *, sound: bool) -> None:
         super().__init__(offer, jobs, findings, sound=sound)
@@ -143,7 +143,7 @@ class _NotingChecker(ExpressionChecker):
 
 
 class _NotingJobChecker(JobChecker):
-    """Checks a job with the notes."""
+    """Checks a job with the recording checker."""
 
     expression_checker = _NotingChecker
 

@@ -1,7 +1,7 @@
-"""The language server: requests of an editor, and the functions that answer them.
+"""The language server's request handlers.
 
-The editor sends each change with the whole text, so that both always have the same one. While somebody types, only the
-last text is checked.
+The editor sends the full text with each change, so both sides stay in sync. During typing, only the latest text is
+checked.
 """
 
 from __future__ import annotations
@@ -32,8 +32,8 @@ from meshwit.plugins.registry import Registry
 from meshwit.version import __version__
 
 TYPING_S = 0.15
-"""How long no key is pressed before a text is checked. Higher, and faults appear late; lower, and each letter of a long
-script is checked."""
+"""Debounce delay before checking. If higher, errors appear late; if lower, a long script is checked on every
+keystroke."""
 _SEVERITIES = {Severity.ERROR: lsp.DiagnosticSeverity.Error, Severity.WARNING: lsp.DiagnosticSeverity.Warning}
 _UNUSED = {"WIT901", "WIT902", "WIT903"}
 
@@ -42,14 +42,14 @@ Explain: TypeAlias = Callable[[list[Diagnostic]], list[Diagnostic]]
 
 
 def serve(registry: Registry, requests: BinaryIO, answers: BinaryIO, explain: Explain = list) -> None:
-    """Answers an editor until it leaves. `explain` adds to faults what takes longer to find out."""
+    """Serve an editor until it exits. `explain` adds slower-to-compute details to errors."""
     server = LanguageServer("meshwit", __version__, text_document_sync_kind=lsp.TextDocumentSyncKind.Full)
     _Answers(server, registry, explain)
     server.start_io(requests, answers)
 
 
 class _Answers:
-    """The requests that are answered, each by one method."""
+    """One handler method per request type."""
 
     def __init__(self, server: LanguageServer, registry: Registry, explain: Explain) -> None:
         self.server = server
@@ -73,11 +73,12 @@ class _Answers:
         self._answer(lsp.TEXT_DOCUMENT_DOCUMENT_SYMBOL, self.outlined)
 
     def _answer(self, request: str, method: Callable[..., Any], options: object = None) -> None:
-        """Lets a method answer a kind of request."""
-        self.server.feature(request, options)(functools.partial(method))  # pygls notes things on it, as methods forbid
+        """Register a method as a request handler."""
+        # pygls sets attributes on it, which bound methods forbid
+        self.server.feature(request, options)(functools.partial(method))
 
     def places(self, uri: str) -> Places:
-        """The text of a document, with its places."""
+        """A document's text and position mapping."""
         workspace = self.server.workspace
         return Places(workspace.get_text_document(uri).source, workspace.position_encoding)
 
@@ -90,18 +91,18 @@ class _Answers:
     # --- faults ------------------------------------------------------------------------------------------------
 
     async def opened(self, params: lsp.DidOpenTextDocumentParams) -> None:
-        """Tells the faults of a document."""
+        """Publish a document's diagnostics."""
         await self._tell_faults(params.text_document.uri, params.text_document.version)
 
     async def changed(self, params: lsp.DidChangeTextDocumentParams) -> None:
-        """Tells the faults when nobody types any more."""
+        """Publish diagnostics once typing pauses."""
         uri, version = params.text_document.uri, params.text_document.version
         await asyncio.sleep(TYPING_S)
         if self._is_latest(uri, version):
             await self._tell_faults(uri, version)
 
     def closed(self, params: lsp.DidCloseTextDocumentParams) -> None:
-        """Takes the faults of a document back."""
+        """Clear a document's diagnostics."""
         self.server.text_document_publish_diagnostics(lsp.PublishDiagnosticsParams(params.text_document.uri, []))
 
     def _is_latest(self, uri: str, version: int | None) -> bool:
@@ -122,17 +123,17 @@ class _Answers:
     # --- names -------------------------------------------------------------------------------------------------
 
     def completed(self, params: lsp.CompletionParams) -> list[lsp.CompletionItem]:
-        """What can be typed at a position."""
+        """Completions at a position."""
         places = self.places(params.text_document.uri)
         return completions(places, places.offset(params.position), self.offer)
 
     def signed(self, params: lsp.SignatureHelpParams) -> lsp.SignatureHelp | None:
-        """The forms of the call that is being typed."""
+        """Signature help for the call being typed."""
         places = self.places(params.text_document.uri)
         return signatures(places.text, places.offset(params.position), self.offer)
 
     def hovered(self, params: lsp.HoverParams) -> lsp.Hover | None:
-        """What a name means."""
+        """Hover text for a name."""
         if (found := self.named(params.text_document.uri, params.position)) is None:
             return None
         places, span, meaning = found
@@ -179,7 +180,7 @@ class _Answers:
         return found[0].range(found[1]) if found and isinstance(found[2], Variable | tree.JobNode) else None
 
     def renamed(self, params: lsp.RenameParams) -> lsp.WorkspaceEdit:
-        """The changes that give a variable or job another name. Raises JsonRpcInvalidParams with the reason."""
+        """The edits that rename a variable or job. Raises JsonRpcInvalidParams with the reason."""
         places = self.places(params.text_document.uri)
         try:
             spans = renamed(self.names(places.text), places.offset(params.position), params.new_name)
@@ -191,7 +192,7 @@ class _Answers:
     # --- the whole document ------------------------------------------------------------------------------------
 
     def formatted(self, params: lsp.DocumentFormattingParams) -> list[lsp.TextEdit] | None:
-        """The standard layout; nothing for a script that cannot be read."""
+        """Format the script; no edits if it does not parse."""
         places = self.places(params.text_document.uri)
         try:
             text = format_source(places.text)
@@ -209,7 +210,7 @@ class _Answers:
 
 
 def _shown(fault: Diagnostic, places: Places) -> lsp.Diagnostic:
-    """A fault as the editor shows it: with its correction, since it has one text only."""
+    """Convert to an editor diagnostic, folding the fix into its single message."""
     text = "\n".join(filter(None, (fault.message, fault.label, fault.help)))
     tags = [lsp.DiagnosticTag.Unnecessary] if fault.code in _UNUSED else None
     return lsp.Diagnostic(

@@ -1,4 +1,4 @@
-"""Writes files whole or not at all: nothing else is ever seen under their names, whatever ends the program."""
+"""Atomic file writes: partial content is never visible, however the process exits."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ _PIECE_BYTES: Final = 1 << 20
 def whole_file(
     target: Path, *, durable: bool = False, rename: Callable[[Path, Path], object] = replace_file
 ) -> Iterator[BinaryIO]:
-    """A new file that takes the place of `target`, with its permissions, once the block has ended without an error.
+    """Yield a new file that replaces `target`, keeping its permissions, if the block succeeds.
 
-    Until then it has no name on Linux, where the disk can do that: the system removes it if the program is killed.
-    Elsewhere it is a hidden file beside the target. `durable` waits until the disk has it; `rename` gives it its name.
+    Until then it is unnamed on Linux, where supported, so it vanishes if the process is killed. Elsewhere it is a
+    hidden sibling of the target. `durable` syncs it to disk; `rename` moves it into place.
 
     Raises:
-        OSError: the disk refuses it; what was there stays.
+        OSError: the write failed; the target is unchanged.
     """
     part = target.with_name(f".{uuid.uuid4().hex}.part")
     nameless = SYSTEM.open_unnamed(target.parent)
@@ -46,10 +46,10 @@ def whole_file(
 
 
 def rename_to_new(file: Path, target: Path) -> None:
-    """Give a file a name that no other has. Raises FileExistsError, and OSError as for a target on another disk."""
+    """Rename a file without overwriting. Raises FileExistsError, or OSError (e.g. across disks)."""
     if SYSTEM.rename_exclusive(file, target):
         return
-    target.touch(exist_ok=False)  # a disk without links, as a memory card: for a moment the name is an empty file
+    target.touch(exist_ok=False)  # no hard links, as on a memory card: the target is briefly an empty file
     try:
         file.replace(target)
     except OSError:

@@ -12,7 +12,7 @@ from meshwit.shown_texts import count_text
 
 
 def edited_inputs(folder: JobFolder, read: FilesRead | None) -> list[str]:
-    """The files whose time of change lies between the job's read and now."""
+    """The files modified between the job's read and now."""
     if read is None:
         return []
     now = time.time()
@@ -25,7 +25,7 @@ def edited_inputs(folder: JobFolder, read: FilesRead | None) -> list[str]:
 
 
 def edited_lines(paths: Sequence[str], more: str = ": --json lists them") -> Iterator[str]:
-    """The same for people."""
+    """Format the edited files for display."""
     if paths:
         yield f"the job read {count_text(len(paths), 'file')} that changed afterwards; its results may be out of date:"
         yield from path_lines(paths, more)

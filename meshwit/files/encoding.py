@@ -1,7 +1,7 @@
-"""Reads the bytes of a file as text: by its byte-order mark, else in the stated encodings.
+"""Decode a file by its byte-order mark, or else the stated encodings.
 
-Nothing is guessed. A text that fits no stated encoding is an error that names the line and the way out. Files that grew
-out of several have lines in two encodings: there each byte counts that the first one does not know.
+Nothing is guessed: if no stated encoding fits, the error names the line and a fix. Concatenated files may mix two
+encodings; bytes invalid in the first are then decoded with the second.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _MARKS = (
 )
 _EXAMINED_BYTES = 4096
 _UNKNOWN = lazy_pattern("[\udc80-\udcff]")
-"""Bytes that are no UTF-8, as `surrogateescape` decodes them."""
+"""Invalid UTF-8 bytes, as decoded by `surrogateescape`."""
 _NOT_WESTERN = lazy_pattern(r"[a-z][£¥¯³¹¿][a-z]|[£¥¯][a-z]{2}|[À-ÿ]{4}|[a-z][ŠŒŽŸ]|[A-Z][ŠŒŽŸ][a-z]")
 """Polish, Russian or Greek letters, or those of old Macs, as windows-1252 shows them."""
 _WAYS_OUT: dict[tuple[str, ...], str] = {
@@ -30,16 +30,16 @@ _WAYS_OUT: dict[tuple[str, ...], str] = {
 
 
 def decode_text(data: bytes, encoding: str, what: str) -> str:
-    """The text in the bytes, without a byte-order mark.
+    """Decode bytes, dropping any byte-order mark.
 
     Args:
         data: the bytes.
-        encoding: such as `utf-8`; of several, as in `utf-8, windows-1252`, the first one that fits. A byte-order mark
-            in the bytes counts more, except for `latin-1`, which gives each byte as it is.
-        what: name of the file, for errors.
+        encoding: such as `utf-8`; for a list like `utf-8, windows-1252`, the first that fits. A byte-order mark
+            overrides it, except for `latin-1`, which maps each byte as is.
+        what: the file name, for errors.
 
     Raises:
-        ValueError: an unknown encoding, or the bytes are no such text.
+        ValueError: the encoding is unknown or does not fit the bytes.
     """
     encodings = [one.strip() for one in encoding.split(",")]
     kinds = [_codec_name(one) for one in encodings]
@@ -72,8 +72,7 @@ def decode_text(data: bytes, encoding: str, what: str) -> str:
 
 
 def _of_two(data: bytes, other: str, what: str) -> str:
-    """The text of bytes that are mostly UTF-8 with some of another encoding, and a note about it; empty if they are
-    not."""
+    """Decode mostly UTF-8 bytes mixed with another encoding, and add a note; empty if they are not such a mix."""
     known = data.decode("utf-8", "ignore")
     letters = len(known) - len(known.encode("ascii", "ignore"))
     if len(data) - len(known.encode()) > letters:
@@ -89,7 +88,7 @@ def _of_two(data: bytes, other: str, what: str) -> str:
 
 
 def _codec_name(encoding: str) -> str:
-    """Python's own name of an encoding. Raises ValueError if there is none for texts."""
+    """Python's canonical name for a text encoding. Raises ValueError if there is none."""
     try:
         " ".encode(encoding)
         return codecs.lookup(encoding).name

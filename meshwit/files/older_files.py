@@ -1,4 +1,4 @@
-"""Notes on files that stay among the results of a script, such as a photo that is no longer picked."""
+"""Report stale files among a script's results, such as a photo that is no longer selected."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class JobFolder(NamedTuple):
 
 
 def older_files(folder: JobFolder, filled: Mapping[str, int]) -> list[str]:
-    """The files that match a pattern, but for the newest, which were written. A drive may have another clock."""
+    """The files matching a pattern, except the newest, which the job wrote. A drive's clock may differ."""
     root, began = folder
     found: set[str] = set()
     for pattern, written in filled.items():
@@ -48,7 +48,7 @@ def older_files(folder: JobFolder, filled: Mapping[str, int]) -> list[str]:
 
 
 def older_lines(paths: Sequence[str], more: str = ": --json lists them") -> Iterator[str]:
-    """The same for people."""
+    """Format the stale files for display."""
     if paths:
         yield f"the output folder also holds {count_text(len(paths), 'file')} that this run has not written:"
         yield from path_lines(paths, more)

@@ -1,6 +1,6 @@
-"""Remembers which files earlier commands wrote, so that a result never replaces a file of the user's own.
+"""Track files written by earlier commands, so results never overwrite user files.
 
-A file counts as the user's if this record does not know it, or if it was changed since. It gets another name first.
+A file that is unrecorded or modified since counts as the user's, and is renamed first.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from meshwit.system.shared_files import replace_file
 
 RECORDED_MAX: Final = 100_000
 _State = tuple[int, int]
-"""Size and time of the last change."""
+"""Size and modification time."""
 
 
 class WrittenFiles:
-    """The record of one user. Use it as a block: it is saved at the end."""
+    """One user's record of written files. A context manager that saves on exit."""
 
     def __init__(self, file: Path | None = None) -> None:
         self._file = file or SYSTEM.cache_folder() / "written-files.json"
@@ -49,21 +49,21 @@ class WrittenFiles:
             replace_file(fresh, self._file)
 
     def is_own(self, path: Path, blob: Blob) -> bool:
-        """True if there is a file of the user's own with other bytes than a blob."""
+        """True if the path is a user file that differs from the blob."""
         return self._is_unknown(path) and not holds(path, blob)
 
     def is_own_copy(self, path: Path, blob: Blob) -> bool:
-        """True if there is a file of the user's own with the bytes of a blob. It must not be noted as written."""
+        """True if the path is a user file identical to the blob. It must not be recorded as written."""
         return self._is_unknown(path) and holds(path, blob)
 
     def _is_unknown(self, path: Path) -> bool:
         return _state(path) not in (None, tuple(self._known.get(str(path.absolute()), ())))
 
     def make_room(self, path: Path, blob: Blob) -> Path | None:
-        """Give a file of the user's own another name, if it lies where the bytes of a blob are about to be written.
+        """Rename a user file that the blob would overwrite.
 
         Returns:
-            The other name; None if there is no such file, or it has these bytes already.
+            The new name; None if there is no such file, or it already matches.
 
         Raises:
             OSError: it cannot be renamed.
@@ -89,7 +89,7 @@ class WrittenFiles:
 
 
 def set_aside(path: Path) -> Path:
-    """Give a file of the user's own a free name beside it, and return that. Raises OSError."""
+    """Rename a user file to an unused sibling name and return it. Raises OSError."""
     number = 1
     while (other := path.with_name(f"{path.stem}.own{number}{path.suffix}")).exists():
         number += 1
@@ -97,7 +97,8 @@ def set_aside(path: Path) -> Path:
 
 
 def keep_original(path: Path) -> Path:
-    """Give a file that is changed in its place a name that patterns such as `*.jpg` do not match. Raises OSError."""
+    """Keep the original of a file edited in place, under a name that patterns like `*.jpg` do not match. Raises
+    OSError."""
     kept = path.with_name(f"{path.name}_original")
     return set_aside(path) if kept.exists() else path.rename(kept)
 

@@ -12,7 +12,7 @@ from meshwit.records import Record
 
 
 class Evidence(IntEnum):
-    """The meaning of a link's end, or of a failed dial, for the state of the peer."""
+    """What a closed link or failed dial implies about the peer."""
 
     CLOSED = 1
     """The connection ended without goodbye: the process may be gone."""

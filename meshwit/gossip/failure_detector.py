@@ -34,7 +34,7 @@ from meshwit.ids import PeerId
 
 EARLY_CLAIMS_MAX: Final = 1024
 LEAP_MAX: Final = 2**40
-"""Largest lead of an incarnation over all known ones (35 years of milliseconds); an honest peer stays below."""
+"""How far an incarnation may exceed all known ones (35 years in milliseconds); honest peers stay below this."""
 
 
 class FailureDetector:
@@ -61,7 +61,7 @@ class FailureDetector:
         return self.claim_of(member)
 
     def claim_of(self, member: KnownMember) -> MemberClaim:
-        """The state of a member in the eyes of this peer."""
+        """A member's state as seen by this peer."""
         by = self.state.raw if member.state is MemberState.SUSPECT else b""
         return MemberClaim(member.raw, int(member.state), member.incarnation, by)
 
@@ -291,7 +291,7 @@ class FailureDetector:
             self.prober.probe(member, now)
 
     def decide(self, peer: PeerId, now: float) -> None:
-        """Handles the end of a suspect's time."""
+        """Handle a suspicion timeout."""
         suspicion = self.suspicions.get(peer)
         member = self.state.table.members.get(peer)
         if suspicion is None or member is None or now < suspicion.until:

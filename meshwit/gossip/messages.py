@@ -150,7 +150,7 @@ def decode(raw: bytes) -> Message:
 
 
 def to_wire(record: Record) -> GossipRecord:
-    """The record in its form on the wire."""
+    """Convert a record to wire form."""
     return GossipRecord(record.key, record.topic, record.version, record.payload, record.expires_at, record.signature)
 
 

@@ -70,7 +70,7 @@ class Outbox:
         notes: list[VersionNote],
         used: int,
     ) -> None:
-        """Answers a ping the way it came, with news and with what the sender lacks (`used` bytes)."""
+        """Ack a ping over the same transport, with news and what the sender lacks (`used` bytes)."""
         picked = self._pick(peer, used)
         if picked is None:
             self.state.send_exactly(peer, Ack(seq, claims, records, notes), reliable)

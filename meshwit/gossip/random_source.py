@@ -1,4 +1,4 @@
-"""The interface for random numbers, which the core gets from outside; simulations pass a seeded one."""
+"""The random number interface injected into the core; simulations pass a seeded source."""
 
 from __future__ import annotations
 

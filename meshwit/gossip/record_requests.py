@@ -1,8 +1,7 @@
-"""Requests for records that have not arrived: repeated to other holders, at last over the link.
+"""Retry requests for missing records with other holders, and finally over the link.
 
-A request or its answer can get lost like any datagram. Peers that announce the same record meanwhile are remembered as
-further holders. Each request has a limited number of tries. After them it is dropped, and anti-entropy finds the
-missing record.
+Requests and responses can be lost like any datagram. Peers that announce the same record meanwhile are remembered as
+holders. After a limited number of tries a request is dropped, and anti-entropy finds the record.
 """
 
 from __future__ import annotations

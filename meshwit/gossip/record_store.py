@@ -24,9 +24,9 @@ ITEM_BYTES: Final = 136
 DIGEST_BYTES: Final = 8
 AWAITED_MAX: Final = 256
 FOREIGN_MAX: Final = 3
-"""Own records of one topic that may come from elsewhere before another device is held to have the same key."""
+"""How many of our own records per topic may arrive from elsewhere before we assume another device has our key."""
 RECLAIM_EVERY_S: Final = 10.0
-"""Pause between two own records that replace one of that other device."""
+"""Interval between records that override those of a device with the same key."""
 
 
 def is_shared(topic: str) -> bool:
@@ -41,10 +41,10 @@ def versions_hash(versions: list[tuple[str, int]]) -> bytes:
 
 
 class RecordStore:
-    """Stores the records of this peer and of others.
+    """Stores local and remote records.
 
     Args:
-        admits: returns the reason why the payload of a `member` record makes its owner no member; empty if it is one.
+        admits: returns why a `member` record's payload does not prove membership; empty if it does.
         joined: called when a record makes its owner a member in view.
     """
 
@@ -69,14 +69,14 @@ class RecordStore:
         self._version = 0
         self._reclaim_at = 0.0
         self._foreign: dict[str, int] = {}
-        """By topic, how many own records came from others that this peer has not made since its start."""
+        """Per topic, how many received records have our key but were not made in this run."""
         self._own_digest: bytes | None = None
         self._shared_digest: bytes | None = None
 
     # --- own records -----------------------------------------------------------------------------------------------
 
     def publish(self, topic: str, payload: bytes, now: float, expires_at: int = 0, above: int = 0) -> Record:
-        """Signs the next version of an own topic. Raises ValueError if it exceeds a limit."""
+        """Sign the next version of a local topic. Raises ValueError if it exceeds a limit."""
         config = self.state.config
         if topic not in self.own and len(self.own) >= config.owner_topics_max:
             raise ValueError(f"one more topic, {topic!r}: {config.owner_topics_max} are allowed")
@@ -93,7 +93,7 @@ class RecordStore:
         return record
 
     def own_digest(self) -> bytes:
-        """The digest of the own records, without shared ones."""
+        """The digest of this peer's records, excluding shared ones."""
         if self._own_digest is None:
             self._own_digest = versions_hash(
                 [(each.topic, each.version) for each in self.own.values() if not is_shared(each.topic)]
@@ -182,8 +182,8 @@ class RecordStore:
         return not fault
 
     def _take_own(self, record: Record, sender: PeerId, now: float) -> None:
-        """Handles an own record from an earlier run, or from before the clock was set back: publishes a newer version,
-        or withdraws a topic that is no longer used."""
+        """Handle our own record from an earlier run or before a clock reset: publish a newer version, or withdraw an
+        unused topic."""
         if not self._is_valid(record, sender):
             return
         if self._is_by_double(record):

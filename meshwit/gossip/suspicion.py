@@ -1,4 +1,4 @@
-"""The time that a suspect has to refute: the more accusers, the shorter (Lifeguard, section IV-B)."""
+"""The suspicion timeout, which shrinks with more accusers (Lifeguard, section IV-B)."""
 
 from __future__ import annotations
 

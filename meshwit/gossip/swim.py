@@ -51,12 +51,12 @@ LINKS_MAX: Final = 65536
 
 
 class Gossip:
-    """The gossip of one peer.
+    """One peer's gossip.
 
     Args:
-        me: the own id, the hash of the signer's key.
-        admits: returns the reason why the payload of a `member` record makes its owner no member; empty if it is one.
-        epoch_ms: milliseconds since 1970 at the start; higher than at any start before.
+        me: this peer's id, the hash of the signer's key.
+        admits: returns why a `member` record's payload does not prove membership; empty if it does.
+        epoch_ms: Unix time at startup, in milliseconds; higher than at any earlier start.
     """
 
     def __init__(
@@ -299,7 +299,7 @@ class Gossip:
         self._outbox.ack(sender, ping.seq, reliable, claims, records, notes, used)
 
     def _own_news(self, records: list[GossipRecord], notes: list[VersionNote]) -> int:
-        """Adds the own records that the asker lacks: the newest itself if it is small, the others by notes."""
+        """Add the local records the requester lacks: the newest in full if small, the rest as notes."""
         own = sorted(
             (each for each in self._record_store.own.values() if not is_shared(each.topic)), key=lambda e: -e.version
         )

@@ -1,4 +1,4 @@
-"""Texts of a job's parameters, by which a person can start it again. Core."""
+"""Format a job's arguments so a user can rerun it. Core."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ TEXT_CHARS_MAX: Final = 2_000
 
 
 def argument_texts(parameters: Sequence[JobParameter], arguments: Sequence[Any]) -> dict[str, str]:
-    """The values that differ from the defaults, by name, as a person types them."""
+    """Non-default values by name, as a user would type them."""
     found = {}
     for parameter, value in zip(parameters, arguments, strict=False):
         if value is None or _is_default(parameter, value):
@@ -25,12 +25,12 @@ def argument_texts(parameters: Sequence[JobParameter], arguments: Sequence[Any])
 
 
 def all_argument_texts(arguments: Sequence[Any]) -> list[str] | None:
-    """A text for each value, by which runs differ; None if one is cut."""
+    """A string per value, to distinguish runs; None if any is truncated."""
     texts = [short_text([value], TEXT_CHARS_MAX) for value in arguments]
     return None if any(mark in text for text in texts for mark in ("…", "...", "<blob ")) else texts
 
 
 def _is_default(parameter: JobParameter, value: Any) -> bool:
-    """True for a plain value that equals the default; arrays compare element by element, and are always told."""
+    """True for a plain value equal to the default. Arrays compare elementwise, so they are always shown."""
     is_plain = isinstance(value, int | float | str) and type(value) is type(parameter.default)
     return parameter.optional and is_plain and bool(value == parameter.default)

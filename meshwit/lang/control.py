@@ -1,9 +1,9 @@
-"""The operations of control flow, which control activities ask of the interpreter.
+"""Control flow operations that control activities request from the interpreter.
 
-A control activity is a generator. It yields an operation, is resumed with the outcome, and returns a `Signal` or None
-as a statement, or its value if it has one. It must be deterministic: the same outcomes lead to the same operations,
-because another peer continues a job by running it again over the recorded answers. Failures of the operations are
-thrown into the generator as `Failed`; `Return` and cancellation pass through it.
+A control activity is a generator. It yields an operation, is resumed with the outcome, and returns its value or, as
+a statement, a `Signal` or None. It must be deterministic, because another peer resumes a job by replaying it over
+recorded results. Failed operations are thrown into the generator as `Failed`; `Return` and cancellation pass
+through.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ class Body(msgspec.Struct, frozen=True):
 
 
 class Arrow(msgspec.Struct, frozen=True):
-    """The call behind `=>`."""
+    """The call after `=>`."""
 
 
 class ClauseCall(msgspec.Struct, frozen=True):
@@ -142,7 +142,7 @@ class Text(msgspec.Struct, frozen=True):
 
 
 class Emit(msgspec.Struct, frozen=True):
-    """Send a text to the watchers of the job."""
+    """Send a message to the job's watchers."""
 
     text: str
 

@@ -1,4 +1,4 @@
-"""Shows diagnostics: to people with the source line underlined, to programs as plain dictionaries."""
+"""Render diagnostics as text with the source line underlined, or as plain dictionaries."""
 
 from __future__ import annotations
 

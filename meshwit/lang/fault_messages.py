@@ -1,4 +1,4 @@
-"""Messages about exceptions of activities, the same wherever an activity runs."""
+"""Format activity exceptions consistently, wherever the activity runs."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ SELF_EXPLAINING: Final = {
     "", "ValueError", "OSError", "PermissionError", "FileNotFoundError", "FileExistsError",
     "meshwit.lang.control.Failed", "meshwit.peer.exec.foreign_files.ForeignFileError",
 }  # fmt: skip
-"""Exceptions whose message is a sentence for people; the message of others is preceded by their name."""
+"""Exceptions with self-explanatory messages; others are prefixed with their class name."""
 
 
 def type_name(error: BaseException) -> str:

@@ -8,19 +8,19 @@ import msgspec
 
 
 class JobLimits(msgspec.Struct, frozen=True):
-    """Limits of one run of a job at its leader.
+    """Limits for one run of a job at its leader.
 
     Attributes:
-        steps: statements and operations of control flow. An endless loop fails after so many, about 20 s. Too low
-            stops correct loops; too high lets a mistake occupy the leader for longer.
-        steps_per_turn: steps without a wish, 1 to 20 ms, after which other jobs have a turn.
-        job_depth: depth of jobs that call jobs.
-        branches: branches of one parallel block that run at a time; the rest wait.
-        items_held: items of collections, and texts by their length, that variables hold at a time: about 2 GB. Too
-            low stops correct jobs; too high lets one script exhaust its leader.
-        array_bytes: of the matrices, vectors and bytes that variables hold at a time. A peer sets it by its memory.
-        trace_texts, trace_characters: texts kept for the outcome, and their length in all. Watchers get further ones
-            too. Higher, and the outcome does not fit into the message that ends a job.
+        steps: statements and control flow operations. An infinite loop fails after this many, about 20 s. Too low
+            stops valid loops; too high lets a mistake occupy the leader longer.
+        steps_per_turn: steps without a command (1 to 20 ms) before yielding to other jobs.
+        job_depth: depth of nested job calls.
+        branches: concurrent branches per parallel block; the rest wait.
+        items_held: collection items and string lengths held in variables at once: about 2 GB. Too
+            low stops valid jobs; too high lets one script exhaust its leader.
+        array_bytes: size of the matrices, vectors and bytes held at once. A peer sets it from its memory.
+        trace_texts, trace_characters: count and total length of messages kept for the outcome. Watchers also get
+            the rest. If higher, the outcome does not fit in the job's final message.
     """
 
     steps: int = 10_000_000

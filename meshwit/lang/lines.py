@@ -1,4 +1,4 @@
-"""Lines of a source text, found once for all places that are looked up."""
+"""A line index for source text, built once for all lookups."""
 
 from __future__ import annotations
 

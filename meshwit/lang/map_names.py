@@ -1,7 +1,7 @@
-"""Names in maps as scripts write them: `.FrameRate` and `FrameRate: 24` mean the value that is there as `frame rate`.
+"""Loose matching of map keys: `.FrameRate` and `FrameRate: 24` refer to the key `frame rate`.
 
-Names in brackets are texts, and so exact: `map["name"]`, `Map([word, 1])`. A computed one may differ from another by
-its case alone.
+Keys in brackets are strings and match exactly: `map["name"]`, `Map([word, 1])`. Computed keys may differ only by
+case.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from meshwit.lang import program as ir
 
 
 def known_name(map: Mapping[str, Any], name: str) -> str:
-    """The name in a map that a written one means; empty if there is none, or several."""
+    """The map key matching a written name; empty if none or several match."""
     if name in map:
         return name
     found = [each for each in map if bare_name(each) == bare_name(name)]
@@ -29,7 +29,7 @@ def changes_by_name(node: ir.Expression) -> bool:
 
 
 def changing(join: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
-    """The function that joins two maps, with the names of the right one as the left one has them."""
+    """Wrap a map merge so the right map's keys take the left one's spelling."""
 
     def changed(left: Any, right: Any) -> Any:
         if type(left) is dict and type(right) is dict:
@@ -44,5 +44,5 @@ ENTRY = "Tuple"
 
 
 def bare_name(name: object) -> str:
-    """The part of a name that counts: its letters without case, blanks and underscores."""
+    """Normalize a name, ignoring case, spaces and underscores."""
     return str(name).replace("_", "").replace(" ", "").casefold()

@@ -42,16 +42,16 @@ class Shape(enum.Enum):
 
 
 class Gives(enum.Enum):
-    """The type of a result that depends on the call.
+    """A result type that depends on the call.
 
-    An activity may name a script type instead. If it says nothing, a plain call gives what its form returns, and a
-    transform the collection of what its call gives.
+    An activity may name a script type instead. By default a plain call has its form's return type, and a transform
+    returns a collection of its call's results.
     """
 
     COLLECTION = "collection"
     """The type of the collection that is given: some of its items, or all in another order."""
     ITEM = "item"
-    """The type of one item; in a transform that of what its call gives for one."""
+    """The type of one item; in a transform, of its call's result for one item."""
 
 
 class Parameter(msgspec.Struct, frozen=True):

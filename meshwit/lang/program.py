@@ -1,13 +1,12 @@
-"""The checked program: every name, type and argument is resolved, and no syntax is left.
+"""The checked program: every name, type and argument is resolved, and no syntax remains.
 
-Variables are slots of a *space*. A job has one space. Every branch of a parallel block and every application of an
-arrow has one of its own below it, so that branches do not share what they declare. A load or store gives the slot, and
-how many spaces up it is (`hops`).
+Variables are slots in a *space*. A job has one space; each parallel branch and arrow application gets a child space,
+so branches do not share declarations. A load or store names the slot and how many spaces up it is (`hops`).
 
-A *site* numbers every call within its job. Sites and counters of control flow make the path of a wish, which is the
-same on every replay.
+A *site* numbers each call in its job. Sites and control flow counters form a command's path, which is stable across
+replays.
 
-Nodes form a tree, so searches for cycles need not go through them: a long script has a million.
+Nodes form a tree, so the garbage collector need not track them; a long script has a million.
 """
 
 from __future__ import annotations
@@ -48,7 +47,7 @@ class Load(msgspec.Struct, frozen=True, gc=False):
 
 
 class CallSeed(msgspec.Struct, frozen=True, gc=False):
-    """A number that belongs to a place in the job and to the round of each loop around it; the same on every run."""
+    """A seed derived from the call site and enclosing loop iterations; the same on every run."""
 
     site: int
     type: str = "Int"
@@ -181,10 +180,10 @@ class ClausePart(msgspec.Struct, frozen=True, gc=False):
 
 
 class ArrowPart(msgspec.Struct, frozen=True, gc=False):
-    """The call behind `=>`, in a space of its own whose slot 0 is the item.
+    """The call after `=>`, in its own space with the item in slot 0.
 
-    `task` is the same call for a worker process, with the captured variables in the slots after the item. It is None if
-    the call must run at the leader, see `runtime.task_packing`.
+    `task` is the same call for a worker process, with captured variables in the following slots; None if it must run
+    at the leader. See `runtime.task_packing`.
     """
 
     call: Expression

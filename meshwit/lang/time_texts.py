@@ -1,4 +1,4 @@
-"""Reads times from texts: dates and time spans as scripts write them, and the looser readings of a stopwatch."""
+"""Parse dates and time spans in script syntax, and looser stopwatch readings."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ MONTH_NAMES: Final = (
     "|jan(?:v|eiro|uari)|febr(?:er|ero|uari)?|febbraio|mar(?:zo|ts)|aprile|mayo|ju[nl][ih]o|august(?:i|us)"
     "|(?:sept|nov)iembre|novembro|octubre"
 )
-"""A pattern in small letters: English names, and those of other languages that begin about alike."""
+"""Lowercase pattern for English month names, and those with similar prefixes in other languages."""
 _SPAN: Final = re.compile(r"(-)?(?:(\d+)\.)?(\d+):(\d{1,2})(?::(\d{1,2})(?:\.(\d{1,7}))?)?")
 _READING: Final = re.compile(r"(\d{1,15}(?::\d\d){0,2})(?:[.,](\d{1,15}))?")
 
 
 def moment_of(text: str) -> datetime.datetime:
-    """The date that `2026-01-31 18:00` or `2026/01/31` stands for. Raises ValueError."""
+    """Parse `2026-01-31 18:00` or `2026/01/31`. Raises ValueError."""
     return datetime.datetime.fromisoformat(text.replace("/", "-"))
 
 
@@ -37,7 +37,7 @@ def parse_span(text: str) -> datetime.timedelta:
 
 
 def span_in(text: str) -> datetime.timedelta | None:
-    """The time span that a text such as `6:05` or `-1.06:05:00` stands for; None if it is none."""
+    """Parse a time span such as `6:05` or `-1.06:05:00`; None if invalid."""
     try:
         return parse_span(text) if ":" in text else None
     except ValueError:
@@ -62,6 +62,6 @@ class Reading(NamedTuple):
 
 
 def reading_in(text: str) -> Reading | None:
-    """The reading that a text stands for; None if it is none."""
+    """Parse a reading; None if invalid."""
     found = _READING.fullmatch(text)
     return None if found is None else Reading(tuple(map(int, found[1].split(":"))), found[2] or "")

@@ -31,7 +31,7 @@ _NAMES = {
     dict: "Map",
     uuid.UUID: "Guid",
 }
-"""What scripts call values of Python's own classes."""
+"""Script names for Python's built-in types."""
 
 
 class Member(msgspec.Struct, frozen=True):

@@ -1,4 +1,4 @@
-"""The files within a value: where each stands, and how it is named after its place."""
+"""Locate the files within a value, and name them by position."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def _places(value: Any, at: tuple[int | str, ...], empty: dict[int, Any], items_
 
 
 _PLAIN = frozenset((int, float, str, bool, type(None), datetime, timedelta, Decimal))
-"""Types without parts, so that rows of a million numbers are passed over at once."""
+"""Scalar types, so rows of a million numbers are skipped quickly."""
 
 
 def are_plain(values: Sequence[Any]) -> bool:

@@ -1,4 +1,4 @@
-"""Sizes of values, as the limits of a job count them: collections and texts in items, arrays in bytes."""
+"""Value sizes for job limits: collections and strings in items, arrays in bytes."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def own_bytes(value: Any) -> int:
 
 
 def own_items(value: Any) -> int:
-    """The items of a collection or text, without those that they contain."""
+    """The shallow item count of a collection or string."""
     kind = type(value)
     if kind is str:
         return len(value) // CHARACTERS_PER_ITEM
@@ -88,7 +88,7 @@ def _owner_of(value: Any) -> tuple[Any, int]:
 
 
 def _holds_little(values: Collection[Any]) -> bool:
-    """True if a collection contains numbers, or short texts: nothing larger than itself."""
+    """True if a collection holds only numbers or short strings: nothing larger than itself."""
     types = set(map(type, values))
     return types <= SMALL_TYPES or (types == {str} and sum(map(len, values)) <= CHARACTERS_PER_ITEM * len(values))
 

@@ -1,7 +1,7 @@
-"""The text of values, as `Trace` shows it and `+` joins it to a string.
+"""Format values for `Trace` and for string concatenation with `+`.
 
-An array can effectively contain itself (`a = [a, a]`, sixty times): small in memory, endless as text. So texts are
-built piece by piece, with a limit.
+Nested arrays (`a = [a, a]`, sixty times) can be small in memory but huge as text, so output is built incrementally,
+with a limit.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ NESTING_MAX = 100
 INT_BITS_MAX = 13_000
 """Python neither writes nor reads much longer numbers."""
 MISSING_TEXTS = r"[-\u2013?\s]*|#?n/?a|n\.[ad]\.|nan|null|none"
-"""Pattern of texts, in any letter case, that stand for no value among numbers that are put in order."""
+"""Case-insensitive pattern for strings that mean "missing" when sorting numbers."""
 
 
 _NO_MORE = object()
@@ -34,7 +34,7 @@ class _Entry(NamedTuple):
 
 
 class TellsText(Protocol):
-    """The part of a script type that gives the text of its values."""
+    """The part of a script type that formats its values."""
 
     name: str
 
@@ -44,7 +44,7 @@ class TellsText(Protocol):
 
 
 TextOf: TypeAlias = Callable[[Any], str]
-"""Gives the text of values whose type the language does not know by their Python class."""
+"""Formats values whose script type cannot be inferred from their Python class."""
 
 TYPES_OF_RECORDS: dict[type, TellsText] = {}
 """Script types by the Python class of their values, for messages about records of controllers."""

@@ -1,4 +1,4 @@
-"""Vectors and matrices with all their numbers, for files and JSON. Their usual text is rounded or cut."""
+"""Format vectors and matrices in full, for files and JSON. Their usual text is rounded or truncated."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Tells the owner what befalls this device: no network or another address, a VPN in the way, no connection to others,
-sleep, a wrong clock, a full disk. Shell.
+"""Notify the owner of device problems: network loss or address change, an interfering VPN, unreachable peers, sleep,
+a wrong clock, a full disk. Shell.
 
-What is over stays readable in `meshwit doctor` for a while; what lasts stands on the screen until it ends.
+Past events stay in `meshwit doctor` for a while; ongoing ones stay on screen until resolved.
 """
 
 from __future__ import annotations
@@ -23,21 +23,21 @@ from meshwit.peer.system.full_disk import FullDisk, full_disk
 from meshwit.system import SYSTEM
 
 SLEPT_S: Final = 6.0
-"""A longer time between two looks, which are a second apart, means that the device slept."""
+"""A longer gap between the one-second polls means the device slept."""
 STEPPED_S: Final = 60.0
-"""Smaller corrections of the clock are not told: systems make them all the time."""
+"""Smaller clock corrections are routine and not reported."""
 NAMES_SHOWN_MAX: Final = 4
 FULL_BYTES: Final = 1_000_000
 """A disk with less room is full: the records of a job do not fit any more."""
 
 
 class DeviceEvents:
-    """See the module.
+    """Detects and reports device problems.
 
     Args:
-        notices: take what is to be told.
-        folder: of this peer, whose disk is watched.
-        wall: seconds since 1970.
+        notices: receives the reports.
+        folder: this peer's folder, whose disk is watched.
+        wall: Unix time.
         clock: as `SYSTEM.uptime_s`.
     """
 
@@ -58,10 +58,10 @@ class DeviceEvents:
         self._full: FullDisk | None = None
 
     def look_at_clocks(self, others: Mapping[str, float]) -> None:
-        """Tell sleep from a clock that was set, which are both jumps of the wall clock, and of one that is wrong.
+        """Distinguish sleep from a clock change (both make the wall clock jump), and report a wrong clock.
 
         Args:
-            others: what each other member that is here told last of its clock, by name.
+            others: each online member's last clock report, by name.
         """
         (clock, wall), self._looked_at = self._looked_at, (self._clock(), self._wall())
         passed_s = self._looked_at[0] - clock
@@ -75,7 +75,7 @@ class DeviceEvents:
         self._notices.stand("clock", wrong)
 
     def look_at_network(self, interfaces: Iterable[Interface]) -> None:
-        """Tell of another address, of no network, and of a VPN that takes the connections to it."""
+        """Report an address change, network loss, or a VPN capturing local traffic."""
         found = list(interfaces)
         host = next((each for each in reachable_addresses(found) if not ipaddress.ip_address(each).is_loopback), "")
         before, self._host = self._host, host
@@ -96,7 +96,7 @@ class DeviceEvents:
         )
 
     def look_at_connections(self, unlinked: Sequence[str], port: int) -> None:
-        """Tell of members that are alive, but to which there is no connection: they cannot work together."""
+        """Report live members that are not connected, and so cannot share work."""
         names = ", ".join(unlinked[:NAMES_SHOWN_MAX]) + (", …" if len(unlinked) > NAMES_SHOWN_MAX else "")
         self._notices.stand(
             "unlinked",
@@ -111,7 +111,7 @@ class DeviceEvents:
         )
 
     async def look_at_disk(self) -> None:
-        """Tell of a full disk."""
+        """Report a full disk."""
         self._full = await asyncio.to_thread(self._full_disk)
         self._notices.stand("disk", Finding(state="fail", **self._full._asdict()) if self._full else None)
 
@@ -141,7 +141,7 @@ def vpn_in_the_way(interfaces: Iterable[Interface]) -> str:
 
 
 def _way_to(host: ipaddress.IPv4Address | ipaddress.IPv6Address) -> str:
-    """The address of this device from which it would send to a host; nothing is sent."""
+    """The source address used to reach a host; nothing is sent."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         try:
             probe.connect((str(host), 9))

@@ -27,10 +27,9 @@ from meshwit.peer.mesh.saved_state import load_state, save_state
 from meshwit.plugins.packages import ControllerPackage, package_of, version_told
 
 LOOK_EVERY_S: Final = 3.0
-"""Interval between two looks at the load. Lower costs processor time in an idle peer; higher makes the published load
-older."""
+"""Load polling interval. Lower costs an idle peer CPU; higher makes the published load staler."""
 ADDRESSES_EVERY_S: Final = 1.0
-"""Interval between two looks at the addresses. Higher: work stands still for longer after this device has moved."""
+"""Address polling interval. If higher, work stalls longer after the device moves."""
 
 LOOKS_PER_LOOK_AT_PACKAGES: Final = 5
 """Upgrades are rare, and leaders learn of one at the next step anyway, when it is refused."""
@@ -38,12 +37,12 @@ _log = logging.getLogger(__name__)
 
 
 class DeviceWatch:
-    """See the module.
+    """Polls this device and publishes changes.
 
     Args:
-        when: the owner's setting that says when the device may work.
-        events: tells the owner what befalls the device.
-        folder: of the profile, where a rest outlasts this peer.
+        when: the owner's setting for when the device may work.
+        events: notifies the owner of device problems.
+        folder: the profile folder, where a rest period persists across restarts.
     """
 
     def __init__(
@@ -66,7 +65,7 @@ class DeviceWatch:
         self._rests_until = load_state(folder).rests_until
 
     def rest(self, seconds: float) -> str:
-        """Work for no other device for so long, from now on; 0 ends that. Returns a text for people."""
+        """Stop working for other devices for this long; 0 resumes. Returns a message."""
         self._rests_until = time.time() + seconds if seconds else 0.0
         state = msgspec.structs.replace(load_state(self._folder), rests_until=self._rests_until)
         lasts = "" if save_state(self._folder, state) else "; a restart forgets it, since its disk cannot be written"
@@ -74,7 +73,7 @@ class DeviceWatch:
         return f"this device {self._own_rest() or 'works for others again'}{lasts}"
 
     def limit(self, slots: int) -> str:
-        """Run only so many tasks at the same time, until the peer ends. Returns a text for people."""
+        """Limit concurrent tasks until the peer stops. Returns a message."""
         given = self._engine.limit(slots)
         self._own.change(slots=given)
         self._contact.publish(profile.MEMBER, profile.encode(self._own.profile))
@@ -96,14 +95,14 @@ class DeviceWatch:
     async def _watch_load(self) -> None:
         packages = self._engine.registry.packages
         for look in itertools.count(1):
-            self._look_at_load(await asyncio.to_thread(probe_load))  # each call of the system waits for busy threads
+            self._look_at_load(await asyncio.to_thread(probe_load))  # each system call waits for busy threads
             await self._events.look_at_disk()
             await asyncio.sleep(LOOK_EVERY_S)
             if look % LOOKS_PER_LOOK_AT_PACKAGES == 0 and look_at_packages(self._own, packages):
                 self._contact.publish(profile.MEMBER, profile.encode(self._own.profile))
 
     async def _watch_addresses(self) -> None:
-        """Links from an address that is gone end."""
+        """Watch addresses, and close links from those that disappear."""
         before = own_hosts()
         while True:
             await asyncio.sleep(ADDRESSES_EVERY_S)
@@ -142,7 +141,7 @@ class DeviceWatch:
 
 
 def look_at_addresses(own: OwnMember, interfaces: Iterable[Interface]) -> bool:
-    """Put the present addresses into the own member record; True if they have changed."""
+    """Update the addresses in this peer's member record; True if they changed."""
     hosts = tuple(reachable_addresses(interfaces))[: profile.ADDRESSES_MAX]
     if hosts == own.profile.addresses:
         return False
@@ -151,7 +150,7 @@ def look_at_addresses(own: OwnMember, interfaces: Iterable[Interface]) -> bool:
 
 
 def look_at_packages(own: OwnMember, packages: Mapping[str, ControllerPackage]) -> bool:
-    """Put into the own member record which controllers were replaced since they were loaded; True if it has changed."""
+    """Record controllers replaced since loading in this peer's member record; True if it changed."""
     told = {name: version_told(package) for name, package in packages.items() if name != meshwit.__name__}
     before = own.profile.controllers
     controllers = {reference: told.get(package_of(reference), version) for reference, version in before.items()}

@@ -95,17 +95,17 @@ class PeerSettings(msgspec.Struct, frozen=True):
 
 
 class JobEngine:
-    """See the module; `async with` it.
+    """Runs jobs on the real device; use with `async with`.
 
     Args:
         registry: the controllers.
-        me: the id of this peer.
-        name: name for people; that of the device if empty.
-        mesh: the mesh that the peer is in.
+        me: this peer's id.
+        name: display name; the device's if empty.
+        mesh: the peer's mesh.
 
     Attributes:
-        capabilities: capabilities of this device. Set when the engine is entered, like the two below.
-        services: services for jobs.
+        capabilities: this device's. Set on entry, like the two below.
+        services: job services.
         routes: routes to linked peers.
     """
 
@@ -250,10 +250,9 @@ class JobEngine:
         memory_max_bytes: int | None = None,
         safety: Safety = Safety(),  # noqa: B008 - frozen
     ) -> RunningJob:
-        """Lead a new job. If this peer stores jobs, the job outlives it, as `safety` says.
+        """Lead a new job. If this peer stores jobs, the job outlives it as set by `safety`.
 
-        Faults of the script are in the outcome. Raises CodecError if the arguments of a job that is stored cannot be
-        encoded.
+        Script errors appear in the outcome. Raises CodecError if a stored job's arguments cannot be encoded.
         """
         self.services.router.heartbeat_soon()
         roots = self.settings.roots if roots is None else roots
@@ -287,28 +286,28 @@ class JobEngine:
         return self.leader_service.open_stream(task, on_outcomes, settings=settings, roots=roots, calling=calling)
 
     def rest(self, resting: bool) -> None:
-        """Work for the own jobs only while `resting`, else for all jobs."""
+        """While `resting`, work only on this peer's own jobs."""
         self.services.worker_service.rest(resting)
 
     def limit(self, slots: int) -> int:
-        """Run only so many tasks at the same time from now on; returns how many these are."""
+        """Limit concurrent tasks; returns the effective limit."""
         return self.services.worker_service.limit(slots)
 
     # --- links -------------------------------------------------------------------------------------------------------
 
     def linked_peers(self) -> list[PeerId]:
-        """Peers that there is a link to."""
+        """The currently linked peers."""
         return self.routes.peers()
 
     def linked(self, peer: PeerId, link: RouteLink) -> None:
-        """There is a new link to a peer."""
+        """Handle a new link to a peer."""
         self.unlinked(peer)
         self.routes.add(peer, link, partial(self._room_for_items, peer))
         self._exchange.link_up(peer)
         self.services.linked(peer)
 
     def _room_for_items(self, peer: PeerId, size: int) -> memoryview | None:
-        """Long buffers of a leader are items as a rule: they are received where the worker processes read them."""
+        """A leader's large buffers are usually items, so receive them where worker processes can read them."""
         if size >= MAPPED_BYTES_MIN and any(leader == peer for leader, _ in self.services.worker_service.host.jobs()):
             return self._pool.spare_room(size)
         return None
@@ -320,7 +319,7 @@ class JobEngine:
             self.services.unlinked(peer)
 
     def job_frame(self, peer: PeerId, frame: bytes | memoryview) -> None:
-        """Take a frame of Channel.JOB."""
+        """Handle a Channel.JOB frame."""
         if peer in self.routes:
             self.services.spoke(peer)
             parcel = self.routes.receive(peer, frame)
@@ -328,7 +327,7 @@ class JobEngine:
                 self.services.received(peer, parcel.message, parcel.buffers)
 
     def job_target(self, peer: PeerId, begun: memoryview, missing: int) -> FrameTarget | None:
-        """The place for the rest of a long frame of Channel.JOB. Each part of it shows that the peer lives."""
+        """The buffer for the rest of a large Channel.JOB frame. Each chunk counts as a sign of life."""
         target = self.routes.target(peer, begun, missing)
         if target is None:
             return None
@@ -340,10 +339,10 @@ class JobEngine:
         return FrameTarget(target.room, filled)
 
     def blob_frame(self, peer: PeerId, frame: bytes) -> None:
-        """Take a frame of Channel.BLOB."""
+        """Handle a Channel.BLOB frame."""
         self.services.spoke(peer)
         self._exchange.received(peer, frame)
 
     def device_frame(self, peer: PeerId, frame: bytes) -> None:
-        """Take a frame of Channel.DEVICE."""
+        """Handle a Channel.DEVICE frame."""
         self.routes.memory_transfer.received(peer, frame)

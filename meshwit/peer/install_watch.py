@@ -1,6 +1,6 @@
-"""Notices that controllers were installed, replaced or removed since this process loaded its own. Adapter.
+"""Detect controllers installed, replaced or removed since this process loaded its own. Adapter.
 
-An installer adds and removes folders, so the times of the folders that hold packages tell cheaply that it was at work.
+Installers add and remove folders, so package folder timestamps reveal their work cheaply.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class InstallWatch:
         self._changes = ""
 
     def look(self) -> str:
-        """What has changed, for people: `lottery 0.2.0`; empty if nothing, or while an installer may be at work."""
+        """Describe what changed: `lottery 0.2.0`; empty if nothing did, or an installer may still be running."""
         now = [_changed_ns(folder) for folder in sys.path]
         settled, self._seen = now == self._seen, now
         if settled and now != self._compared:
@@ -43,7 +43,7 @@ class InstallWatch:
 
 
 def _others(packages: Mapping[str, ControllerPackage]) -> dict[str, ControllerPackage]:
-    """The packages of other distributions than meshwit."""
+    """Packages from distributions other than meshwit."""
     return {name: package for name, package in packages.items() if name != meshwit.__name__}
 
 

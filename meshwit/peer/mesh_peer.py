@@ -50,9 +50,9 @@ MEET_EVERY_S: Final = 0.01
 SEEN_WITHIN_S: Final = 0.5
 """Time in which multicast finds members nearby, also those that have moved to another address."""
 LEAVE_AFTER_S: Final = 0.5
-"""Time for the others to hear that a device that leaves is nobody's."""
+"""Time for other peers to learn that a leaving device no longer has an owner."""
 INSTALLS_EVERY_S: Final = 1.0
-"""Interval between two looks at the folders of packages, which take microseconds."""
+"""Polling interval for package folders; a check takes microseconds."""
 AWAY_SHOWN_S: Final = 60 * 86_400.0
 """Time for which a member that is away stays in the list of peers."""
 _STATES: Final = {
@@ -154,7 +154,7 @@ class MeshPeer:
         return self._merged.addresses
 
     async def _follow_installs(self, parts: Parts, folder: Path) -> None:
-        """Stop to start again when other controllers are installed than were loaded, once there is no work."""
+        """Restart when idle if the installed controllers differ from the loaded ones."""
         watch, services = InstallWatch(parts.jobs.engine.registry.packages), parts.jobs.engine.services
         while SYSTEM.can_exec:
             await asyncio.sleep(INSTALLS_EVERY_S)
@@ -196,14 +196,14 @@ class MeshPeer:
             await asyncio.sleep(MEET_EVERY_S)
 
     def irreplaceable_for(self) -> int:
-        """Number of streams and jobs that need this peer: those led here that no standby could lead on, and ended ones
-        whose outcome or records it is still sending."""
+        """Count the streams and jobs that need this peer: those it leads that no standby could resume, and finished
+        ones whose outcome or records it is still sending."""
         jobs = self.parts.jobs
         alone = sum(not jobs.known_jobs.is_followed(job.id) for job in jobs.engine.leader_service.jobs)
         return alone + jobs.known_jobs.closing_count + jobs.untold
 
     def end(self, fault: UpError | None = None) -> None:
-        """Stop the peer; `run` raises the fault if there is one."""
+        """Stop the peer; `run` raises the error, if any."""
         self._fault = self._fault or fault
         self._ended = True
         self._stop.set()
@@ -252,7 +252,7 @@ class MeshPeer:
         )
 
     def subscribe(self, after: int | None = None) -> AsyncIterator[MeshEvent]:
-        """Events from now on, or after the one with a number."""
+        """Yield new events, or those after the given number."""
         return self._event_feed.subscribe(after)
 
     async def doctor(self) -> list[Finding]:
@@ -303,7 +303,7 @@ class MeshPeer:
         return f"{by} lets {pending.name} in" if by else f"{pending.name} is admitted"
 
     async def mine(self, name: str, end: bool) -> str:
-        """Say that a member and this device are one person's; with `end` make the member, or this device, nobody's."""
+        """Declare that a member has the same owner as this device; with `end`, release the member or this device."""
         device = PeerId(self._find_peer(name).id) if name else None
         return self.parts.persons.release(device) if end else self.parts.persons.take(device)
 
@@ -330,9 +330,9 @@ class MeshPeer:
     async def leave(self) -> str:
         """Leave the mesh for good."""
         name = self.parts.keeper.membership.mesh_name
-        is_copied = self.parts.keeper.key_is_copied  # then this one drops the key, and the other one is the device
+        is_copied = self.parts.keeper.key_is_copied  # then this device drops the key and the other keeps the identity
         if not is_copied:
-            self.parts.persons.release(None)  # else it would still count as this person's after it is given away
+            self.parts.persons.release(None)  # or it would keep its owner after being given away
         self._leaving = True
         asyncio.get_running_loop().call_later(LEAVE_AFTER_S, self.end)
         other = "; another device with the same files stays a member with the same owner until it is expelled"
@@ -343,11 +343,11 @@ class MeshPeer:
         asyncio.get_running_loop().call_later(0.1, self.end)
 
     async def rest(self, seconds: float) -> str:
-        """Work for no other device for so long."""
+        """Stop working for other devices for the given time."""
         return self.parts.device_watch.rest(seconds)
 
     async def limit(self, slots: int) -> str:
-        """Run only so many tasks at the same time."""
+        """Limit the number of concurrent tasks."""
         return self.parts.device_watch.limit(slots)
 
     async def bench(self) -> PeerView:

@@ -1,8 +1,8 @@
-"""Parts of a running peer, and the events that they pass to each other. Shell.
+"""The components of a running peer and the events between them. Shell.
 
-The parts are made from the bottom up: a constructor gets the parts that it needs, and the method that starts a part
-gets the listener to its events. `mesh.member_contact` handles contact with members, and `jobs.job_requests` the jobs.
-This module connects them with membership, the directory, benchmarks, and the owner.
+Components are built bottom-up: each constructor takes its dependencies, and each start method takes an event
+listener. `mesh.member_contact` handles member contact and `jobs.job_requests` handles jobs. This module connects
+them to membership, the directory, benchmarks and the owner.
 """
 
 from __future__ import annotations
@@ -78,16 +78,16 @@ end."""
 
 
 class Parts:
-    """See the module; made, started and closed by `startup.running_parts`. A `ContactListener` and a `JobMesh`.
+    """A peer's components, managed by `startup.running_parts`. Implements `ContactListener` and `JobMesh`.
 
     Args:
-        own: the member record of this peer.
-        on_expelled: called with the name of the mesh when this peer learns that it was expelled from it.
-        on_merge: called with the membership in another mesh, to which this peer should move.
+        own: this peer's member record.
+        on_expelled: called with the mesh name when this peer learns it was expelled.
+        on_merge: called with the membership in another mesh that this peer should move to.
 
     Attributes:
         me: the id of this peer.
-        jobs, device_watch: from `start` on.
+        jobs, device_watch: available after `start`.
     """
 
     jobs: JobRequests
@@ -196,7 +196,7 @@ class Parts:
         look_at_addresses(self._own, current_interfaces())
         self.contact.begin(self, self._own.profile)
         self.persons.begin()
-        if self.me in self.keeper.membership.expelled:  # the news came while it started
+        if self.me in self.keeper.membership.expelled:  # expelled during startup
             self._on_expelled(self.keeper.membership.mesh_name)
         await self.contact.finder.start(self.port, [*self._options.peers, *contacts])
         self.device_watch = DeviceWatch(
@@ -293,7 +293,7 @@ class Parts:
     # --- as a `JobMesh` ----------------------------------------------------------------------------------------------
 
     def name_of(self, peer: PeerId) -> str:
-        """Name of a peer for people."""
+        """Display name of a peer."""
         entry = self.book.peers.get(peer)  # of a member that is away
         return self.roster.name(peer) or (entry.name if entry else "") or short(peer)
 
@@ -320,8 +320,7 @@ class Parts:
     # --- as a `ContactListener` --------------------------------------------------------------------------------------
 
     def greet(self, link: Link) -> bool:
-        """Exchange memberships with a new link, before gossip uses it: gossip relies on them. False if it is no
-        member."""
+        """Exchange memberships on a new link before gossip, which relies on them. False if the peer is not a member."""
         if self.keeper.admits(link.info.chain, link.info.key):
             return False
         if link.info.addresses:
@@ -343,7 +342,7 @@ class Parts:
         self.mesh_merger.mesh_seen(sighting)
 
     def member_event(self, event: MemberEvent) -> None:
-        """Show people which members come and go."""
+        """Report members joining and leaving."""
         match event:
             case MemberJoined(peer=peer):
                 self._show("joined", peer, "is here")
@@ -377,8 +376,8 @@ class Parts:
             self._job_news.record_changed(owner, payload)
 
     def _show(self, kind: str, peer: PeerId, text: str) -> None:
-        """Show an event on the next turn of the loop: a new member's records, with its name, come after the news that
-        it has joined."""
+        """Show an event on the next loop iteration: a new member's records, including its name, arrive after the
+        join event."""
         self._loop.call_soon(self._show_now, kind, peer, text)
 
     def _show_now(self, kind: str, peer: PeerId, text: str) -> None:

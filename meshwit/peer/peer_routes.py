@@ -19,14 +19,14 @@ from meshwit.peer.wire.frames import Channel, FrameTarget
 
 
 class PeerRoutes:
-    """See the module. To be made on the running loop.
+    """Routes messages to linked peers. Create it on the running loop.
 
     Args:
         blobs: the folder of this device's blob store.
         misbehaved: called with a peer that broke the rules, and how.
 
     Attributes:
-        memory_transfer: passes large buffers to peers of this device without the link.
+        memory_transfer: passes large buffers to local peers, bypassing the link.
     """
 
     def __init__(self, me: PeerId, blobs: Path, misbehaved: Callable[[PeerId, str], None]) -> None:
@@ -51,7 +51,7 @@ class PeerRoutes:
         return peer in self._routes
 
     def add(self, peer: PeerId, link: RouteLink, best_room: Callable[[int], memoryview | None]) -> None:
-        """A peer is linked; `best_room` may know the place where a buffer of so many bytes from it is needed."""
+        """Add a linked peer; `best_room` may supply the destination for an incoming buffer of a given size."""
 
         def room(size: int) -> memoryview:
             return best_room(size) or self._memory.room_for(size)
@@ -72,7 +72,7 @@ class PeerRoutes:
         return True
 
     def send(self, peer: PeerId, message: PeerMessage, buffers: Sequence[Buffer]) -> None:
-        """Send a message, if the peer is linked; heartbeats before all that waits."""
+        """Send a message if the peer is linked; heartbeats skip the queue."""
         route = self._routes.get(peer)
         if route is not None:
             if isinstance(message, WorkerHeartbeat | LeaderHeartbeat):
@@ -86,7 +86,7 @@ class PeerRoutes:
         return link is not None and link.send(channel, payload)
 
     def target(self, peer: PeerId, begun: memoryview, missing: int) -> FrameTarget | None:
-        """The place for the rest of a long frame; None leaves it, and what is wrong with it, to `receive`."""
+        """The destination for the rest of a large frame; None defers the frame and any error to `receive`."""
         route = self._routes.get(peer)
         return None if route is None else route.target(begun, missing)
 

@@ -77,7 +77,7 @@ async def running_parts(
         saved, name=options.name, slots=options.slots, properties=options.properties or {},
         functions=options.functions or (), when=options.when or saved.when, rests_until=rest_of_device(profile.folder),
     )  # fmt: skip
-    save_state(profile.folder, chosen)  # it may take days until somebody lets this device in
+    save_state(profile.folder, chosen)  # admission may take days
     membership = profile.load_membership()
     if membership is not None:
         _check_member(membership, options)
@@ -104,7 +104,7 @@ async def running_parts(
         stack.callback(datagrams.close)
         cut_off = runtime_file.read(profile.folder) is not None
         place = MeshPlace(membership) if membership is not None else None
-        if place is not None:  # nobody should wait for a device that is let in some day
+        if place is not None:  # nobody should wait for a device whose admission is pending
             runtime_file.write(profile.folder, runtime_file.starting())
 
             @stack.callback
@@ -136,8 +136,8 @@ async def running_parts(
         )
         jobs = JobRequests(engine, parts.roster)
         jobs.listen(links)
-        # Up to the middle of `parts.start` nothing else is awaited. Members that keep a link to this peer dial it at
-        # once, and its parts must be listening by then.
+        # Nothing else is awaited until midway through `parts.start`. Members that keep a link to this peer dial it
+        # immediately, and its components must be listening by then.
         port = await _listen(links, datagrams, options.port, saved.port)
         save_state(profile.folder, msgspec.structs.replace(chosen, port=port))
         own.change(port=port)
@@ -156,10 +156,10 @@ async def running_parts(
 
 
 def member_name(wanted: str, certified: str, freed: str = "") -> str:
-    """Name of a member: the one that its owner wants, or that of the host, with the number that its certificate added.
+    """A member's name: the owner's choice or the host name, plus any numeric suffix from its certificate.
 
     Args:
-        freed: the name without that number, if the member that had it is gone for good.
+        freed: the name without the suffix, if its previous holder was permanently removed.
     """
     name = clean_name(wanted or host_name())
     stem, _, number = certified.rpartition("-")

@@ -1,11 +1,11 @@
-"""Pickles what another process cannot import: functions and classes of `__main__`, lambdas, and what holds them.
+"""Pickle what another process cannot import: `__main__` functions and classes, lambdas, and objects holding them.
 
-cloudpickle does that. Code objects keep their file name and line numbers here, for tracebacks and warnings. Only the
-same minor version of Python can read them.
+Built on cloudpickle. Code objects keep their file name and line numbers for tracebacks and warnings, and load only
+in the same minor Python version.
 
-Each function by value has the global variables that it had when it was pickled, and no others see them change. The
-exception are those that an executor's initializer has set: functions find them as they would in one program. A class
-that comes back to the process that defined it stays as it is there.
+Each function gets a private snapshot of its globals at pickling time. The exception is globals set by an executor's
+initializer, which functions share as in a single process. A class sent back to its defining process is left
+unchanged there.
 """
 
 from __future__ import annotations
@@ -56,13 +56,13 @@ def dumps_by_value(
 
 
 class FunctionLoader:
-    """Reads functions by value in a worker process."""
+    """Loads functions pickled by value in a worker process."""
 
     def __init__(self) -> None:
         self._initial: dict[str, Any] = {}
 
     def initialize(self, data: bytes) -> None:
-        """Call a pickled pair of function and arguments; the global variables that it sets are for all functions."""
+        """Call a pickled function with its arguments; the globals it sets are shared by all functions."""
         (function, arguments), made = _with_namespaces(data)
         before = [(found, dict(found)) for found in made]
         try:
@@ -74,24 +74,24 @@ class FunctionLoader:
             self._initial |= {name: value for name, value in found.items() if name not in old or value is not old[name]}
 
     def load(self, data: bytes) -> Any:
-        """The function. Raises the errors of pickling."""
+        """Load a function. Raises pickle errors."""
         function, made = _with_namespaces(data)
         for found in made:
             found.update(self._initial)
         return function
 
     def clear_caches(self) -> None:
-        """Have all functions that were read with `functools.cache` compute anew."""
+        """Clear the caches of all loaded `functools.cache` functions."""
         for each in _caches:
             each.cache_clear()
 
 
 FUNCTIONS: Final = FunctionLoader()
-"""Of this process."""
+"""This process's loader."""
 
 
 class _Globals(dict[str, Any]):
-    """Global variables of the program, as they are pickled: a new namespace where they are read."""
+    """Placeholder for the caller's globals; unpickles as a new namespace."""
 
     def __reduce__(self) -> tuple[Any, ...]:
         return new_globals, (dict(self),)
@@ -137,7 +137,7 @@ def _pickler(reducers: tuple[tuple[type, Callable[[Any], Any]], ...]) -> Any:
                 reduced = super().reducer_override(value)
             except NameError:
                 reduced = super().reducer_override(_with_string_annotations(value))
-            if not isinstance(reduced, tuple) or len(reduced) < 6:  # it crosses by its name
+            if not isinstance(reduced, tuple) or len(reduced) < 6:  # pickled by name
                 return reduced
             make, arguments, state, *_, set_state = reduced
             if isinstance(value, type):
@@ -179,10 +179,10 @@ _given_names: weakref.WeakKeyDictionary[type, set[str]] = weakref.WeakKeyDiction
 
 
 def set_up_class(kind: type, pickled: tuple[Callable[[type, Any], object], Any]) -> None:
-    """Give a class that is being read its methods, unless it is one of this process: they would be old copies."""
+    """Set an unpickled class's methods, unless it was defined in this process, where they would be stale copies."""
     set_state, state = pickled
     if not _is_defined_here.setdefault(kind, False):
-        for name in _given_names.get(kind, set()) - state[0].keys():  # the program has deleted it
+        for name in _given_names.get(kind, set()) - state[0].keys():  # the caller deleted it
             if name in vars(kind):
                 delattr(kind, name)
         _given_names[kind] = set(state[0])
@@ -192,7 +192,7 @@ def set_up_class(kind: type, pickled: tuple[Callable[[type, Any], object], Any])
 
 
 def received_classes() -> dict[str, type]:
-    """The classes of the program's main module that this process has loaded, by name."""
+    """The caller's main-module classes loaded in this process, by name."""
     return {kind.__name__: kind for kind in list(_given_names) if kind.__module__ == "__main__"}
 
 

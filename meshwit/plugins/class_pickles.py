@@ -60,7 +60,7 @@ def annotations_of(owner: Any) -> dict[str, Any]:
 
 
 def _has_own_hook(base: type) -> bool:
-    """True if the program inspects subclasses of `base` when they are created, as a registry does."""
+    """True if user code inspects new subclasses of `base`, as a registry does."""
     return base.__module__ == "__main__" and "__init_subclass__" in vars(base)
 
 

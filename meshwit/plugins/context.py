@@ -28,20 +28,20 @@ class RunStart(NamedTuple):
 
 
 class Context:
-    """Passed to an activity for a parameter annotated `Context`, which scripts do not see.
+    """Passed to an activity parameter annotated `Context`, which is hidden from scripts.
 
     Attributes:
         blobs: stores bytes and returns handles.
-        roots: the folders of this device that its owner lets activities read and write.
-        scratch: a folder for temporary files, of this call of an activity alone; it begins empty.
-        cache: a folder that all tasks share, for files that later ones use again.
+        roots: local folders that the owner lets activities read and write.
+        scratch: an initially empty temporary folder, private to this call.
+        cache: a folder shared by all tasks, for reusable files.
         functions: packages whose functions may be called by name; None for every importable package.
-        pickles: true if pickles may be read, which can run any code.
-        own: true if the job is one of this device's person, whose code may do everything here.
-        led_on: true if the job was interrupted: its latest calls may have been made before, and run again.
-        for_program: true if a Python program made the call; it gets exceptions as they were.
-        cores: that the task may use; 0 if nobody said.
-        start: of the job, if this device leads it and can tell its repetitions.
+        pickles: true if pickles may be loaded, which can run arbitrary code.
+        own: true if the job belongs to this device's owner, whose code is unrestricted.
+        led_on: true if the job was resumed, so its latest calls may be running a second time.
+        for_program: true for a Python caller, which receives the original exceptions.
+        cores: cores that the task may use; 0 if unspecified.
+        start: identifies this run of the job, if this device leads it and can tell runs apart.
     """
 
     def __init__(
@@ -74,7 +74,7 @@ class Context:
         self._first = os.path.join(self.roots[0], "") if self.roots else ""
 
     def progress(self, fraction: float) -> None:
-        """Tell whoever watches the job how much of the task is done, from 0 to 1; takes a microsecond."""
+        """Report the task's progress, from 0 to 1; takes a microsecond."""
         if not 0 <= fraction <= 1:  # no reason to lose the work of the task
             if not self._warned:
                 self._warned = True
@@ -92,17 +92,18 @@ class Context:
         return self._cache
 
     def run(self, command: Sequence[str | Path | Blob], given: str | bytes = b"") -> str:
-        """What a program of this device printed: `context.run(["ffmpeg", "-i", film, "out.png"])`.
+        """Run a local program and return its output: `context.run(["ffmpeg", "-i", film, "out.png"])`.
 
-        It runs in `scratch`, with `given` as its standard input. If it fails, its complaint is in the error.
-        A Blob stands for a file with its bytes, which the program must not change.
+        It runs in `scratch`, with `given` as standard input. If it fails, the error includes its error output. A
+        Blob is passed as a file, which the program must not modify.
         """
         return one_run.run_program([w.path if isinstance(w, Blob) else w for w in command], self.scratch, given)
 
     def inside_roots(self, path: str) -> Path:
-        """The absolute path, if it is inside an allowed root after following links. Otherwise raises PermissionError.
+        """The absolute path, if it is inside an allowed root after resolving links. Otherwise raises
+        PermissionError.
 
-        A relative path starts at the first root. Links that lead in a circle raise OSError.
+        Relative paths start at the first root. Symlink loops raise OSError.
         """
         if not self.roots:
             raise PermissionError(
@@ -144,7 +145,7 @@ def _real_path(path: str) -> str:
     except OSError as reason:
         if reason.errno == errno.ELOOP:
             raise
-    # Behind a circle of links, Python leaves further ones as they are: these would lead out of the roots.
+    # After a symlink loop, Python leaves further links unresolved, and these could escape the roots.
     real = os.path.realpath(path)
     if os.path.realpath(real) != real:
         raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), path)

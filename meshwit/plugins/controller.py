@@ -168,9 +168,9 @@ class Controller:
 
     @classmethod
     def found_here(cls) -> Mapping[str, bool | int | str] | None:
-        """What its activities found on this device, as capabilities: `{"blender": "5.0.1"}` for a program.
+        """The capabilities detected on this device, such as `{"blender": "5.0.1"}` for a program.
 
-        None if this device cannot run them. Scripts call them there all the same, and other devices run them.
+        None if this device cannot run the activities. Scripts can still call them, and other devices run them.
         """
         return {}
 

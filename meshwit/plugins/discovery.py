@@ -1,10 +1,10 @@
-"""Finds the installed controllers: entry points of the group `meshwit.controllers`.
+"""Find installed controllers through the `meshwit.controllers` entry points.
 
-The controllers that ship with meshwit are listed here as well as in `pyproject.toml`. So a checkout that was never
-installed has its language, and a worker process starts without scanning all distributions.
+Built-in controllers are listed here as well as in `pyproject.toml`, so that an uninstalled checkout works and worker
+processes start without scanning all distributions.
 
-A broken controller of another distribution is off, with a warning: it costs its own activities and nothing else. Of two
-that claim a name, the one that was installed later is off.
+A broken third-party controller is disabled with a warning, which affects only its activities. If two claim the same
+name, the one installed later is disabled.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Finds the files that match a pattern such as `photos/**/*.jpg`, and tells of those that it may have missed."""
+"""Find files matching a pattern such as `photos/**/*.jpg`, and warn about likely omissions."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ FOUND_MAX = 100_000
 LOOKED_AT_MAX = 1_000_000
 """Names that one pattern may examine."""
 CHOICES_MAX = 1000
-"""Texts that the `{a,b}` in one part of a pattern may stand for."""
+"""Maximum `{a,b}` expansions in one part of a pattern."""
 _CHOICE = re.compile(r"\{([^{}]*,[^{}]*)\}")
 _LITTER = re.compile(r"\.DS_Store|\._.*|\.directory|\.git\w+|\.~lock\..*#")
 """Hidden files that systems and programs leave in folders."""
@@ -31,10 +31,10 @@ _DOTTED = "a name that begins with a dot needs one in the pattern"
 
 
 def listed_files(context: Context, pattern: str) -> list[str]:
-    """As `Files.Glob`, which prints what may be a slip. Raises ValueError and OSError."""
+    """Implement `Files.Glob`, printing hints about likely mistakes. Raises ValueError and OSError."""
     root, walk = inside(context, "."), _Walk(context)
     paths = _all_matches(walk, root, pattern)
-    for hint in _hints(pattern, root, paths, walk.in_other_case):  # each may be right, and may be a slip
+    for hint in _hints(pattern, root, paths, walk.in_other_case):  # each may be intended or a mistake
         print(hint)
     for name in walk.in_two_ways[:1]:
         print(f'"{pattern}" matches "{name}" as it is written, and others as a pattern: `[[]` is a plain `[`')
@@ -129,7 +129,7 @@ def _pattern_parts(pattern: str) -> list[str]:
 
 @lru_cache(maxsize=64)
 def _choices(part: str) -> tuple[str, ...]:
-    """The part of a pattern with each choice of its `{a,b}`, and as it is: names may have braces. Raises ValueError."""
+    """Expand `{a,b}` in a pattern part, keeping the literal too, since names may contain braces. Raises ValueError."""
     found = [part]
     pending = [part]
     while pending:
@@ -154,7 +154,7 @@ def _matches(name: str, choices: tuple[str, ...]) -> bool:
 
 
 def _is_hidden_match(name: str, choices: tuple[str, ...]) -> bool:
-    """True if only the dot at its start keeps a name from matching, and a person may have given it."""
+    """True if only a leading dot keeps a name from matching, and it may be a user's file."""
     return name[0] == "." and not (_LITTER.fullmatch(name) or _matches(name, choices)) and _matches(name[1:], choices)
 
 
@@ -245,7 +245,7 @@ class _Walk:
         return found
 
     def _note_unlisted(self, entries: list[os.DirEntry[str]], choices: tuple[str, ...], *, is_last: bool) -> None:
-        """Notes what matches but for a dot at the start of a file's name, or for bytes that are no text."""
+        """Record entries skipped only for a leading dot or an undecodable name."""
         for entry in entries:
             if not _is_text(entry.name):
                 if _matches(entry.name, choices) and _is_folder(entry) is not is_last:

@@ -41,11 +41,11 @@ class Files(Controller):
 
     @activity(local=True, volatile=True)
     def Glob(self, context: Context, pattern: String) -> StringCollection:
-        """The paths of all files that match a pattern such as `photos/**/*.jpg`, in order.
+        """The sorted paths of all files matching a pattern such as `photos/**/*.jpg`.
 
-        `*` matches any part of a name, `?` one character, `[a-z]` one of several, `{jpg,png}` one of these texts, `**`
-        any number of folders. Names that begin with a dot match only if the pattern has the dot; names that are not
-        Unicode never match. Fails for more than 100,000 files.
+        `*` matches any part of a name, `?` one character, `[a-z]` one of a set, `{jpg,png}` one of the alternatives,
+        and `**` any number of folders. Names starting with a dot match only if the pattern has the dot; non-Unicode
+        names never match. Fails for more than 100,000 files.
         """
         return listed_files(context, pattern)
 
@@ -57,10 +57,10 @@ class Files(Controller):
 
     @activity(local=True, volatile=True)
     def ReadText(self, context: Context, path: String, encoding: String = "utf-8") -> String:
-        """The content of a file of at most 256 MB as a text.
+        """The content of a file of at most 256 MB as a string.
 
-        A byte-order mark in the file counts more than `encoding`, except for "latin-1", which takes each byte as a
-        character. Of several encodings, as in "utf-8, windows-1252", the first that fits is taken.
+        A byte-order mark overrides `encoding`, except for "latin-1", which reads each byte as a character. Given
+        several encodings, as in "utf-8, windows-1252", the first that works is used.
         """
         file = existing_file(context, path)
         size = file.stat().st_size
@@ -71,9 +71,10 @@ class Files(Controller):
 
     @activity(local=True, effect=True)
     def Write(self, context: Context, path: String, blob: Blob) -> String:
-        """Writes a blob to a file and returns its path. Creates folders, and replaces an existing file as a whole.
+        """Writes a blob to a file and returns its path. Creates folders, and replaces an existing file entirely.
 
-        Photos and films that no script has written are kept as by `Image.Save`. `Files.Copy` never replaces one.
+        Photos and videos not written by a script are preserved, as with `Image.Save`. `Files.Copy` never replaces
+        one.
         """
         named = media_type_of(path)
         if named != blob.media_type and named.startswith("image/") and blob.media_type.startswith("image/"):
@@ -82,7 +83,7 @@ class Files(Controller):
 
     @activity(local=True, effect=True)
     def WriteText(self, context: Context, path: String, text: String, encoding: String = "utf-8") -> String:
-        """Writes a text to a file and returns its path. Creates folders, and replaces an existing file as a whole."""
+        """Writes a string to a file and returns its path. Creates folders, and replaces an existing file entirely."""
         try:
             data = text.encode(encoding)
         except LookupError:
@@ -95,10 +96,10 @@ class Files(Controller):
 
     @activity(local=True, effect=True)
     def Copy(self, context: Context, path: String, target: String) -> String:
-        """Copies a file, with its times, and returns the path of the copy.
+        """Copies a file with its timestamps and returns the copy's path.
 
-        A target that ends with `/`, or is a folder, gets a file of the same name. Folders are created. Fails if such a
-        file is there already.
+        If the target is a folder or ends with `/`, the file keeps its name. Creates folders. Fails if the file
+        already exists.
         """
         return moved_files.copy(context, path, target)
 
@@ -109,12 +110,12 @@ class Files(Controller):
 
     @activity(local=True, effect=True)
     def Delete(self, context: Context, path: String) -> None:
-        """Deletes a file for good; folders and links are refused."""
+        """Permanently deletes a file; folders and links are refused."""
         moved_files.delete(context, path)
 
     @activity(local=True, volatile=True)
     def Changed(self, context: Context, path: String) -> DateTime:
-        """When a file was last written, in the time of this device."""
+        """When a file was last modified, in this device's local time."""
         return datetime.fromtimestamp(int(existing_file(context, path).stat().st_mtime))
 
     @activity(local=True, volatile=True)
@@ -145,7 +146,7 @@ class Files(Controller):
 
 
 def _spare(file: Path, path: str, blob: Blob, was: Replaced) -> bool:
-    """Keeps a photo or film from a camera, or tells that it is replaced; see `owned_files.Spare`."""
+    """Preserve a camera photo or video, or warn that it is replaced; see `owned_files.Spare`."""
     keeps = was is not Replaced.RESULT
     if blob.media_type.startswith("image/"):
         return is_installed("PIL") and photos.spare_photo(file, path, blob, was, keeps=keeps)

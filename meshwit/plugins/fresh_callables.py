@@ -1,7 +1,7 @@
-"""Gives each call its own copy of the data that is bound into its callable, as it has its own arguments.
+"""Give each call its own copy of the data bound to its callable, as with its arguments.
 
-That is the object of a method, the arguments of a `partial`, or an object that can be called. Plain functions are used
-again, with their global variables. Large arrays are copied only where a call changes them.
+This covers a method's instance, a `partial`'s arguments and callable objects. Plain functions are reused with their
+globals. Large arrays are copy-on-write.
 """
 
 from __future__ import annotations
@@ -21,16 +21,16 @@ Function: TypeAlias = Callable[..., Any]
 MAPPED_BYTES_MIN: Final = 1024 * 1024
 _SHARED: Final = (FunctionType, type, ModuleType, type(cache(int)))
 FIXED: Final = frozenset({int, float, complex, str, bytes, bool, type(None)})
-"""Types of values that no call can change."""
+"""Immutable types."""
 
 
 def fresh(function: Function) -> Function:
-    """The function, which finds its bound data as they are now in each call."""
+    """Wrap a function so that every call sees its bound data as it is now."""
     if not _has_data(function):
         return function
     try:
         copy = _copier(function)
-        if copy() is function:  # it goes by its name, as those of numpy
+        if copy() is function:  # pickled by name, like numpy's functions
             return function
     except Exception:  # it holds what only cloudpickle can write, such as a `property`
         return function
@@ -53,7 +53,7 @@ def _copier(function: Function) -> Callable[[], Function]:
 
     class Writer(pickle.Pickler):
         def persistent_id(self, value: object) -> int | None:
-            # Calls write to the file of a memmap, and go on drawing from a generator of the process.
+            # Calls write to a memmap's file, and keep drawing from a process-wide generator.
             is_of_process = type(value) in generators and name_of_generator(value)
             if not (isinstance(value, _SHARED) or is_of_process or type(value).__name__ == "memmap"):
                 return None

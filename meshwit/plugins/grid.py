@@ -1,4 +1,4 @@
-"""The controller Grid: one call over many items, on all peers that can run it."""
+"""The Grid controller: runs one call over many items, on all eligible peers."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""Passes locks, queues, pipes and shared values of `multiprocessing` to an executor's initializer.
+"""Pass `multiprocessing` locks, queues, pipes and shared values to an executor's initializer.
 
-They can be pickled only while a child process is spawned, and each pickle serves one child. So the initializer holds a
-reference, and each worker process fetches its own pickle from the program, over a local socket that asks for the
-program's `authkey`. That needs a system that can send file descriptors.
+They can be pickled only while spawning a child, and each pickle serves one child. The initializer therefore holds a
+reference, and each worker process fetches its own pickle from the caller over a local socket protected by the
+caller's `authkey`. Requires a system that can send file descriptors.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ def inherited_reducers() -> dict[type, Callable[[Any], Any]]:
 
 
 def fetch(address: str, key: int) -> Any:
-    """An object that the program offers. Raises OSError and the errors of pickling."""
+    """Fetch an object offered by the caller. Raises OSError and pickle errors."""
     with connection.Client(address, authkey=current_process().authkey) as line:
         line.send(key)
         found = line.recv()

@@ -1,7 +1,7 @@
-"""Passes arrays that write to a file (`numpy.memmap`) as a reference to it, so that tasks write there too.
+"""Pass writable `numpy.memmap` arrays by file reference, so that tasks write to the same file.
 
-Only the device of the program has that file. So a process that opens one says so by an audit event, by which other
-devices refuse the call. Arrays that are mapped for reading cross as data, like all others.
+Only the caller's device has the file, so opening it raises an audit event that makes other devices refuse the call.
+Read-only mapped arrays are sent as data, like any other.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _WRITABLE: Final = ("r+", "w+")
 
 
 def reduced(array: np.memmap[Any, Any]) -> str | tuple[Any, ...]:
-    """The array as `pickle` wants it; also a part of a mapped array."""
+    """Reduce a mapped array, or a view of one, for `pickle`."""
     whole = array
     while isinstance(whole.base, np.memmap):
         whole = whole.base
@@ -42,7 +42,7 @@ def reopened(
     dtype: np.dtype[Any],
     strides: tuple[int, ...],
 ) -> np.ndarray[Any, Any]:
-    """The part of a file that an array is, `start` bytes into `size` mapped ones. Raises OSError."""
+    """Reopen an array at offset `start` in a mapping of `size` bytes. Raises OSError."""
     sys.audit(PROGRAM_FILE, path)
     whole = np.memmap(path, np.uint8, "r+", offset, (size,))
     return np.ndarray(shape, dtype, whole, start, strides)

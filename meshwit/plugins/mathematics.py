@@ -1,4 +1,4 @@
-"""The controllers Math and Random: the usual functions of numbers, and random numbers that a repeated job repeats."""
+"""The Math and Random controllers: common numeric functions, and random numbers that are reproducible across runs."""
 
 from __future__ import annotations
 
@@ -95,17 +95,17 @@ class Math(Controller):
 
     @activity(inline=True)
     def Floor(self, x: Double) -> Double:
-        """The largest whole number that is not above `x`."""
+        """The largest integer not greater than `x`."""
         return float(math.floor(x))
 
     @activity(inline=True)
     def Ceiling(self, x: Double) -> Double:
-        """The smallest whole number that is not below `x`."""
+        """The smallest integer not less than `x`."""
         return float(math.ceil(x))
 
     @activity(inline=True)
     def Round(self, x: Double, digits: Int = 0) -> Double:
-        """The nearest number with so many digits after the point; halves go away from zero: 2.5 becomes 3."""
+        """Rounds to `digits` decimal places; halves round away from zero, so 2.5 becomes 3."""
         return float(_rounded(x, digits))
 
     @activity(inline=True, name="Math.Round")
@@ -115,7 +115,7 @@ class Math(Controller):
 
     @activity(inline=True, name="Math.Round")
     def round_any(self, x: Object, digits: Int = 0) -> Object:
-        """The same for a value whose type only the run tells."""
+        """The same for a value whose type is known only at run time."""
         rounded = _rounded(_number(x), digits)
         return rounded if isinstance(x, decimal.Decimal) else float(rounded)
 
@@ -128,53 +128,54 @@ def _drawn_parts(count: int, seed: int | None = None) -> Iterator[list[float]]:
 
 
 class Random(Controller):
-    """Random numbers, the same on every run of a job, whichever device leads it.
+    """Random numbers that are the same on every run of a job, whichever device leads it.
 
-    Each call gives others. With a `seed` they depend on nothing else; `seed: Random.Seed()` gives others each run.
+    Each call returns different numbers. With a `seed` they depend only on it; `seed: Random.Seed()` varies them per
+    run.
     """
 
     @activity(inline=True, volatile=True)
     def Seed(self) -> Int:
-        """A new seed for each call and each run of a job, as a draw needs it."""
+        """A new seed for each call and each run of a job, as needed for a prize draw."""
         return secrets.randbits(31)
 
     @activity(inline=True, seeded=True)
     def Number(self, seed: Int | None = None) -> Double:
-        """A number from 0 up to but without 1; the same in each run, unless with `seed: Random.Seed()`."""
+        """A number from 0 up to but excluding 1; the same on every run unless you pass `seed: Random.Seed()`."""
         return _drawn(seed)
 
     @activity(inline=True, seeded=True)
     def Numbers(self, count: Int, seed: Int | None = None) -> DoubleCollection:
-        """So many numbers from 0 up to but without 1; the same in each run, unless with `seed: Random.Seed()`."""
+        """`count` numbers from 0 up to but excluding 1; the same on every run unless you pass `seed: Random.Seed()`."""
         return [number for part in _drawn_parts(count, seed) for number in part]
 
     Numbers.in_parts = _drawn_parts  # type: ignore[attr-defined]  # for the leader, see `statement_compiler`
 
     @activity(inline=True, seeded=True)
     def Integer(self, start: Int, stop: Int, seed: Int | None = None) -> Int:
-        """A whole number from `start` up to but without `stop`; the same in each run, unless with a new `seed`."""
+        """An integer from `start` up to but excluding `stop`; the same on every run unless you pass a new `seed`."""
         if start >= stop:
             raise ValueError(f"there is no number from {start} up to but excluding {stop}")
         return start + int(_drawn(seed) * (stop - start))
 
     @activity(inline=True, seeded=True, gives=Gives.ITEM)
     def Choice(self, items: Array, seed: Int | None = None) -> Object:
-        """One of the items; the same in each run, unless with `seed: Random.Seed()`."""
+        """A random item; the same on every run unless you pass `seed: Random.Seed()`."""
         if not items:
             raise ValueError("Random.Choice is undefined: the collection has no items")
         return items[int(_drawn(seed) * len(items))]
 
     @activity(inline=True, seeded=True, gives=Gives.COLLECTION)
     def Shuffle(self, items: Array, seed: Int | None = None) -> Array:
-        """The items in a random order; the same in each run, unless with `seed: Random.Seed()`."""
+        """The items in random order; the same on every run unless you pass `seed: Random.Seed()`."""
         draw = random.Random(seed).random
         keys = [draw() for _ in items]
         return [items[at] for at in sorted(range(len(items)), key=keys.__getitem__)]
 
 
 def _drawn(seed: int | None) -> float:
-    """One number from 0 to 1 for a seed, by SplitMix64 (Steele, Lea and Flood 2014): ten times as fast as to set up
-    Python's generator for it."""
+    """Map a seed to a number from 0 to 1 with SplitMix64 (Steele, Lea and Flood 2014), ten times faster than seeding
+    Python's generator."""
     mixed = ((seed or 0) * 0x9E3779B97F4A7C15 + 0x9E3779B97F4A7C15) & _64_BITS
     mixed = (mixed ^ mixed >> 30) * 0xBF58476D1CE4E5B9 & _64_BITS
     mixed = (mixed ^ mixed >> 27) * 0x94D049BB133111EB & _64_BITS
@@ -192,13 +193,13 @@ def _defined(name: str, compute: Callable[..., float], *values: float) -> float:
 
 
 def _rounded(value: float | decimal.Decimal, digits: int) -> decimal.Decimal:
-    """The number as people round its written form, so 2.675 becomes 2.68; a trace below a half counts as one."""
+    """Round the decimal representation, so 2.675 becomes 2.68; values just below a half count as a half."""
     if not 0 <= digits <= 15:
         raise ValueError(f"a number is rounded to 0 to 15 digits after the point, not to {digits}")
     written = value if isinstance(value, decimal.Decimal) else decimal.Decimal(repr(value))
     if isinstance(value, float):
         _, shown, exponent = decimal.Decimal(f"{value:.15g}").as_tuple()
-        if exponent == -digits - 1 and len(shown) <= 12:  # 33.5 * 1.19 is a trace below 39.865
+        if exponent == -digits - 1 and len(shown) <= 12:  # 33.5 * 1.19 is just below 39.865
             written = decimal.Decimal(f"{value:.15g}")
     rounded = written.quantize(decimal.Decimal(1).scaleb(-digits), decimal.ROUND_HALF_UP, _EXACT)
     return rounded or abs(rounded)  # no -0.00
@@ -211,7 +212,7 @@ def _number(value: Any) -> Any:
 
 
 def _of_numbers(compute: Callable[..., Any]) -> Callable[..., Any]:
-    """The function for values whose types only the run tells."""
+    """Wrap a function for values whose types are known only at run time."""
     return lambda *values: compute(*map(_number, values))
 
 

@@ -1,6 +1,6 @@
-"""Copies, moves and deletes files that scripts name: only plain files, and never over another one.
+"""Copy, move and delete files for scripts: regular files only, and never overwriting.
 
-A job that goes on after an interruption may make its last calls again. So what such a call had done before is no fault.
+A resumed job may repeat its last calls, so finding their work already done is not an error.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ def move(context: Context, path: str, target: str) -> str:
         if is_alike and there.parent.samefile(source.parent):
             if there.name != source.name:  # `a.JPG` to `a.jpg`
                 return shown_path(context, source.replace(there))
-        elif context.led_on:  # it had got its new name, and not lost the old one
+        elif context.led_on:  # the new name was created, but the old one not yet removed
             source.unlink()
             return shown_path(context, there)
     with _new_file(context, source, target) as file:
@@ -73,19 +73,19 @@ def move(context: Context, path: str, target: str) -> str:
 
 
 def delete(context: Context, path: str) -> None:
-    """Delete a file for good. Raises as `move`."""
+    """Delete a file permanently. Raises as `move`."""
     if not context.led_on or inside(context, path).exists():
         _own_entry(context, path).unlink()
 
 
 def _own_entry(context: Context, path: str) -> Path:
-    """The file of that very name. A link is none: what it leads to may be needed elsewhere, or lie there."""
+    """The file with exactly that name. Links are rejected: their target may be needed or stored elsewhere."""
     name = PurePath(path).name
     file = existing_file(context, path)
     entry = inside(context, str(PurePath(path).parent)) / name
     if entry.is_symlink():
         raise ValueError(f'"{path}" is a link: name the file itself, {file}')
-    return entry if entry.exists() else file  # its letters may be written in another way
+    return entry if entry.exists() else file  # the name may be normalized differently
 
 
 def _place(context: Context, name: str, target: str) -> Path:
@@ -96,7 +96,7 @@ def _place(context: Context, name: str, target: str) -> Path:
 
 @contextmanager
 def _new_file(context: Context, source: Path, target: str) -> Iterator[Path]:
-    """The place for a file, which is free. Another program may still take it: the block must not replace a file."""
+    """Provide an unused target path. Another program may still take it, so the block must not overwrite."""
     place = _place(context, source.name, target)
     make_folder(target, place)
     if source.suffix and not place.suffix and not place.exists():
@@ -120,7 +120,7 @@ def _new_file(context: Context, source: Path, target: str) -> Iterator[Path]:
 
 
 def _fill(source: Path, file: Path) -> None:
-    """Make a copy, which gets its name when it is whole."""
+    """Copy a file, naming the copy only once it is complete."""
 
     def name(part: Path, file: Path) -> None:
         shutil.copystat(source, part)

@@ -1,4 +1,4 @@
-"""The order in which people sort texts: numbers in them count by their value, so `s2` comes before `s10`."""
+"""Natural sort order: numbers in strings compare by value, so `s2` comes before `s10`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ Key = list[tuple[str, Any, str]]
 
 
 def by_number(text: str) -> Key:
-    """The key of a text. Texts that differ only in leading zeros keep the order of their letters."""
+    """A string's sort key. Strings that differ only in leading zeros sort lexically."""
     if _WHOLE.fullmatch(text):
         return _by_value(text)
     # Before digits a 0 is added, so that they have their usual place among other characters: `a.txt`, `a2.txt`.
@@ -29,9 +29,9 @@ def by_number(text: str) -> Key:
 
 
 def key_for(texts: Iterable[str]) -> Callable[[str], Key]:
-    """The key by which all of these texts are put in order. If each is a number, with a fraction or without, that is
-    its value, as for amounts of one unit and for `<0.5`; an empty text among them comes first, and `n/a` last.
-    Only versions have a zero at the end of a longer part: 1.10 comes after 1.9."""
+    """Choose a sort key for these strings. If all are integers or decimals, including amounts in one unit and
+    `<0.5`, they sort by value, with empty strings first and `n/a` last. A trailing zero on a longer part indicates
+    versions: 1.10 comes after 1.9."""
     found = [_NUMBER.fullmatch(text) or _AMOUNT.fullmatch(text) for text in texts if not _MISSING.fullmatch(text)]
     units = {each["unit"] if each else None for each in found}
     if len(units) != 1 or None in units:
@@ -46,7 +46,7 @@ def _as_number(text: str) -> Key:
     if _MISSING.fullmatch(text):
         return by_number(text) if text else []
     amount = _AMOUNT.fullmatch(text)
-    if text[0] in "<≤>≥":  # the limit of a measurement: just before that number, or just behind it
+    if text[0] in "<≤>≥":  # a measurement limit sorts just before or after its number
         limit = Decimal(amount[1].replace(",", ".") if amount else text[1:].strip())
         return [("", limit, "" if text[0] in "<≤" else text)]
     return _by_value(amount[1].replace(",", ".") if amount else text)

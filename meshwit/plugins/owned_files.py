@@ -1,4 +1,4 @@
-"""Access to files named in scripts: only inside the folders that the owner allows, written whole or not at all."""
+"""File access for scripts: confined to the folders that the owner allows, with atomic writes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from meshwit.plugins.context import Context
 from meshwit.plugins.saved_files import Replaced, SavedFile, checksum_of
 
 Spare: TypeAlias = Callable[[Path, Replaced], bool]
-"""Deals with a file that is about to be replaced by other content; True if it has told what becomes of it."""
+"""Handles a file that is about to be overwritten; True if it has reported what happens to it."""
 DEFAULT_MEDIA_TYPE = "application/octet-stream"
 _TYPES = {".wit": "text/plain", ".m2ts": "video/mp2t", ".m4v": "video/mp4", ".3gp": "video/3gpp"}
 _TYPES |= {suffix: media_type for media_type, suffix in SUFFIXES.items()}
@@ -24,7 +24,7 @@ _PACKED = {"gzip": "application/gzip", "bzip2": "application/x-bzip2", "xz": "ap
 
 
 def media_type_of(name: str) -> str:
-    """The media type for a file's name; `application/octet-stream` if the name does not tell."""
+    """The media type for a file name; `application/octet-stream` if unknown."""
     found = _TYPES.get(Path(name).suffix.lower())
     if found is not None:
         return found
@@ -54,12 +54,12 @@ def inside(context: Context, path: str) -> Path:
 
 
 def composed(name: str) -> str:
-    """The name with letters such as `ä` in one piece. Macs write the dots apart, which looks the same."""
+    """Compose characters such as `ä`, which Macs store in an identical-looking decomposed form."""
     return name if name.isascii() else unicodedata.normalize("NFC", name)
 
 
 def found_path(context: Context, path: str) -> Path:
-    """The path that a script names, also where a Mac has written its letters in another way. Raises PermissionError."""
+    """Resolve a script's path, even if a Mac normalized its name differently. Raises PermissionError."""
     place = inside(context, path)
     if path.isascii() or place.exists():
         return place
@@ -116,17 +116,17 @@ def make_folder(path: str, file: Path) -> None:
 
 
 def shown_path(context: Context, file: Path) -> str:
-    """The path of a file inside the roots as scripts use it: relative to the first one if it lies there."""
+    """A file's path as scripts see it: relative to the first root if it is inside it."""
     first = context.roots[0]
     return (file.relative_to(first) if file.is_relative_to(first) else file).as_posix()
 
 
 def save(context: Context, path: str, content: Blob | bytes, spare: Spare = lambda _file, _replaced: False) -> str:
-    """Writes a blob or bytes to a file, see `write_file`, and prints if that replaces the work of a person.
+    """Write a blob or bytes with `write_file`, and warn if that replaces a user's work.
 
-    A picture or film that was changed since a script wrote it gets another name first. Texts and tables do not: scripts
-    update these, and a second one in a folder would be counted twice. Likewise only a picture or film stays if a later
-    run of the script has written it.
+    An image or video edited since a script wrote it is renamed first. Text files and tables are not: scripts update
+    these, and a second copy in a folder would be counted twice. Likewise, only an image or video is kept if a later
+    run of the script wrote it.
     """
     file = inside(context, path)
     saved, checksum = SavedFile(file, context.start), checksum_of(content)

@@ -1,6 +1,6 @@
-"""Versions of installed packages that a program has loaded, to be compared with those that another device has loaded.
+"""Compare the package versions loaded by the caller with those on another device.
 
-Results of a function may depend on them. The last part of a version counts for nothing: 2.1.3 and 2.1.4 agree.
+A function's results may depend on them. The last version component is ignored: 2.1.3 and 2.1.4 match.
 """
 
 from __future__ import annotations

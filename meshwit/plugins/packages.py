@@ -1,8 +1,7 @@
-"""Installed packages of controllers: their versions, which of these fit each other, and if the packages are still those
-that this process started with.
+"""Installed controller packages: their versions, compatibility, and changes since this process started.
 
-A package may be replaced while a peer runs. The peer keeps the code that it imported, and a worker process that starts
-later would import other code, so both compare what is installed with what the peer found at its start.
+A package may be replaced while a peer runs. The peer keeps its imported code, but a new worker process would import
+different code, so both compare what is installed with what the peer found at startup.
 """
 
 from __future__ import annotations
@@ -51,8 +50,8 @@ def compatible(version: str, wanted: str) -> bool:
 
 
 def runs(version: str, wanted: str) -> bool:
-    """True if this version of a controller does all that a job made for another one may ask: a compatible one that is
-    not older, since an older one lacks what was added."""
+    """True if this controller version can run a job made for `wanted`: it must be compatible and not older, since
+    older versions lack later additions."""
     return compatible(version, wanted) and _numbers(version) >= _numbers(wanted)
 
 
@@ -81,7 +80,7 @@ def installed_packages(points: Iterable[metadata.EntryPoint] | None = None) -> d
 
 
 def change_of(package: ControllerPackage) -> str:
-    """How an installed package differs from the one found earlier, for people; empty if it is the same."""
+    """Describe how an installed package has changed; empty if it has not."""
     now = _present(package)
     if now is None:
         return f"{package.distribution} {package.version} was uninstalled since this peer started"
@@ -92,8 +91,8 @@ def change_of(package: ControllerPackage) -> str:
 
 
 def version_told(package: ControllerPackage) -> str:
-    """The version of a package that a running peer tells others. A text that no version is compatible with if the
-    package was replaced: peers of all releases then leave this one out, and show the text as the reason."""
+    """The package version that a peer advertises. If the package was replaced, this is a message that matches no
+    version, so peers of all releases exclude this one and show it as the reason."""
     now = _present(package)
     if now == package:
         return package.version
@@ -108,7 +107,7 @@ def _present(package: ControllerPackage) -> ControllerPackage | None:
 
 
 def change_among(references: Iterable[str], packages: Mapping[str, ControllerPackage]) -> str:
-    """The first change of the packages that these controllers come from, for people; empty if there is none."""
+    """Describe the first change among these controllers' packages; empty if none."""
     found = (packages.get(package) for package in dict.fromkeys(map(package_of, references)))
     return next(filter(None, (change_of(package) for package in found if package is not None)), "")
 

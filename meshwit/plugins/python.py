@@ -1,12 +1,12 @@
-"""The controller Python: calls functions of installed packages by name.
+"""The Python controller: calls functions of installed packages by name.
 
-A caller who chooses the function chooses the code that runs. So only functions that the owner of the device allows can
-be called: those of named packages (`meshwit up --functions numpy`), or with `--allow-pickle` everything, since a pickle
-is a program. A worker process checks this before it imports anything.
+Choosing the function means choosing the code that runs, so only functions allowed by the device's owner can be
+called: those of named packages (`meshwit up --functions numpy`), or everything with `--allow-pickle`, since a pickle
+is a program. Worker processes check this before importing anything.
 
-A package covers only the functions that it defines. A name that leads through a module to another package
-(`mypackage:os.system`), or to something that the package only imported, is refused. The owner must know what the
-package's own functions do: `numpy.testing` has one that runs any text.
+A package covers only the functions it defines. Names that reach another package through a module
+(`mypackage:os.system`), or that the package merely imported, are refused. The owner must know what the package's
+functions do: one in `numpy.testing` executes any string.
 """
 
 from __future__ import annotations
@@ -36,13 +36,13 @@ from meshwit.plugins.native_paths import loads
 
 TRACEBACK_LINES: Final = 12
 ALONE_BYTES_MAX: Final = 64 * 1024 * 1024
-"""Larger buffers of results cross as blobs."""
+"""Larger result buffers are sent as blobs."""
 REASON_BYTES_MAX: Final = 64 * 1024
-"""Larger exceptions cross as results do, and are final: no other device tries the call."""
+"""Larger exceptions are sent like results and are final: no other device retries the call."""
 SMALL_FUNCTIONS_MAX: Final = 256
-"""Functions by value that a worker process keeps, the latest ones."""
+"""Number of recent by-value functions that a worker process caches."""
 LARGE_FUNCTIONS_MAX: Final = 2
-"""The same of those that hold so much data that they cross as blobs."""
+"""The same limit for functions large enough to be sent as blobs."""
 NO_PICKLE: Final = (
     "this device runs arbitrary code only for its owner, who can claim both devices with `meshwit mine`, or "
     "allow it to all members, with `meshwit up --allow-pickle`"
@@ -66,15 +66,15 @@ class Python(Controller):
     def CallPickled(
         self, context: Context, call: Object, buffers: Array | None = None, code: Object | None = None
     ) -> Object:
-        """Calls a pickled function with its arguments, if the device allows pickles. Meant for Python programs, which
-        give a function that has no name here as `code`."""
+        """Calls a pickled function with its arguments, if the device allows pickles. Intended for Python callers,
+        which pass a function that cannot be imported here as `code`."""
         if not context.pickles:
             raise PermissionError(NO_PICKLE)
         if not isinstance(call, bytes):
             raise ValueError("a pickle is bytes")
         try:
             head, results = with_short_head(*_result_of(call, buffers or (), code))
-            # Copies: results leave after further calls, which may fill the same array anew.
+            # Copy: results are sent after later calls, which may overwrite the same array.
             most = ALONE_BYTES_MAX if context.for_program else math.inf
             return True, head, [context.blobs.put(each) if each.nbytes > most else bytes(each) for each in results]
         except BaseException as reason:
@@ -87,7 +87,7 @@ class Python(Controller):
 
 
 def with_own_arrays(value: Any) -> Any:
-    """A plain value with writable copies of the arrays that have crossed in it."""
+    """A plain value with its received arrays replaced by writable copies."""
     if type(value) in (list, tuple):
         return type(value)(map(with_own_arrays, value))
     if type(value) is dict:
@@ -113,14 +113,14 @@ def _result_of(call: bytes, buffers: Iterable[Buffer | Blob], code: object) -> t
 
 
 def pickled(value: object, dumps: Callable[..., bytes] = pickle.dumps) -> tuple[bytes, list[memoryview]]:
-    """The value as a pickle, with its large buffers apart and not copied. Raises the errors of pickling."""
+    """Pickle a value with its large buffers out of band, without copying them. Raises pickle errors."""
     buffers: list[pickle.PickleBuffer] = []
     head = dumps(value, protocol=5, buffer_callback=buffers.append)
     return head, [each.raw() for each in buffers]
 
 
 def with_short_head(head: bytes, buffers: list[memoryview]) -> tuple[bytes, list[memoryview]]:
-    """The pickle itself, or for a very long one a pickle that has it as a buffer: only buffers can cross as blobs."""
+    """Wrap a very large pickle as a buffer of another pickle, since only buffers can be sent as blobs."""
     return (head, buffers) if len(head) <= ALONE_BYTES_MAX else pickled(_Enclosed(head, buffers))
 
 
@@ -136,8 +136,7 @@ class _Enclosed:
 
 
 def loaded(head: bytes, buffers: Iterable[Buffer | Blob]) -> Any:
-    """The value of a pickle. Whoever gets it may change it, so nobody else sees the memory of its buffers. Raises the
-    errors of pickling."""
+    """Unpickle a value with private buffers, so that the recipient may modify it. Raises pickle errors."""
     return loads(head, [_own(each) for each in buffers])
 
 
@@ -167,12 +166,12 @@ def _large_function(code: Blob) -> Any:
 
 
 def pickled_result(value: object) -> tuple[bytes, list[memoryview]]:
-    """A result as a pickle; what only the program can import, as its own classes, by value."""
+    """Pickle a result; objects that only the caller can import, such as its classes, are pickled by value."""
     try:
         head, buffers = pickled(value)
     except Exception:  # pickle raises all kinds for what has no name
         return pickled(value, dumps_by_value)
-    # By now the program may have bound a name of its main module to something else.
+    # The caller may have rebound a name in its main module by now.
     return pickled(value, dumps_by_value) if b"__main__" in head else (head, buffers)
 
 
@@ -207,7 +206,8 @@ class _AsTaskError:
 
 
 class _Restorable:
-    """An exception whose constructor takes other arguments than it keeps; it is restored without it."""
+    """An exception whose constructor arguments differ from its stored ones; restored without calling the
+    constructor."""
 
     def __init__(self, reason: BaseException) -> None:
         self._reason = reason

@@ -1,7 +1,7 @@
-"""The registry: joins the controllers of a process into one offer, and knows the code of each activity.
+"""Combine a process's controllers into one offer, and map each activity to its code.
 
-Each name has one owner. If two controllers claim it, building the registry fails with both names, not only the script
-that uses it. A registry of installed controllers leaves the faulty ones out instead, and says which.
+Each name has one owner. If two controllers claim it, building the registry fails and names both, rather than failing
+only the script that uses it. The registry of installed controllers instead skips and reports faulty ones.
 """
 
 from __future__ import annotations
@@ -136,7 +136,7 @@ class Registry:
                     del self.owners[name]
 
     def untyped(self) -> list[str]:
-        """Sentences about activities that no script can call, since no controller declares their types."""
+        """Messages about activities that cannot be called because no controller declares their types."""
         wrong: dict[str, dict[str, str]] = {}
         for name, one in self.offer.activities.items():
             for unknown in sorted(types_in(one) - self.offer.types.keys())[:1]:
@@ -172,7 +172,7 @@ class Registry:
         return [kind.wire for kind in self.offer.types.values() if kind.wire is not None]
 
     def codec(self, *more: WireType) -> Codec:
-        """A codec for the values of all types, and for `more` types, such as blobs, which cross as references."""
+        """A codec for all types, plus `more` types such as blobs, which are sent by reference."""
         return Codec([*self.wire_types(), *more])
 
 
@@ -223,7 +223,7 @@ def types_in(activity: Activity) -> set[str]:
 
 
 def untyped_text(reference: str, types: Mapping[str, str]) -> str:
-    """A sentence for the author of a controller about activities with undeclared types."""
+    """A message for a controller's author about activities with undeclared types."""
     return f"{', '.join(types)} of {reference} cannot be called: no controller declares the type " + (
         f"{' and '.join(dict.fromkeys(types.values()))}; put it into `types` of the class"
     )

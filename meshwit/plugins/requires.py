@@ -19,7 +19,7 @@ from meshwit.bench.sizes import parse_size
 
 T = TypeVar("T", bound=Callable[..., Any])  # a class is one too
 PROGRAM = "program."
-"""Begins the capabilities that tell which programs a device has."""
+"""Prefix of the capabilities that list a device's programs."""
 _OS_NAMES = ("linux", "windows", "macos", "android")
 
 
@@ -36,12 +36,12 @@ def requires(expression: str) -> Callable[[T], T]:
 
 
 def requires_cpu(min_logical_cores: int) -> Callable[[T], T]:
-    """Requires at least so many logical cores that a peer may use. Raises ValueError."""
+    """Require a minimum number of logical cores available to the peer. Raises ValueError."""
     return requires(f"cpu.cores >= {_positive(min_logical_cores, 'min_logical_cores')}")
 
 
 def requires_memory(min: str | int) -> Callable[[T], T]:
-    """Requires at least so much memory that a peer may use: `"8GiB"`, or bytes. Raises ValueError."""
+    """Require a minimum amount of memory available to the peer: `"8GiB"`, or bytes. Raises ValueError."""
     return requires(f"memory >= {_size(min)}")
 
 

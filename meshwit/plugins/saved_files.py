@@ -1,8 +1,8 @@
-"""Remembers the content of files that scripts wrote, to tell a script's old result from the work of a person.
+"""Record checksums of files written by scripts, to distinguish old results from a user's work.
 
-The record is spread over small files by the hash of a path. Each write of a script appends an entry to one of them,
-which several processes can do at once; the last entry of a path counts. A second entry, by the hash of path and script,
-has the start of the run in the place of the size.
+The record is sharded into small files by path hash. Each write appends an entry, which processes can do
+concurrently; a path's last entry wins. A second entry, keyed by the hash of path and script, stores the run's start
+time in place of the size.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ class SavedFile:
             return Replaced.NOTHING
         entries = self._read()
         known, (began_ms, crc) = entries.get(self._key, _FORGOTTEN), entries.get(self._run_key, _FORGOTTEN)
-        # A start in the future tells only that the clock was set back.
+        # A start in the future only means that the clock was set back.
         if self._start and crc == there[1] and self._start.at_ms < began_ms <= 1000 * time.time():
             return Replaced.LATER
         return Replaced.RESULT if there == known else Replaced.UNKNOWN if known == _FORGOTTEN else Replaced.CHANGED
@@ -90,10 +90,10 @@ class SavedFile:
                 self._part.write_bytes(b"".join(_ENTRY.pack(key, *checksum) for key, checksum in kept))
         except OSError:
             with contextlib.suppress(OSError):
-                self._part.unlink()  # else this result would count as changed by somebody
+                self._part.unlink()  # or this result would look user-modified
 
     def _read(self) -> dict[bytes, _Checksum]:
-        """The entries of its part, the oldest first; none of a part that was cut off."""
+        """The entries of its shard, oldest first; empty if the shard is truncated."""
         known: dict[bytes, _Checksum] = {}
         with contextlib.suppress(OSError, struct.error):
             for key, size, crc in _ENTRY.iter_unpack(self._part.read_bytes()):
@@ -107,7 +107,7 @@ def _key_of(name: str) -> bytes:
 
 
 def checksum_of(content: Blob | bytes) -> _Checksum:
-    """What the record keeps of a content. Raises OSError."""
+    """The checksum recorded for some content. Raises OSError."""
     with io.BytesIO(content) if isinstance(content, bytes) else content.open() as source:
         return _checksum(source)
 

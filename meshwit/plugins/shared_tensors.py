@@ -1,4 +1,4 @@
-"""Refuses to pickle torch tensors in shared memory: tasks would write to a copy, and the program would not notice."""
+"""Refuse to pickle shared-memory torch tensors: tasks would write to a copy without the caller noticing."""
 
 from __future__ import annotations
 

@@ -43,7 +43,7 @@ class Special(Controller):
 
     @composite(loop=True)
     def Loop(self, times: Int, body: Body) -> Control:
-        """Runs its block so many times."""
+        """Runs its block the given number of times."""
         if times < 0:
             yield control.Fail(f"Loop cannot run {times} times: the count must not be negative")
         for _ in range(times):
@@ -75,7 +75,7 @@ class Special(Controller):
 
     @composite(inside_loop=True, leaves=True)
     def Continue(self) -> Control:
-        """Continues with the next round of the innermost loop."""
+        """Continues with the next iteration of the innermost loop."""
         yield from ()
         return Signal.CONTINUE
 
@@ -99,7 +99,7 @@ class Special(Controller):
 
     @composite(leader=True)
     def Pause(self, milliseconds: Int, text: String = "") -> Control:
-        """Waits; the text tells watchers the reason."""
+        """Waits; `text` is shown to the job's watchers as the reason."""
         yield from _wait("Pause", milliseconds, text)
 
     @composite(name="Delay", aliases=("Delayed",), leader=True)
@@ -136,12 +136,12 @@ class Parallel(Controller):
 
     @composite(parallel=True, branches=True)
     def Invoke(self, body: Body) -> Control:
-        """Runs the statements of its block in parallel; ends when all have ended."""
+        """Runs the statements of its block in parallel and waits for all of them."""
         return _first_exit((yield control.RunStatements(body)))
 
     @composite(parallel=True, loop=True)
     def ForEach(self, each: Each, body: Body) -> Control:
-        """Runs its block for all items in parallel; ends when all have ended."""
+        """Runs its block for all items in parallel and waits for all of them."""
         yield control.RunAll(body, each)
 
 

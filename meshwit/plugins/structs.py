@@ -1,14 +1,14 @@
-"""Records: script types whose values have named fields.
+"""Records: script types with named fields.
 
     class Frame(ScriptRecord):
         number: Int
         samples: Int = 16
 
-gives scripts the type `Frame` with the members `Number` and `Samples`, and the constructor `Frame(3, samples: 32)`, as
-soon as an activity takes or returns one. Fields are annotated like parameters of activities; an optional one ends in
-`| None`. Values cross between processes as a list of their fields, and are checked on arrival.
+gives scripts the type `Frame`, the members `Number` and `Samples`, and the constructor `Frame(3, samples: 32)`, once
+an activity takes or returns one. Fields are annotated like activity parameters; an optional one ends in `| None`.
+Values are serialized as a list of fields and validated on arrival.
 
-`StructType` makes such a type of any frozen struct.
+`StructType` builds such a type from any frozen struct.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ class StructType(ScriptType):
         return isinstance(value, self.python_type)
 
     def literal(self, value: object) -> object:
-        """Also takes a dict with the names of fields or members, as parameters in JSON have it. Raises ValueError."""
+        """Also accepts a dict keyed by field or member name, as in JSON parameters. Raises ValueError."""
         if not isinstance(value, dict):
             return self.coerce(value)
         given: dict[str, object] = {}
@@ -150,7 +150,7 @@ def _record_in(hint: Any) -> StructType | None:
 
 
 def _converted(value: object, record: StructType) -> object:
-    """The value with its dicts made records, also in a list."""
+    """Convert dicts to records, including inside lists."""
     if isinstance(value, list):
         return [_converted(each, record) for each in value]
     return record.literal(value) if isinstance(value, dict) else value

@@ -1,4 +1,4 @@
-"""Unpacks an archive into a folder that several processes share: whoever finds the folder finds all of it."""
+"""Unpack an archive atomically into a folder shared by several processes."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pathlib import Path
 
 
 def unpack(archive: Path, folder: Path, complete: Callable[[Path], None] = lambda _: None) -> None:
-    """Unpack a zip file, unless another process is quicker; `complete` adds to it. Raises OSError and BadZipFile."""
+    """Unpack a zip file unless another process does so first; `complete` adds to it. Raises OSError and BadZipFile."""
     folder.parent.mkdir(parents=True, exist_ok=True)
     fresh = Path(tempfile.mkdtemp(dir=folder.parent))
     with zipfile.ZipFile(archive) as packed:

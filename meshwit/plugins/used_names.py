@@ -17,8 +17,8 @@ _IN_TEXTS: Final = (
     (("sql", "duckdb"), "", lazy_pattern(r"(?i)\b(?:from|join)\s+([^\W\d]\w*)")),
     ((), "~", lazy_pattern(r"(?<![\w.])([^\W\d]\w*+)[\w.]*+\(")),
 )
-"""Libraries look up names of texts among the variables of their caller: `price < @LIMIT` of pandas, `from sales` of
-DuckDB, the formula `np.log(y) ~ x`. For each: names of which the code uses one, a mark of the text, and a pattern."""
+"""Some libraries resolve names in strings against their caller's variables: pandas' `price < @LIMIT`, DuckDB's `from
+sales`, the formula `np.log(y) ~ x`. Each entry has trigger names in the code, a marker in the string, and a pattern."""
 
 
 @lru_cache(1024)
@@ -31,7 +31,7 @@ def names_in(code: CodeType) -> tuple[str, ...]:
 
 @lru_cache(1024)
 def names_in_queries(code: CodeType) -> tuple[str, ...]:
-    """Names of variables that stand in the texts of its queries and formulas."""
+    """Variable names in the code's query and formula strings."""
     codes = list(nested_code(code))
     used = {name for each in codes for name in each.co_names}
     texts = [text for each in codes for text in each.co_consts if isinstance(text, str)]

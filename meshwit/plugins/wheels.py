@@ -1,6 +1,7 @@
-"""Builds wheels, and installs them into the environment of this process, with the installer that is there.
+"""Build wheels and install them into this process's environment with the available installer.
 
-A package replaces its earlier version only if its controllers work here: a mistake in it costs nobody what runs.
+A package replaces its previous version only if its controllers work here, so a broken one cannot break a working
+setup.
 """
 
 from __future__ import annotations
@@ -36,11 +37,11 @@ from meshwit.plugins.discovery import load_all
 faults = load_all()[1]
 print(end=chr(0) + "; ".join(faults[one].partition(": ")[2] for one in sys.argv[2:] if one in faults))
 """
-"""Loads all controllers as if those of an unpacked wheel were installed, and prints the faults of these."""
+"""Loads all controllers as if an unpacked wheel were installed, and prints the errors of that wheel's controllers."""
 
 
 class InstallError(RuntimeError):
-    """A package cannot be built or installed. The message ends with what the installer says."""
+    """A package cannot be built or installed. The message ends with the installer's output."""
 
 
 def built_wheel(package: Path, folder: Path) -> Path:
@@ -54,7 +55,7 @@ def built_wheel(package: Path, folder: Path) -> Path:
 
 
 def controllers_in(wheel: Path) -> list[str]:
-    """The controllers that a wheel brings, as `module:class`."""
+    """The controllers that a wheel provides, as `module:class`."""
     points = ConfigParser(delimiters=("=",), interpolation=None)
     points.optionxform = str  # type: ignore[assignment,method-assign]
     points.read_string(_about(wheel, "entry_points.txt"))
@@ -62,14 +63,14 @@ def controllers_in(wheel: Path) -> list[str]:
 
 
 def _about(wheel: Path, name: str) -> str:
-    """A file of the metadata of a wheel; empty if it has none."""
+    """Read a wheel's metadata file; empty if missing."""
     with zipfile.ZipFile(wheel) as archive:
         found = [each for each in archive.namelist() if each.endswith(f".dist-info/{name}")]
         return "".join(archive.read(each).decode() for each in found)
 
 
 def install_wheel(name: str, data: bytes) -> None:
-    """Install what a wheel depends on, then the wheel, also over the same version. Raises InstallError."""
+    """Install a wheel's dependencies, then the wheel, even over the same version. Raises InstallError."""
     with tempfile.TemporaryDirectory() as folder:
         wheel = Path(folder) / name
         wheel.write_bytes(data)
@@ -170,6 +171,6 @@ def _run_installer(for_pip: list[str], for_uv: list[str], cwd: str | None = None
 
 
 def _end_of(complaint: str) -> str:
-    """The last whole lines of what a program says."""
+    """The last complete lines of a program's output."""
     end = complaint.strip()[-_COMPLAINT_CHARS:]
     return end if len(end) < _COMPLAINT_CHARS else end.partition("\n")[2] or end

@@ -271,7 +271,7 @@ class OperatingSystem(ABC):
         """Keep a UDP socket readable after it has sent to a closed port."""
 
     def limit_retransmission(self, sock: socket.socket, seconds: int) -> None:
-        """Close a TCP connection whose data stays unacknowledged for so long. Raises OSError."""
+        """Close a TCP connection whose data stays unacknowledged for `seconds`. Raises OSError."""
 
     def bridge_ports(self, interface: str) -> list[str] | None:
         """The interfaces that a bridge connects; None if it is not known to be a bridge."""

@@ -65,7 +65,7 @@ class Linux(posix.Posix):
         return read_power(Path("/sys/class/power_supply"))
 
     def input_idle_s(self) -> float | None:
-        """Terminals record their last read, to 8 seconds. Input in a graphical session is visible only to that."""
+        """Terminals record their last read to within 8 seconds. Graphical input is visible only within its session."""
         with contextlib.suppress(OSError):
             if not graphical_session(Path("/run/systemd/sessions")):
                 return last_read_s((path for each in _TERMINALS for path in Path("/dev").glob(each)), time.time())
@@ -185,7 +185,7 @@ def own_groups(controller: str, mount: Path = _MOUNT, membership: Path = Path("/
 
 
 def _quota(folder: Path) -> float | None:
-    """The cores that a control group grants, by their time: version 2 in one file, version 1 in two. None: no limit."""
+    """A control group's CPU quota in cores (one file in version 2, two in version 1); None if unlimited."""
     with contextlib.suppress(OSError, ValueError, ZeroDivisionError):
         quota, period = (folder / "cpu.max").read_text().split()
         return None if quota == "max" else int(quota) / int(period)
@@ -196,10 +196,10 @@ def _quota(folder: Path) -> float | None:
 
 
 def read_power(supplies: Path) -> Power:
-    """The power by the files of the kernel (sysfs-class-power).
+    """Read the power state from the kernel's files (sysfs-class-power).
 
-    psutil takes the battery of a mouse for that of the device, and knows mains by two of their names only. The `type`
-    and `scope` of a supply do not depend on names.
+    psutil mistakes a mouse battery for the device's, and recognizes mains power by only two names. A supply's `type`
+    and `scope` do not depend on names.
     """
     batteries: list[str] = []
     charges: list[float] = []

@@ -111,7 +111,7 @@ def _systemd(command: Sequence[str], account: Account) -> ServicePlan:
 def systemd_unit(command: Sequence[str]) -> str:
     """A unit file (systemd.service(5)). Its output goes to the journal: `journalctl --user -u meshwit`.
 
-    A task that used up the memory ends alone (`OOMPolicy`): the peer reports it.
+    A task that runs out of memory is killed without stopping the peer (`OOMPolicy`), which reports it.
     """
     return f"""\
 [Unit]
@@ -166,8 +166,7 @@ def _launchd(command: Sequence[str], account: Account) -> ServicePlan:
 
 
 def launchd_agent(command: Sequence[str], *, screen: bool = True) -> bytes:
-    """A property list (launchd.plist(5)). Without a screen nobody logs in to one, and the service is for the
-    background session."""
+    """A property list (launchd.plist(5)). Without a graphical login, the service runs in the background session."""
     session = {} if screen else {"LimitLoadToSessionType": "Background"}
     return plistlib.dumps(
         session

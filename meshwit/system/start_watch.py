@@ -15,7 +15,7 @@ else:
     psutil = lazy_module("psutil")
 
 BUSY_SHARE_MIN: Final = 0.01
-"""Of one core. Lower: the timers of an idle event loop count as progress; higher: starts fail on a slow disk."""
+"""Fraction of one core. Lower: an idle event loop's timers count as progress; higher: startup fails on a slow disk."""
 START_S_MAX: Final = 1800.0
 """Ends the wait for a process in an endless loop."""
 
@@ -29,7 +29,7 @@ class StartWatch:
         self._cpu_s = 0.0
 
     def has_progressed(self) -> bool:
-        """Whether the process or its descendants have worked since the previous call, so that waiting on is useful."""
+        """Whether the process or its descendants used CPU since the last call, so that it is worth waiting longer."""
         now, cpu_s = time.monotonic(), self._used_cpu_s()
         worked = cpu_s - self._cpu_s > (now - self._checked_at) * BUSY_SHARE_MIN
         self._checked_at, self._cpu_s = now, cpu_s

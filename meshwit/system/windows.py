@@ -31,7 +31,7 @@ else:
     subprocess, winreg, psutil = map(lazy_module, ("subprocess", "winreg", "psutil"))
 
 _LOCKED_BYTE: Final = 1 << 20
-"""A locked byte cannot be read, so it is far behind the content. All releases must lock the same one."""
+"""A locked byte cannot be read, so it is far past the content. All releases must lock the same one."""
 _SIO_UDP_CONNRESET: Final = 0x9800000C
 _TCP_MAXRT: Final = 5
 _CPU_KEY: Final = r"HARDWARE\DESCRIPTION\System\CentralProcessor\0"

@@ -44,7 +44,7 @@ def activities(
 
 
 def controller_name(reference: str) -> str:
-    """The class in `module:class`: the name that people use for a controller."""
+    """The class in `module:class`, used as the controller's display name."""
     return reference.rpartition(":")[2]
 
 
@@ -116,7 +116,7 @@ def _section(reference: str, registry: Registry, own: list[Activity]) -> Iterato
 
 
 def summary(doc: str) -> str:
-    """The first paragraph of a documentation, on one line."""
+    """The first paragraph of a docstring, on one line."""
     return " ".join(doc.strip().partition("\n\n")[0].split())
 
 

@@ -1,4 +1,4 @@
-"""`meshwit approve`: admit a device that waits, after comparing the two words that both devices show."""
+"""`meshwit approve`: admit a pending device after comparing the two words shown on both."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def approve(
     on: On = "",
     home: Home = None,
 ) -> None:
-    """Admit a device that waits to join; without a name, list those that wait."""
+    """Admit a device that is waiting to join. Without a name, list waiting devices."""
     with errors_reported(as_json):
         found = reach(home, on)
         waiting = found.mesh.pending

@@ -76,7 +76,7 @@ class _Live:
             print(f"measured {name}", file=sys.stderr, flush=True)
 
     def by_peer(self) -> None:
-        """Show that the running peer measures; it does not report its probes."""
+        """Show that the running peer is measuring; it does not report individual probes."""
         if self.redraws:
             self.measured = True
             self._draw("the running peer is measuring …")

@@ -1,4 +1,4 @@
-"""`meshwit blender`: puts the add-on into the Blenders of this device."""
+"""`meshwit blender`: install the Blender add-on on this device."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def install(
         Path | None, Option("--zip", metavar="FILE", help="Write the add-on there, to be installed by hand.")
     ] = None,
 ) -> None:
-    """Put the add-on into each Blender of this device. There, choose Render > Render on My Devices."""
+    """Add the add-on to every Blender installation on this device. Then choose Render > Render on My Devices."""
     if zip_file is not None:
         _write(zip_file)
         print(f"wrote {zip_file}; in Blender: Edit > Preferences > Add-ons > Install")
@@ -65,7 +65,7 @@ def install(
 
 
 def _write(target: Path) -> None:
-    """Write the add-on as Blender installs it, with the command of this meshwit."""
+    """Write the installable add-on, pointing at this meshwit's command."""
     try:
         with zipfile.ZipFile(target, "w", zipfile.ZIP_DEFLATED) as packed:
             for file in sorted(_ADDON.iterdir()):

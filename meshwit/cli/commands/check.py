@@ -1,4 +1,4 @@
-"""`meshwit check`: the errors and warnings of scripts, as text or JSON. They are the result here, so they go to
+"""`meshwit check`: report script errors and warnings as text or JSON. They are the command's output, so they go to
 stdout."""
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def check(
 ) -> None:
     """Check scripts for errors without running them.
 
-    The exit code is 3 if a script has errors, 2 if a file cannot be read, else 0, also with warnings.
+    Exits with 3 if a script has errors, 2 if a file cannot be read, and otherwise 0, even with warnings.
     """
     counts = dict.fromkeys(Severity, 0)
     records: list[dict[str, Any]] = []
@@ -49,7 +49,7 @@ def check(
             continue
         index = LineIndex(source.text)
         for diagnostic in run_by_peer.explained_by_peers(diagnose(source)):
-            counts[diagnostic.severity] += diagnostic.code != "WIT153"  # it only tells of the others
+            counts[diagnostic.severity] += diagnostic.code != "WIT153"  # it only refers to the others
             if as_json:
                 records.append(to_json(diagnostic, source.text, source.name, index=index))
             else:

@@ -1,4 +1,4 @@
-"""`meshwit dashboard`: open the page that shows the mesh and its jobs."""
+"""`meshwit dashboard`: open the dashboard for the mesh and its jobs."""
 
 from __future__ import annotations
 
@@ -58,9 +58,9 @@ def dashboard(
     on: On = "",
     home: Home = None,
 ) -> None:
-    """Open a page in the browser that shows devices and jobs, and steers them.
+    """Open the dashboard in a browser to monitor and control devices and jobs.
 
-    The address works once, within a minute, on this device. A link for others holds until it is taken back.
+    The URL works once, within a minute, on this device. A shared link is valid until revoked.
     """
     with errors_reported(as_json):
         client = reach(home, on).client
@@ -77,7 +77,7 @@ def dashboard(
 
 
 def _shared(client: ControlClient, share: str, may: str, unshare: str, *, as_json: bool) -> None:
-    """Make a link, take one back, or list them."""
+    """Create, revoke or list shared links."""
     if unshare:
         client.unshare_page(unshare)
     if share:

@@ -66,7 +66,7 @@ def doctor(
 
 
 def pack(bundle: Path, parts: list[tuple[str, str]], yes: bool) -> None:
-    """Show what would be packed, and pack it if the person agrees. Raises CommandError."""
+    """Show the bundle's contents and write it if the user confirms. Raises CommandError."""
     for name, text in parts:
         print(f"{size_text(len(text.encode(errors='replace'))):>9}  {name}", file=sys.stderr)
     print("names and addresses of devices, names of jobs and of their files, what the peer logged", file=sys.stderr)

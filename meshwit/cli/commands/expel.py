@@ -1,4 +1,4 @@
-"""`meshwit expel NAME`: remove another device from the mesh for good."""
+"""`meshwit expel NAME`: permanently remove another device from the mesh."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def expel(
     on: On = "",
     home: Home = None,
 ) -> None:
-    """Remove another device from the mesh for good: all peers refuse it from now on."""
+    """Permanently remove another device from the mesh. All peers will reject it."""
     with errors_reported(as_json):
         found = reach(home, on)
         one = pick(name, found.client.peers())

@@ -1,4 +1,4 @@
-"""`meshwit explain`: the reasons for the state of a job, or for the place of one of its items."""
+"""`meshwit explain`: explain a job's state or an item's placement."""
 
 from __future__ import annotations
 
@@ -23,8 +23,7 @@ def explain(
     on: On = "",
     home: Home = None,
 ) -> None:
-    """Explain why a job waits, or why an item of its Grid step ran where it did: the peers that could run it, and the
-    choice."""
+    """Explain why a job is waiting, or why a Grid item ran where it did: the eligible peers and the choice made."""
     with errors_reported(as_json), peer_for_jobs(home, on) as client:
         meant = find_job(job, client)
         lines = client.explain(meant.id, item)

@@ -21,7 +21,7 @@ def forget(
     on: On = "",
     home: Home = None,
 ) -> None:
-    """Remove an absent peer from the lists of all members; it stays one, and comes back if it runs again."""
+    """Remove an offline peer from every member's list. It remains a member and reappears when it restarts."""
     with errors_reported(as_json):
         found = reach(home, on)
         one = pick(name, found.client.peers())

@@ -1,4 +1,4 @@
-"""`meshwit install`: put a package with controllers on all devices of the person who types it."""
+"""`meshwit install`: install a controller package on all of the user's devices."""
 
 from __future__ import annotations
 
@@ -23,18 +23,18 @@ app = CommandLine()
 
 INSTALLED_WITHIN_S: Final = 300.0
 STARTED: Final = "peer.started"
-"""The capability that tells when a peer was started."""
+"""The capability holding a peer's start time."""
 READY_WITHIN_S: Final = 30.0
-"""Time for peers to start again. One that works does so later."""
+"""Time allowed for peers to restart. Busy peers restart later."""
 
 
 @app.command()
 def install(
     package: Annotated[Path, Argument(metavar="PACKAGE", help="Folder of a package with controllers, or its wheel.")],
 ) -> None:
-    """Install a package with controllers on this device and on all others that are yours.
+    """Install a controller package on this device and all your other devices.
 
-    Their peers start again by themselves to use it, as soon as they have no work.
+    Their peers restart automatically to load it once they are idle.
     """
     if not package.exists():
         raise CommandError(f"there is no {package}", "pass the folder created by `meshwit new controller`")
@@ -71,7 +71,7 @@ def install(
 
 
 def _sent(wheel: Path, devices: list[PeerView]) -> list[str]:
-    """Install a wheel on other devices; returns the names of those where that failed, after it has told why."""
+    """Install a wheel on other devices; report failures and return those devices' names."""
     failed: list[str] = []
     if not devices:
         return failed
@@ -85,7 +85,7 @@ def _sent(wheel: Path, devices: list[PeerView]) -> list[str]:
         for name, future in asked:
             try:
                 future.result(INSTALLED_WITHIN_S)
-            except Exception as reason:  # of any installer, or of the way there
+            except Exception as reason:  # any installer or transport error
                 failed.append(name)
                 print(f"{shown(name)}: {harmless(str(reason)) or type(reason).__name__}", file=sys.stderr)
         if failed:
@@ -94,13 +94,13 @@ def _sent(wheel: Path, devices: list[PeerView]) -> list[str]:
 
 
 def not_ready(wanted: list[PeerView], controllers: dict[str, str], *, is_new: bool) -> list[str]:
-    """Wait for a while until the peers use the controllers in their versions, and say which ones do.
+    """Wait briefly for peers to load these controller versions, and report which have.
 
-    Returns the names of those that will not by themselves, after it has told why.
+    Returns the names of those that need intervention, after reporting why.
     """
     until = time.monotonic() + READY_WITHIN_S
     same = {one.id for one in wanted if is_new and controllers.items() <= one.controllers.items()}
-    """Those that had other code of the same version: they are ready when they have started again."""
+    """Peers that had different code under the same version; ready once restarted."""
     ready: set[str] = set()
     present: dict[str, PeerView] = {}
     while len(ready) < len(wanted) and time.monotonic() < until:
@@ -131,12 +131,12 @@ def not_ready(wanted: list[PeerView], controllers: dict[str, str], *, is_new: bo
 
 
 def _started(before: PeerView, now: PeerView) -> bool:
-    """True if a peer has started again."""
+    """True if a peer has restarted."""
     return now.capabilities.get(STARTED) != before.capabilities.get(STARTED)
 
 
 def _peers() -> Iterator[PeerView]:
-    """The living peers; none while the own one starts again."""
+    """The live peers; empty while the local peer restarts."""
     try:
         running = first_peer()
         yield from () if running is None else (one for one in running.peers() if one.state == "alive")

@@ -1,4 +1,4 @@
-"""`meshwit invite`: a short code for the next device, or a long token for devices where nobody types."""
+"""`meshwit invite`: create a short join code, or a long token for unattended devices."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def invite(
     on: On = "",
     home: Home = None,
 ) -> None:
-    """Show a code with which another device can join."""
+    """Show a code that lets another device join."""
     if hours is not None and not token:
         raise click.BadParameter("--hours needs --token; a code is always valid for ten minutes")
     with errors_reported(as_json):
@@ -50,7 +50,7 @@ def invite(
 
 
 def _show_code(made: InviteView, *, mine: bool) -> None:
-    """Print the code on stdout: alone for a program, large for a person."""
+    """Print the code on stdout: bare for programs, large for users."""
     if not is_terminal(sys.stdout):
         print(made.text)
     else:

@@ -1,4 +1,4 @@
-"""`meshwit jobs`: list the jobs of the mesh that run, and the last that ended."""
+"""`meshwit jobs`: list the mesh's running and recently finished jobs."""
 
 from __future__ import annotations
 
@@ -35,8 +35,7 @@ def jobs(
     on: On = "",
     home: Home = None,
 ) -> None:
-    """List the jobs of the mesh and the last that ended: their progress, their leader, and the peers that run their
-    items."""
+    """List current and recently finished jobs, with their progress, leader and the peers running their items."""
     with errors_reported(as_json), peer_for_jobs(home, on) as client:
         views = client.jobs_like(like) if like else client.jobs()
         away = out_of_reach(client)

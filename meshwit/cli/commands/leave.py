@@ -1,4 +1,4 @@
-"""`meshwit leave`: remove this device from its mesh for good."""
+"""`meshwit leave`: permanently remove this device from its mesh."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ app = CommandLine()
 
 @app.command()
 def leave(yes: Yes = False, as_json: AsJson = False, on: On = "", home: Home = None) -> None:
-    """Remove this device from the mesh for good, and stop its peer; `meshwit down` only stops it."""
+    """Permanently remove this device from the mesh and stop its peer. To only stop it, use `meshwit down`."""
     with errors_reported(as_json):
         known_here = any((each / "key.pem").exists() for each in profile_folders(home_folder(home)))
         if known_here and not on and not any(find_all(home)) and not waiting(home_folder(home)):

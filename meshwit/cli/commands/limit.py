@@ -1,4 +1,4 @@
-"""`meshwit limit`: let this device run fewer tasks at the same time, or all again."""
+"""`meshwit limit`: set or lift this device's limit on concurrent tasks."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ def limit(
     on: On = "",
     home: Home = None,
 ) -> None:
-    """Let this device run fewer tasks at the same time, or more again, up to the slots with which its peer started.
+    """Set how many tasks this device runs at once, up to the slots its peer started with.
 
-    What runs goes on. It holds until the peer stops; `meshwit up --slots` sets it for longer.
+    Running tasks continue. The limit lasts until the peer stops; use `meshwit up --slots` to keep it.
     """
     with errors_reported(as_json):
         answer = reach(home, on).client.limit(slots)

@@ -1,4 +1,4 @@
-"""`meshwit logs`: what the tasks of a job printed, and what befell them."""
+"""`meshwit logs`: show a job's task output, retries and failures."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from meshwit.peer.control.job_names import RUNS
 from meshwit.peer.protocol.event_encoding import json_printable
 
 IDLE_S = 0.5
-"""Without `--follow` the log ends when nothing has come for so long."""
+"""Without `--follow`, stop after this long with no events."""
 
 app = CommandLine()
 
@@ -34,10 +34,10 @@ def logs(
     on: On = "",
     home: Home = None,
 ) -> None:
-    """Show what the tasks of a job printed, with item and device, and what befell them.
+    """Show a job's task output, retries and failures, with item and device.
 
-    The device that leads the job keeps the latest 10,000 events, and the last 128 kB of them with the outcome. With
-    --json each event is an object on a line of its own.
+    The job's leader keeps the latest 10,000 events, and stores the last 128 kB with the outcome. With --json, prints
+    one event object per line.
     """
     with errors_reported(as_json), peer_for_jobs(home, on) as client:
         meant = find_job(job, client)
@@ -69,7 +69,7 @@ def _goes_on(client: ControlClient, job: str) -> bool:
 
 
 def lines(event: events.JobEvent) -> Iterator[str]:
-    """The event for people; most have no line."""
+    """Format an event for display; most produce no lines."""
     match event:
         case events.Printed(text=text, item=item, peer=peer):
             source = " ".join(

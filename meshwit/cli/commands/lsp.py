@@ -1,4 +1,4 @@
-"""`meshwit lsp`: the language server, which an editor starts and asks about scripts."""
+"""`meshwit lsp`: the language server for scripts."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ def lsp(
         bool, Option("--stdio", help="Ignored: stdio is the only transport, but many editors pass this flag.")
     ] = False,
 ) -> None:
-    """Answer an editor about scripts, over stdin and stdout: faults, completion, documentation, names, layout.
+    """Run the language server over stdin and stdout: diagnostics, completion, documentation, symbols, formatting.
 
-    An editor starts this command. `editors/` in the repository has what VS Code and Vim need.
+    Your editor starts this command. See `editors/` in the repository for VS Code and Vim.
     """
     if not is_installed("pygls"):
         raise CommandError("the language server needs a package that is not installed", install_command("editor"))
     answers = os.fdopen(os.dup(1), "wb")
-    os.dup2(2, 1)  # what a controller prints while it is imported is no answer
+    os.dup2(2, 1)  # keep controllers' import-time output out of the protocol
     sys.stdout = sys.stderr
     server.serve(installed_registry(), sys.stdin.buffer, answers, explained_by_peers)

@@ -1,4 +1,4 @@
-"""`meshwit metrics`: figures of the mesh and its jobs for Prometheus."""
+"""`meshwit metrics`: mesh and job metrics for Prometheus."""
 
 from __future__ import annotations
 
@@ -10,6 +10,6 @@ app = CommandLine()
 
 @app.command()
 def metrics(on: On = "", home: Home = None) -> None:
-    """Print figures of the mesh and its jobs in the text format of Prometheus."""
+    """Print mesh and job metrics in the Prometheus text format."""
     with errors_reported(False):
         print(reach(home, on).client.metrics(), end="")

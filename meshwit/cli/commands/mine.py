@@ -1,6 +1,6 @@
-"""`meshwit mine`: say which devices are of one person. Each of these runs any code of the others.
+"""`meshwit mine`: mark devices as having the same owner, so they run any code from each other.
 
-A member can call itself as it likes, so a person at a terminal compares the id with the one on the other device.
+Members choose their own names, so an interactive user compares the id with the one on the other device.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ def mine(
     on: On = "",
     home: Home = None,
 ) -> None:
-    """Say that a device is yours, like this one. Say so on both: each then runs any code of the other."""
+    """Mark another device as yours. Run this on both: each then runs any code from the other."""
     with errors_reported(as_json):
         found = reach(home, on)
         device = pick(name, found.client.peers()) if name else None if end else _asking(found.mesh.offers)
@@ -51,14 +51,14 @@ def mine(
 
 
 def _asking(offers: list[OfferView]) -> OfferView | None:
-    """The device that says that it is of the same person; None without any. Raises CommandError if nobody can tell."""
+    """The device claiming the same owner, or None. Raises CommandError if it cannot be determined."""
     if len(offers) > 1 or (offers and not sys.stdin.isatty()):
         raise CommandError("say which device is yours, too", "\n".join(offer_texts(offers)))
     return offers[0] if offers else None
 
 
 def is_mine(device: str) -> bool:
-    """Ask whether a device that joins is the owner's; False where nobody sits at a terminal."""
+    """Ask whether a joining device is the owner's; False if not interactive."""
     if not all(map(is_terminal, (sys.stdin, sys.stdout, sys.stderr))):
         return False
     return click.confirm(f"is {device} yours? Each can then run any code on the other", err=True)

@@ -16,7 +16,7 @@ app = CommandLine()
 
 @app.command()
 def pause(job: JobName, as_json: AsJson = False, on: On = "", home: Home = None) -> None:
-    """Pause a job: running tasks end, and no new task starts until `meshwit resume`."""
+    """Pause a job: running tasks finish, and no new ones start until `meshwit resume`."""
     with errors_reported(as_json), peer_for_jobs(home, on) as client:
         meant = find_job(job, client)
         if meant.state == "paused":

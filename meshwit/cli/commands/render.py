@@ -1,4 +1,4 @@
-"""`meshwit render`: the frames of a Blender scene, rendered by all devices and put where the scene wants them."""
+"""`meshwit render`: render a Blender scene on all devices and save frames to its output path."""
 
 from __future__ import annotations
 
@@ -52,11 +52,11 @@ def render(
 ) -> None:
     """Render a Blender scene on all devices that have Blender.
 
-    Each frame lies at the place that the scene names as soon as it is finished, in the format of the scene. Called
-    again, it renders only what is missing or was made from another version of the scene.
+    Each frame is saved as soon as it finishes, using the scene's output path and format. A rerun renders only frames
+    that are missing or came from another version of the scene.
 
-    The devices go on if the terminal is closed or this device is away. Without FILE the frames that they have finished
-    meanwhile are put to their places; the peer of this device does that when it starts.
+    Rendering continues if the terminal closes or this device goes offline. Omit FILE to collect the frames finished
+    in the meantime; this device's peer also does so at startup.
     """
     if file is None:
         go_on()

@@ -1,4 +1,4 @@
-"""`meshwit rest`: keep the work of other devices away from this one for a while."""
+"""`meshwit rest`: temporarily stop accepting work from other devices."""
 
 from __future__ import annotations
 
@@ -21,9 +21,10 @@ def rest(
     on: On = "",
     home: Home = None,
 ) -> None:
-    """Leave this device to its owner for an hour, or as long as given. It stays in the mesh and runs its own jobs.
+    """Stop working for other devices for an hour, or the given duration. This device stays in the mesh and runs its
+    own jobs.
 
-    After that it works for others again by itself.
+    It resumes automatically afterward.
     """
     with errors_reported(as_json):
         seconds = 0.0 if end else parse_duration(duration, "DURATION")

@@ -39,8 +39,8 @@ def resume(
     on: On = "",
     home: Home = None,
 ) -> None:
-    """Continue a paused job. An interrupted, held or failed job is continued from this device, and followed. A failed
-    one computes only what failed, and what comes after it; a completed one does so if items were skipped."""
+    """Resume a paused job. An interrupted, held or failed job is resumed from this device and followed. A failed job
+    recomputes only what failed and what comes after it; so does a completed job with skipped items."""
     options = checked(ResultOptions(tuple(only or ()), out or Path(), as_json, watch, quiet))
     if again and skip:
         raise CommandError("--again and --skip cannot be used together")

@@ -210,7 +210,7 @@ def run_script(options: RunOptions) -> ExitCode:
 
 
 def _tell_of_namesakes(job: CheckedJob, options: RunOptions) -> None:
-    """Warn of an option that may be meant for a parameter of the same name."""
+    """Warn about an option that may be meant as a script parameter of the same name."""
     given = split_arguments(options.arguments)
     for name in (one.name for one in job.parameters if one.name in options.typed and one.name not in given):
         option = f"--{name.replace('_', '-')} is an option of `meshwit run`"

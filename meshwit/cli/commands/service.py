@@ -35,7 +35,7 @@ DryRun = Annotated[bool, Option("--dry-run", help="Show what would be done, with
 
 @app.group()
 def service() -> None:
-    """Start the peer automatically when you log in: with systemd, launchd or the Task Scheduler of Windows."""
+    """Start the peer automatically at login, using systemd, launchd or Windows Task Scheduler."""
 
 
 @app.command("install")
@@ -66,7 +66,7 @@ def remove(dry_run: DryRun = False, as_json: AsJson = False) -> None:
 
 @app.command("status")
 def status(as_json: AsJson = False) -> None:
-    """Show whether the service is installed and runs."""
+    """Show whether the service is installed and running."""
     with errors_reported(as_json):
         made = this_plan([])
         installed = Path(made.path).exists()
@@ -144,7 +144,7 @@ def _write(made: ServicePlan) -> None:
 
 
 def _runs(made: ServicePlan) -> bool:
-    """True if the system says that the peer of the service runs."""
+    """True if the system reports the service's peer as running."""
     output, code = _output(made.state)
     return code == 0 and made.running in output
 

@@ -23,7 +23,7 @@ PEERS_SHOWN = 20
 
 @app.command()
 def status(job: JobName, as_json: AsJson = False, on: On = "", home: Home = None) -> None:
-    """Show the state of one job: its progress, leader, standbys, the peers that run its items, and an open question."""
+    """Show a job's progress, leader, standbys, the peers running its items, and any pending decision."""
     with errors_reported(as_json), peer_for_jobs(home, on) as client:
         meant = find_job(job, client)
     if as_json:

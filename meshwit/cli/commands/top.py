@@ -30,9 +30,9 @@ HEADERS: Final = ("job", "state", "", "done", "left", "time", "leader", "peers")
 
 @app.command()
 def top(on: On = "", home: Home = None) -> None:
-    """Show devices and jobs as they are now, once a second. Space freezes the view, q ends it.
+    """Show devices and jobs, refreshed every second. Press Space to freeze, q to quit.
 
-    Without a terminal it prints the view once.
+    Without a terminal, prints the view once.
     """
     with errors_reported(False):
         client = reach(home, on).client

@@ -116,7 +116,7 @@ def up(
     child: Annotated[bool, Option("--child", hidden=True)] = False,
     asks: Annotated[bool, Option("--asks", hidden=True)] = False,
 ) -> None:
-    """Start a peer on this device: join the mesh that is here, or create one."""
+    """Start a peer on this device: join a nearby mesh, or create one."""
     with errors_reported(as_json):
         options = UpOptions(
             home=home,
@@ -135,7 +135,7 @@ def up(
         )
         if background and (plain or log):
             raise CommandError("--background always writes a log: leave out --plain and --log")
-        if child:  # the command that started it has the turn
+        if child:  # the parent command holds the startup lock
             _run_with_log(options, lambda: None, child=True, asks=asks)
             return
         with turn_to_start(home, lambda: _is_another(options, find_all(home)[0])) as end_turn:
@@ -162,7 +162,7 @@ def _run_with_log(options: UpOptions, end_turn: Callable[[], None], *, child: bo
 
 
 def _make() -> MakePeer:
-    """Import the peer late: it brings cryptography, the network and all other parts."""
+    """Import the peer lazily: it pulls in cryptography, networking and everything else."""
     make: MakePeer = importlib.import_module("meshwit.peer.mesh_peer").MeshPeer
     return make
 
@@ -172,7 +172,7 @@ def _prompt(*, as_json: bool) -> JoinPrompt:
 
 
 def _is_answered(*, as_json: bool) -> bool:
-    """True if a person reads questions and can answer them."""
+    """True if a user can see and answer prompts."""
     return not as_json and sys.stdin.isatty() and sys.stderr.isatty()
 
 
@@ -183,11 +183,11 @@ def _screen(*, plain: bool, as_json: bool) -> Screen:
 
 
 def _warn_of_others(options: UpOptions) -> None:
-    """Warn if another peer runs here. A peer that only waits to join is ended.
+    """Warn if another peer is running here. Stop one that is only waiting to join.
 
     Raises:
-        CommandError: a person starts the same peer twice. Two would share the cores without knowing it, so a second
-            one needs a name, a port or a mesh of its own. Programs know what they do.
+        CommandError: a user starts the same peer twice. Both would compete for the cores, so a second
+            one needs its own name, port or mesh. Programs are exempt.
     """
     if end_waiting(home_folder(options.home)):
         print("stopped the peer that waited in the background: this one takes its place", file=sys.stderr)
@@ -206,7 +206,7 @@ def _warn_of_others(options: UpOptions) -> None:
 
 
 def _tell_of_dropped(options: UpOptions) -> None:
-    """Say which remembered properties the given ones replace."""
+    """Report which saved properties the new ones replace."""
     folders = profile_folders(home_folder(options.home)) if options.properties else []
     if folders and not find_all(options.home)[0]:
         saved = importlib.import_module("meshwit.peer.mesh.saved_state").load_state(folders[0]).properties
@@ -215,7 +215,7 @@ def _tell_of_dropped(options: UpOptions) -> None:
 
 
 def _is_another(options: UpOptions, running: list[RunningPeer]) -> bool:
-    """True if the options ask for a peer beside those that run."""
+    """True if the options request an additional peer."""
     return bool(options.port or options.new or options.name not in ("", *(one.mesh.me.name for one in running)))
 
 

@@ -33,10 +33,10 @@ else:  # a command that finds a running peer needs none of them
     peer_thread = lazy_module("meshwit.cli.hosting.peer_thread")
 
 OTHER_PEER_WITHIN_S: Final = 8.0
-"""Longest wait for another peer that holds the profile and does not answer: it is starting or stopping."""
+"""Timeout for an unresponsive peer that holds the profile while starting or stopping."""
 LOOK_AT_JOBS_EVERY_S: Final = 0.2
 MESSAGE_AT_LOOK: Final = 3
-"""The message appears only at this look: a job may have just ended, or just got a standby."""
+"""Delay the message until this poll: a job may have just finished or gained a standby."""
 
 
 class InProcessPeerBlock:
@@ -79,7 +79,7 @@ class InProcessPeerBlock:
                 return client
 
     def wait_for_others(self) -> None:
-        """Wait while the peer leads anything for other programs of this device that would end with it."""
+        """Wait while the peer leads work for other local programs that would be lost with it."""
         looks = 0
         while self.patient and self._peer is not None and self._peer.irreplaceable:
             looks += 1

@@ -1,7 +1,7 @@
-"""Records what a peer does, as JSON lines in its profile folder, for programs and for those who look for a fault.
+"""Log peer activity as JSON lines in the profile folder, for tools and debugging.
 
-Each line has `time` (UTC), `level`, `source` (`mesh`, or the module that tells) and `text`. Events of the mesh have
-`kind` and `peer`, too, and errors their `traceback`. Values of jobs, codes and keys are in none.
+Each line has `time` (UTC), `level`, `source` (`mesh` or the logging module) and `text`. Mesh events add `kind` and
+`peer`; errors add `traceback`. Job values, codes and keys are never logged.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _log = logging.getLogger(__name__)
 
 
 class JsonLog(logging.Handler):
-    """Takes what the modules of meshwit log, and events of the mesh. Never raises."""
+    """Handles meshwit's log records and mesh events. Never raises."""
 
     def __init__(self, folder: Path) -> None:
         super().__init__(logging.INFO)
@@ -56,7 +56,7 @@ class JsonLog(logging.Handler):
         self._file.write(msgspec.json.encode(line).decode() + "\n")
 
     def begin(self) -> None:
-        """Take all that is logged from now on. Warnings still appear where they did without this log."""
+        """Start capturing logs. Warnings still reach their usual destination."""
         logger = logging.getLogger(LOGGER)
         logger.setLevel(logging.INFO)
         logger.addHandler(self)
@@ -65,7 +65,7 @@ class JsonLog(logging.Handler):
         _log.info("meshwit %s starts, on Python %s and %s", __version__, platform.python_version(), platform.platform())
 
     def end(self) -> None:
-        """Leave the loggers as they were."""
+        """Restore the loggers."""
         _log.info("the peer stops")
         logger = logging.getLogger(LOGGER)
         logger.setLevel(logging.NOTSET)

@@ -1,4 +1,4 @@
-"""The log of a peer, which may run for months: two files of limited size, the older one with the suffix `.1`."""
+"""Rotating log for a peer that may run for months: two size-limited files, the older with the suffix `.1`."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""The thread on which a command is a peer itself; `hosting.in_process_peer` decides when. Shell.
+"""Run a peer on a thread inside a command; `hosting.in_process_peer` decides when. Shell.
 
-The modules of a peer are imported on this thread.
+The peer's modules are imported on this thread.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ LOGGERS: Final = ("meshwit.peer.mesh", "meshwit.peer.wire", "meshwit.peer.contro
 
 
 class NobodyAsks:
-    """The prompt of a peer that is a member already, and so has no questions."""
+    """No-op prompt for a peer that is already a member."""
 
     def found(self, mesh_names: list[str]) -> None:
         """Do nothing: no mesh is joined."""
@@ -65,11 +65,11 @@ class NobodyAsks:
         """Do nothing: no code is typed."""
 
     async def confirm(self, words: str, name: str) -> bool:
-        """False: nobody can be asked."""
+        """False: not interactive."""
         return False
 
     async def mine(self, name: str) -> bool:
-        """False: nobody can be asked."""
+        """False: not interactive."""
         return False
 
     def say(self, text: str) -> None:
@@ -193,7 +193,7 @@ class InProcessPeer:
 
 @contextlib.contextmanager
 def _turn(folder: Path) -> Iterator[None]:
-    """Has the turn of a member. Raises UpError."""
+    """Hold a member's startup lock. Raises UpError."""
     try:
         turn = FileLock.take(folder / TURN_FILE)
         if turn is None:

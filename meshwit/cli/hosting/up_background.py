@@ -1,4 +1,4 @@
-"""Starts a peer in a background process, and waits until it is ready, has failed, or needs a person."""
+"""Start a background peer and wait until it is ready, fails or needs user input."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ def start_in_background(options: UpOptions, command: list[str] | None = None, *,
     except BaseException:
         _end(process)
         raise
-    process.returncode = 0  # it continues, and nobody here waits for its end
+    process.returncode = 0  # it keeps running and is never waited for
     return started
 
 
@@ -134,7 +134,7 @@ def _awaited(process: subprocess.Popen[str]) -> BackgroundPeer:
 
 
 def _pass_on_lines(process: subprocess.Popen[str]) -> None:
-    """Give the peer what is typed, until a line is empty. Reads the descriptor itself: see `LineReader`."""
+    """Forward input to the peer until an empty line. Reads the descriptor directly; see `LineReader`."""
     assert process.stdin is not None
     with contextlib.suppress(OSError), process.stdin as peer:
         while (line := os.read(0, _TYPED_BYTES_MAX)).strip():

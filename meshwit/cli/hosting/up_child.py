@@ -1,7 +1,7 @@
-"""The background process of `meshwit up --background`, from the inside.
+"""The child side of `meshwit up --background`.
 
-It reports its progress to the process that started it, as lines of JSON on stdout, until it is ready or waits for a
-person; errors before that go to stderr. Then it closes both, and further output goes to its log.
+Reports progress to its parent as JSON lines on stdout, and errors on stderr, until it is ready or waiting for a
+user. It then closes both and writes to its log.
 """
 
 from __future__ import annotations
@@ -64,11 +64,11 @@ class Child:
         self._tell(ChildMessage("say", text))
 
     def ask(self, question: str) -> None:
-        """Have the person asked in front of the process that started this one."""
+        """Prompt the user through the parent process."""
         self._tell(ChildMessage("ask", question))
 
     def waits(self, text: str) -> None:
-        """Report that a person has to act first; the process that started this one need not wait for that."""
+        """Report that user action is needed; the parent need not wait."""
         waiting_peers.note(self.home)
         self._tell(ChildMessage("waits", text, log=str(self.log.path)))
         self._let_go()
@@ -106,7 +106,7 @@ class Child:
 
 
 class ChildPrompt(PlainPrompt):
-    """Cannot ask for a code, since nobody types here: a member has to approve."""
+    """Non-interactive prompt: cannot ask for a code, so a member must approve."""
 
     def __init__(self, child: Child) -> None:
         self._child = child
@@ -126,7 +126,7 @@ class ChildPrompt(PlainPrompt):
 
 
 class AskingChildPrompt(TerminalPrompt):
-    """Asks the person in front of the process that started this one, until that process closes stdin."""
+    """Prompts the user through the parent process, until the parent closes stdin."""
 
     def __init__(self, child: Child) -> None:
         super().__init__()

@@ -1,4 +1,4 @@
-"""The prompts of a device that joins a mesh: on a terminal, or where nobody types."""
+"""Interactive and unattended prompts for joining a mesh."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from meshwit.cli.peer_names import shown
 
 LINE_BYTES_MAX = 1000
 QUESTION_AFTER_S = 0.3
-"""Seconds without output before the question is printed, so that it stands below all messages that come together."""
+"""Seconds of silence before prompting, so the prompt appears below a burst of messages."""
 
 
 class PlainPrompt:
@@ -51,7 +51,7 @@ class PlainPrompt:
         return True
 
     async def mine(self, name: str) -> bool:
-        """False: nobody can be asked here."""
+        """False: not interactive."""
         return False
 
     def say(self, text: str) -> None:
@@ -69,9 +69,9 @@ class TerminalPrompt(PlainPrompt):
     def __init__(self, descriptor: int = 0) -> None:
         self._lines = LineReader(descriptor)
         self._questions: list[str] = []
-        """Open questions. The last one stands on the screen, and the next line answers it."""
+        """Pending prompts. The last is on screen and receives the next line."""
         self._asked = False
-        """True if a question stands on the last line of the screen."""
+        """True if the last screen line is a prompt."""
         self._due: asyncio.TimerHandle | None = None
 
     def tell_found(self, text: str) -> None:
@@ -171,7 +171,7 @@ class LineReader:
     """
 
     def __init__(self, descriptor: int, on_end: Callable[[], None] = lambda: None) -> None:
-        """`on_end` is called in the loop when nothing can be typed any more."""
+        """`on_end` is called in the loop at end of input."""
         self._descriptor = descriptor
         self._on_end = on_end
         self._thread: threading.Thread | None = None
@@ -179,7 +179,7 @@ class LineReader:
         """Callers that wait; the last one gets the next line."""
 
     async def next_line(self) -> str:
-        """The next line typed from now on. Waits for ever if nothing can be typed any more; may be cancelled."""
+        """The next line typed. Waits forever at end of input; cancellable."""
         loop = asyncio.get_running_loop()
         waiting: asyncio.Future[str] = loop.create_future()
         self._waiting.append(waiting)

@@ -41,10 +41,10 @@ def host_text(host: str, port: int) -> str:
 
 
 def read_properties(texts: Sequence[str] | None) -> dict[str, str] | None:
-    """Turn `site=berlin` into name and value; None if there is no text, and nothing for one empty text.
+    """Parse `site=berlin` into name and value; None for no strings, empty for one empty string.
 
     Raises:
-        CommandError: a text has another form, or the name is not allowed.
+        CommandError: a string is malformed, or the name is not allowed.
     """
     if not texts:
         return None

@@ -24,8 +24,8 @@ from meshwit.system import SYSTEM
 REDRAW_AFTER_S: Final = 2.0
 """Seconds between redraws for loads alone. They change all the time, and an idle peer must not be busy drawing them."""
 SWITCH_S: Final = 0.0005
-"""Wait of the loop for a thread that computes, after each of its calls of the system. With Python's 5 ms, ten reads
-take as long as a turn may; lower, and two such threads mostly wake each other."""
+"""How long the loop waits for a CPU-bound thread after each system call. At Python's 5 ms, ten reads use up an
+iteration's budget; any lower, and two such threads mostly wake each other."""
 REDRAW_PAUSE_S: Final = 0.2
 SUBSCRIBE_AGAIN_AFTER_S: Final = 0.5
 
@@ -63,7 +63,7 @@ def run_peer(
 async def _run(
     make: MakePeer, options: UpOptions, prompt: JoinPrompt, screen: Screen, ready: Callable[[], None]
 ) -> bool:
-    """Run a peer; True if it is to start again."""
+    """Run a peer; True if it should restart."""
     peer = make(options, prompt)
     showing: list[asyncio.Task[None]] = []
     logs: list[JsonLog] = []
@@ -106,7 +106,7 @@ async def _run(
 
 
 def start_again() -> NoReturn:
-    """Put a new process with the same command in the place of this one: it keeps its terminal and its number."""
+    """Re-exec this process with the same command, keeping its terminal and PID."""
     for stream in (sys.stdout, sys.stderr):
         with contextlib.suppress(OSError, ValueError):
             stream.flush()

@@ -63,8 +63,7 @@ class LiveScreen:
         self._table.event(event)
 
     def say(self, text: str) -> None:
-        """Replace the last line of the table; without a table, use a new line, since `^C` may stand on the present
-        one."""
+        """Replace the table's last line; without a table, start a new line, since the current one may show `^C`."""
         if self._begun:
             self._table.say(text)
         else:
@@ -98,7 +97,7 @@ class PlainScreen:
         self._line(harmless(event.text), event.time)
 
     def say(self, text: str) -> None:
-        """Print a line, on a terminal below the `^C` that may stand there."""
+        """Print a line, below any `^C` on a terminal."""
         if sys.stderr.isatty():
             print(file=sys.stderr)
         self._line(text)
@@ -131,11 +130,11 @@ class JsonScreen:
         self._print(event)
 
     def say(self, text: str) -> None:
-        """Print to stderr: the text is for people."""
+        """Print a human-readable message to stderr."""
         print(text, file=sys.stderr, flush=True)
 
     def end(self) -> None:
-        """Do nothing: the end of the lines says it."""
+        """Do nothing: EOF signals the end."""
 
     @staticmethod
     def _print(value: object) -> None:

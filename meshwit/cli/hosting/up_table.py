@@ -35,7 +35,7 @@ class Line(NamedTuple):
     text: str
     style: str = ""
     folds: bool = False
-    """Continues on further lines if too long: the text holds a command to type."""
+    """Wrap if too long, because the line contains a command to type."""
 
 
 def view_lines(mesh: MeshView, peers: Sequence[PeerView], width: int | None, rows_max: int = 1000) -> Iterator[Line]:
@@ -76,12 +76,12 @@ def view_lines(mesh: MeshView, peers: Sequence[PeerView], width: int | None, row
 
 
 def notice_texts(notices: Sequence[Finding]) -> list[str]:
-    """One line per fault of this device, with what to do."""
+    """One line per problem on this device, with its fix."""
     return [harmless(f"{each.what}: {each.why}; {each.do}") for each in notices]
 
 
 def offer_texts(offers: Sequence[OfferView]) -> list[str]:
-    """One line per device that says that this one and it are one person's."""
+    """One line per device that claims the same owner as this one."""
     return [
         f"{shown(one.name)} says that it is yours, like this device; if so: meshwit mine {typed(one.name) or one.id}"
         for one in offers

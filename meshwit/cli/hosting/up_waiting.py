@@ -1,7 +1,7 @@
-"""Has `meshwit up` and the peers of commands take turns: side by side the device would be two members.
+"""Serialize `meshwit up` and in-process peers, which would otherwise make the device two members.
 
-A command has the turn as long as its peer runs, see `hosting.in_process_peer`; `meshwit up` has it until its peer
-answers.
+A command holds the lock while its peer runs (see `hosting.in_process_peer`); `meshwit up` holds it until its peer
+responds.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ LOOK_EVERY_S: Final = 0.1
 
 @contextlib.contextmanager
 def turn_to_start(home: Path | None, is_another: Callable[[], bool]) -> Iterator[Callable[[], None]]:
-    """A block in which no command starts a peer; it begins when none has one, and yields what ends the turn sooner.
+    """Wait until no command has a peer, and block new ones. Yields a callback that releases the lock early.
 
     Args:
-        is_another: tells whether the new peer is meant to run beside those that run now; then it waits for none.
+        is_another: whether the new peer should run alongside the current ones; if so, do not wait.
     """
-    until = time.monotonic() + runtime_file.STARTS_WITHIN_S  # a start that waits for an answer keeps the turn
+    until = time.monotonic() + runtime_file.STARTS_WITHIN_S  # a start waiting at a prompt keeps the lock
     with contextlib.ExitStack() as stack:
         with contextlib.suppress(TrustError):  # the peer names what is wrong with its folder
             while time.monotonic() < until and (folder := member_folder(home)):

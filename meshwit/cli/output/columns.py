@@ -1,4 +1,4 @@
-"""Lays out rows of texts in columns, as wide as needed and as narrow as the terminal."""
+"""Lay out rows of strings in columns that fit the terminal."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def text_width(text: str) -> int:
 
 
 def cut(text: str, width: int) -> str:
-    """The text in at most `width` cells, with `…` for what is left out."""
+    """Truncate to `width` cells, with `…`."""
     if text_width(text) <= width:
         return text
     beginning = ""

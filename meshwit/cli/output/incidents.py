@@ -1,4 +1,4 @@
-"""Notes the incidents of a job that a command follows."""
+"""Record the incidents of a followed job."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from meshwit.incidents import JobIncidents, earlier_run_text
 
 
 class Incidents(JobIncidents):
-    """Notes the incidents of one job, and passes its events on to a watcher.
+    """Records a job's incidents and forwards its events to a watcher.
 
     Args:
-        names_left_out: the watcher is also told at once which peers are left out of a step, and why.
-        names_earlier_runs: and of runs that may write the same files, while there is time to end them.
+        names_left_out: immediately report which peers are excluded from a step, and why.
+        names_earlier_runs: report runs that may write the same files, in time to stop them.
     """
 
     def __init__(self, watching: Watcher, *, names_left_out: bool = False, names_earlier_runs: bool = False) -> None:

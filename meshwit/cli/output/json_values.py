@@ -1,9 +1,9 @@
-"""Converts values of the language to plain JSON values.
+"""Convert script values to plain JSON values.
 
-Numbers, texts, lists and dictionaries stay as they are. NaN and the infinities become the texts `NaN`, `Infinity` and
-`-Infinity`. A sparse matrix becomes its triplets. An array of more than `ELEMENTS_MAX` elements is only described. A
-value that is nested deeper than `NESTING_MAX` or has more than `VALUES_MAX` values in all is omitted, with the reason.
-All other values become their text.
+Numbers, strings, lists and dictionaries are unchanged. NaN and infinities become the strings `NaN`, `Infinity` and
+`-Infinity`. Sparse matrices become triplets. Arrays over `ELEMENTS_MAX` elements are only described. A value nested
+deeper than `NESTING_MAX` or containing over `VALUES_MAX` values is omitted, with the reason. Anything else becomes a
+string.
 """
 
 from __future__ import annotations
@@ -91,7 +91,7 @@ class _Maker:
 
 
 def _stay(values: Sequence[Any]) -> bool:
-    """True if a quick look shows that all are JSON values as they are."""
+    """True if a quick check shows that all are already JSON values."""
     kinds = set(map(type, values))
     if kinds == {int}:
         return max(map(int.bit_length, values)) <= INT_BITS_MAX

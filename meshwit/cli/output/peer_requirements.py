@@ -55,5 +55,5 @@ class Capable:
         return fields | {"able": peer.id in self.able, "lacks": self.lacks.get(peer.id, [])}
 
     def summary(self) -> str:
-        """One line for people."""
+        """A human-readable summary line."""
         return f"{len(self.able) or 'none'} of {count_text(len(self._here), 'peer')} alive can meet the requirement"

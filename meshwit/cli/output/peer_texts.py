@@ -1,4 +1,4 @@
-"""The texts about a peer for people: the cells of its row in tables, and its details."""
+"""Format a peer's table row and details."""
 
 from __future__ import annotations
 
@@ -35,12 +35,12 @@ def peer_lines(peers: Sequence[PeerView], width: int | None = None, *, keep: str
 
 
 def in_order(peers: Sequence[PeerView]) -> list[PeerView]:
-    """This peer first, then the living ones, fastest first, then those that are gone."""
+    """Sort this peer first, then live peers by descending speed, then offline peers."""
     return sorted(peers, key=lambda peer: (not peer.me, peer.state not in ("alive", "suspect"), -peer.score, peer.name))
 
 
 def peer_cells(peer: PeerView) -> tuple[str, ...]:
-    """The texts of a peer's row, in the order of HEADERS; `-` if unknown."""
+    """The cells of a peer's row, in HEADERS order; `-` if unknown."""
     here = peer.state in ("alive", "suspect")
     return (
         shown(peer.name),

@@ -54,7 +54,7 @@ class PlainProgress:
             self.say(step_text(step))
 
     def say(self, text: str) -> None:
-        """Print a line in one piece: another thread may print too."""
+        """Print a line atomically: other threads may print too."""
         print(f"{text}\n", end="", file=sys.stderr, flush=True)
 
     def lost(self) -> bool:

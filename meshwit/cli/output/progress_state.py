@@ -1,4 +1,4 @@
-"""The state of a followed job, built from its events, and its texts. Prints nothing."""
+"""Build a followed job's state from its events, and format it. Prints nothing."""
 
 from __future__ import annotations
 
@@ -42,17 +42,17 @@ class ShownStep(msgspec.Struct):
 
 
 class ProgressState(msgspec.Struct):
-    """The job as its events describe it.
+    """Job state built from events.
 
     Attributes:
         job: its name, empty before it starts.
-        steps: by number, in the order in which they began.
-        lanes: the activity of each worker process.
-        now_doing: the latest statement, or the text of a wait.
+        steps: by number, in start order.
+        lanes: each worker process's activity.
+        now_doing: the latest statement or wait message.
         paused: tasks are held back.
-        alike_told: items that are told of those that fail with the same error and are tried again.
-        failures: how many there were, by their error.
-        notes: how often each note on a picture or table came.
+        alike_told: how many retried items with the same error are reported.
+        failures: counts by error.
+        notes: counts of each image or table note.
     """
 
     job: str = ""
@@ -65,7 +65,7 @@ class ProgressState(msgspec.Struct):
     notes: Counter[str] = msgspec.field(default_factory=Counter)
 
     def fold(self, event: events.JobEvent) -> str:
-        """Apply an event; returns a text if the event deserves a line of its own, else an empty one."""
+        """Apply an event; return a message if it deserves its own line, else an empty string."""
         match event:
             case events.JobStarted():
                 self.job = one_line(event.job, _NAME_CHARS)
@@ -99,7 +99,7 @@ class ProgressState(msgspec.Struct):
         return ""
 
     def _printed(self, event: events.Printed) -> str:
-        """The lines of an activity. A note that is the same for a whole folder is told a few times only."""
+        """An activity's output lines. A note repeated across a folder is shown only a few times."""
         told = []
         for line in shortened(event.text).splitlines():
             gist = gist_of(event.activity, line)
@@ -111,7 +111,7 @@ class ProgressState(msgspec.Struct):
         return "\n".join(told)
 
     def _failed(self, event: events.ItemFailed) -> str:
-        """A failed item. Of those that are tried again with the same error only the first ones are told."""
+        """Describe a failed item. Only the first few retries with the same error are reported."""
         text = failure_text(event.failure)
         if not event.retried:
             return f"{text}; giving up"
@@ -145,7 +145,7 @@ class ProgressState(msgspec.Struct):
 
 
 def part_done(step: ShownStep, lanes: Iterable[events.Lane]) -> float:
-    """The items of a step that are done, with what its running ones say of themselves."""
+    """A step's finished items, plus the progress reported by running ones."""
     running = sum(lane.fraction or 0 for lane in lanes if lane.activity == step.activity)
     return min(step.done + running, step.total)
 
@@ -211,7 +211,7 @@ def lane_text(lane: events.Lane) -> str:
 
 
 def shortened(text: str) -> str:
-    """A text from a script or an activity, without control characters and limited in length."""
+    """Sanitize and truncate a string from a script or activity."""
     text = text.rstrip("\n")
     return (
         harmless(text) if len(text) <= _NOTE_CHARS else (f"{harmless(text[:_NOTE_CHARS])}… ({len(text):,} characters)")

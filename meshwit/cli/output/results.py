@@ -132,10 +132,10 @@ def _write_partial(folder: Path, items: dict[int, Any]) -> list[str]:
 
 
 def text_lines(results: JobResults) -> Iterator[str]:
-    """`name = value` for each result, shortened.
+    """An abbreviated `name = value` line per result.
 
-    Variables that an incomplete job never set are left out. If the job returned values, so are all others that are no
-    files and were not asked for: they served to make the returned ones.
+    Omits variables that an incomplete job never set. If the job returned values, other variables count as
+    intermediate and appear only if they are files or were requested.
     """
     returned = results.returned
     for one in results.variables:
@@ -207,7 +207,7 @@ def _beginning(value: Any, kind: ScriptType | None, depth: int = 0) -> str:
 
 
 def notes(results: JobResults) -> Iterator[str]:
-    """Remarks about the results: partial results, and files of earlier runs."""
+    """Notes on partial results and files from earlier runs."""
     for folder, count in results.partial.items():
         yield f"{count_text(count, 'finished item')} of an unfinished step: {folder}/"
     for folder in results.stale:

@@ -1,4 +1,4 @@
-"""Prints the end of `meshwit run`: results on stdout, as text or JSON, and the state of the job on stderr."""
+"""Print the final report of `meshwit run`: results on stdout, as text or JSON, and job state on stderr."""
 
 from __future__ import annotations
 
@@ -111,7 +111,7 @@ def _ending(outcome: Outcome, elapsed_s: float) -> str:
 
 
 def outcome_json(finished: FinishedJob, program: Program, job: CheckedJob) -> dict[str, Any]:
-    """The outcome as data for programs."""
+    """The outcome as JSON data."""
     outcome, noted = finished.outcome, finished.incidents
     warnings = (
         [Diagnostic(one.code, one.message, one.span, "", one.help, Severity.WARNING) for one in noted.warnings.values()]

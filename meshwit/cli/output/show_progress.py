@@ -1,8 +1,7 @@
-"""Shows progress on a terminal: a bar per step with rate and estimate, a line per worker process, and above them the
-texts that the script traces and activities print.
+"""Live terminal progress: a bar per step with rate and estimate, a line per worker process, and script and activity
+output above.
 
-Only the newest steps are shown, and as many worker processes as the terminal has room for. Colour only repeats what the
-words say.
+Shows only the newest steps, and as many workers as fit. No information is conveyed by colour alone.
 """
 
 from __future__ import annotations

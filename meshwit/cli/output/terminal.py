@@ -27,5 +27,5 @@ def wants_color(stream: TextIO) -> bool:
 
 
 def painted(text: str, color: str, stream: TextIO) -> str:
-    """The text in a colour, if the stream supports it. Colour only repeats what the words say."""
+    """Colour the text if the stream supports it. Colour never carries information alone."""
     return f"{_CODES[color]}{text}{_RESET}" if wants_color(stream) else text

@@ -19,13 +19,13 @@ _NEWS: Final = (ItemFailed, Printed, StatementReached, WorkerDied)
 
 
 class Watcher(Protocol):
-    """Follows one job. Called from another thread than the one that made it."""
+    """Follows one job. Called from a thread other than its creator."""
 
     def __call__(self, event: JobEvent) -> None:
         """Receive an event."""
 
     def say(self, text: str) -> None:
-        """Tell the person something about the run itself."""
+        """Show a message about the run itself."""
 
     def lost(self) -> bool:
         """True if nobody reads the output any more, so that the job should be cancelled."""
@@ -86,7 +86,7 @@ class SinceThen:
         self._news = _NEWS if isinstance(watching, EventLines) else (*_NEWS, LeaderChanged)
 
     def __call__(self, event: JobEvent) -> None:
-        """Pass the event on, unless it is old news."""
+        """Forward the event unless it is stale."""
         if event.at >= self._at or not isinstance(event, self._news):
             self._watching(event)
 

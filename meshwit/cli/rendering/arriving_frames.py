@@ -1,4 +1,4 @@
-"""Frames that a job of the mesh makes, in the order in which they are finished."""
+"""Yield a mesh job's frames in completion order."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ from meshwit.plugins.blender.frame_files import ARCHIVE, taken_apart
 from meshwit.plugins.blender.scene_types import SceneFileValue
 
 OF_PARTS: Final = "Render.ShotOfParts"
-"""Makes a frame of its parts, as an archive with the names of its files."""
+"""Assembles a frame from its parts, as an archive of named files."""
 
 
 def arriving_frames(job: MeshJob, work: Work, numbers: Sequence[int]) -> Calls:
-    """Frames with their ended calls. `numbers` are those of the frames in the order of the job's items. Raises
-    CommandError if it ends without being completed."""
+    """Yield frames with their finished calls. `numbers` lists the frames in item order. Raises CommandError if the
+    job does not complete."""
     frames = _Frames(work, numbers)
     for event in job.events():
         if isinstance(event, events.FilesMade):
@@ -40,7 +40,7 @@ def arriving_frames(job: MeshJob, work: Work, numbers: Sequence[int]) -> Calls:
 
 
 class _Frames:
-    """Frames that are awaited, by the places of their items."""
+    """Pending frames, by item index."""
 
     def __init__(self, work: Work, numbers: Sequence[int]) -> None:
         self._work = work
@@ -48,10 +48,10 @@ class _Frames:
         self._waiting = dict(enumerate(numbers))
         self._names = dict(zip(work.plan.frames, work.plan.names, strict=True))
         self._fault = ""
-        """Of the last part that failed."""
+        """Error of the last failed part."""
 
     def made(self, file: events.ItemFile) -> Calls:
-        """A frame is finished, or a part of one. A frame of parts is known by its name: its step has only this item."""
+        """Record a finished frame or part. An assembled frame is identified by name: it is its step's only item."""
         if file.media_type != ARCHIVE if self._work.cut else file.item not in self._waiting:
             return
         if self._blobs.find(file.hash, file.size) is None:
@@ -67,7 +67,7 @@ class _Frames:
                 yield self._ended(place, files)
 
     def failed(self, failure: Failure) -> Calls:
-        """An item has failed for good."""
+        """Record a permanent item failure."""
         if not self._work.cut:
             if failure.item in self._waiting:
                 yield self._ended(failure.item, None, failure.message)
@@ -80,7 +80,7 @@ class _Frames:
                 yield self._ended(place, None, self._fault or failure.message)
 
     def rest(self, made: Sequence[Blob | None]) -> Calls:
-        """All that no event has told."""
+        """The frames that no event reported."""
         for place in list(self._waiting):
             frame = made[place]
             files = None if frame is None else self._files(place, frame)

@@ -1,4 +1,4 @@
-"""Frames that jobs of this device make while their commands have ended: a peer that starts has them fetched."""
+"""At peer startup, fetch the frames of render jobs whose commands have exited."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from typing import Final
 from meshwit.system import SYSTEM
 
 FOLDER: Final = "renders"
-"""In the configuration folder: a file for each job whose frames are not all at their places."""
+"""In the configuration folder: one file per job with undelivered frames."""
 
 
 def go_on_in_background(home: Path) -> None:
-    """Start `meshwit render` without a scene, if frames are awaited."""
+    """Start `meshwit render` without a scene if frames are pending."""
     if any((home / FOLDER).glob("*.json")):
         subprocess.Popen(
             [sys.executable, "-m", "meshwit", "render"],

@@ -1,7 +1,7 @@
-"""Renders frames as a job of the mesh, which goes on without the command, the terminal and the device of the artist.
+"""Render frames as a mesh job that outlives the command, the terminal and the artist's device.
 
-What is needed to put its frames to their places lies in a file until they are there. So they arrive when the device is
-back: its peer starts `meshwit render` without a scene, which goes on with all such jobs.
+Delivery details are kept in a file until all frames are saved. When the device returns, its peer runs `meshwit
+render` without a scene to resume all such jobs.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ Job:Render(Blob:scene, BlobCollection:files, MapCollection:frames, SceneSettings
         => Render.SceneShot(scene, each.Frame, settings, files + each.Caches);
 }
 """
-"""The same with a part of the caches for each frame."""
+"""Variant that gives each frame its part of the caches."""
 SCRIPT_OF_PARTS: Final = """
 Job:Render(
     Blob:scene, BlobCollection:files, IntCollection:frames, SceneSettings:settings, String:needed,
@@ -69,11 +69,11 @@ Job:Render(
     }
 }
 """
-"""For frames of which each device makes parts."""
+"""Variant that splits frames across devices."""
 KEEP_S: Final = 30 * 86_400.0
-"""For a device that is away so long."""
+"""How long the device may stay offline."""
 FIND_S: Final = 120.0
-"""Until a peer that has just started knows the jobs of its mesh."""
+"""Time for a newly started peer to learn the mesh's jobs."""
 LOOK_EVERY_S: Final = 2.0
 
 
@@ -93,7 +93,7 @@ class KeptJob(msgspec.Struct, frozen=True):
 
 
 def frames_of_job(work: Work, stored: StoredScene, numbers: Sequence[int]) -> Calls:
-    """Have frames made by a job of the mesh. It is cancelled if somebody stops this. Raises CommandError."""
+    """Render frames as a mesh job, cancelling it if interrupted. Raises CommandError."""
     peer = running_peer()
     blobs = BlobStore(user_folder())
     script, files, frames, more = SCRIPT, stored.files, list[Any](numbers), list[Any]()
@@ -126,10 +126,10 @@ def frames_of_job(work: Work, stored: StoredScene, numbers: Sequence[int]) -> Ca
 
 
 def go_on() -> None:
-    """Put the frames of all jobs to their places whose commands have ended."""
+    """Deliver the frames of all jobs whose commands have exited."""
     for kept in sorted((home_folder() / FOLDER).glob("*.json")):
         lock = FileLock.take(kept)
-        if lock is None:  # its command goes on
+        if lock is None:  # its command is still running
             continue
         try:
             job = msgspec.json.decode(kept.read_bytes(), type=KeptJob)
@@ -182,7 +182,7 @@ def _forget(kept: Path, lock: FileLock | None) -> None:
 
 
 def _outlive_terminal() -> None:
-    """Go on without output when the terminal is closed."""
+    """Continue without output if the terminal closes."""
 
     def silence(*_: object) -> None:
         nothing = os.open(os.devnull, os.O_RDWR)

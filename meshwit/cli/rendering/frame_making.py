@@ -1,4 +1,4 @@
-"""Has the frames of a scene made, and puts each at its place as soon as it is finished; makes films of them."""
+"""Render a scene's frames, save each as it finishes, and encode videos from them."""
 
 from __future__ import annotations
 
@@ -28,33 +28,33 @@ from meshwit.plugins.blender.scene_types import SceneFileValue, ScenePlanValue, 
 from meshwit.plugins.blender.stored_scenes import StoredScene
 
 CUTS = ("tiles", "samples")
-"""How a large frame is cut, so that all devices work on it."""
+"""Ways to split a large frame across devices."""
 PARTS_EACH = 4
-"""Parts of a frame for each device: with fewer the slowest one decides, with more each opens the scene more often."""
+"""Frame parts per device. With fewer, the slowest device dominates; with more, each opens the scene more often."""
 FAILED_MAX = 3
-"""Frames that fail before any other is finished: then the scene is at fault, and the rest is not tried."""
+"""If this many frames fail before any succeeds, assume a broken scene and skip the rest."""
 TELL_EVERY_S = 5.0
 
 Calls = Generator[tuple[int, "Future[Any]"], None, None]
-"""Frames with the ended calls that made them, in the order in which they end."""
+"""Frames with their finished calls, in completion order."""
 
 
 class PlaceError(CommandError):
-    """A finished frame cannot be put to its place."""
+    """A finished frame cannot be saved to its destination."""
 
 
 class Work(msgspec.Struct, frozen=True):
-    """What is to be made.
+    """A render request.
 
     Attributes:
-        source: a text that is equal for equal scenes with equal files.
+        source: fingerprint of the scene and its files.
         blend: the `.blend` file.
-        out: folder for the frames; empty for those of the scene.
-        requires: requirement for the devices.
-        again: frames to make again; None for all.
-        every: make only every Nth frame of the plan.
+        out: output folder; empty for the scene's own.
+        requires: device requirement.
+        again: frames to rerender; None for all.
+        every: render only every Nth planned frame.
         cut: one of `CUTS`, or empty for whole frames.
-        devices: number of those that can render it.
+        devices: how many can render it.
     """
 
     source: str
@@ -77,12 +77,12 @@ class Work(msgspec.Struct, frozen=True):
 
 
 class FrameMaking:
-    """One run of a work.
+    """One run of a render request.
 
     Args:
-        store: sends the scene on its way.
-        make: has frames made; None for calls of the executor.
-        numbers: of the frames to make, whatever is there; None for those that are missing.
+        store: uploads the scene.
+        make: renders frames; None to use executor calls.
+        numbers: frames to render even if present; None for the missing ones.
     """
 
     def __init__(
@@ -102,7 +102,7 @@ class FrameMaking:
         self._places = FramePlaces(blend.parent, work.plan.folders, Path(work.out) if work.out else None, blend.stem)
 
     def run(self) -> None:
-        """Make all. Raises CommandError."""
+        """Render everything. Raises CommandError."""
         if self._work.plan.film:
             self._make_film()
         else:
@@ -113,7 +113,7 @@ class FrameMaking:
         return MadeFrames(folder, f"{self._work.source} {self._work.settings}")
 
     def _make_film(self) -> None:
-        """Render the frames of a film into a folder beside it, then the film of them."""
+        """Render a video's frames into a sibling folder, then encode them."""
         numbers = self._work.plan.frames[:: self._work.every]
         steps = {after - before for before, after in pairwise(numbers)} or {1}
         if len(steps) > 1 or min(steps) < 1:
@@ -136,7 +136,7 @@ class FrameMaking:
         print(film, flush=True)
 
     def _make_frames(self) -> list[Path]:
-        """Render the missing frames, and put each at its place as soon as it is finished. Returns all of them."""
+        """Render missing frames, saving each as it finishes. Returns all frames."""
         named = list(zip(self._work.plan.frames, self._work.plan.names, strict=True))[:: self._work.every]
         shots = {number: self._places.place(self._work.plan.folders[0], name) for number, name in named}
         folder = next(iter(shots.values())).parent
@@ -153,7 +153,7 @@ class FrameMaking:
         if not wanted:
             return list(shots.values())
         stored, began = self._store(), time.monotonic()
-        close_blender()  # it waits for questions, and takes the memory of a scene
+        close_blender()  # idle, but holding a scene in memory
         failed: dict[int, str] = {}
         told = began
         with closing(self._make(stored, _first_to_see(wanted))) as calls:
@@ -181,7 +181,7 @@ class FrameMaking:
         return list(shots.values())
 
     def _whole(self, stored: StoredScene, numbers: Sequence[int]) -> Calls:
-        """Frames with their ended calls, as they end."""
+        """Yield frames with their calls as they finish."""
         calls = {
             self._executor.submit("Render.SceneFrame", stored.scene, number, self._work.settings, stored.files): number
             for number in numbers
@@ -189,7 +189,7 @@ class FrameMaking:
         yield from ((calls[each], each) for each in as_completed(calls))
 
     def _in_parts(self, stored: StoredScene, numbers: Sequence[int]) -> Calls:
-        """The same for frames of which each device makes a part."""
+        """Yield frames that are split across devices, with their calls."""
         count, rest = self._work.parts, (self._work.settings, stored.files, self._work.cut == "samples")
         calls = {
             number: [
@@ -206,7 +206,7 @@ class FrameMaking:
             yield number, made
 
     def _deliver(self, files: Sequence[SceneFileValue]) -> int:
-        """Put the files of a frame at their places. Returns their size."""
+        """Save a frame's files to their destinations and return their size."""
         for each in files:
             path = self._places.place(each.folder, each.name)
             try:
@@ -221,7 +221,7 @@ class FrameMaking:
 
 
 def _tell(count: int, total: int, took_s: float, size: int, folder: Path) -> None:
-    """Say what time and disk the rest takes, and if there is no room for it."""
+    """Report the remaining time and disk space needed; warn if space is short."""
     left = total - count
     time_left, disk_left = duration_text(took_s / count * left), size_text(size * left)
     print(f"{count:,} of {total:,} frames; the rest needs about {time_left} and {disk_left}", file=sys.stderr)
@@ -231,6 +231,6 @@ def _tell(count: int, total: int, took_s: float, size: int, folder: Path) -> Non
 
 
 def _first_to_see(numbers: Sequence[int]) -> list[int]:
-    """The first, middle and last frame before the others: they show whether all is well."""
+    """Put the first, middle and last frames first, to expose problems early."""
     early = dict.fromkeys(numbers[at] for at in (0, len(numbers) // 2, -1)) if numbers else {}
     return [*early, *(each for each in numbers if each not in early)]

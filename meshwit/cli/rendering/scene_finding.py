@@ -1,7 +1,7 @@
-"""Finds what `meshwit render` sends: a scene with its files, its plan, and the version of Blender that renders it.
+"""Resolve the inputs of `meshwit render`: the scene, its files, its plan and the Blender version.
 
-Without a fitting Blender on this device another one reads the scene. What that says is believed only as far as the
-scene bears it out, since it decides which files of this device are sent, and where frames are put.
+Without a suitable local Blender, another device reads the scene. Its response is verified against the scene, since
+it determines which local files are sent and where frames are written.
 """
 
 from __future__ import annotations
@@ -38,13 +38,13 @@ from meshwit.plugins.blender.stored_scenes import StoredScene, divided, store_sc
 
 
 class FoundScene(NamedTuple):
-    """A scene that can be rendered.
+    """A renderable scene.
 
     Attributes:
-        versions: of Blender that can render it, the best one first.
-        devices: capabilities of all, by name.
-        source: a text that is equal for equal scenes with equal files.
-        store: makes the scene ready for other devices, with its simulations baked. Its caches cross by the frame if the
+        versions: compatible Blender versions, best first.
+        devices: capabilities by device name.
+        source: fingerprint of the scene and its files.
+        store: prepares the scene for other devices and bakes its simulations. Caches are sent per frame if the
             argument is true.
     """
 
@@ -55,7 +55,7 @@ class FoundScene(NamedTuple):
     store: Callable[[bool], StoredScene]
 
     def devices_with(self, versions: Sequence[Version], *, own: bool = False) -> list[str]:
-        """The names of the devices that have one of these versions; with `own` only those of this device's person."""
+        """Names of devices with one of these versions; with `own`, only those with the same owner."""
         found = [name for name, each in self.devices.items() if not set(versions_in(each)).isdisjoint(versions)]
         return [name for name in found if self.devices[name].get("mine")] if own else found
 
@@ -70,15 +70,15 @@ def find_scene(
     ignore_missing: bool,
     unsaved: Path | None = None,
 ) -> FoundScene:
-    """Find a scene with its files.
+    """Find a scene and its files.
 
     Args:
-        unsaved: a file beside it that has its content as it stands in Blender.
-        scene, camera: their names; empty for those of the file.
+        unsaved: a sibling file holding its current state in Blender.
+        scene, camera: names; empty for the file's defaults.
         frames: those to render; none for all.
 
     Raises:
-        ValueError, RuntimeError, CommandError: no device can render it, and why, or files are missing.
+        ValueError, RuntimeError, CommandError: no device can render it, or files are missing.
         OSError: it cannot be read.
     """
     devices = _devices(executor)
@@ -133,7 +133,7 @@ def _found_with_help(
     *,
     ignore_missing: bool,
 ) -> FoundScene:
-    """The scene as another device reads it, which says what it lacks there until it has all."""
+    """Read the scene on another device, sending the files it reports missing until it has them all."""
     colours, settings = external_settings(file)
     project = find_project(file)
     files, blobs = [file, *sorted(files_at(caches_of(file))), *settings], BlobStore(user_folder())
@@ -187,5 +187,5 @@ def result_of(future: Any) -> Any:
 
 
 def said(reason: Exception) -> str:
-    """The first line of an error, without its Python name."""
+    """The first line of an error, without the exception name."""
     return re.sub(r"^\w+Error: ", "", str(reason).splitlines()[0])

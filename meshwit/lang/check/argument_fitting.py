@@ -1,7 +1,7 @@
-"""Fits the arguments of a call to the forms of an activity: by place, by name, by overload.
+"""Match call arguments to an activity's forms by position, name and overload.
 
-Each argument is checked once, before the form is known. Literals stay literals until a parameter sets their type;
-everything else has a type already. The first form that all arguments fit is taken.
+Each argument is checked once, before the form is known. Literals stay untyped until a parameter sets their type;
+everything else already has one. The first form matching all arguments wins.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from meshwit.lang.types import OBJECT, article
 
 _DATE = re.compile(r"\d{4}([-/])\d\d?\1\d\d?")
 WRONG = "?"
-"""The type of an expression that already has its diagnostic. It fits everywhere, so one fault is reported once."""
+"""The type of an expression that already has a diagnostic. It fits everywhere, so each error is reported once."""
 
 
 class Checked(msgspec.Struct, frozen=True, gc=False):
@@ -61,14 +61,14 @@ def no_value(call: Checked) -> str:
 
 
 def _is_transform(call: ir.Expression) -> bool:
-    """True for a transform, which gives a collection of NULL if its call gives no value."""
+    """True for a transform, which returns a collection of NULL if its call has no value."""
     if not isinstance(call, ir.InvokeControl) or call.arrow is None:
         return False
     return not (isinstance(call.arrow.call, ir.InvokeControl) and call.arrow.call.activity.leaves)
 
 
 def report_missing(activity: Activity, span: Span, findings: Findings) -> None:
-    """Reports a known activity that lacks something that is not installed."""
+    """Report a known activity with a missing dependency."""
     if activity.missing:
         message = f"`{activity.name}` cannot run here: something it needs is not installed"
         findings.error("WIT405", message, span, help=activity.missing)
@@ -317,7 +317,7 @@ class Fitter:
     def _advice(
         self, activity: Activity, form: Form, wanted: Sequence[Parameter], given: Sequence[CheckedArgument]
     ) -> Advice | None:
-        """What the call is meant to be, if that is plain."""
+        """The intended call, if obvious."""
 
         def fits(one: CheckedArgument) -> Callable[[str], bool]:
             return lambda type: self.fit(one.value, type, one.span)[0] is not None
@@ -331,7 +331,7 @@ def _takes(form: Form) -> list[Parameter]:
 
 
 def _takes_any(form: Form, places: Sequence[int]) -> bool:
-    """True if a form takes values of any type at all of these places, and gives one."""
+    """True if a form accepts any type at all these positions, and returns a value."""
     types = [one.type for one in _takes(form)]
     return (
         bool(places)

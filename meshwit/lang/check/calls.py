@@ -42,7 +42,7 @@ class CallChecker(ABC):
 
     def __init__(self, offer: Offer, jobs: ScriptJobs, findings: Findings, *, sound: bool) -> None:
         self.sound = sound
-        """True if the syntax had no fault. After one, a value may be missing only because it could not be read."""
+        """True if there were no syntax errors. After one, a value may be missing only because it did not parse."""
         self.offer = offer
         self.jobs = jobs
         self.findings = findings
@@ -54,7 +54,7 @@ class CallChecker(ABC):
         self.lost_variables = LostVariables(self.scopes, jobs, findings)
         self.sites = itertools.count(1)
         self.without_value: tree.Expression | None = None
-        """A call that need not give a value: a statement, or what is done with each item."""
+        """A call that need not return a value: a statement, or a per-item action."""
 
     @abstractmethod
     def check(self, node: tree.Expression) -> Checked:
@@ -76,7 +76,7 @@ class CallChecker(ABC):
         return fitted
 
     def _is_text(self, node: tree.Expression) -> bool:
-        """True for a text and for a variable that holds one."""
+        """True for a string literal or string variable."""
         if isinstance(node, tree.VariableNode):
             found = self.scopes.find(node.name)
             return found is not None and found.type == "String"
@@ -233,7 +233,7 @@ class CallChecker(ABC):
         return found
 
     def _with_arrow(self, node: tree.CallNode) -> str:
-        """`Transform.Filter(row in rows, row.A > 1)` and `Transform.Filter(rows, A > 1)` as they are meant."""
+        """The intended form of `Transform.Filter(row in rows, row.A > 1)` and `Transform.Filter(rows, A > 1)`."""
         texts = [self.findings.quoted(each.span) for each in node.arguments]
         if node.binder is not None:
             return f"{node.name.text}({self.findings.quoted(node.binder.span)}) => {texts[0]}" if texts else ""
@@ -428,7 +428,7 @@ class CallChecker(ABC):
         return True
 
     def _wanted(self, checked: Checked, wanted: str, span: Span) -> Checked:
-        """The value behind `=>` as one of the type that the transform needs."""
+        """Convert the value after `=>` to the type the transform needs."""
         fitted, reason, span = self.fitter.fit(checked, wanted, span)
         if fitted is None:
             self.findings.error("WIT302", f"{article(wanted)} {wanted} is needed after `=>`: {reason}", span)

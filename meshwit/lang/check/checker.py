@@ -1,4 +1,4 @@
-"""The checker: source text to a checked `Program`, or to all faults of the file."""
+"""The checker: source text to a checked `Program`, or all errors in the file."""
 
 from __future__ import annotations
 
@@ -27,10 +27,10 @@ _HEAD = re.compile(r"^\s*(?:[Jj]ob\s*:?|\w+:)\s*(\w+)(?=\s*[({]|\s*$)")
 
 
 def compile_script(text: str, offer: Offer, filename: str = "script.wit") -> ir.Program:
-    """Checks a script against an offer.
+    """Check a script against an offer.
 
     Raises:
-        ScriptError: with every fault of the file.
+        ScriptError: with every error in the file.
     """
     with without_collecting():  # collecting would take half of the time
         program, found = _check(text, offer, filename)
@@ -85,10 +85,9 @@ def _check(text: str, offer: Offer, filename: str) -> tuple[ir.Program, list[Dia
 
 
 def _without_echoes(found: list[Diagnostic], syntax: list[Diagnostic], text: str) -> list[Diagnostic]:
-    """The checker's findings without the likely consequences of syntax faults.
+    """Drop findings that likely follow from syntax errors.
 
-    These are the findings on the line of such a fault, and those about variables that are named there: the line may
-    have declared or read them.
+    These are on the error's line, or concern variables named there, which the line may have declared or read.
     """
     if not syntax:
         return found
@@ -106,7 +105,7 @@ def _without_echoes(found: list[Diagnostic], syntax: list[Diagnostic], text: str
 
 
 def _first_errors(found: list[Diagnostic], errors_max: int) -> list[Diagnostic]:
-    """The findings up to so many errors, with a last one that tells of the others."""
+    """Truncate the findings at the error limit, ending with one that mentions the rest."""
     places = [place for place, one in enumerate(found) if one.severity is Severity.ERROR]
     if len(places) <= errors_max:
         return found
@@ -271,7 +270,7 @@ class JobChecker:
         return ir.Store(variable.id, hops, variable.slot, fitted, node.span)
 
     def _undeclared(self, node: tree.AssignmentNode) -> ir.Statement:
-        """Reports `n = 3;` without a declaration, and reads it as one, so that later uses of the name are no faults."""
+        """Report an undeclared `n = 3;` and treat it as a declaration, so later uses are not errors."""
         name, hint = node.name.text, self.findings.suggestion(node.name.text, self.scopes.names)
         variable = self.expressions.declare(node.name, OBJECT, with_value=True)
         value = self.expressions.check(node.value)
@@ -337,7 +336,7 @@ class JobChecker:
         return ir.Perform(checked.expression, node.span)
 
     def _only_computes(self, name: str) -> bool:
-        """True for a job of the script that does nothing but give a value back."""
+        """True for a job that only returns a value."""
         job = self.expressions.jobs.get(name)
         if job is None or not self.expressions.gives_value(job):
             return False

@@ -79,7 +79,7 @@ class CompositeChecker:
         return parts.checked()
 
     def _bodies_only(self, node: tree.CompositeNode, clauses: list[tree.CompositeNode]) -> None:
-        """Checks the contents of an unknown composite, so that all of its faults are reported."""
+        """Check an unknown composite's contents, so all its errors are reported."""
         for one in (node, *clauses):
             self.scopes.push()
             if one.call.binder is not None:

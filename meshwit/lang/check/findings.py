@@ -27,11 +27,11 @@ class Findings:
 
     @cached_property
     def returns(self) -> list[int]:
-        """Where the script gives a value back, `Return(…)`, in ascending order."""
+        """Positions of `Return(…)` with a value, ascending."""
         return [one.start() for one in _RETURNS.finditer(self.text)]
 
     def quoted(self, span: Span) -> str:
-        """What the script has at a place; `…` if that is long."""
+        """The source at a span; `…` if long."""
         found = self.text[span[0] : span[1]]
         return found if found and len(found) <= QUOTED_CHARS_MAX and found.isprintable() else "…"
 
@@ -53,12 +53,12 @@ class Findings:
         self.found.append(Diagnostic(code, clipped(message), span, clipped(label), clipped(help)))
 
     def warn(self, code: str, message: str, span: Span, label: str = "", help: str = "") -> None:
-        """Adds a warning about something that is probably not meant; none once the rest may go unchecked."""
+        """Add a warning about a likely mistake, unless the rest may go unchecked."""
         if not self.full:
             self.found.append(Diagnostic(code, clipped(message), span, clipped(label), clipped(help), Severity.WARNING))
 
     def suggestion(self, name: str, names: Callable[[], Iterable[str]]) -> str:
-        """`did you mean ...?` with the nearest of the names, or an empty text."""
+        """`did you mean ...?` with the nearest name, or an empty string."""
         return "" if self.full else did_you_mean(name, names())
 
 

@@ -44,7 +44,7 @@ class Variable(msgspec.Struct, eq=False):
     assumed: bool = False
     """True if only an assignment names it, which is reported."""
     unread_change: Span | None = None
-    """The last assignment, if nothing reads the variable behind it."""
+    """The last assignment, if the variable is never read afterward."""
     items: str = ""
     """The collection that a loop takes it from, as the script names it."""
     initial: object = None

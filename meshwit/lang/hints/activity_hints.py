@@ -1,4 +1,4 @@
-"""What is meant by the name of an activity that does not exist."""
+"""Suggestions for unknown activity names."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _CHOICES = ("if", "iif", "ifelse")
 
 
 class ActivityHints:
-    """Finds it among activities, jobs and the variables in scope."""
+    """Looks for the intended name among activities, jobs and variables in scope."""
 
     def __init__(self, offer: Offer, jobs: Collection[str], scopes: Scopes, findings: Findings) -> None:
         self.offer = offer
@@ -40,7 +40,7 @@ class ActivityHints:
             if call.binder is not None and meant.endswith(".Count"):  # `Transform.Count(x in xs) => x > 2`
                 return f"did you mean `(Transform.Filter({self.findings.quoted(call.binder.span)}) => …).Count`?", ""
             if call.binder is not None:
-                meant = meant.partition("(")[0]  # the rest stands there
+                meant = meant.partition("(")[0]  # the rest is already written
             if meant or help:
                 return f"did you mean `{meant}`?" if meant else "", help
             near = did_you_mean(call.name.text, [*self.offer.activities, *self.jobs])
@@ -57,13 +57,13 @@ class ActivityHints:
         return f"did you mean `{meant}`?" if meant else "", help or reason
 
     def _activities_of(self, owner: str) -> str:
-        """What there is instead of an unknown `Owner.Activity`."""
+        """The alternatives to an unknown `Owner.Activity`."""
         names = sorted(name.removeprefix(f"{owner}.") for name in self.offer.activities if name.startswith(f"{owner}."))
         more = f", … : `meshwit activities {owner}` lists all" if len(names) > _NAMES_MAX else ""
         return f"`{owner}` has {', '.join(names[:_NAMES_MAX])}{more}" if names else ""
 
     def _subject(self, call: tree.CallNode) -> Subject:
-        """What a call is about: the items that it goes through, or its first argument."""
+        """A call's subject: the items it iterates over, or its first argument."""
         value = call.binder.source if call.binder else call.arguments[0].value if call.arguments else None
         match value:
             case tree.VariableNode() if variable := self.scopes.find(value.name):

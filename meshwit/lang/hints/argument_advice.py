@@ -1,4 +1,4 @@
-"""What a call with wrong arguments is meant to be: `Image.Save("a.png", photo)`, `Transform.Sum(rows, "Price")`."""
+"""Suggest fixes for calls with wrong arguments: `Image.Save("a.png", photo)`, `Transform.Sum(rows, "Price")`."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class Given(msgspec.Struct, frozen=True, gc=False):
 
 
 class Advice(msgspec.Struct, frozen=True, gc=False):
-    """What to write, and why, if that replaces all that is wrong with the arguments."""
+    """A suggested call, with a reason if it replaces all argument errors."""
 
     help: str
     reason: str = ""
@@ -46,7 +46,7 @@ def advice(
     offer: Offer,
     findings: Findings,
 ) -> Advice | None:
-    """The call that is most likely meant; None if nothing is sure."""
+    """The most likely intended call; None if unsure."""
     name, texts = activity.name, [findings.quoted(each.span) for each in given]
     if swapped := _swapped(wanted, given, texts):
         return Advice(f"write `{name}({', '.join(swapped)})`", f"the arguments of `{name}` are in the wrong order")
@@ -79,7 +79,7 @@ def advice(
 
 
 def _swapped(wanted: Sequence[Parameter], given: Sequence[Given], texts: list[str]) -> list[str]:
-    """The arguments in the right order, if two of them stand in each other's place."""
+    """The arguments in the right order, if two are swapped."""
     if len(given) > len(wanted) or any(each.name for each in given):
         return []
     wrong = [place for place, each in enumerate(given) if not each.fits(wanted[place].type)]

@@ -1,6 +1,6 @@
-"""What to write in place of a fault, in the script's own words: `Transform.Contains(xs, 3)`, `Int("5") * 2`.
+"""Suggest fixes using the script's own names: `Transform.Contains(xs, 3)`, `Int("5") * 2`.
 
-Each method gives a correction, or an empty text where none is sure. The checker says what is wrong.
+Each method returns a correction, or an empty string if unsure. The checker reports the error itself.
 """
 
 from __future__ import annotations
@@ -20,15 +20,15 @@ CALLS = {
     "Math.Max": "write `Transform.Max([{all}])`",
     "Math.Min": "write `Transform.Min([{all}])`",
 }
-"""What is meant by a call whose argument has the wrong type, or which has too many; `{0}` is its first argument."""
+"""Fixes for calls with a wrong argument type or too many arguments; `{0}` is the first argument."""
 
 _NUMBER = re.compile(r"-?\d+(\.\d+)?")
 _FILE_NAME = re.compile(r'\w+|"[^"]*\.\w{1,5}"')
-"""A variable, or a text that names a file."""
+"""A variable, or a string naming a file."""
 
 
 def choice(parts: Sequence[str]) -> str:
-    """What to write for `If(n > 2, "x", "y")`, as spreadsheets choose a value."""
+    """Rewrite the spreadsheet-style conditional `If(n > 2, "x", "y")`."""
     test, one, other = parts
     return f"declare the variable, and write `If({test}) {{ … = {one}; }} Else {{ … = {other}; }}`"
 
@@ -68,7 +68,7 @@ class Corrections:
         return f"[{self.quoted(target.index.span)}, {value}]"
 
     def operands(self, node: tree.BinaryNode, left: str, right: str) -> str:
-        """An operation between a text and a number, or a moment and a number, with a converted side."""
+        """Fix a string/number or datetime/number operation by converting one side."""
         a, b = self.quoted(node.left.span), self.quoted(node.right.span)
         text, count = (a, b) if left == "String" else (b, a)
         if node.operator == "*" and text.startswith('"') and not text.strip('"').isdecimal():
@@ -88,7 +88,7 @@ class Corrections:
         return ""
 
     def joined(self, node: tree.Expression, wanted: str, is_text: Callable[[tree.Expression], bool]) -> str:
-        """A sum that became a text where another type is wanted: `n + Int("1")`, `texts + ["b"]`."""
+        """Fix a sum that became a string where another type is expected: `n + Int("1")`, `texts + ["b"]`."""
         if not (isinstance(node, tree.BinaryNode) and node.operator == "+"):
             return ""
         a, b = self.quoted(node.left.span), self.quoted(node.right.span)
@@ -101,7 +101,7 @@ class Corrections:
         return f"{wanted}({a}) + {self.findings.operand(node.right)}" if is_text(node.left) else ""
 
     def literal(self, node: tree.Expression, wanted: str, *, is_literal: bool) -> str:
-        """How a value of a type is written, for one that is no literal of it."""
+        """Show how to write a value of a type, given an invalid literal."""
         kind, value = self.offer.types[wanted], getattr(node, "value", None)
         if isinstance(value, str) and _NUMBER.fullmatch(value) and wanted != "String":
             return f"a number has no quotes: `{value}`"
@@ -118,13 +118,13 @@ class Corrections:
         return f"{owner}[{owner}.{count} - {-index}]" if count else ""
 
     def call(self, what: str, arguments: Sequence[Span]) -> str:
-        """What is meant by a call that `CALLS` knows; `what` is an activity, or one of its arguments."""
+        """The fix for a call listed in `CALLS`; `what` is an activity or one of its arguments."""
         texts = [self.quoted(each) for each in arguments]
         known = CALLS.get(what, "")
         return known.format(*texts, all=", ".join(texts), joined=' + " " + '.join(texts)) if len(texts) > 1 else ""
 
     def truth(self, value: Span, type: str | None) -> str:
-        """A comparison for a value that stands in place of a condition."""
+        """A comparison to replace a value used as a condition."""
         if type is None or type == OBJECT:
             return ""
         if "Count" in self.offer.types[type].members:
@@ -147,9 +147,9 @@ class Corrections:
         return f"{name}({self.quoted(path)})" if given == "String" and name in self.offer.activities else ""
 
     def converts_text(self, given: str, wanted: str) -> bool:
-        """True if a constructor makes a text of the value, or a number of the text."""
+        """True if a constructor converts the value to a string, or the string to a number."""
         return wanted == "String" or (given == "String" and self.is_number(wanted))
 
     def is_number(self, type: str) -> bool:
-        """True for a type that one can calculate with: only numbers have a remainder."""
+        """True for a numeric type: only numbers have a remainder operator."""
         return ("%", type, type) in self.offer.operators

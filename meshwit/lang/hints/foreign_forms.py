@@ -1,6 +1,6 @@
-"""What a script writes for the syntax of other languages: `for x in xs {`, `n ** 2`, `{"a": 1}`.
+"""Recognize syntax from other languages: `for x in xs {`, `n ** 2`, `{"a": 1}`.
 
-The parser reports where it could not read on. If a form of another language stands there, the report names that.
+If a parse error falls on such a construct, the diagnostic names it.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ REWRITTEN_CHARS_MAX = 300
 
 
 class ForeignForm(NamedTuple):
-    """A form of another language: how to find it, why it cannot be read, and how a script has it."""
+    """A construct from another language: its pattern, why it is invalid, and the script equivalent."""
 
     pattern: re.Pattern[str]
     reason: str
@@ -118,18 +118,18 @@ FORMS = (
         'Trace(Text.Lower(Text.Replace("A b", " ", "")));',
     ),
 )
-"""`instead` is a statement that can stand in a job with an `Int:n` and an `IntCollection:xs`, or a job."""
+"""`instead` is a job, or a statement valid in a job with `Int:n` and `IntCollection:xs`."""
 
 _VAGUE = {f"WIT{code}" for code in (101, 102, 105, 106, 107, 108, 110, 130, 133, 136, 137, 140, 141)}
-"""Reports that a form of another language may cause."""
+"""Diagnostics that another language's syntax may cause."""
 
 
 _REWRITTEN = _VAGUE | {f"WIT{code}" for code in (103, 113, 114, 116, 123, 131, 132, 135, 139)}
-"""Reports that a form which can be put into the script's own words may cause."""
+"""Diagnostics that a rewritable construct may cause."""
 
 
 def explained(faults: Iterable[Diagnostic], text: str) -> list[Diagnostic]:
-    """The syntax faults, with those that a form of another language causes as one per line that names it."""
+    """Replace errors caused by another language's syntax with one per line that names the construct."""
     index = LineIndex(text)
     faults = list(faults)
     found = _rewritten(faults, index)
@@ -149,9 +149,9 @@ def explained(faults: Iterable[Diagnostic], text: str) -> list[Diagnostic]:
 
 
 def _rewritten(faults: Iterable[Diagnostic], index: LineIndex) -> list[Diagnostic]:
-    """One report for each line of faults that `REWRITES` can put into words of the script."""
+    """One diagnostic per erroneous line that `REWRITES` can translate."""
     columns: dict[tuple[int, int], list[int]] = {}
-    """Where the faults of a line are, by its number and the offset at which it begins."""
+    """Error columns, by line number and start offset."""
     for fault in faults:
         line, column = index.locate(fault.span[0])
         if fault.code in _REWRITTEN and len(index.line(line)) <= REWRITTEN_CHARS_MAX:
@@ -161,7 +161,7 @@ def _rewritten(faults: Iterable[Diagnostic], index: LineIndex) -> list[Diagnosti
 
 
 def _rewritten_line(text: str, begin: int, columns: Sequence[int]) -> Diagnostic | None:
-    """The report for a line with faults at these columns."""
+    """The diagnostic for a line with errors at these columns."""
     plain = text.replace('\\"', "  ")
     for form in REWRITES:
         for match in form.pattern.finditer(text):
@@ -174,7 +174,7 @@ def _rewritten_line(text: str, begin: int, columns: Sequence[int]) -> Diagnostic
 
 
 def _form_at(line: str, column: int) -> tuple[ForeignForm, tuple[int, int]] | None:
-    """The form of another language at a column, with its place; its reason may show just behind it."""
+    """The other-language construct at a column, with its span; the error may surface just after it."""
     if len(line) > LINE_CHARS_MAX:
         return None
     for form in FORMS:

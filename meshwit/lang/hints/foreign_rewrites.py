@@ -1,6 +1,6 @@
-"""What a script writes in the syntax of other languages, put into that of scripts with its own words: `n // 2`.
+"""Translate other languages' syntax, such as `n // 2`, into script syntax, keeping the user's names.
 
-`hints.foreign_forms` knows the forms for which only an example can be given.
+`hints.foreign_forms` covers constructs for which only an example can be given.
 """
 
 from __future__ import annotations
@@ -11,9 +11,10 @@ from typing import Final, NamedTuple
 
 
 class Rewrite(NamedTuple):
-    """A form of another language: how to find it, why it cannot be read, and what it is in a script.
+    """A construct from another language: its pattern, why it is invalid, and its translation.
 
-    `meant` has `\\1` for the groups of the pattern, or makes the text of a match; empty if that is no such form.
+    `meant` is a template with `\\1` for groups, or a function of the match that returns an empty string if it does
+    not apply.
     """
 
     pattern: re.Pattern[str]
@@ -37,14 +38,14 @@ def _counted(match: re.Match[str]) -> str:
 
 
 def _part(match: re.Match[str]) -> str:
-    """`s[1:3]` for a text and for a collection."""
+    """Rewrite `s[1:3]` for a string and for a collection."""
     name, first, stop = match[1], int(match[2] or 0), int(match[3])
     items = f"Transform.Skip({name}, {first})" if first else name
     return f"Text.Part({name}, {first}, {stop - first})` for a string, `Transform.Take({items}, {stop - first})"
 
 
 def _quotes(match: re.Match[str]) -> str:
-    """A text with doubled quotes, with `\\"` for each."""
+    """Replace each doubled quote in a string with `\\"`."""
     inside = match[0][1:-1]
     return '"' + inside.replace('""', '\\"') + '"' if '""' in inside else ""
 

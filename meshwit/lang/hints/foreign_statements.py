@@ -1,4 +1,4 @@
-"""Reports statements of other languages that the parser can tell by their first tokens: `x += 1`, `int[] xs`."""
+"""Report other languages' statements, recognized by their first tokens: `x += 1`, `int[] xs`."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class ForeignStatements(ExpressionParser):
             self.fail("WIT133", message, self.span(pos, pos + 2), help=f"write `{name} = {name} {sign} {by};`")
 
     def refuse_condition(self, declared: str, name: str) -> None:
-        """Reports `Int:n = If(…) { … } Else { … }`, and passes it."""
+        """Report and skip `Int:n = If(…) { … } Else { … }`."""
         pos, kinds = self.pos, self.kinds
         if self.texts[pos].lower() != "if" or kinds[pos + 1] != "(" or kinds[self.behind_brackets(pos + 1)] != "{":
             return
@@ -51,7 +51,7 @@ class ForeignStatements(ExpressionParser):
         raise BrokenStatementError
 
     def foreign_collection(self) -> int:
-        """The token behind the type of `List<int>:xs` or `int[] xs`, if such a declaration begins here; otherwise 0."""
+        """The token after the type in `List<int>:xs` or `int[] xs`, if one starts here; otherwise 0."""
         kinds, texts, pos = self.kinds, self.texts, self.pos
         closer = ">" if kinds[pos + 1] == "<" else "]"
         end = pos + 3 if kinds[pos + 2] == closer else pos + 4 if kinds[pos + 3] == closer else 0
@@ -98,7 +98,7 @@ class ForeignStatements(ExpressionParser):
         return {STRING: "String", CONSTANT: "Bool"}.get(kind, "Type")
 
     def pass_block(self) -> None:
-        """Passes a block without reading it; the cursor is at its `{`."""
+        """Skip a block without parsing it; the cursor is at its `{`."""
         open_braces = 0
         while self.kinds[self.pos] != END:
             open_braces += {"{": 1, "}": -1}.get(self.kinds[self.pos], 0)

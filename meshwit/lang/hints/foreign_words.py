@@ -1,7 +1,7 @@
-"""What a script writes for the words of other languages: `print`, `sqrt`, `append`.
+"""Script equivalents of names from other languages: `print`, `sqrt`, `append`.
 
-The answers are looked up in what scripts can use here. So the tables name only what is called otherwise elsewhere:
-`sqrt(x)` and `text.upper()` lead to `Math.Sqrt` and `Text.Upper`, since an activity ends so and takes such a value.
+Suggestions come from what is available here, so the tables list only names that differ: `sqrt(x)` and `text.upper()`
+find `Math.Sqrt` and `Text.Upper` by suffix and argument type.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ ACTIVITIES = {
     "Double": "parsefloat tofloat todouble number",
     "String": "str tostring",
 }
-"""The words by the activity that does the same. An activity that does not exist here is passed over."""
+"""Names by equivalent activity. Unavailable activities are skipped."""
 
 PARTS = {
     'Image.Filter({0}, "Blur")': "blur gaussianblur soften",
@@ -95,7 +95,7 @@ PARTS = {
     "{0}[0]": "first head",
     "{0}[{0}.Count - 1]": "last",
 }
-"""The words by what needs no activity."""
+"""Names by equivalent syntax that needs no activity."""
 
 ADVICE = {
     "make it a parameter, and `meshwit run` takes it: `Job:Main(String:name)`": "input readline prompt scanf gets argv",
@@ -106,10 +106,10 @@ ADVICE = {
     "this ends a job: `Return();`": "exit quit stop",
     "code that must always run goes after the `Try` or `Catch` block": "finally ensure",
 }
-"""The words by a sentence that tells what to do instead."""
+"""Names by advice on what to do instead."""
 
 CONSTRUCTORS = "parse tryparse from valueof convert new create cast"
-"""Words behind the name of a type, for what its constructor does: `Int.Parse(text)` is `Int(text)`."""
+"""Method names that map to a type's constructor: `Int.Parse(text)` is `Int(text)`."""
 
 TYPES = {
     "String": "string str text char varchar",
@@ -126,7 +126,7 @@ TYPES = {
     "MapCollection": "table dataframe rows",
     "Blob": "bytes file buffer binary",
 }
-"""The words by the type that holds the same."""
+"""Names by equivalent type."""
 
 
 _OF_NUMBERS = ("Math.", "Double.")
@@ -141,12 +141,12 @@ class Subject(NamedTuple):
 
 
 def activity_for(name: str, subject: Subject, offer: Offer, *, method: bool) -> tuple[str, str]:
-    """What to write for an unknown activity, and a sentence about it; empty if nothing is known.
+    """A replacement for an unknown activity, and an explanation; empty if none is known.
 
     Args:
-        name: as the script has it, without the value that it is called on.
-        subject: the value that it is called on, or its first argument.
-        method: it is written behind the value: `xs.sort()`.
+        name: as written, without the receiver.
+        subject: the receiver or first argument.
+        method: it uses method syntax: `xs.sort()`.
     """
     before, _, last = name.casefold().replace("_", "").rpartition(".")
     for part in _named(PARTS, last):
@@ -173,18 +173,18 @@ def activity_for(name: str, subject: Subject, offer: Offer, *, method: bool) -> 
 
 
 def type_for(name: str, offer: Offer) -> str:
-    """The type that holds what other languages call so; empty if nothing is known."""
+    """The script type for another language's type name; empty if unknown."""
     same = (each for each in offer.types if each.casefold() == name.casefold())
     return next(same, "") or next((each for each in _named(TYPES, name.casefold()) if each in offer.types), "")
 
 
 def plain_type_for(name: str) -> str:
-    """The type that other languages call so, or the name itself."""
+    """The script type for another language's type name, or the name itself."""
     return next(_named(TYPES, name), name)
 
 
 def value_for(name: str, offer: Offer) -> str:
-    """The value that other languages have under a name: `Math.Pi()` for `pi`; empty if nothing is known."""
+    """The equivalent of another language's constant: `Math.Pi()` for `pi`; empty if unknown."""
     word = name.casefold()
     if word in ("na", "nan", "missing", "nothing", "empty"):
         return "NULL"
@@ -235,7 +235,7 @@ def _takes(form: Form, type: str, offer: Offer) -> bool:
 
 
 def _written(name: str, form: Form, subject: Subject, *, method: bool) -> str:
-    """A call as the script could have it."""
+    """Format a call in script syntax."""
     match form.shape:
         case Shape.CALL:
             needed = [one.name for one in form.parameters if not one.optional]

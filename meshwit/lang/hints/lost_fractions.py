@@ -1,4 +1,4 @@
-"""Warns of quotients of whole numbers that lose their fraction before it matters: `Double:x = n / 2 * 3;`."""
+"""Warn about integer divisions that truncate too early: `Double:x = n / 2 * 3;`."""
 
 from __future__ import annotations
 
@@ -16,16 +16,16 @@ _WITH_DIGITS = re.compile(r"\{(\d{1,3}):[^}]*\.[1-9]")
 
 
 class LostFractions:
-    """Finds them where whole numbers become others. Each quotient is reported once."""
+    """Finds truncating divisions where integers convert to other types. Reports each once."""
 
     def __init__(self, offer: Offer, findings: Findings) -> None:
         self.offer = offer
         self.findings = findings
         self._told: dict[Span, int] = {}
-        """The places of the warnings among the findings, by quotient."""
+        """Each warning's index in the findings, by division."""
 
     def converted(self, node: tree.Expression | None, given: str | None, wanted: str) -> None:
-        """Looks into a value of type `given` that becomes one of type `wanted`."""
+        """Check a conversion from type `given` to `wanted`."""
         if isinstance(node, tree.BinaryNode | tree.UnaryNode) and self._is_whole(given) and self._has_fractions(wanted):
             quotient = _quotient(node)
             if quotient is None:
@@ -35,13 +35,13 @@ class LostFractions:
             self._warn(quotient, message, f"write `{wanted}({left}) / {right}`")
 
     def formatted(self, arguments: Sequence[tuple[tree.Expression | None, str | None]]) -> None:
-        """Looks for quotients that `Text.Format` writes with digits behind the point: `{0:.2}`."""
+        """Check for quotients that `Text.Format` prints with decimals: `{0:.2}`."""
         for place in _WITH_DIGITS.findall(str(getattr(arguments[0][0], "value", ""))):
             for node, type in arguments[1 + int(place) :][:1]:
                 self.converted(node, type, "Double")
 
     def percentage(self, node: tree.BinaryNode, type: str) -> None:
-        """Looks at `part / all * 100`, which is 0 or 100 for most whole numbers."""
+        """Check for `part / all * 100`, which is 0 or 100 for most integers."""
         for quotient, factor in ((node.left, node.right), (node.right, node.left)):
             if node.operator != "*" or not self._is_whole(type) or getattr(factor, "value", None) != 100:
                 continue
@@ -57,7 +57,7 @@ class LostFractions:
         self.findings.warn("WIT905", message, quotient.span, help=help)
         place = self._told.setdefault(quotient.span, len(found) - 1)
         if place < len(found) - 1:
-            found[place] = found.pop()  # the type around it tells more
+            found[place] = found.pop()  # the enclosing type is more informative
 
     def _is_whole(self, type: str | None) -> bool:
         kind = self.offer.types.get(type or OBJECT)

@@ -1,4 +1,4 @@
-"""Where a variable is that a script names and cannot see: in a block that has ended, or in another job."""
+"""Hints for out-of-scope variables, declared in a closed block or another job."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class ScriptJobs(dict[str, tree.JobNode]):
 
 
 class LostVariables:
-    """Looks for them among the variables of this job so far, and in the other jobs."""
+    """Searches this job's earlier variables and the other jobs."""
 
     def __init__(self, scopes: Scopes, jobs: ScriptJobs, findings: Findings) -> None:
         self.scopes = scopes
@@ -32,7 +32,7 @@ class LostVariables:
         self.findings = findings
 
     def help(self, name: str) -> str:
-        """What to do about it; empty if there is no such variable anywhere."""
+        """The hint for a name; empty if no such variable exists anywhere."""
         ended = self.scopes.first_named.get(name)
         if ended is not None:
             found = self.findings.found

@@ -18,7 +18,7 @@ NAME_CHARS_MAX = 80
 
 
 def did_you_mean(name: str, names: Iterable[str]) -> str:
-    """`did you mean ...?` with the nearest known name, or an empty text."""
+    """`did you mean ...?` with the nearest known name, or an empty string."""
     if len(name) > NAME_CHARS_MAX:
         return ""
     whole, tails = _known(tuple(names))
@@ -73,7 +73,8 @@ def _nearest(text: str, candidates: Iterable[_Candidate], cutoff: float) -> str:
 
 
 def _parts_are_near(text: str, other: str) -> bool:
-    """True if each part of two dotted names is: `files.append` is far from `files.read`, though most is equal."""
+    """True if every part of two dotted names is similar: `files.append` is not near `files.read`, despite the
+    overlap."""
     parts, others = text.split("."), other.split(".")
     if len(parts) == 1:
         return True

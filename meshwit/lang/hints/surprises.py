@@ -1,4 +1,4 @@
-"""Warns of values that are accepted and hardly mean what their author thinks: `"$name"`, `Math.Sin(30)`."""
+"""Warn about valid values that are probably mistakes: `"$name"`, `Math.Sin(30)`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from meshwit.lazy import lazy_pattern
 
 _HELD_NAME = lazy_pattern(r"\$\{(\w+)\}|\$(\w+)|\{([^\W\d]\w*)\}")
 _PATH = lazy_pattern(r'"(?:[A-Za-z]:)?[\w .\\/-]*\w\\([nrt])[\w -]*(?:\\[\w -]+)*\.\w{2,5}"')
-"""A path as Windows writes it, in which a `\\` begins another character."""
+"""A Windows path in which a `\\` starts an escape."""
 _CONTROLS = {"n": "a line break", "r": "a line break", "t": "a tab"}
 _DIRECTIVE = lazy_pattern(r"%[-+ 0]?\d*(\.\d+)?[a-zA-Z]")
 """`%.1f` of other languages."""
@@ -23,7 +23,7 @@ _CLASS = lazy_pattern(r"\\[swd]|\[\^?\w-\w[^\]]*\]")
 
 
 class Surprises:
-    """Looks at literals in the places where they stand."""
+    """Checks literals in context."""
 
     def __init__(self, offer: Offer, scopes: Scopes, findings: Findings) -> None:
         self.offer = offer
@@ -31,7 +31,7 @@ class Surprises:
         self.findings = findings
 
     def text(self, node: tree.LiteralNode) -> None:
-        """Looks into a text for names of variables, and for a path with line breaks."""
+        """Check a string for variable names, and for a path with line breaks."""
         source = self.findings.text[node.span[0] : min(node.span[1], node.span[0] + 1000)]
         if "\\" in source and (found := _PATH.fullmatch(source)):
             message = f"`\\{found[1]}` is {_CONTROLS[found[1]]}, not part of a path"
@@ -50,14 +50,14 @@ class Surprises:
             return
 
     def letters(self, source: tree.Expression) -> None:
-        """Looks at what a loop goes through: a pattern of files is a text, which has letters."""
+        """Check a loop's source: a file pattern is a string, so it iterates over characters."""
         text = getattr(source, "value", None)
         if isinstance(text, str) and "*" in text:
             help = f"for files write `Files.Glob({self.findings.quoted(source.span)})`"
             self.findings.warn("WIT906", "this iterates over the characters of a string", source.span, help=help)
 
     def call(self, call: tree.CallNode) -> None:
-        """Looks at arguments that an activity takes in another sense."""
+        """Check for arguments that an activity interprets differently than intended."""
         values = [argument.value for argument in call.arguments]
         match call.name.text, values:
             case "Math.Sin" | "Math.Cos" | "Math.Tan", [angle]:
@@ -120,7 +120,7 @@ class Surprises:
         self.findings.warn("WIT906", "this range has no numbers", call.span, help=help)
 
     def _pattern(self, pattern: str, node: tree.Expression) -> None:
-        """Looks whether a form of dates can be read."""
+        """Check that a date format is valid."""
         format = self.offer.implementation("DateTime.Format", 0)
         try:
             if format is not None:
@@ -129,7 +129,7 @@ class Surprises:
             self.findings.warn("WIT904", f"this will fail at run time: {reason}", node.span)
 
     def compared(self, node: tree.BinaryNode) -> None:
-        """Looks for cells of tables that are compared with an empty text."""
+        """Check for table cells compared with an empty string."""
         if node.operator not in ("==", "!=") or "Table." not in self.findings.text:
             return
         for cell, text in ((node.left, node.right), (node.right, node.left)):

@@ -68,7 +68,7 @@ class ControlDriver:
         line_of: Callable[[Span], int],
         parts: ControlParts,
     ) -> None:
-        """`text` turns a value into text for people, `line_of` gives the line of a place in the script."""
+        """`text` formats a value for display; `line_of` returns a span's line."""
         self.node = node
         self.meter = meter
         self.text = text
@@ -81,7 +81,7 @@ class ControlDriver:
         self.owned = parts.owned
 
     def drive_transform(self, frame: Frame, control: Generator[Any, Any, Any]) -> Waiting:
-        """The same for a transform, which collects the results of its arrow."""
+        """Drive a transform, collecting its arrow's results."""
         results: list[Any] = []
         with self.meter.held.within(results):
             return (yield from self.drive(frame, control, results))

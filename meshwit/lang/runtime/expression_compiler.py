@@ -1,7 +1,7 @@
-"""Compiles expressions to Python closures.
+"""Compile expressions to Python closures.
 
-An expression that needs no answer from outside becomes a plain function of the frame; any other becomes a generator
-function. The compiler decides this, so plain arithmetic does not pay for a generator.
+An expression that needs no external result becomes a plain function of the frame, and any other a generator
+function, so plain arithmetic has no generator overhead.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ PART_ITEMS = 640_000
 """Items of a collection that are copied at once, in some milliseconds. The parts count as many steps as the whole: this
 is a multiple of `ITEMS_PER_STEP`."""
 _LONG_TEXT = 64
-"""Shorter texts are not counted against the limit of what a job holds: there cannot be enough of them."""
+"""Shorter strings do not count toward the job's memory limit: there cannot be enough of them."""
 NULL_HAS_NO_VALUE = (
     "NULL has no value to compute with: it comes from an empty cell, a skipped item, or a job without "
     "`Return`; `x != NULL && …` skips it"
@@ -57,7 +57,7 @@ class Code:
 
 
 class CallCompiler(Protocol):
-    """Compiles calls: the interpreter to wishes, a worker process to plain function calls."""
+    """Compiles calls: to commands in the interpreter, to plain function calls in a worker."""
 
     def compile_call(self, node: ir.Invoke | ir.InvokeJob | ir.InvokeControl | ir.RunJob) -> Code:
         """The code of a call."""
@@ -130,7 +130,7 @@ class ExpressionCompiler:
         return Code(_combined([code.run for code in codes], function, span, activity))
 
     def may_be_large(self, type: str) -> bool:
-        """True if values of a type have any length."""
+        """True if values of a type can be arbitrarily large."""
         return type in ("String", OBJECT) or self.offer.types[type].element is not None
 
     def _weighed(self, function: Callable[[Any, Any], Any], span: Span) -> Callable[[Any, Any], Any]:
@@ -289,8 +289,7 @@ class ExpressionCompiler:
         return self.offer.type_of(value).text(value)
 
     def walk(self, type: str, value: Any, span: Span, *, is_new: bool) -> Waiting:
-        """The items of the source in `item in source`, as a list of their own, with turns for other jobs while a long
-        one is copied."""
+        """Copy the source of `item in source` to a new list, yielding to other jobs if it is large."""
         if value is None:
             raise failed_at(span, "NULL cannot be iterated over")
         kind = self.offer.type_of(value) if type == OBJECT else self.offer.types[type]
@@ -339,7 +338,7 @@ def load(node: ir.Load) -> Plain:
 
 
 def fail_with(reason: BaseException, span: Span, activity: str) -> Failed:
-    """The failure at a place of the script that an exception stands for."""
+    """Convert an exception to a failure at a script location."""
     if isinstance(reason, MemoryError):
         return failed_at(span, "there is not enough memory for the result", activity)
     if isinstance(reason, SystemExit):

@@ -1,4 +1,4 @@
-"""Files that a job writes: an error if two items of a parallel step write the same one."""
+"""Detect two items of a parallel step writing the same file."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""The memory of a running job: frames with its variables, and the strands and branches that run in them.
+"""A running job's state: frames of variables, and the strands and branches that run in them.
 
-A strand is a stack of generators: one for the job or branch, and one for each job call that it is in. It yields wishes,
-which the leader answers, and the requests below, which the interpreter answers itself.
+A strand is a stack of generators: one for the job or branch, plus one per active job call. It yields commands for
+the leader, and the requests below for the interpreter.
 """
 
 from __future__ import annotations
@@ -126,11 +126,11 @@ class Strand:
         self.group: BranchGroup | None = None
         """The group of branches that the strand waits for."""
         self.waits_for: Path | None = None
-        """The path of the wish that the strand waits for."""
+        """The path of the command the strand is waiting for."""
 
 
 class Fork:
-    """Run the branches of a group; answered with the list of their outcomes."""
+    """Run a group's branches; the result is the list of their outcomes."""
 
     __slots__ = ("group",)
 
@@ -148,7 +148,7 @@ class AwaitTurn:
 
 
 class Push:
-    """Run a generator on top of the strand's stack; answered with its value."""
+    """Run a generator on top of the strand's stack; the result is its value."""
 
     __slots__ = ("generator",)
 
@@ -157,7 +157,7 @@ class Push:
 
 
 class Breathe:
-    """Let other jobs have a turn; sent by loops that run long without a wish."""
+    """Yield to other jobs; sent by loops that run long without a command."""
 
 
 BREATHE = Breathe()

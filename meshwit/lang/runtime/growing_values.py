@@ -1,7 +1,7 @@
-"""Statements that make a text, collection or map longer, `xs = xs + [x];`, without a copy of it each time.
+"""Run appends such as `xs = xs + [x];` on strings, collections and maps without copying.
 
-A value that nothing else refers to is extended in place. So the variable lets go of it for that moment. Otherwise a
-value that grows in a loop would cost the square of its length.
+A value with no other references is extended in place, while the variable briefly releases it. Otherwise growing a
+value in a loop would be quadratic.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ def added_parts(node: ir.Store) -> list[ir.Operate]:
 def growing_store(
     node: ir.Store, parts: list[Added], whole: Callable[[Frame], Any], meter: Meter
 ) -> Callable[[Frame], None]:
-    """Code of the statement. `whole` computes the new value by itself, wherever this cannot."""
+    """Compile the statement. `whole` is the fallback that computes the full new value."""
     slot, span = node.slot, node.span
 
     def store(frame: Frame) -> None:

@@ -1,8 +1,7 @@
-"""Limits the values that a job holds at its leader, so that no script exhausts the leader's memory.
+"""Limit the values a job holds, so no script exhausts the leader's memory.
 
-Every new value is counted, and the sum is an upper bound of what the job holds. Only when that bound passes the limit
-are the values in the job's spaces counted themselves. So the cost grows with the values that were made, and a job may
-make any number of them one after the other.
+The sum of all new values is an upper bound on what the job holds. Live values are counted only when that bound
+exceeds the limit. The cost thus scales with the values created, and a job may create any number in sequence.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ class HeldValues:
         self._bound = self._bytes_bound = 0
         self._statement = -1
         self._fresh = 0
-        """Size of what the current statement made: its values may lie in no place yet."""
+        """Size of the current statement's new values, which may not be stored anywhere yet."""
 
     @contextmanager
     def within(self, place: Sequence[Any]) -> Iterator[None]:
@@ -56,7 +55,7 @@ class HeldValues:
         return size
 
     def _count_all(self, value: Any, fresh_bytes: int, span: Span) -> None:
-        array = value if own_bytes(value) else None  # may lie in a place already: conversions do not copy it
+        array = value if own_bytes(value) else None  # may already be stored: conversions do not copy it
         held = size_of([*self._places.values(), array]).plus(ValueSize(self._fresh, fresh_bytes - own_bytes(array)))
         if refusal := held.refusal(self._limits):
             raise Exceeded(refusal, span)

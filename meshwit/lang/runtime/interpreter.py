@@ -1,8 +1,8 @@
-"""The interpreter: a core that runs a checked job, yields wishes and is resumed with their answers.
+"""The interpreter: a core that runs a checked job, yields commands and is resumed with their results.
 
-It does no I/O and reads no clock. It can be abandoned at any wish: a new interpreter with the same parameters and the
-recorded answers, by path, reaches the same point. The order in which answers arrive does not change what the job
-computes (`runtime.frames.BranchGroup`).
+It does no I/O and reads no clock. It can be abandoned at any command: a new interpreter with the same parameters and
+recorded results, by path, reaches the same point. Result order does not affect what the job computes
+(`runtime.frames.BranchGroup`).
 """
 
 from __future__ import annotations
@@ -85,11 +85,11 @@ class Interpreter:
 
     @property
     def out_of_breath(self) -> bool:
-        """True if the last `advance` stopped only to let other jobs have a turn."""
+        """True if the last `advance` stopped only to yield to other jobs."""
         return self._meter.steps >= self._meter.breath
 
     def advance(self) -> list[Request]:
-        """Runs until everything waits or other jobs should have a turn; returns the new requests in order."""
+        """Run until everything waits or it is time to yield; return the new requests in order."""
         self._meter.breath = self._meter.steps + self._limits.steps_per_turn
         while self._ready and self.state is InterpreterState.RUNNING and self._meter.steps < self._meter.breath:
             strand, value, error = self._ready.popleft()
@@ -98,28 +98,28 @@ class Interpreter:
         return requests
 
     def resolve(self, path: Path, value: Any) -> None:
-        """Answers a wish. Ignores answers to withdrawn wishes."""
+        """Deliver a command's result. Ignored if the command was withdrawn."""
         strand = self._waiting.pop(path, None)
         if strand is not None:
             strand.waits_for = None
             self._ready.append((strand, value, None))
 
     def fail(self, path: Path, failure: Failure) -> None:
-        """Answers a wish with a failure, which a `Try` of the script can catch."""
+        """Fail a command; the script can catch this with `Try`."""
         strand = self._waiting.pop(path, None)
         if strand is not None:
             strand.waits_for = None
             self._ready.append((strand, None, Failed(failure)))
 
     def answer(self, path: Path, value: Any, failure: Failure | None) -> None:
-        """Answers a wish with the failure, or else with the value."""
+        """Complete a command with the failure, or else the value."""
         if failure is not None:
             self.fail(path, failure)
         else:
             self.resolve(path, value)
 
     def waiting(self) -> list[Path]:
-        """The paths of the unanswered wishes."""
+        """The paths of pending commands."""
         return list(self._waiting)
 
     def variables(self) -> dict[str, Any]:
@@ -138,7 +138,7 @@ class Interpreter:
         self.returned, self._last_variables = (), None
 
     def check(self) -> None:
-        """Checks the invariant: a running job has something ready, or waits for a wish."""
+        """Check the invariant: a running job has work ready or a pending command."""
         if self.state is InterpreterState.RUNNING:
             assert self._ready or self._waiting, "the job waits for nothing"
         for path, strand in self._waiting.items():
@@ -159,7 +159,7 @@ class Interpreter:
                 return
             except (Failed, Leaving) as reason:
                 strand.stack.pop()
-                value, error = None, reason.with_traceback(None)  # a cycle, through which all values would stay
+                value, error = None, reason.with_traceback(None)  # the cycle would keep all values alive
             except RecursionError:
                 strand.stack.pop()
                 value, error = None, Failed(Failure("the script is nested too deeply to run"))

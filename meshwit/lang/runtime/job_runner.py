@@ -18,7 +18,7 @@ from meshwit.lang.runtime.statement_compiler import StatementCompiler
 from meshwit.lang.runtime.wishes import CallWish, Exceeded, failed_at
 
 _LIMITS: Final = JobLimits(steps=1_000_000_000, steps_per_turn=sys.maxsize)
-"""A worker process has nobody else to serve. An endless loop still ends, after some minutes."""
+"""A worker process has nothing else to yield to. An infinite loop still fails after a few minutes."""
 
 
 class JobRunner:
@@ -32,7 +32,7 @@ class JobRunner:
         function_of: Callable[[str, int], Callable[..., Any]],
         say: Callable[[str], object] = len,
     ) -> None:
-        """Compile the job. `function_of` gives the Python callable behind an activity's form, `say` gets warnings."""
+        """Compile the job. `function_of` returns the callable for an activity's form; `say` receives warnings."""
         self._program = compile_script(text, offer)
         self._job = job
         self._function_of = function_of
@@ -74,7 +74,7 @@ class JobRunner:
         return value
 
     def _called(self, wish: CallWish) -> tuple[Any, Failed | None]:
-        """The result of an activity, or its failure in the words that a leader would find."""
+        """An activity's result, or its failure worded as a leader would."""
         activity = wish.call.activity.name
         try:
             return self._function_of(activity, wish.call.form)(*wish.arguments), None

@@ -1,7 +1,7 @@
-"""Calls of jobs as tasks: a worker process runs the whole job of an item of `Grid.ForEach(x in xs) => OwnJob(x)`.
+"""Job calls as tasks: a worker runs the whole job for each item of `Grid.ForEach(x in xs) => OwnJob(x)`.
 
-Not every job can leave its leader. Files, texts for watchers, waits and steps of its own belong to the device that
-leads. Such a job is led there, and each of its calls goes to the device that suits it.
+A job that uses files, messages to watchers, waits or its own steps must stay at the leader, which sends each of its
+calls to a suitable device.
 """
 
 from __future__ import annotations
@@ -44,8 +44,7 @@ def step_task(program: ir.Program, arrow: ir.ArrowPart) -> ir.StepTask:
 
 
 def led_calls(program: ir.Program) -> Iterator[tuple[ir.InvokeJob, str]]:
-    """Calls of jobs behind `Grid.ForEach`, in all jobs, that only the leader can run; each with an activity that is the
-    reason."""
+    """All job calls after `Grid.ForEach` that only the leader can run, each with the activity responsible."""
     for job in program.jobs:
         for node in nodes_of(program, job, called_too=False):
             if not (isinstance(node, ir.InvokeControl) and node.activity.name == GRID and node.arrow is not None):
@@ -60,7 +59,7 @@ def led_calls(program: ir.Program) -> Iterator[tuple[ir.InvokeJob, str]]:
 
 
 def _draws(program: ir.Program, call: ir.Expression) -> bool:
-    """True if a job in a call draws random numbers without a seed: each item needs others then."""
+    """True if a called job draws unseeded random numbers, which must differ per item."""
     pending = [call]
     while pending:
         node = pending.pop()
@@ -71,9 +70,9 @@ def _draws(program: ir.Program, call: ir.Expression) -> bool:
 
 
 def _stays(activity: Activity) -> bool:
-    """True if an activity needs the leader, or may: a control activity of somebody else.
+    """True if an activity needs the leader, or might, like a third-party control activity.
 
-    One with requirements or limits of its own is better placed by itself, and may never be reached.
+    One with its own requirements or limits is better scheduled separately, and may never be reached.
     """
     foreign = any(form.control for form in activity.forms) and not activity.controller.startswith(OWN)
     of_leader = activity.local or activity.once or activity.leader or activity.parallel
@@ -105,7 +104,7 @@ def _made(program: ir.Program, job: str) -> ir.RunJob | None:
 
 
 def _text_with(program: ir.Program, jobs: set[str]) -> str:
-    """The script with these jobs alone, each at its place, so that places in it stay the same."""
+    """The script reduced to these jobs, preserving source positions."""
     text, end = "", 0
     for name, job in program.jobs.items():
         start, stop = job.span

@@ -17,11 +17,11 @@ FOR_MANY: Final = "for many items use `Grid.ForEach(x in xs) => …`, or `Transf
 CHARACTERS_PER_STEP: Final = 8192
 ITEMS_PER_STEP: Final = 64
 NEW_ITEMS_PER_STEP: Final = 16
-"""To make an item takes longer than to read it. This counts only for the turn."""
+"""Creating an item is slower than reading it. Counts only toward the turn."""
 
 
 class Meter:
-    """The steps of one job. At `breath` steps it lets other jobs have a turn."""
+    """Counts one job's steps. At `breath` steps it yields to other jobs."""
 
     __slots__ = ("breath", "held", "limits", "steps", "steps_max", "weighed")
 

@@ -1,7 +1,6 @@
-"""Quick calls: tells which calls of `light` activities take microseconds, so that they need no step.
+"""Identify calls of `light` activities that take microseconds and so need no step.
 
-A step costs two milliseconds, however short its task. Light activities have no side effects and depend on their
-arguments alone, so nobody needs to record what a quick call gave.
+A step costs 2 ms however short its task. Light activities are pure, so their results need not be recorded.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ def may_be_quick(activity: Activity) -> bool:
 
 
 def are_few(values: Sequence[Any]) -> bool:
-    """True if these arguments hold few numbers, texts, collections and dense arrays, and nothing else."""
+    """True if the arguments hold only a few numbers, strings, collections and dense arrays."""
     total = 0
     pending = [*values]
     while pending and total <= VALUES_MAX:

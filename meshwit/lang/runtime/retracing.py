@@ -1,7 +1,7 @@
-"""Retracing: runs a script over recorded answers and starts nothing, to learn which wishes rest on which.
+"""Replay a script over recorded results, starting nothing, to find dependencies between commands.
 
-The order of answers does not change what a job computes. So a wish that the script makes while some answers are
-withheld does not depend on them.
+Result order does not affect what a job computes, so a command issued while some results are withheld does not depend
+on them.
 """
 
 from __future__ import annotations
@@ -19,19 +19,19 @@ from meshwit.lang.runtime.wishes import CallWish, ItemFailure, Path, Request, St
 
 
 class Trail(NamedTuple):
-    """A failure, and the wishes before it: those of the branches in which it arose, or outside of branches those from
-    the last Grid step on."""
+    """A failure and the commands before it: those in its branches or, outside branches, those from the last Grid
+    step on."""
 
     failure: Failure
     wishes: list[Path]
 
 
 class Retracer(Interpreter):
-    """An interpreter whose wishes are answered at once, or never. Each branch gets as far as its answers reach.
+    """An interpreter whose commands complete immediately or never. Each branch runs as far as its results allow.
 
     Attributes:
-        skipped: the items that it ran itself and skipped, by their number.
-        is_stopped: set by another thread, it ends the requests.
+        skipped: the items it ran itself and skipped, by number.
+        is_stopped: set by another thread to end the requests.
     """
 
     def __init__(self, program: ir.Program, job: str, arguments: Sequence[Any]) -> None:
@@ -44,7 +44,7 @@ class Retracer(Interpreter):
         self._groups: set[BranchGroup] = set()
 
     def requests(self) -> Iterator[Request]:
-        """All requests of the script; the caller may `answer` each wish before it takes the next."""
+        """Yield the script's requests; the caller may `answer` each command before taking the next."""
         while self.state is InterpreterState.RUNNING and (self.ready or self._start_more() or self._end_failing()):
             if self.is_stopped:
                 return
@@ -56,7 +56,7 @@ class Retracer(Interpreter):
         return [trail for trails in self._uncaught.values() for trail in trails]
 
     def _start_more(self) -> bool:
-        """Branches that wait for ever must not keep later ones from their start."""
+        """Keep permanently blocked branches from holding back later ones."""
         for group in [each for each in self._groups if each.started < each.limit]:
             self._limits = msgspec.structs.replace(self._limits, branches=2 * len(group.strands))
             self._start_branches(group)

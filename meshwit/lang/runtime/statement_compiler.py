@@ -31,7 +31,7 @@ class StatementCompiler:
     """Compiles the jobs of one program for one run."""
 
     def __init__(self, program: ir.Program, offer: Offer, meter: Meter, tell: Tell) -> None:
-        """`tell` gets the warnings of the run."""
+        """`tell` receives runtime warnings."""
         self.program = program
         self.meter = meter
         self.expressions = ExpressionCompiler(offer, self, RunWarnings(program.text, tell), meter)
@@ -87,11 +87,11 @@ class StatementCompiler:
         return Code(run_waiting, waits=True)
 
     def _may_take_long(self, node: ir.Statement) -> bool:
-        """True if a statement may make a value so large that other jobs should have a turn after it."""
+        """True if a statement may create a value large enough to warrant yielding afterward."""
         return isinstance(node, ir.Store) and node.value is not None and self.expressions.may_be_large(node.value.type)
 
     def _long_block(self, block: ir.Block, *, once: bool = False) -> Code:
-        """Code that compiles each part of a long block when it is reached, and then lets other jobs have a turn."""
+        """Code that compiles a long block chunk by chunk as reached, yielding after each."""
         statements, meter, shared = block.statements, self.meter, list(self._shared)
         starts = range(0, len(statements), STATEMENTS_AT_ONCE)
         compiled: dict[int, Code] = {}
@@ -253,7 +253,7 @@ class StatementCompiler:
         return Code(run, waits=True)
 
     def _joined(self, parts: Code, node: ir.Invoke) -> Code:
-        """Code that joins the parts of a long collection, with turns for other jobs between them."""
+        """Code that joins a large collection's chunks, yielding between them."""
         meter, span = self.meter, node.span
 
         def run(frame: Frame) -> Waiting:

@@ -1,9 +1,8 @@
-"""Makes the call behind `=>` a task: an expression that needs only its item and the captured variables.
+"""Turn the call after `=>` into a task: an expression of only its item and captured variables.
 
-In a task, slot 0 is the item and the captured variables follow. Control activities cannot be tasks, nor can random
-numbers without a seed; they run at the leader, as do some calls of jobs, see `runtime.job_tasks`. Neither can a call
-that mixes `local` activities with others, since it would tie the others to the leader's device. The wire form is plain
-lists, so that any peer can read it.
+Slot 0 is the item, followed by the captures. Control activities, unseeded random numbers and some job calls (see
+`runtime.job_tasks`) run at the leader instead. So does a call that mixes `local` activities with others, which it
+would tie to the leader's device. The wire form is plain lists, so any peer can read it.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ class _NotATaskError(Exception):
 
 
 WholeJob: TypeAlias = Callable[[ir.InvokeJob], ir.RunJob | None]
-"""Gives the call of a job as one that a worker process can run by itself; None if it cannot."""
+"""Converts a job call to one a worker can run alone; None if impossible."""
 
 
 def task_arrow(
@@ -90,7 +89,7 @@ class _TaskMaker:
 
     @staticmethod
     def _part(index: int, type: str) -> ir.Expression:
-        """The number of the item, or the item, of a pair of both."""
+        """Select the index or the item from a numbered pair."""
         pair = ir.Load(0, 0, 0, "Tuple", "item", False, _NOWHERE)
         return ir.ItemAt(pair, ir.Constant(index, "Int"), "Tuple", type, _NOWHERE)
 

@@ -1,7 +1,6 @@
-"""Wishes: the requests of a running job, each with its path.
+"""Commands: a running job's requests, each with its path.
 
-A path is the chain of sites and counters that leads to a call. It is the same on every replay, whatever happened
-meanwhile.
+A path is the chain of sites and counters leading to a call. It is the same on every replay.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ class CallWish(msgspec.Struct, frozen=True):
 
 
 class StepWish(msgspec.Struct, frozen=True):
-    """Apply a task to every item, on any peer; answered with the list of results in order."""
+    """Apply a task to every item, on any peer; returns the results in order."""
 
     path: Path
     task: ir.Expression
@@ -41,7 +40,7 @@ class StepWish(msgspec.Struct, frozen=True):
 
 
 class SleepWish(msgspec.Struct, frozen=True):
-    """Wait for `duration_ms`; with `since`, counted from the end of the wish with that path."""
+    """Wait for `duration_ms`; with `since`, measured from the end of the command at that path."""
 
     path: Path
     duration_ms: int
@@ -51,7 +50,7 @@ class SleepWish(msgspec.Struct, frozen=True):
 
 
 class Tracing(msgspec.Struct, frozen=True):
-    """A text for the watchers of the job; not answered. A replay sends it again under the same path."""
+    """A message for the job's watchers; has no result. A replay resends it under the same path."""
 
     path: Path
     text: str
@@ -59,7 +58,7 @@ class Tracing(msgspec.Struct, frozen=True):
 
 
 class ItemFailure(msgspec.Struct, frozen=True):
-    """An item of a Grid step that runs at the leader failed and is skipped, or `retried`; not answered."""
+    """A Grid item run at the leader failed and is skipped or `retried`; has no result."""
 
     path: Path
     failure: Failure
@@ -67,14 +66,14 @@ class ItemFailure(msgspec.Struct, frozen=True):
 
 
 class Withdrawal(msgspec.Struct, frozen=True):
-    """The wish with that path is no longer needed, and must not be answered."""
+    """The command at that path is no longer needed and must not receive a result."""
 
     path: Path
 
 
 Wish: TypeAlias = CallWish | StepWish | SleepWish
 Request: TypeAlias = Wish | Tracing | ItemFailure | Withdrawal | Diagnostic
-"""A diagnostic is a warning that the run gave; not answered."""
+"""A diagnostic is a runtime warning; it has no result."""
 
 
 class Leaving(BaseException):
@@ -100,5 +99,5 @@ def called_in(reason: Failed, line: int) -> Failed:
 
 
 def failed_at(span: Span, message: str, activity: str = "") -> Failed:
-    """The failure at a place of the script."""
+    """Create a failure at a script location."""
     return Failed(Failure(message, span, activity))

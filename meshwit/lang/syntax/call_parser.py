@@ -1,4 +1,4 @@
-"""Parser of calls: arguments by place and by name, `item in source`, and `=>` with what it applies to each item."""
+"""Parse calls: positional and named arguments, `item in source`, and `=>` with its per-item expression."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from meshwit.lang.syntax.tokens import NAME
 from meshwit.lang.syntax.tree import ArgumentNode, BinaryNode, BinderNode, CallNode, Expression, NameNode, TransformNode
 
 CONDITIONALS = frozenset({"if", "elseif", "while"})
-"""Calls about a condition, by their names in small letters: `in` is no binder there."""
+"""Lowercase names of conditional calls, where `in` is not a binder."""
 
 
 class CallParser(LiteralParser, ABC):
@@ -65,7 +65,7 @@ class CallParser(LiteralParser, ABC):
         return CallNode(name, tuple(arguments), binder, True, (name.span[0], self.ends[self.pos - 1]))
 
     def _next_item(self, opener: int) -> bool:
-        """Passes the `,` after an argument; False at the end of the list."""
+        """Consume the `,` after an argument; False at the end of the list."""
         kind = self.kinds[self.pos]
         if kind == ",":
             self.pos += 1
@@ -75,7 +75,7 @@ class CallParser(LiteralParser, ABC):
         return kind != ")" and self.item_goes_on(opener, list_of="the arguments")
 
     def _binder_item(self, opener: int) -> NameNode | None:
-        """The item of `item in source`, with the cursor moved behind `in`; None if no binder begins here."""
+        """Parse the item of `item in source`, through `in`; None if no binder starts here."""
         first = self.pos
         kinds, texts = self.kinds, self.texts
         if texts[first + 1] == "in":
@@ -103,7 +103,7 @@ class CallParser(LiteralParser, ABC):
         return NameNode(texts[item], self.span(item))
 
     def _fail_arrow_within(self, name: NameNode, item: NameNode, source: Expression) -> NoReturn:
-        """Reports `F(x in xs => x)`, whose arrow stands within the parentheses."""
+        """Report `F(x in xs => x)`, whose arrow is inside the parentheses."""
         help = f"write `{name.text}({item.text} in {self.quoted(*source.span)}) => …`"
         self.fail("WIT140", "the `)` belongs before `=>`", self.span(self.pos), help=help)
 
@@ -141,7 +141,7 @@ class CallParser(LiteralParser, ABC):
         return applied
 
     def _steps(self, head: Expression) -> str:
-        """What to write for several steps behind `=>`."""
+        """Suggest a fix for multiple steps after `=>`."""
         name, item = (head.name.text, head.binder.item.text) if isinstance(head, CallNode) and head.binder else ("", "")
         if name.endswith("ForEach") and not name.startswith("Grid"):
             return f"for a block leave the arrow out: `{name}({item} in …) {{ … }}`"
@@ -150,14 +150,14 @@ class CallParser(LiteralParser, ABC):
     # --- brackets --------------------------------------------------------------------------------------------------
 
     def open_bracket(self, opener: int) -> None:
-        """Passes an opening bracket."""
+        """Consume an opening bracket."""
         self.pos = opener + 1
         self.openers.append(opener)
         if len(self.openers) > self.limits.expression_depth:
             self.fail_too_deep(opener)
 
     def leave_bracket(self, opener: int) -> None:
-        """Passes the closing bracket if it is there; if not, that is reported already."""
+        """Consume the closing bracket if present; a missing one was already reported."""
         if self.kinds[self.pos] == (")" if self.kinds[opener] == "(" else "]"):
             self.pos += 1
         self.openers.pop()

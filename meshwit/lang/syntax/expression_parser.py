@@ -1,7 +1,7 @@
-"""Parser of expressions: recursive descent over brackets, operator precedence over an explicit stack.
+"""Expression parser: recursive descent for brackets, an explicit stack for operator precedence.
 
-Rows of operators need no recursion, and the depth of brackets is limited, so no script exhausts the stack. Forms of
-other languages (`and`, `null`, `=` in a condition) are reported, and read as the form that they stand for.
+Operator chains need no recursion and bracket depth is limited, so no script overflows the stack. Other languages'
+syntax (`and`, `null`, `=` in a condition) is reported and parsed as intended.
 """
 
 from __future__ import annotations
@@ -140,7 +140,7 @@ class ExpressionParser(CallParser):
         return node
 
     def _prefixed(self) -> Expression:
-        """`-x`, `!x` and rows of them. A minus before a number becomes part of the number."""
+        """`-x`, `!x` and chains of them. A minus before a number folds into it."""
         first = self.pos
         while self.kinds[self.pos] in ("-", "!"):
             self.pos += 1
@@ -215,7 +215,7 @@ class ExpressionParser(CallParser):
         return ArrayLiteralNode(tuple(items), (self.starts[opener], self.ends[self.pos - 1]))
 
     def _close_bracket(self, opener: int) -> None:
-        """Passes the bracket that closes a single expression."""
+        """Consume the bracket that closes a single expression."""
         if self.kinds[self.pos] != (")" if self.kinds[opener] == "(" else "]"):
             self.item_goes_on(opener, list_of="")
         self.leave_bracket(opener)
@@ -241,7 +241,7 @@ class ExpressionParser(CallParser):
         elif word == "in" and self.kinds[pos + 1] in OPERAND_START:
             if self.openers and self.texts[self.openers[-1] - 1].endswith("ForEach"):
                 self.fail("WIT139", "expected a plain name before `in`", self.span(pos), help="write `item in items`")
-            meant = "in"  # the checker tells how to search in a value of its type
+            meant = "in"  # the checker suggests how to search this type
         else:
             return 0
         self.kinds[pos] = meant

@@ -1,4 +1,4 @@
-"""Parser of literals: the Python values of numbers and texts, within the limits of a source."""
+"""Parse number and string literals into Python values, within the source limits."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from meshwit.lang.syntax.tree import LiteralNode, Span
 _ESCAPES = {'"': '"', "\\": "\\", "n": "\n", "t": "\t"}
 
 _PATH = re.compile(r"(?:[A-Za-z]:)?[\w .*?\\-]+\.[\w*]{1,5}")
-"""A path with its folders, as Windows writes it."""
+"""A Windows path with folders."""
 
 
 class LiteralParser(Cursor):
-    """Reads numbers and texts at the cursor."""
+    """Parses numbers and strings at the cursor."""
 
     __slots__ = ()
 
@@ -43,7 +43,7 @@ class LiteralParser(Cursor):
         self.report("WIT152", "this number is too large", span, why)
 
     def string(self) -> LiteralNode:
-        """The text at the cursor, without quotes and escapes."""
+        """The string at the cursor, unquoted and unescaped."""
         pos = self.pos
         text, start = self.texts[pos], self.starts[pos]
         if len(text) > self.limits.string_chars + 2:

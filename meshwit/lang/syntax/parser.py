@@ -1,9 +1,8 @@
 """The parser: source text to syntax tree and diagnostics.
 
-`parse` takes any text, raises nothing, always ends, and reports every fault once. Jobs are read here, statements and
-expressions in `syntax.statement_parser` and `syntax.expression_parser`; `syntax.parser_recovery` decides how reading
-continues after a fault. A statement that cannot be read is missing from the tree. A declaration whose value cannot be
-read stays, so that its name is known.
+`parse` accepts any text, never raises, always terminates and reports each error once. Jobs are parsed here, the rest
+in `syntax.statement_parser` and `syntax.expression_parser`; `syntax.parser_recovery` handles recovery. Unparsable
+statements are omitted from the tree. A declaration with an unparsable value is kept, so its name is known.
 """
 
 from __future__ import annotations
@@ -27,14 +26,14 @@ from meshwit.lazy import lazy_module
 
 if TYPE_CHECKING:
     from meshwit.lang.hints import foreign_forms
-else:  # only a script with faults needs its many patterns
+else:  # only scripts with errors need its many patterns
     foreign_forms = lazy_module("meshwit.lang.hints.foreign_forms")
 
 DEFAULT_LIMITS = SourceLimits()
 
 
 def parse(text: str, limits: SourceLimits = DEFAULT_LIMITS) -> tuple[FileNode, list[Diagnostic]]:
-    """The syntax tree of a script and its syntax faults in source order; never raises."""
+    """A script's syntax tree and syntax errors in source order; never raises."""
     tokens = tokenize(text, limits)
     parser = _Parser(text, tokens, limits)
     jobs: list[JobNode] = []
@@ -73,7 +72,7 @@ class _Parser(StatementParser):
             self.report("WIT120", "the file has no job", (0, 0), help=help)
 
     def _skip_outside(self) -> None:
-        """Reports and skips text outside the jobs, as one fault up to the next job."""
+        """Skip text up to the next job, reporting it as one error."""
         first = self.pos
         self._skip_to_job()
         last, self.pos = self.pos, first
@@ -89,7 +88,7 @@ class _Parser(StatementParser):
         self.pos = last
 
     def _skip_broken_job(self) -> None:
-        """After an unreadable head of a job, reads its statements to find their faults."""
+        """After a broken job header, parse its statements to find their errors."""
         self.openers.clear()
         while self.kinds[self.pos] not in ("{", END) and not self.begins_job(self.pos):
             self.pos += 1
@@ -133,7 +132,7 @@ class _Parser(StatementParser):
         return JobNode(name, tuple(parameters), body, (self.starts[first], body.span[1]))
 
     def _parameters(self, parameters: list[ParameterNode]) -> None:
-        """Adds the parameters `(Type:name, Type:name = literal)`. After a fault, skips to the job's statements."""
+        """Add the parameters `(Type:name, Type:name = literal)`. On error, skip to the job's statements."""
         opener = self.pos
         kinds = self.kinds
         self.open_bracket(opener)

@@ -1,7 +1,7 @@
-"""Error recovery of the parser: its cursor, its reports, and the places where it continues after a fault.
+"""Parser error recovery: the cursor, diagnostics and synchronization points.
 
-Each fault gives one diagnostic. So each token gets one report, text that the lexer has reported gets none, and after a
-fault that breaks off a statement nothing is reported until the next `;`, `}`, block, or line that begins a statement.
+Each error yields one diagnostic: a token gets at most one, and text the lexer reported gets none. After an error
+aborts a statement, nothing is reported until the next `;`, `}`, block, or line that starts a statement.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _MEANS = {
 
 
 class BrokenStatementError(Exception):
-    """The rest of the statement cannot be read; the fault has been reported."""
+    """The rest of the statement is unparsable; the error was reported."""
 
 
 class TooManyFaultsError(Exception):
@@ -88,7 +88,7 @@ class Cursor:
         self.diagnostics.append(Diagnostic(code, message, span, label, help))
 
     def fail(self, code: str, message: str, span: Span, label: str = "", help: str = "") -> NoReturn:
-        """Reports a fault and gives up the statement."""
+        """Report an error and abandon the statement."""
         self.report(code, message, span, label, help)
         raise BrokenStatementError
 
@@ -142,7 +142,7 @@ class Cursor:
         return headed or (word == "Job" and kinds[pos + 1] == ":")
 
     def begins_statement(self, pos: int) -> bool:
-        """True if a line with a certain statement begins at `pos`, even inside open brackets."""
+        """True if the line at `pos` definitely starts a statement, even inside open brackets."""
         kinds = self.kinds
         if kinds[pos] != NAME or not self.starts_line(pos):
             return False
@@ -178,7 +178,7 @@ class Cursor:
     # --- missing ends --------------------------------------------------------------------------------------------
 
     def end_statement(self) -> int:
-        """Passes the `;` that ends a statement, or reports that it is missing. Returns the end of the statement."""
+        """Consume the terminating `;` or report it missing. Returns the statement's end."""
         pos = self.pos
         if self.kinds[pos] == ";":
             self.pos = pos + 1
@@ -256,7 +256,7 @@ class Cursor:
             self.fail("WIT108", message, self.span(pos - 3, pos), help=f'write `{owner}["{name}"]`')
 
     def _joined(self, pos: int) -> str:
-        """What to write for `"n is " n`, a text beside another value; empty if neither is a text."""
+        """Suggest a fix for `"n is " n`, a string next to another value; empty if neither is a string."""
         if STRING not in (self.kinds[pos - 1], self.kinds[pos]) or self.texts[pos] == "if":
             return ""
         return f"`+` joins texts: `{self.word(pos - 1)} + {self.word(pos)}`"
@@ -313,9 +313,9 @@ class Cursor:
         self.report("WIT102", f"this `{kind}` is never closed", self.span(opener), here)
 
     def unclosed_brace(self, opener: int) -> int:
-        """The `{` since `opener` that most likely lacks its `}`: the first whose `}` is indented less than its line.
+        """The `{` since `opener` most likely to be unclosed: the first whose `}` is indented less than its line.
 
-        The fault only shows at the innermost open brace, so the layout has to tell where it is.
+        The error surfaces only at the innermost open brace, so indentation is used to locate it.
         """
         stack: list[tuple[int, int]] = []
         indent = 0

@@ -35,7 +35,7 @@ _HEADS = {
         *("Parallel.ForEach", "Parallel.Invoke"),
     )
 } | {"for": "ForEach"}
-"""Activities with a block, by their names in small letters."""
+"""Activities with a block, by lowercase name."""
 _TAKES_ARGUMENTS = frozenset({"Return", "return", "Trace", "Pause", "Delay", "print"})
 _ARITHMETIC = frozenset("+-*/%")
 
@@ -98,7 +98,7 @@ class StatementParser(ForeignStatements):
         return BlockNode((), self.span(opener, self.pos - 1))
 
     def _skip_inner_job(self) -> bool:
-        """If the layout shows a job inside a job, reports it and reads it for its own faults."""
+        """If indentation shows a nested job, report it and parse it for its own errors."""
         pos = self.pos
         if not self.starts_line(pos) or self.indent(pos) <= self.indent(self.job_opener):
             return False
@@ -132,7 +132,7 @@ class StatementParser(ForeignStatements):
                 break
             if kind == "{":
                 self.openers.clear()
-                self.block()  # read for its own faults
+                self.block()  # parse for its own errors
                 break
             if pos > began and (self.begins_statement(pos) or self.begins_job(pos)):
                 break
@@ -150,7 +150,7 @@ class StatementParser(ForeignStatements):
     # --- statements ----------------------------------------------------------------------------------------------
 
     def _statement(self) -> Statement | None:
-        """The next statement; None for a stray `;`, or if a fault left nothing to keep."""
+        """The next statement; None for a stray `;`, or if an error left nothing to keep."""
         pos = self.pos
         kind = self.kinds[pos]
         if kind == NAME:
@@ -307,7 +307,7 @@ class StatementParser(ForeignStatements):
     # --- not statements --------------------------------------------------------------------------------------------
 
     def _refuse_value(self, first: int, value: Expression) -> None:
-        """Reports an expression in place of a statement, and passes it."""
+        """Report and skip an expression used as a statement."""
         kind = self.kinds[self.pos]
         span = self.span(first, self.pos - 1)
         if kind == "=" and isinstance(value, TransformNode):

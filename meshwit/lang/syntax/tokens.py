@@ -109,13 +109,13 @@ _UNREADABLE = lazy_pattern(
 )
 
 _HELD_VALUE = lazy_pattern(r"\$\{([^{}]*)\}")
-"""A value within a text of another language: `${n}`."""
+"""Another language's string interpolation: `${n}`."""
 
 _COLOUR = lazy_pattern(r"#(?:[0-9A-Fa-f]{8}|[0-9A-Fa-f]{6})(?=\s*[;,)\]])")
 _RANGE = lazy_pattern(r"(\d+)\.\.\.?=?(\d+)")
 """`1..24` of other languages."""
 _PRODUCT = lazy_pattern(r"(\d+(?:\.\d+)?)([^\W\d_]\w*)")
-"""`2x` of mathematics."""
+"""Implicit multiplication: `2x`."""
 
 _MEANT = {"->": "=>", "&": "&&", "|": "||", "×": "*", "÷": "/", "≠": "!=", "≤": "<=", "≥": ">=", "–": "-", "−": "-"}
 
@@ -138,7 +138,7 @@ def tokenize(text: str, limits: SourceLimits) -> Tokens:
 
 
 def _scan(text: str, position: int, tokens: Tokens, limits: SourceLimits) -> int | None:
-    """Adds the tokens from `position` to the first fault. Returns the place after the fault, or None at the end."""
+    """Add tokens from `position` to the first error. Returns the offset after it, or None at the end."""
     add_kind, add_text = tokens.kinds.append, tokens.texts.append
     add_start, add_end = tokens.starts.append, tokens.ends.append
     kind_of = _KINDS.get
@@ -174,7 +174,7 @@ def _append(tokens: Tokens, kind: str, text: str, start: int) -> None:
 
 
 def _unreadable(text: str, start: int, tokens: Tokens, limits: SourceLimits) -> int | None:
-    """Reports the fault at `start`, and adds the token meant if there is one. Returns where the lexer continues."""
+    """Report the error at `start` and add the intended token, if any. Returns where to continue."""
     match = _UNREADABLE.match(text, start)
     assert match is not None, "the last alternative takes any character"
     kind, found, end = match.lastgroup, match[0], match.end()
@@ -206,7 +206,7 @@ def _unreadable(text: str, start: int, tokens: Tokens, limits: SourceLimits) -> 
             fault = _quoted_fault(found, span)
             _append(tokens, STRING, found, start)
         case "string":
-            # The `;` or brackets at the end of the line, and a comment after them, were hardly meant as text.
+            # A trailing `;`, brackets or comment are probably not part of the string.
             inside = found[1:].rstrip()
             if inside.endswith("~") and "~" in inside[:-1]:
                 inside = inside[: inside.rindex("~", 0, -1)]
@@ -236,7 +236,7 @@ def _unreadable(text: str, start: int, tokens: Tokens, limits: SourceLimits) -> 
 
 
 def _quoted_fault(found: str, span: Span) -> Diagnostic:
-    """The report about a text in other quotes; `${n}` in it is a value in other languages."""
+    """The diagnostic for a string in the wrong quotes; `${n}` in it is another language's interpolation."""
     plain, values = _HELD_VALUE.subn(r'" + \1 + "', f'"{found[1:-1]}"')
     plain = plain.removeprefix('"" + ').removesuffix(' + ""')
     message = (

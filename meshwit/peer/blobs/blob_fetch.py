@@ -35,7 +35,7 @@ else:
 
 UNASKED = "sent chunks of a blob that were not requested"
 WHOLE_AGAIN = 4
-"""Factor for the interval of asking a complete source again, since it has no news."""
+"""Polling interval multiplier for a complete source, which has no updates."""
 FAULTS_MAX = 3
 """Number of times that the disk may lose chunks."""
 FALSE_MANIFEST = "sent an incorrect list of the chunks of a blob"

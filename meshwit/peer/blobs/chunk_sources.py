@@ -116,7 +116,7 @@ class ChunkSource:
 
     @property
     def patience_s(self) -> float:
-        """Limit for its silence."""
+        """How long it may stay silent."""
         return max(self._settings.silence_s, 4 * self.latency)
 
     def silent(self, now: float) -> bool:
@@ -187,7 +187,7 @@ class FetchSources(dict[PeerId, ChunkSource]):
         return not any(source.whole or (source.has is not None and source.has.any()) for source in live)
 
     def stalled(self, now: float, progress_at: float) -> str:
-        """The reason why the fetch has failed if it has waited too long, for people; empty if it can still succeed."""
+        """A human-readable reason if the fetch has timed out; empty if it can still succeed."""
         if now - self.heard_at > self._settings.unheard_s:
             return "no peer that has {blob} answers"
         if self.lack_all and now - progress_at > self._settings.unheard_s:
@@ -203,7 +203,7 @@ class FetchSources(dict[PeerId, ChunkSource]):
         return False
 
     def reasons(self) -> str:
-        """The reasons why the first four sources are not used, for people."""
+        """Human-readable reasons why the first four sources are unused."""
         texts = ", ".join(f"{short(each.peer)} {each.out}" for each in list(self.values())[:4])
         return texts or "no peer was named that has it"
 

@@ -88,7 +88,7 @@ class Fetched(msgspec.Struct, frozen=True):
 
 
 class FetchFailed(msgspec.Struct, frozen=True):
-    """The fetch failed; `why` is a sentence for people. The chunks so far are kept for a later attempt."""
+    """The fetch failed; `why` is human-readable. Chunks so far are kept for a later attempt."""
 
     hash: bytes
     why: str

@@ -63,7 +63,7 @@ ENDED_MAX: Final = 128
 
 
 class Exchange:
-    """Fetches blobs and gives them.
+    """Fetches and serves blobs.
 
     Args:
         chance: shuffles chunks and chooses peers; seeded in simulations.

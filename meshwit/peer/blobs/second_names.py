@@ -1,4 +1,4 @@
-"""Gives files second names: hard links, or copies where the other name lies on another disk. Adapter."""
+"""Hard-link files, or copy them if the target is on another disk. Adapter."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from meshwit.files.atomic_write import whole_file
 from meshwit.system import SYSTEM
 
 SPARE_BYTES: Final = 1 << 30
-"""A copy leaves so much of its disk free, or is not made."""
+"""A copy is skipped unless it leaves this much disk space free."""
 
 
 class SecondNames:
-    """Makes copies one after another, on a thread that lives while there are some."""
+    """Copies files sequentially, on a thread that exits when idle."""
 
     def __init__(self) -> None:
         self._waiting: queue.SimpleQueue[tuple[Path, Path, Callable[[], bool]]] = queue.SimpleQueue()
@@ -26,7 +26,8 @@ class SecondNames:
         self._is_copying = False
 
     def second_name(self, source: Path, name: Path, is_wanted: Callable[[], bool], *, may_wait: bool) -> None:
-        """Link a file, or copy it as long as that `is_wanted`; later, unless the caller `may_wait`. Raises OSError."""
+        """Link a file, or copy it while it `is_wanted`; in the background unless the caller `may_wait`. Raises
+        OSError."""
         try:
             SYSTEM.hard_link(source, name)
         except (FileExistsError, FileNotFoundError):

@@ -51,7 +51,7 @@ T = TypeVar("T")
 
 
 class BlobError(OSError):
-    """A blob is not available; the message is for people."""
+    """A blob is unavailable; the message is human-readable."""
 
 
 class BlobService:

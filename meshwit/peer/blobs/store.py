@@ -32,7 +32,7 @@ from meshwit.system import SYSTEM
 from meshwit.system.shared_files import replace_with_same_content
 
 USER_BYTES_MAX = 20 * 10**9
-"""Limit to which a peer reduces the blobs of its user."""
+"""Size to which a peer trims its user's blob store."""
 DEFAULT_MEDIA_TYPE = "application/octet-stream"
 _CHUNK_BYTES = 1 << 20
 _FRESH_S = 3600.0
@@ -44,13 +44,13 @@ def user_folder() -> Path:
 
 
 class BlobStore:
-    """Stores bytes in a folder and finds them again.
+    """Content-addressed storage in a folder.
 
     Attributes:
-        folder: the folder; created if needed.
+        folder: created if needed.
         bytes_max: default limit for `evict`; None for no limit.
-        promised: a folder for second names of all pinned files, since people and systems empty caches; None for none.
-            It belongs to one process at a time, and has to be on the same file system.
+        promised: optional folder of hard links to pinned files, since users and systems clear caches.
+            Owned by one process at a time; must be on the same file system.
     """
 
     def __init__(self, folder: Path, bytes_max: int | None = None, promised: Path | None = None) -> None:
@@ -69,8 +69,8 @@ class BlobStore:
         return self._keep(self.handle(view, media_type), iter([view]))
 
     def lend(self, data: memoryview) -> Blob:
-        """Store bytes for processes of this device, for as long as the returned handle lives. The name is random, since
-        a hash takes longer than the writing: other devices would refuse it. Raises OSError."""
+        """Store bytes for local processes while the returned handle lives. The name is random, since hashing is
+        slower than writing, so other devices would reject it. Raises OSError."""
         blob = self._keep(self.bind(secrets.token_hex(32), data.nbytes, DEFAULT_MEDIA_TYPE), iter([data]))
         weakref.finalize(blob, _remove, self._place(blob.hash), os.getpid()).atexit = False  # calls run at exit too
         return blob
@@ -80,7 +80,7 @@ class BlobStore:
         return self.bind(hashlib.blake2b(data, digest_size=32).hexdigest(), len(data), media_type)
 
     def put_file(self, path: Path, media_type: str = DEFAULT_MEDIA_TYPE, name: str = "") -> Blob:
-        """Store a copy of a file, with its name for people if one is given. Raises OSError."""
+        """Store a copy of a file, with an optional display name. Raises OSError."""
         digest = hashlib.blake2b(digest_size=32)
         size = 0
         for chunk in _chunks(path):
@@ -93,7 +93,7 @@ class BlobStore:
         return blob
 
     def name(self, blob: Blob) -> str:
-        """The name for people of the file that was stored last with these bytes; empty if it is not known here."""
+        """The display name of the file last stored with these bytes; empty if unknown here."""
         try:
             return self._name_path(blob.hash).read_text(encoding="utf-8", errors="replace")
         except OSError:
@@ -140,7 +140,7 @@ class BlobStore:
                 self.place_in(self.promised, hash).unlink(missing_ok=True)
 
     def secure(self) -> None:
-        """Bring back pinned files that were removed from the folder, and give new ones their second names."""
+        """Restore deleted pinned files, and hard-link new ones."""
         with self._pins_lock:
             pinned = list(self._pins)
         for hash in pinned:
@@ -151,7 +151,7 @@ class BlobStore:
             return
         place, second = self._place(hash), self.place_in(self.promised, hash)
         with contextlib.suppress(OSError):
-            if second.stat().st_size < place.stat().st_size:  # a power cut has cut it short, and the cache got it anew
+            if second.stat().st_size < place.stat().st_size:  # truncated by a power cut, and since fetched again
                 second.unlink()
         for source, name in ((place, second), (second, place)):
             with contextlib.suppress(OSError):  # the other name exists, there is no file yet, or no room
@@ -303,7 +303,7 @@ def file_hash(file: BinaryIO) -> str:
 
 
 def _remove(path: Path, owner: int) -> None:
-    if os.getpid() == owner:  # and no fork of it
+    if os.getpid() == owner:  # not in a forked child
         with contextlib.suppress(OSError):  # Windows keeps a mapped file: it is evicted later
             path.unlink()
 

@@ -186,5 +186,5 @@ class Uploads:
 
     @property
     def idle(self) -> bool:
-        """True if time changes nothing."""
+        """True if `tick` has nothing to do."""
         return not self._slots and not self._queues and not self._followers and not self._active

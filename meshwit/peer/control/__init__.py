@@ -1,1 +1,1 @@
-"""The API by which the command line talks to the peer of this device."""
+"""The API between the CLI and the local peer."""

@@ -1,8 +1,8 @@
-"""Access to the control API: by the owner's token, by that of a page in the owner's browser, or by a ticket.
+"""Control API authentication: by owner token, dashboard token or ticket.
 
-`meshwit dashboard` opens the page with a code. The page exchanges it for a token of its own, which it keeps away from
-cookies, since every program on this device can read those. Pictures and downloads cannot send a token; each carries a
-ticket for its one address. All of them end with the peer.
+`meshwit dashboard` opens the dashboard with a code, which it exchanges for its own token. The token is kept out of
+cookies, which any local program can read. Images and downloads cannot send a token, so each carries a ticket for its
+URL. All credentials expire when the peer stops.
 """
 
 from __future__ import annotations
@@ -18,26 +18,26 @@ from typing import Final
 from meshwit.peer.control.guard import Scope
 
 PAGE: Final = "/page/"
-"""Addresses that need no token: the files of the page, and the exchange of a code."""
+"""URLs that need no token: the dashboard's files and the code exchange."""
 CODE_S: Final = 60.0
-"""Lifetime of a code. Too short: a slow device opens its browser in vain."""
+"""Lifetime of a code. If too short, it expires before a slow device opens its browser."""
 CODES_MAX: Final = 16
 PAGES_MAX: Final = 64
-"""Pages with a token; the oldest ones are shut out first."""
+"""Maximum dashboard tokens; the oldest are revoked first."""
 FRONTS_MAX: Final = 8
 _FRONT: Final = re.compile(r"https?://[a-z0-9._-]+(:\d{1,5})?(?=/|$)", re.IGNORECASE)
 _TICKET: Final = b"&ticket="
 
 
 class Access:
-    """Decides whose requests pass.
+    """Authorizes requests.
 
     Args:
-        token: of the owner's programs.
-        now: gives the time in seconds.
+        token: used by the owner's programs.
+        now: returns the time in seconds.
 
     Attributes:
-        fronts: origins of the proxies that the owner has named, as browsers write them: `https://hub.example`.
+        fronts: origins of the owner's proxies, as browsers send them: `https://hub.example`.
     """
 
     def __init__(self, token: str, now: Callable[[], float] = time.monotonic) -> None:
@@ -59,13 +59,13 @@ class Access:
         return self.has_ticket(scope)
 
     def has_ticket(self, scope: Scope) -> bool:
-        """True if a request reads an address with the ticket for it."""
+        """True if a read request carries the ticket for its URL."""
         query, found, ticket = scope.get("query_string", b"").rpartition(_TICKET)
         is_reading = scope["type"] == "http" and scope["method"] == "GET"
         return bool(found) and is_reading and hmac.compare_digest(ticket, self._sign(scope["raw_path"] + b"?" + query))
 
     def stand_behind(self, address: str) -> None:
-        """Let browsers reach the page through a proxy at this address. Raises ValueError."""
+        """Allow dashboard access through a proxy at this address. Raises ValueError."""
         found = _FRONT.match(address)
         if found is None:
             raise ValueError(f"{address} is not a proxy URL: it must begin with http:// or https://")
@@ -80,7 +80,7 @@ class Access:
         return code
 
     def exchange(self, code: str) -> str:
-        """The token for a page that shows a code; empty if the code is wrong, old or used."""
+        """Exchange a code for a dashboard token; empty if the code is wrong, expired or used."""
         if self._codes.pop(code, 0.0) < self._now():
             return ""
         token = os.urandom(32).hex()
@@ -88,7 +88,7 @@ class Access:
         return token
 
     def ticketed(self, address: str) -> str:
-        """An address of this server, which has a query, with the ticket that lets a browser read it."""
+        """Add a read ticket to a URL on this server that has a query."""
         return f"{address}{_TICKET.decode()}{self._sign(address.encode()).decode()}"
 
     def _sign(self, address: bytes) -> bytes:

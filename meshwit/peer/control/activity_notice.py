@@ -1,8 +1,8 @@
-"""Tells the peer of this device which activities a job uses, without waiting for an answer.
+"""Notify the local peer of a job's activities, without waiting for a response.
 
-`meshwit run` does this in passing. Without a running peer it costs one look into a folder; with one, a thread that may
-take a fifth of a second in all. Errors are ignored. The request is written by hand, because the client module takes
-longer to import than all the rest takes.
+`meshwit run` does this in the background. It costs one folder scan without a peer, or else a thread for up to 0.2 s.
+Errors are ignored. The request is built directly, because importing the client would take longer than everything
+else.
 """
 
 from __future__ import annotations
@@ -52,8 +52,8 @@ class Notice:
 
 
 def first_running(home: Path | None = None, *, patient: bool = True) -> RuntimeFile | None:
-    """Address of the first peer of a home folder whose process runs. It is not contacted, which makes this quick; who
-    is `patient` waits for one that starts."""
+    """The address of the first running peer in a home folder. Fast, since it is not contacted; `patient` waits for a
+    starting peer."""
     try:
         return next((found for _, found in runtime_file.running(home, patient=patient)), None)
     except (OSError, RuntimeError):  # RuntimeError: a user without a home

@@ -1,7 +1,7 @@
-"""The interface between a peer and the programs of its owner: `PeerApi` for the mesh, `JobsApi` for jobs.
+"""The interface between a peer and its owner's programs: `PeerApi` for the mesh, `JobsApi` for jobs.
 
-A peer implements both; `server.py` offers them on loopback, and `client.py` and `job_client.py` call them. The records
-that cross are in `views.py`, and can be imported from here too.
+A peer implements both; `server.py` serves them on loopback, and `client.py` and `job_client.py` call them. The
+records they exchange are defined in `views.py` and re-exported here.
 """
 
 from __future__ import annotations
@@ -94,56 +94,56 @@ class PeerApi(Protocol):
         """All known peers, this one first."""
 
     def subscribe(self, after: int | None = None) -> AsyncIterator[MeshEvent]:
-        """The events from now on, or after the one with a number.
+        """Yield new events, or those after an event number.
 
-        Few events may wait: the iterator ends if they are not taken.
+        The buffer is small: the iterator ends if events are not consumed.
         """
 
     async def invite(self, kind: InviteKind, hours: float, mine: bool = False) -> InviteView:
         """Create an invitation; a code is valid for ten minutes, a token for `hours`.
 
         Args:
-            mine: it is for devices of this one's person.
+            mine: it is for the same owner's devices.
         """
 
     async def approve(self, name: str, mine: bool = False) -> str:
-        """Admit a waiting device, by its name, id or words; returns a text for people.
+        """Admit a waiting device by name, id or words; returns a message.
 
         Args:
-            mine: it is of this one's person.
+            mine: it has the same owner.
         """
 
     async def mine(self, name: str, end: bool) -> str:
-        """Say that a member and this device are one person's; returns a text for people.
+        """Mark a member as having this device's owner; returns a message.
 
         Args:
-            name: empty for this device alone: if it is nobody's, it becomes the first of a new person.
-            end: make the member, or this device, nobody's instead.
+            name: empty for this device; if unowned, it becomes a new owner's first device.
+            end: clear the owner of the member, or of this device, instead.
         """
 
     async def expel(self, name: str) -> str:
-        """Remove a member for good, on all peers."""
+        """Remove a member permanently, on all peers."""
 
     async def forget(self, name: str) -> str:
         """Remove an absent peer from the table and the address book."""
 
     async def leave(self) -> str:
-        """Leave the mesh for good: say goodbye, delete the membership, then stop."""
+        """Leave the mesh permanently: say goodbye, delete the membership, then stop."""
 
     async def down(self) -> None:
         """Stop this peer; it stays a member."""
 
     async def rest(self, seconds: float) -> str:
-        """Work for no other device for so long, and stay in the mesh; 0 ends that. Returns a text for people."""
+        """Stop working for other devices for this long, staying in the mesh; 0 resumes. Returns a message."""
 
     async def limit(self, slots: int) -> str:
-        """Run only so many tasks at the same time, until this peer ends. Returns a text for people."""
+        """Limit concurrent tasks until this peer stops. Returns a message."""
 
     async def bench(self) -> PeerView:
-        """Measure this device again, and tell all peers."""
+        """Benchmark this device again and notify all peers."""
 
     async def rate(self, activity: str, refresh: bool) -> RateView:
-        """The rate of this device at an activity: the known one, or measured now. All peers are told."""
+        """This device's rate for an activity, cached or measured now. Notifies all peers."""
 
     async def need(self, activities: list[str]) -> None:
         """Note that a job uses these activities: all peers measure missing rates in the background."""
@@ -237,13 +237,13 @@ class StreamRun(Protocol):
 
     @property
     def device(self) -> str:
-        """Name of this device in the marks of printed lines; empty if it is alone."""
+        """This device's name in output prefixes; empty if it is alone."""
 
     def append(self, items: list[Any]) -> None:
         """Add items; their numbers continue those before."""
 
     def count_direct(self, calls: int) -> None:
-        """Count calls that its tasks have answered without the leader, see `client.direct_calls`."""
+        """Count calls that its tasks served without the leader; see `client.direct_calls`."""
 
     def close(self) -> None:
         """End the input: no more items will come."""
@@ -252,7 +252,7 @@ class StreamRun(Protocol):
         """End the stream now."""
 
     async def ended(self) -> str:
-        """Wait for the end. Returns the reason if items are left without an outcome, else an empty text."""
+        """Wait for the end. Returns why items lack an outcome, or an empty string."""
 
 
 class JobsApi(Protocol):
@@ -290,13 +290,13 @@ class JobsApi(Protocol):
         """
 
     async def plan(self, asked: Submission) -> list[str]:
-        """The shares of the peers in each Grid step, as lines for people; runs nothing. Raises what `submit` raises."""
+        """Each peer's share of each Grid step, as human-readable lines; runs nothing. Raises as `submit`."""
 
     async def check(self, asked: TypedScript) -> CheckedScript:
-        """The faults of a script, its jobs and their parameters."""
+        """A script's errors, jobs and parameters."""
 
     async def typed(self, asked: TypedJob) -> Submission:
-        """A job to submit, from texts that a person typed. Raises PeerError."""
+        """Build a submission from user-typed strings. Raises PeerError."""
 
     async def jobs(self, like: str = "") -> list[JobView]:
         """Jobs of the whole mesh, newest first: the unfinished ones and the last that ended.
@@ -319,7 +319,7 @@ class JobsApi(Protocol):
         """
 
     def surround(self, job: str, surroundings: Surroundings) -> None:
-        """Give further steps of a job that this peer leads the surroundings of a command."""
+        """Apply a command's environment to later steps of a job this peer leads."""
 
     async def resume(self, job: str, again: bool | None, items: Collection[int] | None = None) -> str:
         """Continue an interrupted or held job from this peer, or compute again what failed in one that has ended;
@@ -333,15 +333,14 @@ class JobsApi(Protocol):
         """
 
     async def abandon(self, job: str) -> bool:
-        """End an interrupted or held job for good. Returns False if a peer leads it by now. Raises PeerError.
+        """Permanently end an interrupted or held job. Returns False if it now has a leader. Raises PeerError.
 
         Args:
             job: the full id.
         """
 
     async def explain(self, job: str, item: int | None) -> list[str]:
-        """Reasons for the state of a job, or for the place of one item of its Grid step, as lines for people. Raises
-        PeerError.
+        """Explain a job's state or a Grid item's placement, as human-readable lines. Raises PeerError.
 
         Args:
             job: the full id.
@@ -356,10 +355,10 @@ class JobsApi(Protocol):
         """
 
     async def pictures(self, job: str) -> list[ResultView]:
-        """The small pictures that are kept of a job whose results are gone, as results."""
+        """The thumbnails kept for a job whose results are gone, as results."""
 
     async def picture(self, hash: str, size: int) -> bytes:
-        """A small picture of a file among the results of a job, made where the file is; empty if there is none."""
+        """A thumbnail of a result file, made where the file is stored; empty if none."""
 
     async def file(self, hash: str, size: int) -> Path:
         """A file among the results of a job, fetched from other peers if it is not here. Raises PeerError."""

@@ -1,4 +1,4 @@
-"""Describes the control API as OpenAPI 3.1, from its routes and the types of their bodies and answers."""
+"""Generate OpenAPI 3.1 for the control API from its routes and their request and response types."""
 
 from __future__ import annotations
 
@@ -39,15 +39,15 @@ _ERROR: Final = {
 
 
 class DescribedRoute(Route):
-    """A route that can be described.
+    """A route with OpenAPI metadata.
 
     Args:
-        form: type of the body; None without one.
-        deed: the method that answers, for its description and the type of its answer; a path stands for the file.
-        queries: type of each query parameter, as JSON names it.
+        form: the body type; None without a body.
+        deed: the handler, which supplies the description and response type; a path means a file.
+        queries: the JSON type of each query parameter.
 
     Attributes:
-        content_type: of the answer.
+        content_type: of the response.
     """
 
     content_type = "application/json"
@@ -69,7 +69,7 @@ class DescribedRoute(Route):
 
 
 def description_route(routes: Iterable[DescribedRoute]) -> Route:
-    """The route that answers with the description of the others, made when it is first asked for."""
+    """The route serving the description of the others, built on first request."""
     others = list(routes)
     document = cache(lambda: msgspec.json.encode(described(others)))
 
@@ -136,7 +136,7 @@ def _is_stream(deed: Callable[..., Any]) -> bool:
 
 
 def _answer_of(deed: Callable[..., Any]) -> Any:
-    """The type of the answer; for a stream that of one event, for a file its bytes."""
+    """The response type: one event for a stream, bytes for a file."""
     hint = _hint_of(deed)
     if hint is Path:
         return bytes

@@ -24,7 +24,7 @@ async def events(runtime: RuntimeFile) -> AsyncIterator[MeshEvent | None]:
     parsed = EventReader(MESH_EVENTS)
     try:
         writer.write(
-            f"GET /v1/events HTTP/1.0\r\nHost: 127.0.0.1:{runtime.port}\r\n"  # with 1.0 the answer is not chunked
+            f"GET /v1/events HTTP/1.0\r\nHost: 127.0.0.1:{runtime.port}\r\n"  # HTTP/1.0 responses are not chunked
             f"Authorization: Bearer {runtime.token}\r\n\r\n".encode()
         )
         async with asyncio.timeout(SILENCE_S):

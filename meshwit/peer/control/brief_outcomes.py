@@ -1,4 +1,4 @@
-"""Outcomes for a client that prints one line for each value: the rest of a long collection is not worth sending."""
+"""Truncate outcomes for clients that print only one line per value."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from meshwit.outcome import Outcome
 from meshwit.peer.control.job_messages import outcome_messages, wanted
 
 ITEMS_KEPT: Final = 1000
-"""Of one value, at all depths together; their text is longer than any line."""
+"""Items kept per value, across all depths; more than any line can show."""
 
 
 def requested_messages(only: Sequence[str] | None, is_brief: bool, outcome: Outcome, codec: Codec) -> list[bytes]:
@@ -24,7 +24,7 @@ def requested_messages(only: Sequence[str] | None, is_brief: bool, outcome: Outc
 
 
 def brief(outcome: Outcome) -> Outcome:
-    """The outcome with the beginnings of its values. Values with files stay whole, as do partial results."""
+    """The outcome with truncated values. Values with files, and partial results, stay whole."""
     returned = outcome.returned
     shown = returned[0] if len(returned) == 1 else returned
     values = {id(value): value for value in (shown, *outcome.variables.values())}  # a variable may be returned
@@ -46,7 +46,7 @@ def _shortened(value: Any) -> Any:
 
 
 def _first_items(values: list[Any] | tuple[Any, ...], room: int, depth: int) -> tuple[list[Any], int]:
-    """So many items in the order of their text, and the room that is left."""
+    """The first items in display order, and the remaining budget."""
     items: list[Any] = []
     for value in values:
         if not room:

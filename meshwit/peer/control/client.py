@@ -56,7 +56,7 @@ MEASURE_TIMEOUT_S: Final = 300.0
 
 
 class NoAnswerError(PeerError):
-    """No peer answers, or the program that answers is not a peer of this user."""
+    """No peer responds, or the responder is not this user's peer."""
 
 
 class OtherVersionError(PeerError):
@@ -88,19 +88,19 @@ class ControlClient:
         return self._get("doctor", list[Finding], LONG_TIMEOUT_S)
 
     def invite(self, kind: InviteKind = "code", hours: float = 24.0, *, mine: bool = False) -> InviteView:
-        """Create an invitation; `mine` if it is for devices of this one's person."""
+        """Create an invitation; `mine` if it is for the same owner's devices."""
         return self._post("invite", {"kind": kind, "hours": hours, "mine": mine}, InviteView)
 
     def approve(self, name: str, *, mine: bool = False) -> str:
-        """Admit a waiting device; `mine` if it is of this one's person."""
+        """Admit a waiting device; `mine` if it has the same owner."""
         return self._post("approve", {"name": name, "mine": mine}, str, LONG_TIMEOUT_S)
 
     def mine(self, name: str = "", *, end: bool = False) -> str:
-        """Say that a member, or this device alone, is the owner's; with `end` this device is nobody's."""
+        """Mark a member, or this device, as the owner's; `end` clears this device's owner."""
         return self._post("mine", {"name": name, "end": end}, str)
 
     def expel(self, name: str) -> str:
-        """Remove a member for good."""
+        """Remove a member permanently."""
         return self._post("expel", {"name": name}, str, LONG_TIMEOUT_S)
 
     def forget(self, name: str) -> str:
@@ -108,7 +108,7 @@ class ControlClient:
         return self._post("forget", {"name": name}, str)
 
     def leave(self) -> str:
-        """Leave the mesh for good."""
+        """Leave the mesh permanently."""
         return self._post("leave", {}, str, LONG_TIMEOUT_S)
 
     def down(self) -> None:
@@ -116,11 +116,11 @@ class ControlClient:
         self._post("down", {}, object)
 
     def rest(self, seconds: float) -> str:
-        """Work for no other device for so long; 0 ends that."""
+        """Stop working for other devices for this long; 0 resumes."""
         return self._post("rest", {"seconds": seconds}, str)
 
     def limit(self, slots: int) -> str:
-        """Run only so many tasks at the same time."""
+        """Limit the number of concurrent tasks."""
         return self._post("limit", {"slots": slots}, str)
 
     def bench(self) -> PeerView:
@@ -140,11 +140,11 @@ class ControlClient:
         return self._get("jobs", list[JobView], LONG_TIMEOUT_S)
 
     def jobs_like(self, like: str) -> list[JobView]:
-        """Jobs with this name or this start of an id, however many jobs have ended since."""
+        """Jobs with this name or id prefix, however many have finished since."""
         return self._post("find", {"like": like}, list[JobView], LONG_TIMEOUT_S)
 
     def explain(self, job: str, item: int | None = None) -> list[str]:
-        """Reasons for the state of a job, or for the place of one item, by the id of the job."""
+        """Explain a job's state or an item's placement, by job id."""
         return self._post("explain", {"job": job, "item": item}, list[str], LONG_TIMEOUT_S)
 
     def pause_job(self, job: str) -> None:
@@ -175,25 +175,25 @@ class ControlClient:
                 self._checked(response)
 
     def metrics(self) -> str:
-        """Figures of the mesh and its jobs in the text format of Prometheus."""
+        """Mesh and job metrics in the Prometheus text format."""
         with self._connection(LONG_TIMEOUT_S) as connection:
             return self._checked(self._asked(connection, "GET", "metrics", None)).decode()
 
     def page_address(self, behind: str = "") -> str:
-        """The address of the page for a browser of this device, or `behind` a proxy; it works once, within a minute."""
+        """The dashboard URL for a local browser, or `behind` a proxy; works once, within a minute."""
         path = self._post("page", {"behind": behind} if behind else {}, dict[str, Any])["path"]
         return f"{behind.rstrip('/') or f'http://127.0.0.1:{self.runtime.port}'}{path}"
 
     def share_page(self, name: str, may: May) -> SharedLink:
-        """Give somebody a link to the page, for browsers of other devices."""
+        """Create a dashboard link for someone on another device."""
         return self._post("share", {"name": name, "may": may}, SharedLink)
 
     def unshare_page(self, name: str) -> None:
-        """Take the link of somebody back."""
+        """Revoke someone's link."""
         self._post("unshare", {"name": name}, Any)
 
     def page_shares(self) -> list[ShareView]:
-        """Who has a link to the page."""
+        """List who has a dashboard link."""
         return self._get("shares", list[ShareView])
 
     def events(self, after: int | None = None) -> Iterator[MeshEvent | None]:
@@ -231,8 +231,8 @@ class ControlClient:
                 yield from reader.receive(text)
 
     def across_restart(self, ask: Callable[[], A]) -> A:
-        """The answer to a request, which is repeated if it failed since the peer started again, to use what was
-        installed. A peer does that only while it has no work, and starts none from then on."""
+        """Send a request, retrying if the peer restarted to load an installation. A peer restarts only when idle,
+        and accepts no work in the meantime."""
         while True:
             try:
                 return ask()
@@ -297,7 +297,7 @@ class ControlClient:
 
     @staticmethod
     def _checked(response: http_client.HTTPResponse) -> bytes:
-        """The body of the answer; empty for a stream. Raises PeerError for an error."""
+        """The response body; empty for a stream. Raises PeerError for an error response."""
         if response.status == 200 and response.getheader("content-type", "").startswith("text/event-stream"):
             return b""
         answer = response.read(ANSWER_BYTES_MAX)

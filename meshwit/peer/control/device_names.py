@@ -1,4 +1,4 @@
-"""Names of devices as people shorten them."""
+"""Match abbreviated device names."""
 
 from __future__ import annotations
 

@@ -40,15 +40,15 @@ class NumberedEvent(Protocol):
 
 
 class EventStream:
-    """Answers requests for events. A client that was away gets those since by `?after=NUMBER`, or `Last-Event-ID`; one
-    that has to notice soon that the peer is gone asks for more heartbeats: `?beat=SECONDS`.
+    """Serves event streams. Clients resume with `?after=NUMBER` or `Last-Event-ID`, and can detect a lost peer
+    sooner by requesting more heartbeats with `?beat=SECONDS`.
 
     Args:
-        subscribe: gives the events that a request is about, after that with a number. Raises PeerError.
-        queue_max: events that are read ahead of the client.
-        beat_s: seconds without an event after which a heartbeat is sent.
-        send_timeout_s: seconds after which a client that takes nothing is disconnected.
-        cut: closes the connection of a request at once, and drops unsent bytes.
+        subscribe: returns a request's events after an event number. Raises PeerError.
+        queue_max: events read ahead of the client.
+        beat_s: idle seconds before a heartbeat.
+        send_timeout_s: seconds before a stalled client is disconnected.
+        cut: aborts a request's connection, dropping unsent bytes.
     """
 
     def __init__(

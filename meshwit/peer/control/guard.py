@@ -1,10 +1,9 @@
-"""Decides which requests reach the control API.
+"""Decide which requests reach the control API.
 
-Loopback alone protects nothing: every page in a browser of this device, and every account on it, can reach it. So each
-request must name this peer as its host (a page that rebinds its own name to 127.0.0.1 names itself), come from no other
-origin, carry what `access` asks for, and send its body as JSON, which an HTML form cannot. No
-response ever allows another origin to read it. Browsers let other sites open WebSockets, but a WebSocket begins with
-such a request, and passes or fails in the same way.
+Loopback alone is no protection: any local account or web page can reach it. So each request must name this peer as
+its host (defeating DNS rebinding to 127.0.0.1), come from no other origin, carry the credentials `access` requires,
+and send its body as JSON, which an HTML form cannot. No response allows cross-origin reads. Browsers permit
+cross-site WebSockets, but their handshake goes through the same checks.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ _HEADERS: Final = (
 
 
 class RequestRefused(Exception):  # noqa: N818  it is an answer
-    """Answers the request with an error, and closes the connection if its body was not read."""
+    """Sends an error response, and closes the connection if the body was not read."""
 
     def __init__(self, status: int, message: str, hint: str = "") -> None:
         super().__init__(message)
@@ -69,7 +68,7 @@ class Guard:
         self._fronts = fronts
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Answer one request, or the opening of a WebSocket."""
+        """Handle a request or WebSocket handshake."""
         if scope["type"] not in ("http", "websocket"):
             return
         try:
@@ -105,7 +104,7 @@ class Guard:
         return (*self._origins, *self._fronts())
 
     def _may_be_linked(self, scope: Scope) -> bool:
-        """True for an address that a page of another site may have a link to."""
+        """True for a URL that other sites may link to."""
         return False
 
     async def _body(self, headers: list[tuple[bytes, bytes]], receive: Receive) -> bytes:
@@ -135,10 +134,9 @@ class Guard:
 
 
 class OpenGuard(Guard):
-    """The guard on the port for other people's browsers, which may know this device by any name or address.
+    """Guards the port for other users' browsers, which may use any name or address for this device.
 
-    A site that gives its own name to this device gains nothing: all but the files of the page needs a key, which a
-    browser keeps for one origin.
+    DNS rebinding gains nothing: everything but the dashboard's files needs a key, which browsers store per origin.
     """
 
     def _is_own_host(self, host: bytes) -> bool:
@@ -166,12 +164,12 @@ def _replay(body: bytes, receive: Receive) -> Receive:
 
 
 def error_body(message: str, hint: str) -> bytes:
-    """The JSON body of all error answers."""
+    """The JSON body of error responses."""
     return msgspec.json.encode({"error": {"message": message, "hint": hint}})
 
 
 async def answer_error(send: Send, refused: RequestRefused, *, close: bool = False, websocket: bool = False) -> None:
-    """Send an error as JSON; a WebSocket that was asked for is not opened."""
+    """Send a JSON error, rejecting any WebSocket handshake."""
     body = error_body(refused.message, refused.hint)
     headers = [*_HEADERS, (b"content-length", str(len(body)).encode())]
     if close:

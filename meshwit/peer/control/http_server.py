@@ -158,7 +158,7 @@ class HttpServer(uvicorn.Server):
         await self.startup(sockets=[listener])
 
     async def close(self) -> None:
-        """Let requests end for a moment, then cancel them and close the connections."""
+        """Give requests a moment to finish, then cancel them and close the connections."""
         with contextlib.suppress(InvalidState):  # uvicorn closes a WebSocket that is closing; all are cut below anyway
             await self.shutdown(sockets=[])
         tasks = list(self.server_state.tasks)

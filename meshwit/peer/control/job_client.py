@@ -1,7 +1,7 @@
-"""Jobs that the peer of this device leads, from the side of the program that submits, follows and steers them.
+"""Client for submitting, following and controlling jobs led by the local peer.
 
-A thread reads the messages of the peer. If the connection ends before the job has ended, PeerLostError is raised; no
-call waits for ever for a peer that is gone. The job continues without the program.
+A thread reads the peer's messages. If the connection closes before the job finishes, PeerLostError is raised, so no
+call hangs on a dead peer. The job continues without the client.
 """
 
 from __future__ import annotations
@@ -104,7 +104,7 @@ class RemoteJob:
         self.script = accepted.script
         """The script and the job in it; None for a job that was submitted here."""
         self.last_event = 0
-        """Number of the last event, after which another connection goes on."""
+        """The last event's number, from which a new connection resumes."""
         self.outline = accepted.outline
         self._connection = connection
         self._codec = codec
@@ -146,7 +146,7 @@ class RemoteJob:
         return outcome
 
     def pause(self) -> None:
-        """Start no new task until `resume`; running tasks end."""
+        """Start no new tasks until `resume`; running tasks finish."""
         self._say(Pause())
 
     def resume(self) -> None:
@@ -154,7 +154,7 @@ class RemoteJob:
         self._say(Resume())
 
     def cancel(self) -> None:
-        """End the job within a second; results so far stay."""
+        """Cancel the job within a second, keeping results so far."""
         self._say(Cancel())
 
     def kill(self) -> None:
@@ -169,7 +169,7 @@ class RemoteJob:
 
     def _say(self, message: ToPeer) -> None:
         if self._done.is_set():
-            return  # the peer may still read, and would be asked to steer a job that has ended
+            return  # the peer may still be reading, and would be asked to control a finished job
         with contextlib.suppress(ClosedError):  # `wait` reports that
             self._connection.send(encode(message))
 
@@ -283,7 +283,7 @@ def _accepted(
 
 
 def plan_job(client: ControlClient, plan: Plan) -> list[str]:
-    """The shares of the peers in a job, as lines for people. Raises what `start_job` raises."""
+    """Each peer's share of a job, as human-readable lines. Raises as `start_job`."""
     connection, reply = granted(client, plan, Planned)
     connection.close()
     return reply.lines
@@ -311,7 +311,7 @@ def asked_of(
 
 
 def granted(client: ControlClient, asked: Submit | Attach | Plan | OpenStream, form: type[R]) -> tuple[WebSocket, R]:
-    """The connection of a request that the peer has granted, and its answer. Raises what `start_job` raises."""
+    """The connection and response for an accepted request. Raises as `start_job`."""
 
     def ask() -> tuple[WebSocket, R]:
         connection = opened(client)
@@ -352,7 +352,7 @@ def _not_opened(refusal: NotOpenedError) -> PeerError:
 
 
 def answer(connection: WebSocket, asked: Submit | Attach | Plan | OpenStream) -> ToClient:
-    """Send the first message and return the answer of the peer. Raises PeerLostError and ArgumentsRefusedError."""
+    """Send the first message and return the response. Raises PeerLostError and ArgumentsRefusedError."""
     message = encode(asked)
     if len(message) > MESSAGE_BYTES_MAX:
         hint = "pass large values as files"
@@ -387,7 +387,7 @@ def _decoded(data: str | bytes) -> ToClient | Fragment:
 
 
 def refused(reply: ToClient, asked: Submit | Attach | Plan | None = None) -> Exception:
-    """The exception for an answer that does not accept the request."""
+    """The exception for a response that rejects the request."""
     match reply:
         case JobRefused(reason="script", diagnostics=[_, *_] as diagnostics) if isinstance(asked, Asked):
             return ScriptError(diagnostics, asked.text, asked.filename)

@@ -1,7 +1,7 @@
-"""Tells the owner when a job has ended or is held: by a command, a notification on the screen or a request.
+"""Notify the owner when a job finishes or is held, by command, desktop notification or HTTP request.
 
-What is to be told stays on this device, in a file that only the owner reads, and outlives a restart of the peer. The
-job itself may be led anywhere.
+Pending notifications are stored locally in an owner-only file and survive peer restarts. The job may be led
+anywhere.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ FILE_NAME: Final = "on_end.json"
 FILE_BYTES_MAX: Final = 4 * 1024 * 1024
 WAITING_MAX: Final = 1_000
 RESUMABLE_MAX: Final = 100
-"""Jobs that have ended with failures, and whose next end is told if they are resumed here."""
+"""Jobs that finished with failures, kept to notify again if they are resumed here."""
 LOOK_EVERY_S: Final = 1.0
 FORGET_S: Final = 366 * 86_400.0
 ERROR_BYTES_MAX: Final = 400
@@ -43,13 +43,13 @@ _APPLE: Final = "on run texts\ndisplay notification (item 2 of texts) with title
 
 
 class AwaitedEnd(msgspec.Struct, kw_only=True):
-    """Something to do at the end of a job.
+    """A pending notification.
 
     Attributes:
-        tell: a command, an address that begins with http, or `notify`.
-        since: when it was asked for, in seconds since 1970.
-        told: the state that was told last.
-        folder: where a command runs; the home folder if it is gone, or if none was given.
+        tell: a command, an http URL, or `notify`.
+        since: when it was requested, in Unix time.
+        told: the last state reported.
+        folder: where a command runs; the home folder if missing or not given.
     """
 
     job: str
@@ -65,11 +65,11 @@ class AwaitedEnd(msgspec.Struct, kw_only=True):
 
 
 class JobEnds:
-    """Looks once a second while anything is to be told. To be started and closed on the running loop.
+    """Polls every second while notifications are pending. Start and close it on the running loop.
 
     Args:
-        jobs: of this peer.
-        folder: of its profile.
+        jobs: this peer's jobs.
+        folder: its profile folder.
     """
 
     def __init__(self, jobs: JobsApi, folder: Path) -> None:
@@ -80,20 +80,20 @@ class JobEnds:
         self._looking: asyncio.Task[None] | None = None
 
     def start(self) -> None:
-        """Go on with what was asked for before the last stop."""
+        """Resume notifications requested before the last stop."""
         with contextlib.suppress(OSError, ValueError):
             text = read_start(self._folder / FILE_NAME, FILE_BYTES_MAX)
             self._awaited = msgspec.json.decode(text, type=list[AwaitedEnd])
         self._look()
 
     async def close(self) -> None:
-        """Stop looking."""
+        """Stop polling."""
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def add(self, job: str, tell: str, folder: str = "") -> None:
-        """Tell the end of a job; a command runs in the folder. Raises PeerError."""
+        """Notify when a job finishes; a command runs in the folder. Raises PeerError."""
         check_target(tell)
         if sum(each.is_open for each in self._awaited) >= WAITING_MAX:
             raise PeerError(f"{WAITING_MAX} jobs already have a pending notification")
@@ -104,7 +104,7 @@ class JobEnds:
         self._look()
 
     def resumed(self, job: str) -> None:
-        """Tell the next end of a job too."""
+        """Also notify when a resumed job finishes."""
         for each in self._awaited:
             if each.job == job and not each.is_open:
                 each.told = ""
@@ -158,7 +158,7 @@ def check_target(target: str) -> None:
 
 
 async def tell(how: str, job: JobView, folder: str = "") -> None:
-    """Tell how a job has ended; a command runs in the folder. Failures go to the log."""
+    """Report a job's outcome; a command runs in the folder. Failures are logged."""
     took = f"{job.elapsed_s:.0f} s"
     text = f"{job.name} is held: {job.held_question}" if job.state == "held" else f"{job.name} {job.state} after {took}"
     if job.failed and job.state == "completed":
@@ -185,7 +185,7 @@ def notifier(title: str, text: str) -> list[str] | None:
 
 
 async def _run(command: str | list[str], facts: dict[str, str], folder: str = "") -> None:
-    """Run a command, in a shell if it is one text. Raises OSError with its last error line if it fails."""
+    """Run a command, in a shell if it is a string. Raises OSError with its last error line on failure."""
     options: dict[str, Any] = dict.fromkeys(("stdin", "stdout"), asyncio.subprocess.DEVNULL)
     options |= {"env": os.environ | facts, "cwd": folder if folder and Path(folder).is_dir() else Path.home()}
     with tempfile.TemporaryFile() as errors:  # no pipe: a program that the command leaves running would keep it open

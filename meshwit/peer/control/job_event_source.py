@@ -48,14 +48,14 @@ class _Backlog:
 async def job_events(
     jobs: JobsApi, job: str, after: int | None, search: str, waiting_bytes_max: int
 ) -> AsyncIterator[JobEvent]:
-    """The events of a job of the mesh after the one with a number, by default all that its leader has kept.
+    """A job's events after an event number; by default all that its leader retains.
 
-    Those of worker processes are left out, since they mean something on the leader's device only. With `search` only
-    output and failures come that contain these words, and of output only the lines that do.
+    Worker process events are omitted, being meaningful only on the leader's device. `search` keeps only the failures
+    and output lines containing those words.
 
     Raises:
         PeerError: there is no such job.
-        ReaderTooSlow: from the iterator, if more than `waiting_bytes_max` waited for the reader.
+        ReaderTooSlow: from the iterator, if the backlog exceeds `waiting_bytes_max`.
     """
     backlog = _Backlog(waiting_bytes_max)
     words = search.casefold()

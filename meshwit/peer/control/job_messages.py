@@ -29,7 +29,7 @@ from meshwit.surroundings import Surroundings
 
 MESSAGE_BYTES_MAX: Final = 256 * 1024 * 1024
 PIECE_BYTES: Final = 512 * 1024
-"""Of an outcome. The loop copies a piece several times as it sends it."""
+"""Outcome chunk size. The loop copies each chunk several times when sending."""
 TEXT_CHARS: Final = 200
 """Length of the text that replaces a value that cannot be encoded."""
 
@@ -90,8 +90,8 @@ class Submit(Asked, frozen=True, kw_only=True, tag="submit"):
 
 
 class Attach(msgspec.Struct, frozen=True, kw_only=True, tag="attach"):
-    """Requests the events of this job of the mesh, by its full id: from now on, or `after` the one with a number.
-    `only`, `takes_fragments` and `brief` as for `Submit`. First message."""
+    """Requests a job's events by full id: new ones, or those `after` an event number. `only`, `takes_fragments` and
+    `brief` as for `Submit`. First message."""
 
     job: str
     only: list[str] | None = None
@@ -190,7 +190,7 @@ class JobRefused(msgspec.Struct, frozen=True, tag="refused"):
 
 
 class Planned(msgspec.Struct, frozen=True, tag="planned"):
-    """The shares of the peers, as lines for people. Last message."""
+    """Each peer's share, as human-readable lines. Last message."""
 
     lines: list[str]
 
@@ -234,7 +234,7 @@ class StreamEnded(msgspec.Struct, frozen=True, tag="stream_ended"):
 
 
 class Fragment(msgspec.Struct, frozen=True, tag="fragment"):
-    """A part of any long message about a job; `last` ends it."""
+    """A chunk of any large job message; `last` marks the end."""
 
     data: memoryview
     last: bool
@@ -247,7 +247,7 @@ _TO_CLIENT: Final[msgspec.msgpack.Decoder[Any]] = lazy_object(lambda: msgspec.ms
 
 
 def encode(message: ToPeer | ToClient | JobEvent) -> bytes:
-    """The message as bytes. Invalid Unicode in its texts becomes `?`, since activities can print anything."""
+    """Encode a message. Invalid Unicode becomes `?`, since activities can print anything."""
     return encode_printable(message)
 
 
@@ -336,7 +336,7 @@ def _crossing(value: Any, codec: Codec) -> Any:
 
 
 def outcome_of(ended: Ended, blocks: Sequence[bytes | bytearray], codec: Codec) -> Outcome:
-    """Put the outcome together again. Raises CodecError."""
+    """Reassemble the outcome. Raises CodecError."""
     if not blocks:
         raise CodecError("the values of the outcome did not arrive")
     values = codec.decode(blocks[0], blocks[1:])

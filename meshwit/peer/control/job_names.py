@@ -1,4 +1,4 @@
-"""Finds the job that a person names: by its id, by the start of the id, or by its name."""
+"""Look up a job by id, id prefix or name."""
 
 from __future__ import annotations
 
@@ -28,19 +28,17 @@ OF_A_PROGRAM: Final = "that was a Python program: the results of its tasks went 
 
 
 def jobs_for(name: str, peer: Lists) -> tuple[list[JobView], str]:
-    """The jobs among which somebody at this device means one, and the name of the device, if that matters. Raises
-    PeerError."""
+    """The candidate jobs for a name, and this device's name if relevant. Raises PeerError."""
     jobs = peer.jobs_like(name) or peer.jobs()
     matters = len({one.submitter for one in jobs}) > 1 or any(map(is_ahead, jobs))
     return jobs, next((one.name for one in peer.peers() if one.me), "") if matters else ""
 
 
 def jobs_meant(name: str, jobs: Sequence[JobView], me: str = "") -> list[JobView]:
-    """The jobs that the name may mean.
+    """The jobs matching a name.
 
-    A full id comes first. Then a name: of the running jobs that have it, else of the unfinished ones, else of the one
-    that began last; jobs of the device `me` come before those of others, and of its own those from before its
-    clock was set back count as older. Then the start of an id.
+    A full id wins. Next comes the job name: running jobs, else unfinished ones, else the latest. Jobs from device
+    `me` take precedence, and those from before its clock was set back count as older. Last comes an id prefix.
     """
     wanted = name.strip().casefold()
     named = [one for one in jobs if one.name.casefold() == wanted]
@@ -56,17 +54,17 @@ def jobs_meant(name: str, jobs: Sequence[JobView], me: str = "") -> list[JobView
 
 
 def is_ahead(job: JobView) -> bool:
-    """True if a job began in the future: this clock or that of its device was wrong."""
+    """True if a job's start is in the future, so our clock or its device's was wrong."""
     return job.started > time.time() + CLOCKS_APART_S
 
 
 def is_later(one: JobView, other: JobView) -> bool:
-    """True if a job began after another, as far as clocks tell."""
+    """True if a job started after another, going by the clocks."""
     return one.started > other.started and not is_ahead(one)
 
 
 def doubt_of(meant: JobView, name: str, jobs: Sequence[JobView], client: Lists) -> str:
-    """Why a job that has ended may not be the latest that somebody can mean by a name or id; empty if it is."""
+    """Why a finished job may not be the latest match for a name or id; empty if it is."""
     if meant.state in UNFINISHED:
         return ""
     is_named = meant.name.casefold() == name.strip().casefold()
@@ -74,7 +72,7 @@ def doubt_of(meant: JobView, name: str, jobs: Sequence[JobView], client: Lists) 
 
 
 def _doubt_of_name(meant: JobView, jobs: Sequence[JobView], client: Lists) -> str:
-    """Says which run a name was taken for, if members that are away or wrong clocks may hide a later one."""
+    """Say which run a name resolved to, if offline members or wrong clocks may hide a later one."""
     when = time.strftime("%Y-%m-%d %H:%M", time.localtime(meant.started))
     if away := out_of_reach(client, meant.started):
         return f"this is {meant.id} of {when}; {away}, and may have a later run"
@@ -86,8 +84,7 @@ def _doubt_of_name(meant: JobView, jobs: Sequence[JobView], client: Lists) -> st
 
 
 def _doubt_of_end(meant: JobView, client: Lists) -> str:
-    """Says that a job may have gone on without this device: it can be resumed, or has ended without standbys that were
-    lost while it ran."""
+    """Warn that a job may have continued elsewhere: it is resumable, or lost standbys before it finished."""
     away = [one for one in client.peers() if one.state != "alive"]
     is_open = meant.state == "failed" or (meant.state == "completed" and meant.failed)
     if is_open and any(one.name == meant.leader for one in away):

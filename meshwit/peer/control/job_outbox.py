@@ -1,8 +1,8 @@
-"""Events of a job that wait for one reader, limited in bytes.
+"""A byte-limited queue of job events for one reader.
 
-For the progress of a Grid step and the activity of worker processes only the newest event waits: a slow reader misses
-only outdated ones. All other events are kept, in order; of long texts of `Trace` only the beginning once half of the
-limit waits. A reader that lets more than the limit wait is disconnected.
+Only the newest Grid progress and worker activity events are kept, so a slow reader misses only stale ones. All
+others are kept in order, though long `Trace` messages are truncated once the queue is half full. A reader that
+exceeds the limit is disconnected.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from meshwit.peer.protocol.event_encoding import shortened, text_chars
 
 
 class ReaderTooSlow(Exception):  # noqa: N818  it is an ending
-    """More bytes wait than allowed."""
+    """The backlog exceeds its byte limit."""
 
 
 class JobOutbox:

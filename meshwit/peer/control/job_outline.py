@@ -1,6 +1,6 @@
-"""Outline of a job whose script only the peer has checked: what its client needs to show the results.
+"""What a client needs to show results for a script that only the peer has checked.
 
-So a command that gives a script to a running peer needs no controllers, which take most of its start.
+This lets a command submit to a running peer without loading controllers, which dominate its startup time.
 """
 
 from __future__ import annotations

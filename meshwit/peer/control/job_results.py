@@ -1,4 +1,4 @@
-"""Script, timeline and results of a job for programs that show them: values as texts, files by their hashes."""
+"""A job's script, timeline and results for display: values as strings, files as hashes."""
 
 from __future__ import annotations
 

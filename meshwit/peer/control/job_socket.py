@@ -104,13 +104,13 @@ class _Telling(NamedTuple):
 
 
 class JobSocket:
-    """Answers `/v1/jobs/run`.
+    """Serves `/v1/jobs/run`.
 
     Args:
         jobs: leads the jobs.
-        limits: limits for one client.
-        cut: closes the connection of a request at once, and drops unsent bytes.
-        on_end: has the end of a job told in a way that its client chose, from the first folder of the job.
+        limits: per-client limits.
+        cut: aborts a request's connection, dropping unsent bytes.
+        on_end: registers the client's completion notification, to run from the job's first folder.
     """
 
     def __init__(
@@ -124,7 +124,7 @@ class JobSocket:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one client until it disconnects or its job has ended."""
-        await receive()  # the opening, which the guard has checked
+        await receive()  # the handshake, already checked by the guard
         await send({"type": "websocket.accept"})
         self._open += 1
         try:
@@ -298,7 +298,7 @@ async def _obey(job: JobRun, outbox: JobOutbox, receive: Receive) -> None:
 
 
 async def _steer(deed: Callable[[], Awaitable[None]], outbox: JobOutbox) -> None:
-    """Carry out one request. An error is reported to the client and ends nothing."""
+    """Run one request. Errors are reported to the client and are not fatal."""
     try:
         async with asyncio.timeout(STEER_TIMEOUT_S):
             await deed()
@@ -346,5 +346,5 @@ async def _close(send: Send, code: int, why: str) -> None:
 
 
 def _short(why: str) -> str:
-    """Shorten a text for a closing frame, which has room for 123 bytes."""
+    """Truncate a reason to the 123 bytes of a close frame."""
     return why.encode(errors="replace")[:123].decode(errors="ignore")

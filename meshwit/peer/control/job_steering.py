@@ -21,7 +21,7 @@ async def pause_job(jobs: JobsApi, job: str) -> None:
 
 
 async def cancel_job(jobs: JobsApi, job: str) -> None:
-    """End the job, also if it has no leader."""
+    """Cancel the job, even if it has no leader."""
     if await _state(jobs, job) in UNLED and await jobs.abandon(job):
         return
     async with _at_hand(jobs, job) as run:

@@ -61,7 +61,7 @@ def leave(client: ControlClient, asked: Submit, codec: Codec) -> str:
 
 
 def plan(client: ControlClient, asked: Submit) -> list[str]:
-    """The shares of the peers in the job, as lines for people. Raises what `start_job` raises."""
+    """Each peer's share of the job, as human-readable lines. Raises as `start_job`."""
     return job_client.plan_job(client, Plan(**{name: getattr(asked, name) for name in Plan.__struct_fields__}))
 
 

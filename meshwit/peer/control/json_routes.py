@@ -1,4 +1,4 @@
-"""Routes of the control API that take and give JSON. An error of the peer becomes an answer with its reason."""
+"""JSON routes of the control API. Peer errors become error responses."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ VERSION_HINT: Final = "see the documentation of this version of meshwit"
 
 
 def get_route(name: str, deed: Callable[..., Any], call: Callable[[], Any]) -> DescribedRoute:
-    """A route that reads something of the peer. `deed` is the method that answers, for its description."""
+    """A GET route on the peer. `deed` is the handler, used for its description."""
 
     async def endpoint(request: Request) -> Response:
         return await _answered(call)
@@ -36,12 +36,12 @@ def get_route(name: str, deed: Callable[..., Any], call: Callable[[], Any]) -> D
 def post_route(
     name: str, form: type[A], deed: Callable[..., Any], call: Callable[[A], Any], *, root: str = ROOT
 ) -> DescribedRoute:
-    """A route that asks the peer for something; `form` is the type of the body."""
+    """A POST route on the peer; `form` is the body type."""
     return _taking(name, form, deed, lambda _request, asked: call(asked), root)
 
 
 def job_get_route(name: str, deed: Callable[..., Any], call: Callable[[str], Any]) -> DescribedRoute:
-    """A route that reads something of one job, by its id."""
+    """A GET route on one job, by id."""
 
     async def endpoint(request: Request) -> Response:
         return await _answered(lambda: call(request.path_params["job"]))
@@ -50,7 +50,7 @@ def job_get_route(name: str, deed: Callable[..., Any], call: Callable[[str], Any
 
 
 def job_route(name: str, form: type[A], deed: Callable[..., Any], call: Callable[[str, A], Any]) -> DescribedRoute:
-    """A route that asks for something about one job, by its id."""
+    """An action route on one job, by id."""
     return _taking(f"jobs/{{job}}/{name}", form, deed, lambda request, asked: call(request.path_params["job"], asked))
 
 
@@ -68,7 +68,7 @@ def _taking(
 
 
 async def _answered(call: Callable[[], Any]) -> Response:
-    """The answer of the peer as JSON; errors too."""
+    """The peer's result or error as a JSON response."""
     try:
         answer = call()
         if isinstance(answer, Awaitable):
@@ -82,7 +82,7 @@ async def _answered(call: Callable[[], Any]) -> Response:
 
 
 async def no_route(request: Request, error: Exception) -> Response:
-    """The answer to a request without a route, or with another method."""
+    """The response for an unknown route or method."""
     status = error.status_code if isinstance(error, HTTPException) else 500
     if status == 405:
         return error_response(405, f"{request.url.path} does not accept {request.method}")
@@ -95,12 +95,12 @@ def _json(status: int, body: bytes) -> Response:
 
 
 def error_response(status: int, message: str, hint: str = "") -> Response:
-    """An error as the answer."""
+    """Build an error response."""
     return _json(status, error_body(message, hint))
 
 
 class NoRoute:
-    """Answers requests without a route. A WebSocket gets the same error as a request, which `otherwise` answers."""
+    """Handles unknown routes. WebSockets get the same error as the requests that `otherwise` handles."""
 
     def __init__(self, otherwise: ASGIApp) -> None:
         self.otherwise = otherwise

@@ -1,4 +1,4 @@
-"""Figures of the mesh and its jobs in the text format of Prometheus, version 0.0.4."""
+"""Mesh and job metrics in the Prometheus text format, version 0.0.4."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def metrics_route(api: PeerApi, jobs: JobsApi | None) -> DescribedRoute:
     """The route that Prometheus reads."""
 
     async def metrics() -> str:
-        """Figures of the mesh and its jobs in the text format of Prometheus."""
+        """Mesh and job metrics in the Prometheus text format."""
         return metrics_text(api.peers(), await jobs.jobs() if jobs is not None else [])
 
     async def endpoint(request: Request) -> Response:
@@ -36,7 +36,7 @@ def metrics_route(api: PeerApi, jobs: JobsApi | None) -> DescribedRoute:
 
 
 def metrics_text(peers: Sequence[PeerView], jobs: Sequence[JobView]) -> str:
-    """All figures, as this peer knows them. Those of a device carry its name, those of a job its id and name."""
+    """All metrics known to this peer, labelled by device name, or by job id and name."""
     return "".join(f"{line}\n" for line in _lines(peers, jobs))
 
 

@@ -50,7 +50,7 @@ class UpOptions(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class JoinPrompt(Protocol):
-    """Asks the person in front of a device that is not a member yet. Called in the event loop of the peer."""
+    """Prompts the user of a joining device. Called in the peer's event loop."""
 
     def found(self, mesh_names: list[str]) -> None:
         """Report meshes nearby that could be joined."""
@@ -65,14 +65,14 @@ class JoinPrompt(Protocol):
         """Report that the code is wrong; another one may be asked for."""
 
     async def confirm(self, words: str, name: str) -> bool:
-        """Ask whether a member of the mesh `name` shows these words. May be cancelled.
+        """Ask whether a member of mesh `name` shows these words. Cancellable.
 
-        Any device on the network can claim to admit this one; only the person sees whether it is the member that they
-        mean. Returns True where nobody can be asked.
+        Any device on the network can claim to admit this one; only the user can verify it is the intended member.
+        Returns True if not interactive.
         """
 
     async def mine(self, name: str) -> bool:
-        """Ask whether this device is of the same person as that of this name. False where nobody can be asked."""
+        """Ask whether this device has the same owner as the named one. False if not interactive."""
 
     def say(self, text: str) -> None:
         """Report progress."""

@@ -1,7 +1,7 @@
-"""Routes for the page in the owner's browser: its own files, its token, and files of results.
+"""Dashboard routes: its static files, its token, and result files.
 
-The page's files need no token: they say nothing about this peer. Files of results are made by anybody's tasks, so a
-browser shows only pictures, films, sound and plain text of them, and runs nothing.
+Static files need no token, since they reveal nothing about this peer. Result files may come from anyone's tasks, so
+browsers display only images, video, audio and plain text, and execute nothing.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ SHOWN: Final = {
     *(f"video/{kind}" for kind in ("mp4", "webm")),
     *(f"audio/{kind}" for kind in ("mpeg", "ogg", "wav", "flac", "mp4")),
 }
-"""Media types that a browser can show, and in which nothing can run."""
+"""Media types that browsers can display and that cannot run code."""
 _POLICY: Final = (
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; media-src 'self'; "
     "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
@@ -57,7 +57,7 @@ _FILE_HEADERS: Final = {
 
 
 class PageCode(msgspec.Struct, frozen=True):
-    """A code that opens the page once: `path` is the address on this peer, code included."""
+    """A one-time dashboard code; `path` is the URL on this peer, including the code."""
 
     path: str
     expires_in_s: float
@@ -86,10 +86,10 @@ class _Page(msgspec.Struct):
 
 
 def page_routes(access: Access, shared: SharedPage) -> list[BaseRoute]:
-    """Routes for the files of the page, for its way to a token, and for links that others may use."""
+    """Routes for the dashboard's files, token exchange and shared links."""
 
     def dashboard(behind: str = "") -> PageCode:
-        """Open the page in a browser: a code for it, which works once; also `behind` a proxy at that address."""
+        """Create a one-time code to open the dashboard, optionally `behind` a proxy at that address."""
         if behind:
             try:
                 access.stand_behind(behind)
@@ -98,7 +98,7 @@ def page_routes(access: Access, shared: SharedPage) -> list[BaseRoute]:
         return PageCode(f"{PAGE}#code={access.new_code()}", CODE_S)
 
     def exchange(code: str) -> str:
-        """The token of a page, in exchange for the code that opened it."""
+        """Exchange a one-time code for a dashboard token."""
         token = shared.exchange(code) or access.exchange(code)
         if not token:
             hint = "open the page again: meshwit dashboard"
@@ -106,7 +106,7 @@ def page_routes(access: Access, shared: SharedPage) -> list[BaseRoute]:
         return token
 
     def tickets(addresses: list[str]) -> list[str]:
-        """Addresses of files, each with a ticket, by which a browser can show or save them without a token."""
+        """Add tickets to file URLs, so a browser can show or save them without a token."""
         return [access.ticketed(each) for each in addresses[:TICKETS_MAX] if "?" in each]
 
     return [
@@ -135,8 +135,8 @@ async def _page_file(request: Request) -> Response:
 
 
 def file_route(jobs: JobsApi) -> DescribedRoute:
-    """The route for a file of a job's results, by its hash. `?size=` is required; `type` and `name` say how it is
-    given, `save` that it is to be saved, `preview` that a small picture of an image will do."""
+    """Serve a result file by hash. `?size=` is required; `type` and `name` set how it is served, `save` forces a
+    download, and `preview` allows a thumbnail."""
 
     async def endpoint(request: Request) -> Response:
         asked = request.query_params

@@ -33,10 +33,10 @@ def newer_than_peer(peers: Iterable[PeerView], registry: Registry, names: Iterab
 
 
 def explained_by_peers(peers: Iterable[PeerView], registry: Registry, faults: Sequence[Diagnostic]) -> list[Diagnostic]:
-    """The faults of a script; those that a controller which only other peers have may explain say so.
+    """Annotate script errors that a controller installed only on other peers may explain.
 
-    The name of an activity names its controller. That of a type does not, so any controller may have it. That of a
-    constructor may also be a misspelt word of the language, so what it resembles stays.
+    An activity's name identifies its controller; a type may belong to any. A constructor name may also be a misspelt
+    built-in, so its spelling suggestion is kept.
     """
     lacking: dict[tuple[str, str], list[PeerView]] = {}
     for peer in peers:
@@ -59,13 +59,13 @@ def explained_by_peers(peers: Iterable[PeerView], registry: Registry, faults: Se
 
 
 def _prefix(fault: Diagnostic) -> str:
-    """What stands before the dot in the unknown name that a fault tells; empty if it has none."""
+    """The part before the dot in an error's unknown name; empty if none."""
     name, dot, _ = fault.message.partition("`")[2].partition("`")[0].partition(".")
     return name.casefold() if dot else ""
 
 
 def _told(reference: str, version: str, having: Sequence[PeerView]) -> str:
-    """Which peers have a controller, and how it gets here."""
+    """Say which peers have a controller, and how to install it here."""
     names = " and ".join(each.name for each in having)
     own = next((each.name for each in having if each.own), "")
     how = f"on {own}, type `meshwit install` with its folder" if own else "ask there for its package"

@@ -1,7 +1,7 @@
-"""The file `control.json` in a profile folder: the port and the token of a running peer.
+"""`control.json` in a profile folder: a running peer's port and token.
 
-Only the owner's account can read it, since it allows control of the peer. Each start creates a new token. While a
-member starts, also again to use what was installed, the file has no port: whoever looks for the peer waits for it.
+It grants control of the peer, so only the owner can read it. Each start creates a new token. While a member starts,
+or restarts after an installation, the file has no port and clients wait.
 """
 
 from __future__ import annotations
@@ -103,8 +103,7 @@ def starting() -> RuntimeFile:
 
 
 def running(home: Path | None = None, *, patient: bool = True) -> Iterator[tuple[Path, RuntimeFile]]:
-    """The profile folders of a home folder whose peer runs, with their files. Who is `patient` waits for a peer that
-    starts."""
+    """The profile folders with a running peer, and their files. `patient` waits for a starting peer."""
     for folder in profile_folders(home_folder(home)):
         if patient:
             _wait_for_start(folder)
@@ -114,7 +113,7 @@ def running(home: Path | None = None, *, patient: bool = True) -> Iterator[tuple
 
 
 def after_restart(folder: Path, before: RuntimeFile) -> RuntimeFile | None:
-    """The new content of the file if the peer has started again in its process; waits if it is starting."""
+    """The file's new content if the peer restarted in its process; waits if it is starting."""
     _wait_for_start(folder)
     found = read(folder)
     return found if found is not None and found != before and found.pid == before.pid else None

@@ -1,5 +1,5 @@
-"""The certificate by which browsers of other devices reach the page. It stays the same over restarts, so that a browser
-warns of it once, and its fingerprint can be compared."""
+"""The shared dashboard's TLS certificate. It persists across restarts, so browsers warn only once and its
+fingerprint can be compared."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def fingerprint(path: Path) -> str:
 
 
 def _made() -> bytes:
-    key = ec.generate_private_key(ec.SECP256R1())  # browsers know no Ed25519, the kind of a peer's own key
+    key = ec.generate_private_key(ec.SECP256R1())  # browsers do not support Ed25519, the peer key type
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, _NAME)])
     now = datetime.datetime.now(datetime.UTC)
     certificate = (

@@ -1,7 +1,7 @@
-"""Access of other people to the page: each request carries the key of a share, which says what it may do.
+"""Shared dashboard access: each request carries a share key that determines its permissions.
 
-Nobody but the owner gives access to others, stops the peer or has it run commands. Jobs that others start read no files
-of this device, unless they may do all.
+Only the owner can grant access, stop the peer or make it run commands. Other users' jobs cannot read this device's
+files without full access.
 """
 
 from __future__ import annotations
@@ -30,14 +30,14 @@ _REFUSALS: Final = {
 
 
 class SharedAccess:
-    """Decides whose requests pass on the port for others."""
+    """Authorizes requests on the shared port."""
 
     def __init__(self, shares: Shares, tickets: Access) -> None:
         self._shares = shares
         self._tickets = tickets
 
     def exchange(self, key: str) -> str:
-        """The token of a page that shows a key: the key itself, so that it holds after a restart."""
+        """Return the key itself as the dashboard token, so it survives restarts."""
         return key if self._shares.of(key) is not None else ""
 
     def admits(self, scope: Scope) -> bool:
@@ -71,7 +71,7 @@ def _allows(share: PageShare, reads: bool, path: str) -> bool:
 
 
 class SharedJobs:
-    """Notes the jobs that people start, and keeps those from the files of this device."""
+    """Records jobs started through shares, and denies them this device's files."""
 
     def __init__(self, app: AsgiApp, access: SharedAccess, shares: Shares) -> None:
         self._app = app
@@ -79,7 +79,7 @@ class SharedJobs:
         self._shares = shares
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Answer one request."""
+        """Handle one request."""
         share = self._access.share_of(scope)
         if share is None or share.may == "all" or not _STARTING.fullmatch(scope["path"]):
             await self._app(scope, receive, send)
@@ -101,7 +101,7 @@ class SharedJobs:
             nonlocal status
             status = message.get("status", status)
             if status == 200 and message.get("body"):
-                with contextlib.suppress(OSError):  # a full disk: the job runs, and only its owner can steer it
+                with contextlib.suppress(OSError):  # disk full: the job runs, but only the owner can control it
                     self._shares.started(share, msgspec.json.decode(message["body"], type=str))
             await send(message)
 

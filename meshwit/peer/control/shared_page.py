@@ -1,4 +1,4 @@
-"""The page for other people: served to their browsers on all networks of this device, from the first share on."""
+"""Serve the dashboard to other users on all network interfaces, once a share exists."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ else:
 
 
 class SharedPage:
-    """Gives links to the page, takes them back, and listens while there are any.
+    """Creates and revokes dashboard links, and listens while any exist.
 
     Args:
         folder: the profile folder.
-        tickets: those of the owner's page are good here too.
+        tickets: the owner's dashboard tickets, also valid here.
     """
 
     def __init__(self, folder: Path, tickets: Access, limits: ControlLimits) -> None:
@@ -43,14 +43,14 @@ class SharedPage:
         self.exchange = self._access.exchange
 
     async def start(self, app: AsgiApp) -> None:
-        """Answer requests by `app`, as soon as there is a share. A port that is taken is no reason not to start."""
+        """Serve `app` once a share exists. A port in use does not prevent startup."""
         self._app = app
         if self._shares.all:
             with contextlib.suppress(OSError):
                 await self._listen()
 
     async def close(self) -> None:
-        """Close all connections of others."""
+        """Close all shared connections."""
         server, self._server = self._server, None
         if server is not None:
             await server.close()
@@ -61,8 +61,8 @@ class SharedPage:
             self._server.cut(client)
 
     async def share(self, name: str, may: May, picture: bool = False) -> SharedLink:
-        """Let somebody look at the page from another device, steer own jobs, or do all that it offers; with `picture`
-        the link is a QR code as well."""
+        """Let someone on another device view the dashboard, control their own jobs, or have full access. `picture`
+        adds a QR code of the link."""
         async with self._turn:
             try:
                 await self._listen()
@@ -77,16 +77,16 @@ class SharedPage:
         return SharedLink(address, mark, may, segno.make(address, error="l").svg_data_uri(scale=5) if picture else "")
 
     def shares(self) -> list[ShareView]:
-        """Who may see the page from other devices."""
+        """List who may access the dashboard from other devices."""
         return [ShareView(each.name, each.may, len(each.jobs)) for each in self._shares.all]
 
     async def unshare(self, name: str) -> None:
-        """Take a link back: its pages are shut out at once."""
+        """Revoke a link, with immediate effect."""
         async with self._turn:
             if not self._shares.remove(name):
                 known = ", ".join(each.name for each in self._shares.all) or "nobody"
                 raise PeerError(f'the page is not shared with "{name}"', f"it is shared with {known}")
-            await self.close()  # streams that are open would go on
+            await self.close()  # open streams would otherwise continue
             if self._shares.all:
                 await self._listen()
 
@@ -125,7 +125,7 @@ def _listener(host: str, port: int) -> socket.socket:
 
 
 def own_address() -> str:
-    """The address of this device in the network of its usual route; that of this device for itself without one."""
+    """This device's address on its default route, or loopback without one."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         try:
             probe.connect(("192.0.2.1", 9))  # an address for documentation; nothing is sent

@@ -1,6 +1,6 @@
-"""Shares of the page: who else may look at this mesh in a browser, or steer jobs, and by which key.
+"""Dashboard shares: who else may view this mesh or control jobs, and with which key.
 
-The file keeps a digest of each key, so that nobody who reads it can use one. The key itself is in the link alone.
+The file stores only key digests, so reading it grants nothing. The key itself exists only in the link.
 """
 
 from __future__ import annotations
@@ -45,11 +45,11 @@ class _Stored(msgspec.Struct, frozen=True):
 
 
 class Shares:
-    """The shares of one profile, as its folder keeps them.
+    """A profile's stored shares.
 
     Attributes:
-        port: on which others reach the page; 0 before the first share.
-        all: the shares, the oldest first.
+        port: the shared dashboard's port; 0 before the first share.
+        all: the shares, oldest first.
     """
 
     def __init__(self, folder: Path) -> None:
@@ -62,7 +62,7 @@ class Shares:
         self.all = stored.shares
 
     def add(self, name: str, may: May) -> str:
-        """Let somebody in; an earlier share of that name ends. Returns the key. Raises ValueError and OSError."""
+        """Add a share, replacing any of that name. Returns the key. Raises ValueError and OSError."""
         others = [each for each in self.all if each.name != name]
         if not name.strip() or len(name) > NAME_LENGTH_MAX or not name.isprintable():
             raise ValueError(f"a share needs a name of at most {NAME_LENGTH_MAX} characters")
@@ -73,7 +73,7 @@ class Shares:
         return key
 
     def remove(self, name: str) -> bool:
-        """Take a share back; False if there is none of that name. Raises OSError."""
+        """Revoke a share; False if there is none of that name. Raises OSError."""
         rest = [each for each in self.all if each.name != name]
         found = len(rest) < len(self.all)
         if found:
@@ -93,7 +93,7 @@ class Shares:
         ])  # fmt: skip
 
     def listen_on(self, port: int) -> None:
-        """Note the port, so that links hold after the next start. Raises OSError."""
+        """Save the port, so links survive a restart. Raises OSError."""
         if port != self.port:
             self.port = port
             self._keep(self.all)

@@ -33,7 +33,7 @@ from meshwit.peer.control.job_messages import (
 Outcome = tuple[int, Any | TaskFault]
 
 MEMORY_SHARE_MAX: Final = 1 / 16
-"""Of this device, for the items of one stream. Lower: slots of a mesh stay without work if items are large."""
+"""Fraction of device memory for one stream's items. If lower, large items leave slots idle."""
 OUTCOMES_MAX: Final = 1024
 EVENTS_MAX: Final = 4096
 OUTCOMES_BYTES: Final = 32 * 1024 * 1024

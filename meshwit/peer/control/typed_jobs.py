@@ -1,4 +1,4 @@
-"""Jobs whose script and parameters a person types: checked, planned and started by requests in JSON."""
+"""Check, plan and start jobs from user-typed scripts and parameters, via JSON requests."""
 
 from __future__ import annotations
 
@@ -59,12 +59,12 @@ class CheckedScript(msgspec.Struct, frozen=True):
 
 
 async def check_script(jobs: JobsApi, asked: TypedScript) -> CheckedScript:
-    """The faults of a script, its jobs and their parameters."""
+    """A script's errors, jobs and parameters."""
     return await jobs.check(asked)
 
 
 async def plan_job(jobs: JobsApi, asked: TypedJob) -> list[str]:
-    """The shares of the devices in each Grid step of a job, as lines for people; runs nothing."""
+    """Each device's share of each Grid step, as human-readable lines; runs nothing."""
     return await jobs.plan(await jobs.typed(asked))
 
 

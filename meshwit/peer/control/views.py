@@ -1,6 +1,6 @@
-"""Records in which a peer describes the mesh, its peers and its jobs. They cross as JSON.
+"""JSON records describing the mesh, its peers and its jobs.
 
-New fields have defaults and unknown ones are ignored, so that an older command line can read a newer peer.
+New fields have defaults and unknown ones are ignored, so an older CLI works with a newer peer.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import msgspec
 
 InviteKind = Literal["code", "token"]
 May = Literal["look", "steer", "all"]
-"""What a link to the page allows: to look; also to start jobs and steer these; or all that the page offers."""
+"""A dashboard link's permissions: view; also start and control one's own jobs; or full access."""
 Sign = Literal["ok", "warn", "fail"]
 
 
@@ -74,12 +74,12 @@ class PeerView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class OfferView(msgspec.Struct, frozen=True, kw_only=True):
-    """A device that says that it and this one are one person's: `meshwit mine` agrees.
+    """A device claiming the same owner as this one; `meshwit mine` confirms.
 
     Attributes:
-        id: of the device.
-        name: of the device.
-        person: name of its person; empty if it is nobody's.
+        id: the device id.
+        name: the device name.
+        person: its owner's name; empty if unowned.
     """
 
     id: str = ""
@@ -126,14 +126,14 @@ class MeshView(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         peers_known: number of peers, including dead ones and those only heard of.
         open: the mesh admits every device (`--open`).
-        pending: devices that wait for `meshwit approve`.
+        pending: devices waiting for `meshwit approve`.
         other_meshes: names of other meshes nearby.
         up_s: seconds since this peer started.
         port: port for other peers.
         home: the configuration folder.
-        when: `always`, `idle` or `plugged-in`: the times at which it works for others.
-        notices: faults of this device that its owner should end.
-        offers: devices that say that this one and they are one person's.
+        when: when it works for others: `always`, `idle` or `plugged-in`.
+        notices: problems on this device for its owner to fix.
+        offers: devices claiming the same owner.
     """
 
     name: str = ""
@@ -153,11 +153,11 @@ class MeshView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SharedLink(msgspec.Struct, frozen=True):
-    """A link to the page for somebody, which holds until it is taken back.
+    """A shared dashboard link, valid until revoked.
 
     Attributes:
-        fingerprint: of the certificate; a browser shows it with its warning.
-        picture: the address as a QR code, in a data URI; empty if it was not asked for.
+        fingerprint: the certificate's, as shown in the browser's warning.
+        picture: the URL as a QR code data URI; empty unless requested.
     """
 
     address: str
@@ -167,7 +167,7 @@ class SharedLink(msgspec.Struct, frozen=True):
 
 
 class ShareView(msgspec.Struct, frozen=True):
-    """A share of the page for its owner; `jobs` counts those that the person started."""
+    """A dashboard share as its owner sees it; `jobs` counts those its user started."""
 
     name: str
     may: May

@@ -1,7 +1,6 @@
-"""Background peers that wait to be admitted to a mesh. They have no control API yet, but can be found and ended.
+"""Find and stop background peers awaiting admission, which have no control API yet.
 
-Each has a file `waiting-<pid>.json` in the home folder. It holds the start time of the process too, since its number
-may belong to another process by now.
+Each has a `waiting-<pid>.json` in the home folder. It includes the process start time, since PIDs are reused.
 """
 
 from __future__ import annotations
@@ -71,7 +70,7 @@ def waiting(home: Path) -> list[psutil.Process]:
 
 @cache
 def tell_of_waiting() -> None:
-    """Say, once in a process, that it works alone although `meshwit up` was typed."""
+    """Warn once per process that it works alone despite `meshwit up`."""
     with contextlib.suppress(OSError, RuntimeError):  # RuntimeError: a user without a home
         if waiting(default_folder()):
             logging.getLogger(__name__).warning(

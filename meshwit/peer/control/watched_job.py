@@ -115,7 +115,7 @@ class WatchedJob:
                     return None
 
     def pause(self) -> None:
-        """Start no new task until `resume`; running tasks end."""
+        """Start no new tasks until `resume`; running tasks finish."""
         self._job.pause()
 
     def resume(self) -> None:

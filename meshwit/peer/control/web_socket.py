@@ -1,7 +1,7 @@
-"""A WebSocket to a peer of this device: as much of RFC 6455 as its control API needs, from the side of a client.
+"""A minimal RFC 6455 WebSocket client for the local peer's control API.
 
-Client libraries take longer to import than all else that a command needs for a job which the running peer leads. A
-thread reads all the time, so that a program that is slow to take messages does not look like one that hangs.
+Client libraries take longer to import than everything else a command needs to submit a job. A thread reads
+continuously, so a slow consumer does not appear hung.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ MESSAGE_BYTES_MAX: Final = 256 * 1024 * 1024
 OPEN_TIMEOUT_S: Final = 5.0
 PING_S: Final = 20.0
 SILENCE_S: Final = 80.0
-"""A peer from which nothing came for so long, in spite of pings, hangs."""
+"""A peer silent for this long despite pings is considered hung."""
 CLOSE_TIMEOUT_S: Final = 1.0
 TOO_LARGE: Final = 1009
 _HEAD_BYTES_MAX: Final = 65536
@@ -31,7 +31,7 @@ _TEXT, _BINARY, _CLOSE, _PING, _PONG = 1, 2, 8, 9, 10
 
 
 class NotOpenedError(Exception):
-    """The answer is no WebSocket, but this HTTP status and body."""
+    """The handshake was rejected with this HTTP status and body."""
 
     def __init__(self, status: int, body: bytes) -> None:
         super().__init__(f"HTTP status {status}")
@@ -157,7 +157,7 @@ class WebSocket:
         self._read += data
 
     def _take(self, count: int) -> bytearray:
-        """The next bytes. While none come the peer is asked whether it lives; raises TimeoutError if it does not."""
+        """Read the next bytes, pinging the peer while idle. Raises TimeoutError if it does not respond."""
         heard = time.monotonic()
         while len(self._read) < count:
             try:

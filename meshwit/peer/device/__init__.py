@@ -1,1 +1,1 @@
-"""Shared memory between peers of one user on one device: proofs that they are, and the transfer of large buffers."""
+"""Shared memory between one user's peers on a device: proof of colocation, and large buffer transfer."""

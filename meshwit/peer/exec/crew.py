@@ -20,7 +20,7 @@ from meshwit.peer.exec.worker_process import WorkerProcess
 _END_S: Final = 10.0  # limit for a process that the system cannot end
 _LOOK_S: Final = 0.002
 _FAMILY_AFTER_S: Final = 0.1
-"""For so long a task may run before its processes are searched for: that reads all processes of the device."""
+"""Delay before searching for a task's child processes, which scans every process on the device."""
 
 OnFrame: TypeAlias = Callable[[int, WorkerProcess, memoryview, memoryview], None]
 OnExit: TypeAlias = Callable[[int, WorkerProcess, Progress], None]

@@ -1,4 +1,4 @@
-"""Describes why a process ended, for people."""
+"""Human-readable descriptions of why a process exited."""
 
 from __future__ import annotations
 

@@ -1,16 +1,14 @@
-"""Ends calls that use files of the program on another device than the program's, where other files, or none, lie.
+"""Abort a remote call that accesses the caller's files, so it can rerun on the caller's device.
 
-A function may ask whether a file exists, list a folder, delete, or start a program. None of that fails on the wrong
-device, and its results would be wrong in silence. So the whole call ends there, also if it catches the exception,
-and the device of the program makes it. The process makes no further call, and is replaced: the call may have left a
-figure half drawn, or a lock taken.
+Checking for a file, listing a folder, deleting or starting a program would silently give wrong results on another
+device. So the whole call is aborted, even if it catches the exception. The process takes no more calls and is
+replaced, since the call may have left a figure half drawn or a lock held.
 
-Threads and `multiprocessing` children of the call are watched too. An exception there would leave the call waiting for
-them, so they write the reason to a file and stop, and a thread of the worker process abandons the call.
+The call's threads and `multiprocessing` children are watched too. Raising there would leave the call waiting, so
+they write the reason to a file and stop, and a worker thread abandons the call.
 
-Installed packages and temporary files stay in reach, hidden files for packages too, and drives of the network,
-which hold the same files everywhere. Of libraries that open files without Python, those in `native_files` are
-noticed.
+Installed packages, temporary files and network drives (the same everywhere) stay accessible, as do hidden files for
+packages. Libraries that bypass Python are detected if listed in `native_files`.
 """
 
 from __future__ import annotations
@@ -59,9 +57,9 @@ _PATHS_IN: Final[dict[str, int]] = {
 _LISTS: Final = frozenset({"os.listdir", "os.scandir", "glob.glob", "pathlib.Path.glob", "pathlib.Path.rglob"})
 _PROGRAMS: Final = frozenset({"subprocess.Popen", "os.system", "os.exec", "os.posix_spawn", "os.spawn"})
 _WITH_DATA: Final = ("/opt", "/var", "/run")
-"""Folders of the system in which people also keep data."""
+"""System folders that may also hold user data."""
 _OF_PEOPLE: Final = ("/run/media/", "/var/log/", "/var/www/", "/var/mnt/")
-"""No package uses these on its own account."""
+"""User data folders that no package uses internally."""
 _SYSTEM: Final = (
     "/usr", "/etc", "/lib", "/lib32", "/lib64", "/bin", "/sbin", "/proc", "/sys", "/dev", *_WITH_DATA,
     "/System", "/Library", "/Applications", "/private/etc", "/private/var/db",
@@ -78,28 +76,28 @@ _OF_PYTHON: Final = frozenset({
     "_frozen_importlib", "_frozen_importlib_external", "meshwit.plugins.wheels", "matplotlib",
     "matplotlib.font_manager",
 })  # fmt: skip
-"""Modules that ask for files on their own account."""
+"""Modules that access files for their own purposes."""
 
 
 _GO_ON: Final = frozenset({"_rmtree_safe_fd", "_rmtree_safe_fd_step", "_rmtree_unsafe", "_fwalk"})
-"""Functions of Python that go on from an open folder, by names relative to it; the folder itself was checked."""
+"""Standard library functions that use paths relative to an open folder, which was already checked."""
 
 
 class ForeignFileError(BaseException):
-    """A function uses a file of its program's device."""
+    """A function accessed a file on its caller's device."""
 
 
 class ForeignFiles:
-    """Watches over the files that functions use in this worker process.
+    """Monitors file access by functions in this worker process.
 
     Args:
-        folder: the current one of the process, below `ABOVE`; empty before each call.
-        own: folders that the process itself needs.
-        modules: beginning of the folders with the program's modules, which other files lie beside at home.
+        folder: the working directory, below `ABOVE`; empty before each call.
+        own: folders the process itself needs.
+        modules: prefix of the folders with the caller's modules, which have other siblings on its device.
     """
 
     are_watched = False
-    """True in a process that works for the program of another device."""
+    """True in a process working for a remote caller."""
 
     def __init__(self, folder: Path, own: list[Path], modules: Path) -> None:
         ForeignFiles.are_watched = True
@@ -115,7 +113,7 @@ class ForeignFiles:
         temporary = _as_folder(tempfile.gettempdir()), os.path.join(tempfile.gettempdir(), "")
         self._free = (*self._needed, *temporary, *map(_as_folder, _SYSTEM))
         self._free_at_home = (*self._needed, *(each for each in self._free if each.startswith(self._home)))
-        """A home may itself lie in a folder of the system, such as `/var/home`."""
+        """A home folder may be inside a system folder, such as `/var/home`."""
         self._scratch = (*self._needed, *temporary, _as_folder("/var/tmp"), "/var/tmp/")
         self._with_data = tuple(map(_as_folder, _WITH_DATA))
         self._made_now: list[str] = []
@@ -153,7 +151,7 @@ class ForeignFiles:
         return os.fsdecode(self._refusal_file.read_bytes()) if self._exists(str(self._refusal_file)) else ""
 
     def checked(self, function: Callable[[Any], Any]) -> Callable[[Any], Any]:
-        """The function, which fails if it uses a file of its program, or leaves one."""
+        """Wrap a function to fail if it accesses a caller's file or leaves one behind."""
 
         def call(item: Any) -> Any:
             if self._refused:
@@ -181,7 +179,7 @@ class ForeignFiles:
         return call
 
     def _tell_left(self) -> None:
-        """Say once that a call has left a file under a name of its own choice, as in the temporary folder."""
+        """Warn once that a call left behind a file it named itself, e.g. in the temporary folder."""
         for path in self._written_now:
             is_private = path.startswith((*self._needed, *self._made_now, "/dev/", "/proc/")) or _is_hidden(path)
             if path.startswith(self._free) and not is_private and os.path.isfile(path):
@@ -201,7 +199,7 @@ class ForeignFiles:
             raise ForeignFileError(_told(left[0]))
 
     def _audit(self, event: str, arguments: tuple[Any, ...]) -> None:
-        if event in ("tempfile.mkstemp", "tempfile.mkdtemp"):  # no constant: at exit, those of a module are gone
+        if event in ("tempfile.mkstemp", "tempfile.mkdtemp"):  # not a constant: module globals are gone at exit
             self._made_now.append(os.fsdecode(arguments[0]))
         elif event == "pickle.find_class" and arguments in _SHARED_STATE and _is_sent_by_program():
             self._refuse(SHARES)
@@ -235,9 +233,9 @@ class ForeignFiles:
         return asked
 
     def _check(self, given: Any, *, lists: bool = False) -> None:
-        """Raise ForeignFileError for a file of the program."""
+        """Raise ForeignFileError for one of the caller's files."""
         if not isinstance(given, str | bytes | os.PathLike):
-            return  # the number of an open file
+            return  # a file descriptor
         path = os.fsdecode(given)
         if path in ("", ":memory:") or (path[0], path[-1]) == ("<", ">"):  # a SyntaxError opens `<string>`
             return
@@ -245,7 +243,7 @@ class ForeignFiles:
             self._refuse(_told(self._as_written(path)))
 
     def _as_written(self, path: str) -> str:
-        """The path without the folders that stand for those of the program."""
+        """The path without the placeholders for the caller's folders."""
         if not path.startswith((self._modules, self._here)):
             return path
         below = Path(path).parts[len(Path(self._modules).parts) :]
@@ -270,7 +268,7 @@ class ForeignFiles:
         return not _is_hidden(full) or self._is_asked_by_program()
 
     def _is_asked_by_program(self) -> bool:
-        """True if code of the program asks for a file, and no package on its account."""
+        """True if the caller's code, rather than a package, is accessing the file."""
         code = _asking_code()
         return code is not None and not code.co_filename.startswith(self._installed)
 
@@ -320,7 +318,7 @@ def _is_sent_by_program() -> bool:
 
 
 def _asks_for_itself() -> bool:
-    """True if Python or a package asks for a file on its own account, as for the source of a line in a traceback."""
+    """True if Python or a package accesses a file for itself, such as for a traceback's source line."""
     frame = sys._getframe(2)
     while frame is not None:
         name = str(frame.f_globals.get("__name__", ""))
@@ -334,7 +332,7 @@ def _asks_for_itself() -> bool:
 
 @lru_cache(1)
 def _network_folders() -> tuple[str, ...]:
-    """Folders where drives of the network are mounted."""
+    """Mount points of network drives."""
     return ("\\\\", "//", *_mounted())
 
 

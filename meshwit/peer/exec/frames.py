@@ -60,7 +60,7 @@ class FrameReader:
 
     def __init__(self) -> None:
         self._begun: bytearray | mmap.mmap = bytearray()
-        """Of the next frame. A long one gets all its room at once: to move or join it would hold up the loop."""
+        """The next frame so far. A large one is preallocated, since moving or joining it would block the loop."""
         self._missing = 0
 
     def feed(self, data: bytes | bytearray) -> list[tuple[memoryview, memoryview]]:

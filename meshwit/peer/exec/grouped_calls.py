@@ -16,9 +16,9 @@ from meshwit.plugins.fresh_callables import FIXED, fresh
 from meshwit.plugins.python import function_of, loaded, pickled_reason, pickled_result
 
 GROUP_S_MAX: Final = 0.1
-"""Calls that have not begun after this time go back: they may be long ones, which other slots should share."""
+"""Calls not started by this time are returned: they may be long, and other slots should share them."""
 PRINTED_MAX: Final = 4096
-"""Characters of output after which they go back too: that of one task is limited."""
+"""Calls are also returned after this many output characters, since task output is limited."""
 WRITE_S_MIN: Final = 6e-7
 """A shorter call cannot have printed, and asking the system would take longer than the call."""
 
@@ -38,11 +38,11 @@ class FlatCalls:
 
 
 class GroupOutcome(NamedTuple):
-    """What became of the first calls of a group.
+    """The outcome of a group's first calls.
 
     Attributes:
         values: their results; a tuple is a pickle with its buffers.
-        failure: the pickled exception of the call behind them, if it has failed on the program's device.
+        failure: the next call's pickled exception, if it failed on the caller's device.
     """
 
     values: list[Any]
@@ -51,13 +51,13 @@ class GroupOutcome(NamedTuple):
 
 
 def call_all(function: Callable[..., Any], code: bytes | None, calls: Iterable[Any], first: int) -> GroupOutcome:
-    """Make calls until one fails or the time is over.
+    """Run calls until one fails or time runs out.
 
     Args:
-        function: unless `code` has it by value.
-        calls: for each a tuple of its arguments, or a list of its pickle and buffers, so that no two calls share
-            a value that they can change.
-        first: place of the first in its `map`, for what they print.
+        function: used unless `code` holds it by value.
+        calls: each an argument tuple, or a list of pickle and buffers, so that calls share
+            no mutable values.
+        first: the first call's `map` index, used to label output.
     """
     function = fresh(function) if code is None else function_of(code)
     values: list[Any] = []

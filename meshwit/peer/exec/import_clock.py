@@ -50,7 +50,7 @@ class ImportClock:
             began = cells[progress_page.IMPORTING_NS] = time.perf_counter_ns()
             try:
                 return load(*arguments, **named)
-            finally:  # in this order: a reader in between takes the task for younger, never for older
+            finally:  # in this order, so a concurrent reader can only underestimate the task's age
                 cells[progress_page.STARTED_NS] += time.perf_counter_ns() - began
                 cells[progress_page.IMPORTING_NS] = 0
 

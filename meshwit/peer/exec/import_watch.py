@@ -1,4 +1,4 @@
-"""Tells of modules while they are imported, before their importer goes on."""
+"""Hook module imports before the importer continues."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from types import ModuleType
 
 
 class ImportWatch(importlib.abc.MetaPathFinder):
-    """For the front of `sys.meta_path`. Finds nothing itself: modules among `names` run in a block of `loading`."""
+    """Goes first in `sys.meta_path`. Finds nothing itself, but runs modules in `names` inside `loading`."""
 
     def __init__(self, names: Container[str], loading: Callable[[ModuleType], AbstractContextManager[None]]) -> None:
         self._names = names
@@ -37,6 +37,6 @@ class ImportWatch(importlib.abc.MetaPathFinder):
 def found_after(
     finder: importlib.abc.MetaPathFinder, name: str, path: Sequence[str] | None, target: ModuleType | None
 ) -> importlib.machinery.ModuleSpec | None:
-    """The module as the finders behind one in `sys.meta_path` find it."""
+    """Find a module using the finders after this one in `sys.meta_path`."""
     others = (each for each in sys.meta_path[sys.meta_path.index(finder) + 1 :] if hasattr(each, "find_spec"))
     return next(filter(None, (each.find_spec(name, path, target) for each in others)), None)

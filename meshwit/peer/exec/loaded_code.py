@@ -1,4 +1,4 @@
-"""Has a worker process import its program's modules as the program has them, whatever their files hold by now."""
+"""Make a worker import the caller's modules as loaded, even if their files have changed."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def is_compiled(code: bytes) -> bool:
 
 
 def code_object(code: bytes, file: str) -> CodeType:
-    """The code of a module from either. Raises SyntaxError, ValueError and EOFError."""
+    """A module's code object, from source or bytecode. Raises SyntaxError, ValueError and EOFError."""
     if is_compiled(code):
         return cast(CodeType, marshal.loads(code[_HEADER_BYTES:]))
     return compile(code, file, "exec", dont_inherit=True)

@@ -1,7 +1,6 @@
-"""A local line: messages between a program and a worker process on the same device, with as few steps as possible.
+"""A low-latency connection between a caller and a worker process on the same device.
 
-Both prove that they know the key of the line before they send anything else: where a system has no sockets in the file
-system, any user of the device can connect.
+Both sides first prove they know the key: without Unix sockets, any local user can connect.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ from typing import Final, TypeAlias
 from meshwit.system import SYSTEM
 
 Address: TypeAlias = str | tuple[str, int]
-"""Path of a socket in the file system, or a port of the device."""
+"""A Unix socket path, or a local port."""
 _LENGTH: Final = struct.Struct("<I")
 _ROOM: Final = 1 << 16
 _PROOF_S: Final = 1.0
@@ -27,7 +26,7 @@ _PATH_FAMILY: Final = SYSTEM.local_socket_family()
 
 
 class LocalLine:
-    """One end of a line; use it as a block."""
+    """One end of a connection; a context manager."""
 
     def __init__(self, connection: socket.socket) -> None:
         self._socket = connection
@@ -42,7 +41,7 @@ class LocalLine:
         self._socket.close()
 
     def hang_up(self) -> None:
-        """Close the line at both ends, also while another thread waits for a message."""
+        """Close both ends, even while another thread is receiving."""
         with suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)
 
@@ -78,7 +77,7 @@ class LocalLine:
 
 
 class Listener:
-    """Waits for the other end of one line; use it as a block. Raises OSError."""
+    """Listens for one connection; a context manager. Raises OSError."""
 
     def __init__(self) -> None:
         self.key: Final = os.urandom(32)
@@ -102,7 +101,7 @@ class Listener:
         shutil.rmtree(self._folder, ignore_errors=True)
 
     def accept(self, timeout_s: float) -> LocalLine | None:
-        """The line; None if nobody who knows the key comes within that time."""
+        """Accept a connection; None if no client with the key connects in time."""
         self._socket.settimeout(timeout_s)
         try:
             connection, _ = self._socket.accept()
@@ -118,7 +117,7 @@ class Listener:
 
 
 def connect(address: Address, key: bytes) -> LocalLine:
-    """Open a line to a listener. Raises OSError."""
+    """Connect to a listener. Raises OSError."""
     connection = socket.socket(_PATH_FAMILY if _PATH_FAMILY and isinstance(address, str) else socket.AF_INET)
     line = LocalLine(connection)
     try:

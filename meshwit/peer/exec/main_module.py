@@ -35,7 +35,7 @@ class MainNames:
     def snapshot(self) -> bytes:
         """A pickle of the names, without the values that cannot be pickled."""
         names = {name: value for name, value in self._visible().items() if not name.startswith("__")}
-        with suppress(Exception):  # pickle raises all kinds
+        with suppress(Exception):  # pickle can raise anything
             return dumps_by_value(names)
         for name, value in list(names.items()):
             try:

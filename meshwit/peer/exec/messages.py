@@ -29,12 +29,12 @@ class SegmentRef(msgspec.Struct, frozen=True, array_like=True):
 Place: TypeAlias = int | SegmentRef
 """Place of a buffer: in this frame behind the message (given by its size in bytes), or in a segment."""
 Later: TypeAlias = Callable[[Iterator[None]], None]
-"""Takes a long copy, to do it part by part."""
+"""Schedules a large copy to run in chunks."""
 
 
 class Encoded(msgspec.Struct, frozen=True, array_like=True):
-    """A value encoded by `meshwit.codec`: its header, and the places of its buffers in order. The pool copies no
-    long header: it reads one where it arrived, and sends one as a last buffer, with an empty header here."""
+    """A value encoded by `meshwit.codec`: its header and buffer locations, in order. The pool never copies a large
+    header: it reads it in place, and sends it as the last buffer with this header empty."""
 
     header: memoryview
     places: list[Place] = []
@@ -48,7 +48,7 @@ FailureKind: TypeAlias = Literal["raised", "unencodable", "unloadable", "killed"
 
 
 CUT_OFF: Final = "ForeignFileError"
-"""Type of the failure of a call that `foreign_files` has ended."""
+"""Failure type of a call aborted by `foreign_files`."""
 
 
 class TaskFailure(msgspec.Struct, frozen=True, array_like=True):
@@ -75,7 +75,7 @@ class TaskFailure(msgspec.Struct, frozen=True, array_like=True):
 
 
 class UnfitWorkerError(Exception):
-    """A loader raises it if this worker process cannot work for its peer: a fault of no step and no item."""
+    """Raised by a loader if this process cannot work for its peer; no step or item is at fault."""
 
 
 class PrepareProgram(msgspec.Struct, frozen=True, array_like=True, tag=1):

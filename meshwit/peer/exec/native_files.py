@@ -1,7 +1,7 @@
-"""Lets functions of libraries that open files by themselves say so, as Python's own `open` does.
+"""Make native libraries raise audit events when they open files, as Python's `open` does.
 
-Such libraries are written in C or Rust, and Python raises no audit event for what they open. On the device of another
-program `foreign_files` has to hear of it. So the functions listed here raise the event `open` with their path.
+C and Rust libraries bypass Python's audit hooks, which `foreign_files` relies on for remote calls. The functions
+listed here are wrapped to raise the `open` event with their path.
 """
 
 from __future__ import annotations
@@ -55,9 +55,9 @@ OPENERS: Final[Mapping[str, tuple[str, ...]]] = {
     "SimpleITK": ("ReadImage", "WriteImage"),
     "soundfile": ("SoundFile", "read", "write"),
 }  # fmt: skip
-"""Functions and classes by module. Their path is the first argument that is one, or a list that begins with one."""
+"""Functions and classes by module. The path is the first argument that is a path, or a list starting with one."""
 HOLDERS: Final = frozenset({"pyarrow._fs"})
-"""Modules of objects that stand for files, as those in a dataset do: to unpickle one is to use a file."""
+"""Modules whose objects represent files, as in a dataset; unpickling one counts as file access."""
 QUERIES: Final[Mapping[str, tuple[str, ...]]] = {
     "duckdb": tuple(
         f"{owner}{name}"
@@ -74,12 +74,12 @@ _IN_QUERY: Final = lazy_pattern(
     r"|(?:'|^)((?:~|[A-Z]:)?[/\\][^'%]+\.(?:[ct]sv|parquet|(?:nd)?jsonl?|xlsx|(?:duck)?db|gz))(?:'|$)",
     re.IGNORECASE,
 )
-"""A path: in a function that reads, behind a keyword, or a full one of a table anywhere."""
+"""A path in a reader function or after a keyword, or a table's full path anywhere."""
 _COMPUTED: Final = lazy_pattern(rf"{_READER}[^']|\bcopy\s+\w+\s+from\s+[?$]|\bto\s+[?$]", re.IGNORECASE)
 """A path that a parameter or an expression gives."""
 _SCAN: Final = lazy_pattern(r"SCAN \[(?!\d+ in-mem)([^\],]*)")
 _OF_PATHS: Final = lazy_pattern(r"file|path|source|where|dir|database|dest|font|workbook|target|^(?:name|fp)$", re.I)
-"""Names of arguments that may be paths; `compression="zstd"` is none."""
+"""Argument names that may hold paths, unlike `compression="zstd"`."""
 _IMMUTABLE: Final = 1 << 8
 """`Py_TPFLAGS_IMMUTABLETYPE`."""
 _Wrapper: TypeAlias = Callable[[Callable[..., Any]], Callable[..., Any]]
@@ -110,7 +110,7 @@ def _watch(module: ModuleType) -> None:
 
 
 def _changeable(module: ModuleType, name: str) -> object:
-    """A class of a module. One that takes no other methods is replaced by a subclass with the same instances."""
+    """A patchable version of a module's class. An immutable one is replaced by a subclass with the same instances."""
     found = getattr(module, name, None)
     if isinstance(found, type) and found.__flags__ & _IMMUTABLE:
         with suppress(TypeError):
@@ -139,7 +139,7 @@ def _tell(paths: Iterable[str]) -> None:
 
 
 def _opening(function: Callable[..., Any]) -> Callable[..., Any]:
-    """The function, which raises the audit event `open` for its path."""
+    """Wrap a function to raise the `open` audit event for its path."""
 
     @wraps(function, updated=())
     def call(*arguments: Any, **named: Any) -> Any:
@@ -153,7 +153,7 @@ def _opening(function: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def _querying(function: Callable[..., Any]) -> Callable[..., Any]:
-    """The same for the paths in a query."""
+    """Wrap a function to audit the paths in its query."""
 
     @wraps(function, updated=())
     def call(*arguments: Any, **named: Any) -> Any:
@@ -167,7 +167,7 @@ def _querying(function: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def _planning(restore: Callable[..., Any]) -> Callable[..., Any]:
-    """The same for a lazy frame of polars that the program has made, as it is unpickled."""
+    """Audit the paths in the caller's polars lazy frame as it is unpickled."""
 
     def call(frame: Any, state: object) -> None:
         restore(frame, state)
@@ -181,7 +181,7 @@ def _planning(restore: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def _attaching(connect: Callable[..., Any]) -> Callable[..., Any]:
-    """The same for further databases of an SQLite connection. Their names may be parameters, which it does not tell."""
+    """Audit databases attached to an SQLite connection. Their names may be parameters, which SQLite does not reveal."""
     sqlite = sys.modules["sqlite3"]
 
     def allow(action: int, path: str | None, *_: object) -> Any:

@@ -100,7 +100,7 @@ class OpenBatch:
         return BatchResults(self.batch.batch_id, (), {}, {}, (), -1, True, self.codec, None)
 
     def _unread(self, positions: Sequence[int]) -> UnreadValue | None:
-        """Some of the items of a long batch: to decode them would hold up the loop."""
+        """Select items from a large batch without decoding, which would block the loop."""
         given = self.batch.items
         if not isinstance(given, EncodedItems) or given.buffers or len(given.header) <= INLINE_BYTES_MAX:
             return None

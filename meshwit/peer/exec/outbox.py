@@ -53,7 +53,7 @@ class WorkerOutbox:
         self._backlog.append(work)
 
     def _work_off(self) -> None:
-        """Do one part of the backlog."""
+        """Process one chunk of the backlog."""
         while self._backlog:
             for _ in self._backlog[0]:
                 self._soon(self._work_off)

@@ -151,7 +151,7 @@ class WorkerPool:
         self._segments.close()
         self._directory.remove()
 
-    # Calls of the user
+    # Public API
 
     def prepare(
         self,
@@ -235,7 +235,7 @@ class WorkerPool:
         self._perform(effects)
 
     def spare_room(self, size: int) -> memoryview | None:
-        """Memory that an earlier item has left, from which a buffer reaches a worker process without a copy."""
+        """Reusable memory from an earlier item, for passing a buffer to a worker without copying."""
         room = self._segments.spare_room(size)
         if room is not None:
             weakref.finalize(room.obj, self._trim_if_idle).atexit = False

@@ -229,7 +229,7 @@ class PoolCore:
         return effects
 
     def spoiled(self, slot_index: int) -> None:
-        """A task was cut off in a worker process, which ends as soon as it has nothing to do."""
+        """A task was aborted in a worker process, which exits once idle."""
         self._slots[slot_index].is_spent = True
 
     def recalled(self, slot_index: int, serial: int, first: int, now: float) -> list[Effect]:
@@ -366,7 +366,7 @@ class PoolCore:
         """Check the invariants; raises AssertionError."""
         self._ledger.check()
 
-    # How
+    # Internals
 
     def _kill(self, slot: Slot, now: float, effects: list[Effect], *, blameless: bool = False) -> None:
         if slot.state is SlotState.READY:

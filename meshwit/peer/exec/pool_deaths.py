@@ -57,7 +57,7 @@ class Deaths:
         self._start_failures = 0
 
     def answered(self) -> None:
-        """A result has arrived: worker processes do not only die."""
+        """A result arrived, so worker processes are not crash-looping."""
         self._barren = 0
 
     def starting(self, slot: Slot, death: Death, now: float, effects: list[Effect]) -> None:

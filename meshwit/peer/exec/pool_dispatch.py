@@ -1,11 +1,11 @@
-"""Decides which worker process gets which waiting run, and when another process is started for them. Core.
+"""Assign waiting runs to worker processes, and decide when to start more. Core.
 
-An idle worker that has the step's program goes first. When all are busy each gets a second run in advance; a worker
-that runs out of work takes that second run from another.
+Idle workers that have the step's program come first. When all are busy, each prefetches a second run, which an idle
+worker may steal.
 
-A step of a Python program has a **tenant**: the program as it is now, with its folder, its environment and its modules.
-The first run of a tenant makes a worker process its own. From then on the process runs nothing else. It ends when
-another run needs its slot, or when it has run the `tasks_max` of its step.
+A Python caller's step has a **tenant**: a snapshot of its folder, environment and modules. A tenant's first run
+claims a worker process, which then runs nothing else. The process exits when another run needs its slot, or after
+its step's `tasks_max`.
 """
 
 from __future__ import annotations
@@ -125,7 +125,7 @@ class PoolDispatch:
         return max(fitting, key=lambda slot: (run.step_id in slot.prepared, bool(slot.tenant)), default=None)
 
     def _cut_for(self, slot: Slot, run: RunRecord) -> list[RunRecord]:
-        """A waiting run as the part that the process of a slot may still run, and the rest if there is any."""
+        """Split a waiting run into what a slot's process may still run, and any remainder."""
         ledger = self._ledger
         step = ledger.steps.get(run.step_id)
         if step is None or not step.tasks_max:

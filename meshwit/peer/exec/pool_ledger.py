@@ -62,8 +62,8 @@ class RunRecord(msgspec.Struct, eq=False):
         return self.positions[self.done : self.stop]
 
     def among(self, wanted: AbstractSet[int]) -> list[int]:
-        """Those without an outcome that are wanted. Takes time for the wanted ones alone if the positions are a range,
-        as in the long runs, of which results drop a few at a time."""
+        """The wanted positions without an outcome. If the positions are a range, as in long runs dropped a few at a
+        time, the cost depends only on those wanted."""
         rest = self.rest()
         if isinstance(rest, range) and len(wanted) < len(rest):
             return sorted(position for position in wanted if position in rest)

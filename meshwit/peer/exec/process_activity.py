@@ -1,4 +1,4 @@
-"""Describes the activity of a worker process for people, from its progress page and without a message to it."""
+"""Describe a worker's activity from its progress page, without messaging it."""
 
 from __future__ import annotations
 

@@ -37,12 +37,12 @@ _early: list[StartedProcess] = []
 
 def start_early(count: int) -> None:
     """Start processes for the first pool of this process, `EARLY_MAX` at most. They end with this process."""
-    with contextlib.suppress(OSError):  # the pool will tell
+    with contextlib.suppress(OSError):  # the pool will report it
         _early.extend(start(subprocess.DEVNULL) for _ in range(min(count, EARLY_MAX)))
 
 
 def take(errors: IO[bytes]) -> StartedProcess:
-    """A process that was started early and lives, or a new one, whose first errors go to that file. Raises OSError."""
+    """A live prestarted process, or a new one whose startup errors go to that file. Raises OSError."""
     while _early:
         process = _early.pop(0)
         if process.popen.poll() is None:

@@ -1,4 +1,4 @@
-"""Gives a worker process the settings of its program: see `client.module_settings` and `client.process_settings`."""
+"""Apply the caller's settings in a worker process; see `client.module_settings` and `client.process_settings`."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _CACHED: Final = type(cache(int))
 
 
 class ProgramSettings:
-    """Those of the one program that this process works for."""
+    """The settings of this process's one caller."""
 
     def __init__(self) -> None:
         self._given: dict[tuple[str, str], bytes] = {}
@@ -41,7 +41,7 @@ class ProgramSettings:
         self._watch = ImportWatch(ChainMap(self._values, self._changed), self._loading)
 
     def take(self, calling: Mapping[str, Any]) -> None:
-        """Take the settings in the fields of a `CallingProgram`. Raises the errors of imports and of pickling."""
+        """Apply the settings in a `CallingProgram`'s fields. Raises import and pickling errors."""
         self._set_up_process(calling["calls"], calling.get("resets", b""))
         self._has_initializer = bool(calling["initializer"])
         self._values.clear()
@@ -69,7 +69,7 @@ class ProgramSettings:
             getattr(importlib.import_module(module), setter)(*arguments, **named)
 
     def _take_back(self, module: str, name: str) -> None:
-        """Give a name the value of its file again."""
+        """Restore a name to the value in its file."""
         del self._given[module, name]
         owner, value = self._of_files.pop((module, name), (None, ...))
         if value is not ...:
@@ -77,8 +77,8 @@ class ProgramSettings:
 
     @contextlib.contextmanager
     def _loading(self, module: ModuleType) -> Iterator[None]:
-        """A block in which a module runs that the program has loaded too. The program's values include what that does
-        to other modules, as `settings.STEPS.append(…)`: so they are set again if it changes them."""
+        """Context for importing a module the caller also loaded. The caller's values already include its side
+        effects, such as `settings.STEPS.append(…)`, so they are reapplied if it changes them."""
         is_outermost = not self._imported
         if is_outermost:
             self._before_import = {key: self._state_of(key) for key in self._given}
@@ -97,18 +97,18 @@ class ProgramSettings:
                 self._imported.clear()
 
     def _state_of(self, key: tuple[str, str]) -> object:
-        """Something that differs when a value that was given has changed; of a large one its length must."""
+        """A change marker for an applied value; for large values, only the length."""
         value = value_in(sys.modules.get(key[0]), key[1])
         data = _pickled(value) if len(self._given[key]) <= RECHECKED_BYTES_MAX else b""
         return data or (id(value), len(value) if isinstance(value, list | dict | set) else 0)
 
     def _give_values(self, module: ModuleType, *, is_last_try: bool = True) -> None:
-        """Set the values of a module. One may refer to a module that is not whole yet."""
+        """Set a module's values. One may refer to a partially initialized module."""
         changed = self._changed.get(module.__name__, {})
         for name, data in (self._values.get(module.__name__, {}) | changed).items():
             try:
                 self._give(module, name, data)
-            except Exception as reason:  # pickle raises all kinds
+            except Exception as reason:  # pickle can raise anything
                 if is_last_try and name in changed:
                     raise
                 if is_last_try:
@@ -146,13 +146,13 @@ def set_plot_parameter(name: str, value: bytes) -> None:
 
 
 def _pickled(value: object) -> bytes:
-    with contextlib.suppress(Exception):  # pickle raises all kinds
+    with contextlib.suppress(Exception):  # pickle can raise anything
         return pickle.dumps(value, 5)
     return b""
 
 
 def _keep_own_parts(present: Any, before: Any, now: Any) -> None:
-    """Give a new value the fields of the present one that the program has not changed: an initializer set them."""
+    """Carry over fields the caller has not changed, since an initializer set them."""
     parts = [each if isinstance(each, dict) else getattr(each, "__dict__", None) for each in (present, before, now)]
     own, old, new = parts
     if own and old and new and type(present) is type(now) and not isinstance(now, enum.Enum):
@@ -162,14 +162,14 @@ def _keep_own_parts(present: Any, before: Any, now: Any) -> None:
 
 
 def _seed_anew() -> None:
-    """Forget the seeds that tasks gave the shared generators: all processes would go on with the same numbers."""
+    """Reseed the global generators that tasks seeded, or all processes would draw the same numbers."""
     for name in ("random", "numpy.random"):
         if (seed := getattr(sys.modules.get(name), "seed", None)) is not None:
             seed()
 
 
 def _clear_caches(modules: list[ModuleType]) -> None:
-    """Have functions with `functools.cache` compute anew, as in the new processes of another pool."""
+    """Clear `functools.cache` caches, as in a new pool's processes."""
     FUNCTIONS.clear_caches()
     for module in modules:
         for value in list(vars(module).values()):

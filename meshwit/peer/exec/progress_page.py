@@ -25,7 +25,7 @@ LOADING_STEP: Final = 4
 IMPORTING_NS: Final = 5
 """Cell: start of the import that the present task waits for; 0 for none. At its end STARTED_NS moves on by as much."""
 FRACTION: Final = 6
-"""Cell: how much of a task is done, in the lowest `FRACTION_BITS`; above them its position and 1. 0 if none said."""
+"""Cell: task progress in the low `FRACTION_BITS`, with its position plus 1 above. 0 if unreported."""
 FRACTION_BITS: Final = 32
 FRACTION_PARTS: Final = 1_000_000
 IMPORT_MAX_NS: Final = 60_000_000_000
@@ -87,7 +87,7 @@ class ProgressPage:
 
 
 def tell_progress(fraction: float) -> None:
-    """Note how much of the present task is done, from 0 to 1; outside of a worker process do nothing."""
+    """Record the current task's progress, 0 to 1; a no-op outside a worker process."""
     for page in _own:
         parts = round(min(max(fraction, 0.0), 1.0) * FRACTION_PARTS)
         page.cells[FRACTION] = (page.cells[POSITION] + 1) << FRACTION_BITS | parts

@@ -37,11 +37,11 @@ class SegmentFiles:
         return os.path.exists(self._directory / name)
 
     def free_bytes(self) -> int:
-        """The room for more. Raises OSError."""
+        """Free space in bytes. Raises OSError."""
         return int(shutil.disk_usage(self._directory).free)
 
     def create(self, name: str, data: memoryview) -> None:
-        """Make a file for this user alone. Raises OSError, and leaves none then."""
+        """Create an owner-only file. Raises OSError, leaving no file behind."""
         (self._directory / name).touch(0o600, exist_ok=False)
         try:
             self.write(name, 0, data)
@@ -56,7 +56,7 @@ class SegmentFiles:
             file.write(data)
 
     def mapped(self, name: str) -> mmap.mmap:
-        """The memory of a file. Raises OSError, and ValueError if it is empty."""
+        """Map a file. Raises OSError, or ValueError if it is empty."""
         with (self._directory / name).open("r+b") as file:
             return mmap.mmap(file.fileno(), 0, **SYSTEM.file_mapping_options)
 
@@ -81,5 +81,5 @@ def _unlink(path: Path) -> None:
         if last is not None:
             try:
                 threading.Thread(target=os.close, args=(last,), daemon=True).start()
-            except RuntimeError:  # Python is about to end
+            except RuntimeError:  # interpreter shutdown
                 os.close(last)

@@ -1,7 +1,7 @@
-"""Serves a program that waits for each of its calls: a task that answers one call after the other.
+"""A task that serves a caller's sequential calls directly.
 
-The program opens a connection on this device and sends this function as a call like any other. So the task keeps a slot
-of the pool, with all limits, until the program ends it. See `client.direct_calls`.
+The caller opens a local connection and submits this function as an ordinary call. The task thus holds a pool slot,
+with all its limits, until the caller ends it. See `client.direct_calls`.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from meshwit.peer.exec.output_capture import Capture
 from meshwit.plugins.python import answer_of
 
 SILENCE_MAX_S: Final = 5.0
-"""A program that is silent for so long has been stopped, and does not need the slot."""
+"""A caller silent for this long is assumed stopped, and loses the slot."""
 
 
 def serve(address: Address, key: bytes) -> None:
-    """Answer the calls of a program until it closes the line."""
+    """Serve calls until the caller closes the connection."""
     with suppress(OSError), connect(address, key) as line:  # the program has given up, or was ended
         while call := line.receive(SILENCE_MAX_S):
             line.send(_answer(call))

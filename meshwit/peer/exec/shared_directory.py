@@ -98,7 +98,7 @@ def sweep(root: Path) -> None:
 
 
 def _prefix() -> str:
-    """Prefix for directories of this process. Earlier releases tell by it when the process is gone."""
+    """Prefix for this process's directories. Earlier releases use it to detect that the process is gone."""
     return f"meshwit-exec-{os.getpid()}-{int(SYSTEM.process_started_at() * 1000)}-"
 
 

@@ -34,7 +34,7 @@ _NAME: Final = re.compile(r"\w+-\d+\.seg")
 _SPARE_RATIO_MAX: Final = 2
 """A spare segment can hold a buffer if it is at most this many times as large."""
 _FILLED_BYTES: Final = 1024 * 1024
-"""In one turn of the loop."""
+"""Bytes filled per loop iteration."""
 _SEGMENT_BYTES_MIN: Final = 256 * 1024
 
 
@@ -234,7 +234,7 @@ class Segments:
             self._collect()
             return self._dropped.pop(sender, [])
 
-    # How
+    # Internals
 
     def _lease(self, mapped: mmap.mmap, ref: SegmentRef, sender: str) -> memoryview:
         ctypes = importlib.import_module("ctypes")

@@ -1,4 +1,4 @@
-"""Failures of tasks, as a worker process tells them: type, message, place, and the frames of the activity alone."""
+"""Task failures as a worker reports them: type, message, location, and only the activity's frames."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class RunningTask:
 
 
 def failure_of(kind: FailureKind, error: BaseException) -> TaskFailure:
-    """What became of a task that ended with an exception."""
+    """Build a task failure from an exception."""
     pickled = error.pickled if isinstance(error, PickledError) else b""
     error = error.reason if isinstance(error, PickledError) else error
     try:
@@ -42,7 +42,7 @@ def failure_of(kind: FailureKind, error: BaseException) -> TaskFailure:
 
 
 _OWN_FOLDERS: Final = tuple(os.path.dirname(os.path.abspath(each)) + os.sep for each in (__file__, control.__file__))
-"""Of the worker process, and of the language, which runs whole jobs there."""
+"""Source folders of the worker and the language runtime, which runs whole jobs there."""
 
 
 def _traceback(trace: TracebackType | None) -> str:

@@ -73,9 +73,9 @@ class Workshop(Codec):
         self.foreign_files: ForeignFiles | None = None
 
     def take_place_of(self, calling: Mapping[str, Any], cores: int = 0) -> None:
-        """Take the place of the one program that this process works for: see `protocol.calling_program`."""
+        """Adopt the state of this process's one caller; see `protocol.calling_program`."""
         self._surround(Surroundings())
-        self._calling = {}  # after a failure it has a part of one state, and a part of another
+        self._calling = {}  # a failure leaves a mix of two states
         self._become(calling, cores)
         self._calling = calling
 
@@ -97,7 +97,7 @@ class Workshop(Codec):
         self._tenant = calling["tenant"]
 
     def _use_folders(self, calling: Mapping[str, Any]) -> None:
-        """Follow the program to its folder and its modules. An initializer's choice holds until the program moves."""
+        """Adopt the caller's folder and module path. An initializer's choice stands until the caller's changes."""
         if calling["folder"]:
             if calling["folder"] != self._folder:
                 with contextlib.suppress(OSError):  # a folder that was removed since: files there fail with their names
@@ -117,7 +117,7 @@ class Workshop(Codec):
             self._path = path
 
     def in_place_of(self, calling: Mapping[str, Any], function: Callable[[Any], Any]) -> Callable[[Any], Any]:
-        """The function, which finds the program as it was for its step, also between calls of later steps."""
+        """Wrap a function to see its step's caller state, even when interleaved with later steps."""
 
         def call(item: Any) -> Any:
             if self._calling is not calling:
@@ -127,7 +127,7 @@ class Workshop(Codec):
         return call
 
     def _use_environment(self, calling: Mapping[str, Any]) -> None:
-        """Set the variables that the program has now; on another device not those that name a place there."""
+        """Apply the caller's environment variables, except paths when on another device."""
         wanted = dict(calling["environment"])
         if not calling["folder"]:
             own = {name: text for name, text in self._variables.items() if _is_place(text, wanted.get(name))}
@@ -135,7 +135,7 @@ class Workshop(Codec):
         self._set_variables(wanted)
 
     def surrounded(self, given: Surroundings, function: Callable[[Any], Any]) -> Callable[[Any], Any]:
-        """The function, which finds these surroundings, also between calls of other jobs."""
+        """Wrap a function to see this environment, even when interleaved with other jobs."""
 
         def call(item: Any) -> Any:
             if self._surroundings is not given:
@@ -182,8 +182,8 @@ class Workshop(Codec):
             self.register(wire_type)
 
     def _import(self, reference: str) -> Controller:
-        """Import a controller, then check that its package is the one that the peer has. A module that was once
-        imported stays, so a process that imported another one never gets fit."""
+        """Import a controller and check that its package matches the peer's. Imports are permanent, so a mismatched
+        process stays unusable."""
         package = package_of(reference)
         try:
             return load_controller(reference)
@@ -256,7 +256,7 @@ class Workshop(Codec):
 
 
 def _is_place(own: str, wanted: str | None) -> bool:
-    """True for a variable of this device that stays: the program has none of that name, or one of them is a path."""
+    """True if a local variable is kept: the caller has none of that name, or either value is a path."""
     return wanted is None or any(
         PurePosixPath(each).is_absolute() or PureWindowsPath(each).is_absolute() for each in (own, wanted)
     )
@@ -265,9 +265,9 @@ def _is_place(own: str, wanted: str | None) -> bool:
 def _with_equal_packages(
     function: Callable[[Any], Any], packages: Mapping[str, str], workshop: Workshop
 ) -> Callable[[Any], Any]:
-    """The function, which fails if it has used a package in another version than its program has.
+    """Wrap a function to fail if it used a package version different from the caller's.
 
-    Controllers of other packages do not count: this process may have loaded them for earlier steps.
+    Third-party controllers are ignored: this process may have loaded them for earlier steps.
     """
     seen, reason = 0, ""
     loaded_packages()  # notes the versions of what is loaded: a call may install others

@@ -1,4 +1,4 @@
-"""Log records and warnings of tasks, treated as their program wants: see `client.process_settings`."""
+"""Apply the caller's logging and warning settings to tasks; see `client.process_settings`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from typing import Any, Final, TypeAlias
 WarningFilter: TypeAlias = tuple[str, re.Pattern[str] | None, tuple[str, str], re.Pattern[str] | str | None, int]
 """As in `warnings.filters`, with module and name in place of the category: tasks may never need its package."""
 HANDLED: Final = "!"
-"""Follows the name of a logger whose own handlers have had the record already."""
+"""Logger name suffix: its own handlers have already seen the record."""
 _given: list[Any] = []
 
 
@@ -29,7 +29,7 @@ class _ForProgram(logging.Formatter):
 
 
 def log_like(root: tuple[int, str | None, str | None] | int) -> None:
-    """Print records from a level on, in a format and with one for dates; given a level alone, for the program's log."""
+    """Configure logging with a level, format and date format; with only a level, format for the caller's log."""
     level, form, dates = (root, None, None) if isinstance(root, int) else root
     handler = logging.StreamHandler()
     handler.setFormatter(_ForProgram() if isinstance(root, int) else logging.Formatter(form, dates))
@@ -42,8 +42,8 @@ def set_level(logger: str, level: int) -> None:
 
 
 class _NamedCategory(type):
-    """Stands for the category of that name. Warnings of imports are no errors: the program may have made these
-    imports before it set the filter."""
+    """Matches a warning category by name. Import-time warnings are not errors: the caller may have imported before
+    setting the filter."""
 
     named: tuple[str, str]
     action: str

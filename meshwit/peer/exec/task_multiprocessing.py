@@ -1,6 +1,6 @@
-"""Lets tasks use `multiprocessing` as a child process of their program could.
+"""Let tasks use `multiprocessing` as a child of their caller could.
 
-Its modules are adapted when they are imported, so tasks that do not use them pay nothing.
+Its modules are patched on import, so tasks that do not use them pay nothing.
 """
 
 from __future__ import annotations

@@ -38,7 +38,7 @@ class TaskThreads:
         """The same for `_FIXED_POOLS`."""
 
     def limited(self, function: Callable[[Any], Any], cores: int) -> Callable[[Any], Any]:
-        """The function, with that many threads for each call; 0 for as many as each library likes."""
+        """Wrap a function to use that many threads; 0 for each library's default."""
 
         def call(item: Any) -> Any:
             if self._cores != cores:
@@ -48,7 +48,7 @@ class TaskThreads:
         return call
 
     def reconsider(self) -> None:
-        """Look at the variables again before the next call: they have changed."""
+        """Reread the changed variables before the next call."""
         self._cores = -1
 
     def limit_fixed_pools(self, cores: int) -> None:
@@ -81,4 +81,4 @@ class TaskThreads:
 
 
 THREADS: Final = TaskThreads()
-"""Of this process."""
+"""Process-wide instance."""

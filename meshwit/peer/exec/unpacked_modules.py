@@ -1,4 +1,4 @@
-"""Unpacks the modules of a Python program of another device, once for all worker processes of this one."""
+"""Unpack a remote caller's modules once for all local worker processes."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from meshwit.peer.blobs.store import DEFAULT_MEDIA_TYPE, BlobStore
 from meshwit.plugins.unpacking import unpack
 
 MODULES: Final = "modules-"
-"""Beginning of the names of such folders."""
+"""Name prefix of the unpacked folders."""
 ABOVE: Final = Path(*"_" * 8)
-"""Empty folders that stand for those above a folder of the program. Without them, `../data` or `parents[1] / "data"`
-would lead into the temporary folder, which tasks may use."""
+"""Empty placeholders for the caller's parent folders. Without them, `../data` or `parents[1] / "data"` would resolve
+into the temporary folder, which tasks may use."""
 
 
 def unpacked(blobs: BlobStore, archive: Sequence[Any], scratch: Path) -> Path:

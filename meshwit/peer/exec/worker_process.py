@@ -121,7 +121,7 @@ class WorkerProcess:
             self.kill(0.0)
 
     def look(self) -> None:
-        """Notice an end that the pipe did not show, and cut endless output. Must be called regularly."""
+        """Detect an exit the pipe did not show, and truncate runaway output. Call regularly."""
         if not self._ended and self._popen.poll() is not None:
             process_trees.kill(self.pid, self._family)
             self._pipes.read_rest()

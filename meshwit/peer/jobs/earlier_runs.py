@@ -1,4 +1,4 @@
-"""Finds earlier runs of a job for people who start it again: what the last took, and which have not ended. Pure."""
+"""Find a job's earlier runs: what the last one cost, and which are unfinished. Pure."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def same_runs(specs: Iterable[JobSpec], new: JobSpec) -> list[str]:
 
 
 def expected_line(last: JobView | None, stored_bytes: int, free_bytes: int) -> str:
-    """Time and disk that the next run probably takes: those of the last one, of which so many bytes are stored."""
+    """Estimate the next run's time and disk use from the last run and its stored bytes."""
     free = f"{size_text(free_bytes)} are free on this device"
     if last is None:
         return f"time and disk usage are known once it has run; {free}"

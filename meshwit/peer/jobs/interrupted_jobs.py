@@ -1,9 +1,8 @@
-"""Leads jobs on that a power cut interrupted on all devices at once, as soon as enough devices are back. Shell.
+"""Resume jobs interrupted by a mesh-wide power cut, once enough devices are back. Shell.
 
-A job that a person paused, cancelled or has to decide about stays as it is. One that waits for the files of the device
-that submitted it goes on there, as soon as that device is back. Any peer that has records of a job may lead
-it on: nothing but its latest results can be missing, and those are computed again. If two begin at the same moment, the
-failover of jobs leaves one of them.
+Jobs that a user paused, cancelled or must decide on are left alone. A job that needs its submitter's files resumes
+there when that device returns. Any peer with a job's records may resume it: only the latest results can be missing,
+and those are recomputed. If two start at once, failover keeps one.
 """
 
 from __future__ import annotations
@@ -24,18 +23,18 @@ from meshwit.peer.trust.private_files import write_private
 
 FILE: Final = "resumed.json"
 TIMES_MAX: Final = 3
-"""A job that brings its devices down must not do so for ever: after that a person resumes it."""
+"""Automatic resumes allowed, in case the job crashes its devices; after that a user must resume it."""
 OFFER_AFTER_S: Final = 3.0
 OFFERED_MAX: Final = 5
 LOOK_EVERY_S: Final = 0.5
 REST_S: Final = 5.0
-"""Pause between two looks while no job is interrupted."""
+"""Polling interval while no job is interrupted."""
 SETTLE_S: Final = 1.5
-"""Time for which enough devices are back before a job goes on: each says at once which jobs it leads."""
+"""How long enough devices must be back before resuming; each immediately announces the jobs it leads."""
 ALONE_S: Final = 300.0
-"""Time after which missing devices are not waited for any more."""
+"""How long to wait for missing devices."""
 OTHERS_FIRST_S: Final = 6.0
-"""Longest lead of the device that submitted a job: it has the job's files. Others draw a part of it."""
+"""Maximum head start for the submitter, which has the job's files. Others wait a random fraction of it."""
 
 
 class ResumableJobs(Protocol):
@@ -45,20 +44,20 @@ class ResumableJobs(Protocol):
         """Stored jobs that have not ended and that no known peer leads."""
 
     async def needs_person(self, job: str) -> bool:
-        """True if a person paused the job, or has to decide about it. Raises PeerError."""
+        """True if a user paused the job or must decide on it. Raises PeerError."""
 
     async def resume(self, job: str, again: bool | None) -> str:
-        """Lead a job on that no peer leads. Raises PeerError."""
+        """Resume a leaderless job. Raises PeerError."""
 
 
 class InterruptedJobs:
-    """See the module.
+    """Resumes interrupted jobs automatically.
 
     Args:
-        name: of this peer, as jobs name their submitter.
+        name: this peer's name, as jobs record their submitter.
         enough: returns true if enough devices are back.
-        tell: shows an event to people: kind and text.
-        folder: of the profile, where the attempts are counted.
+        tell: reports an event's kind and message to users.
+        folder: the profile folder, where attempts are counted.
     """
 
     def __init__(
@@ -79,7 +78,7 @@ class InterruptedJobs:
         self._due: dict[str, float] = {}
 
     async def run(self) -> None:
-        """Look after the jobs until cancelled. Those that do not go on at once are shown."""
+        """Monitor the jobs until cancelled, reporting those that do not resume at once."""
         offering = asyncio.create_task(self._offer())
         try:
             while True:
@@ -99,7 +98,7 @@ class InterruptedJobs:
             self._tell("interrupted", text)
 
     async def look(self) -> bool:
-        """Lead on the jobs that are due. Returns True if there are jobs to look after."""
+        """Resume the jobs that are due. Returns True if any need monitoring."""
         now = asyncio.get_running_loop().time()
         found = {view.id: view for view in self._jobs.interrupted() if self._may_go_on(view)}
         self._due = {job: due for job, due in self._due.items() if job in found}

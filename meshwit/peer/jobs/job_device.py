@@ -1,6 +1,6 @@
-"""This device as its jobs need it: worker processes, blobs, a disk, a clock, and ways to other peers.
+"""The device resources that jobs need: worker processes, blobs, a disk, a clock and links.
 
-`JobEngine` gives real ones, simulations their own; `JobServices` is put together from either.
+`JobEngine` supplies real ones and simulations their own; `JobServices` is built from either.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ if TYPE_CHECKING:
 
 
 class JobBlobs(Protocol):
-    """Blobs of this device, and those of others."""
+    """Local and remote blobs."""
 
     async def fetch(self, blobs: Sequence[BlobRef], holders: Sequence[PeerId]) -> str:
-        """Fetches blobs from peers that hold them; returns why that failed, or an empty text."""
+        """Fetch blobs from their holders; returns the error, or an empty string."""
 
     def put(self, data: Buffer) -> Blob:
         """Stores these bytes. Raises OSError."""
@@ -54,25 +54,25 @@ class JobBlobs(Protocol):
 
 
 class JobDevice(msgspec.Struct, frozen=True):
-    """See the module.
+    """The resources that job services run on.
 
     Attributes:
-        me: the id of this peer.
-        name: its name for people.
-        owners: the controller of each activity here.
-        capabilities: what requirements are checked against; None fits all.
-        controllers: versions of those whose activities can run here; None for all.
+        me: this peer's id.
+        name: its display name.
+        owners: each local activity's controller.
+        capabilities: checked against requirements; None meets all.
+        controllers: versions of those that can run here; None for all.
         send: sends a message to a linked peer.
-        linked_peers: the peers that there is a link to.
-        compile_script: compiles the text of a script with this file name. Raises ScriptError.
-        defaults: settings of steps, from a job's own limits of time and memory.
-        open_store: opens the store of jobs, and raises StoreError; None stores no jobs.
-        past: remembers jobs when their results are gone; None remembers none.
-        find_file: the file of a blob with this hash and size, if it is here.
-        wall: seconds since 1970.
+        linked_peers: the currently linked peers.
+        compile_script: compiles source text with a file name. Raises ScriptError.
+        defaults: step settings, from a job's time and memory limits.
+        open_store: opens the job store, or raises StoreError; None stores no jobs.
+        past: remembers jobs whose results are gone; None remembers none.
+        find_file: a blob's local file by hash and size, if present.
+        wall: Unix time.
         functions: packages whose functions tasks may call by name.
-        allow_pickle: tasks may bring pickles, which is any code.
-        package_change: how the packages of these controllers changed since they were loaded; empty if they did not.
+        allow_pickle: tasks may carry pickles, and so arbitrary code.
+        package_change: how these controllers' packages changed since loading; empty if unchanged.
     """
 
     me: PeerId

@@ -1,4 +1,4 @@
-"""The mesh as the jobs of a peer need it: who is who, how to reach a member, and who leads a job elsewhere."""
+"""The mesh interface for jobs: identify members, reach them, and find remote leaders."""
 
 from __future__ import annotations
 
@@ -12,19 +12,19 @@ _log = logging.getLogger(__name__)
 
 
 class JobMesh(Protocol):
-    """See the module; implemented by `parts.Parts`, and by `NoMesh`."""
+    """The mesh operations that jobs need; implemented by `parts.Parts` and `NoMesh`."""
 
     def name_of(self, peer: PeerId) -> str:
-        """Name of a peer for people."""
+        """A peer's display name."""
 
     def misbehaved(self, peer: PeerId, why: str) -> None:
-        """Complains about a peer that broke the rules."""
+        """Report a peer that violated the protocol."""
 
     def is_own(self, peer: PeerId) -> bool:
-        """True if that device and this one belong to one person, proved by signatures."""
+        """True if signatures prove that both devices have the same owner."""
 
     def knows_me(self, peer: PeerId) -> bool:
-        """True if that device says the same of this one, too: it runs any function for it."""
+        """True if that device also recognizes the shared owner, and so runs any function for this one."""
 
     async def reach(self, peer: PeerId) -> None:
         """Tries to open a link to a member. Never raises."""
@@ -36,14 +36,14 @@ class JobMesh(Protocol):
         """Tries to open a link to the leader of a job. Never raises."""
 
     def leader_changed(self, job: str, leader: PeerId, epoch: int) -> None:
-        """Tells members that are not linked to it who leads a job now."""
+        """Announce a job's new leader to members not linked to it."""
 
     def job_changed(self, job: str, name: str, what: str) -> None:
-        """Tells all members that a job has started or ended here; `what` is a key of `job_news.TEXTS`."""
+        """Notify all members that a job started or finished here; `what` is a key of `job_news.TEXTS`."""
 
 
 class NoMesh:
-    """Mesh of a peer that is in none: it has no other members."""
+    """Null implementation for a peer that is in no mesh."""
 
     def name_of(self, peer: PeerId) -> str:
         """Its short id: nobody publishes a name."""
@@ -71,7 +71,7 @@ class NoMesh:
         """Does nothing: all jobs are led here."""
 
     def leader_changed(self, job: str, leader: PeerId, epoch: int) -> None:
-        """Does nothing: there are no members to tell."""
+        """Do nothing: there are no members to notify."""
 
     def job_changed(self, job: str, name: str, what: str) -> None:
-        """Does nothing: there are no members to tell."""
+        """Do nothing: there are no members to notify."""

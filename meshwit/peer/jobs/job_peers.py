@@ -18,11 +18,11 @@ from meshwit.plugins.registry import OWN
 
 
 class JobPeers:
-    """See the module.
+    """Tracks workers and standby candidates for local jobs.
 
     Args:
-        linked_peers: the peers that there is a link to.
-        knows_me: true for devices of this one's person that know it.
+        linked_peers: the currently linked peers.
+        knows_me: true for devices that recognize this one as having the same owner.
     """
 
     def __init__(

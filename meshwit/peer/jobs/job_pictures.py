@@ -1,4 +1,4 @@
-"""Small pictures of results, made on the device that has the file, and kept when the results are gone. Shell."""
+"""Result thumbnails, made on the device holding the file and kept after the results are gone. Shell."""
 
 from __future__ import annotations
 
@@ -25,18 +25,18 @@ if TYPE_CHECKING:
     from meshwit.peer.replication.replication_service import ReplicationService
 
 KEPT_MAX: Final = 100
-"""Small pictures that are kept of a job, spread evenly over its results."""
+"""Thumbnails kept per job, spread evenly over its results."""
 Ask: TypeAlias = Callable[[str, int], Awaitable[bytes]]
 _HASH: Final = re.compile("[0-9a-f]{64}")
 _views: Final = lazy_object(lambda: msgspec.msgpack.Decoder(list[ResultView]))
 
 
 class JobPictures:
-    """See the module. To be made on the running loop.
+    """Creates and stores thumbnails. Create it on the running loop.
 
     Args:
-        find: the file of a blob with this hash and size, if it is here.
-        replication: has the record of past jobs; None keeps none.
+        find: a blob's local file by hash and size, if present.
+        replication: holds the record of past jobs; None keeps none.
     """
 
     def __init__(self, find: Callable[[str, int], Path | None], replication: ReplicationService | None) -> None:
@@ -47,12 +47,12 @@ class JobPictures:
         self._kept: weakref.WeakSet[RunningJob] = weakref.WeakSet()
 
     def close(self) -> None:
-        """Keep no more pictures."""
+        """Stop storing thumbnails."""
         for task in self._tasks:
             task.cancel()
 
     async def of(self, hash: str, size: int) -> bytes:
-        """The small picture of a file that is here, or was; empty if there is none, or for a hash that is none."""
+        """The thumbnail of a current or former local file; empty if there is none or the hash is invalid."""
         if _HASH.fullmatch(hash) is None or size < 0:
             return b""
         file = self._find(hash, size)
@@ -61,11 +61,11 @@ class JobPictures:
         return bytes(await self._past(lambda past: past.picture(hash), b""))
 
     async def results(self, job: str) -> list[ResultView]:
-        """The pictures that are kept of a job, as results."""
+        """A job's stored thumbnails, as results."""
         return _views.decode(await self._past(lambda past: past.results(job), b"\x90"))
 
     def keep(self, job: RunningJob, outcome_of: Callable[[RunningJob], Outcome], ask: Ask) -> None:
-        """Keep small pictures of a job that has ended, once; `ask` has other peers make those of their files."""
+        """Store a finished job's thumbnails, once; `ask` requests those of other peers' files."""
         if self._replication is not None and job not in self._kept:
             self._kept.add(job)
             task = asyncio.create_task(self._keep(job.id, outcome_of(job), ask))

@@ -69,16 +69,16 @@ class JobExperience(msgspec.Struct, frozen=True):
 
 
 class JobRequests:
-    """See the module.
+    """Handles the owner's job requests.
 
     Args:
-        engine: entered and left by its owner.
-        roster: records of the mesh's members.
-        folder: folder for the observed speeds; None for the user's cache.
+        engine: entered and exited by its owner.
+        roster: the mesh's member records.
+        folder: stores observed speeds; None for the user's cache.
 
     Attributes:
-        known_jobs: all jobs that this peer knows without asking others.
-        refuses: the peer ends to start again, and starts nothing that this would cut off.
+        known_jobs: the jobs known locally.
+        refuses: the peer is about to restart, so it starts nothing that would be interrupted.
     """
 
     def __init__(self, engine: JobEngine, roster: Roster, folder: Path | None = None) -> None:
@@ -101,13 +101,13 @@ class JobRequests:
 
     @property
     def untold(self) -> int:
-        """Number of jobs that have ended and whose outcome its clients are still being sent."""
+        """Number of finished jobs whose outcome is still being sent to clients."""
         return self._remote_jobs.untold
 
     # --- the mesh ----------------------------------------------------------------------------------------------------
 
     def listen(self, links: Links) -> None:
-        """Take the frames of the channels for jobs, for blobs, and for memory shared within a device."""
+        """Handle frames on the job, blob and shared memory channels."""
         links.on_frame(Channel.JOB, lambda link, payload: self.engine.job_frame(link.peer, payload))
         links.on_long_frame(Channel.JOB, lambda link, begun, missing: self.engine.job_target(link.peer, begun, missing))
         links.on_message(Channel.BLOB, lambda link, payload: self.engine.blob_frame(link.peer, payload))
@@ -128,7 +128,7 @@ class JobRequests:
         self._peers.record_changed(owner, topic)
 
     def person_changed(self, peer: PeerId) -> None:
-        """Use that a device has become one of this one's person, or is one no more."""
+        """Handle a device gaining or losing the same owner as this one."""
         if not self.engine.mesh.is_own(peer):
             self.engine.services.worker_service.disown(peer)
         self._peers.record_changed(peer, MEMBER)
@@ -193,11 +193,11 @@ class JobRequests:
             raise PeerError("the peer is restarting to use what was installed", "try again in a few seconds")
 
     async def check(self, asked: TypedScript) -> CheckedScript:
-        """The faults of a script, its jobs and their parameters."""
+        """A script's errors, jobs and parameters."""
         return await asyncio.to_thread(checked, asked, self.engine.registry.offer)
 
     async def typed(self, asked: TypedJob) -> Submission:
-        """A job to submit, from texts that a person typed."""
+        """Build a submission from user-typed strings."""
         return await asyncio.to_thread(submission, asked, self.engine.registry.offer, self.engine.blobs)
 
     async def _compiled(self, asked: Submission) -> ir.Program:
@@ -281,7 +281,7 @@ class JobRequests:
         self.engine.services.worker_service.programs.surround(job, surroundings)
 
     async def resume(self, job: str, again: bool | None, items: Collection[int] | None = None) -> str:
-        """Lead a job on that no peer leads. Raises PeerError."""
+        """Resume a leaderless job. Raises PeerError."""
         replicated = self.engine.replicated
         if replicated is None:
             raise PeerError("this peer stores no jobs")
@@ -290,8 +290,7 @@ class JobRequests:
         return job
 
     async def needs_person(self, job: str) -> bool:
-        """True if a person paused a job that is stored here and that no peer leads, or has to decide about it. Raises
-        PeerError."""
+        """True if a user paused, or must decide on, a leaderless job stored here. Raises PeerError."""
         if self.engine.replicated is None:
             raise PeerError("this peer stores no jobs")
         replication = self.engine.replicated.replication
@@ -347,7 +346,7 @@ class JobRequests:
         return leader
 
     async def pictures(self, job: str) -> list[ResultView]:
-        """The small pictures that are kept of a job, here or on another peer, as results."""
+        """A job's thumbnails, stored here or on another peer, as results."""
         found = await self.known_jobs.pictures.results(job)
         if not found and (data := await self._remote_jobs.pictures(job)):
             with contextlib.suppress(msgspec.MsgspecError):
@@ -355,7 +354,7 @@ class JobRequests:
         return found
 
     async def picture(self, hash: str, size: int) -> bytes:
-        """A small picture of a file among the results of a job, made where the file is; empty if there is none."""
+        """A thumbnail of a result file, made where the file is stored; empty if none."""
         return await self.known_jobs.pictures.of(hash, size) or await self._remote_jobs.picture(hash, size)
 
     async def file(self, hash: str, size: int) -> Path:

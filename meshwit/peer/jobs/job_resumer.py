@@ -39,7 +39,7 @@ from meshwit.plugins.context import Context
 
 REPEATED_NAMED_MAX: Final = 3
 LOOK_S: Final = 2.0
-"""An interrupted job waits at most so long for the look at its inputs."""
+"""Timeout for checking an interrupted job's inputs."""
 _log = logging.getLogger(__name__)
 
 
@@ -59,8 +59,8 @@ class JobResumer:
         self._kept: dict[str, tuple[Term | None, PackedWork]] = {}
 
     async def resume(self, job: str, again: bool | None, items: Collection[int] | None) -> None:
-        """Lead a job on. With `again`, work runs again that may have run and must not twice; with False it fails. Of a
-        completed job the skipped `items` run again, or all. Raises PeerError."""
+        """Resume a job. `again` reruns run-once work that may have run; False fails it. For a completed job, reruns
+        the skipped `items`, or all. Raises PeerError."""
         kept = PackedWork()
 
         async def plan() -> ResumePlan:
@@ -82,7 +82,7 @@ class JobResumer:
             raise PeerError(str(reason)) from None
 
     def take_kept(self, job: str, term: Term) -> PackedWork:
-        """The work that stays, for the leader of that term."""
+        """The preserved work, for that term's leader."""
         planned_for, kept = self._kept.pop(job, (None, PackedWork()))
         return kept if planned_for == term else PackedWork()
 
@@ -155,7 +155,7 @@ def _changed_at(folder: str, name: str) -> float:
         found = Path(folder, name).stat()
     except (OSError, ValueError):
         return 0.0
-    # A date in the future, which cameras with a wrong clock leave, tells nothing.
+    # Ignore future dates, as left by cameras with a wrong clock.
     written = found.st_mtime if found.st_mtime <= time.time() else 0.0
     return max(written, found.st_ctime) if folder and stat.S_ISREG(found.st_mode) else 0.0
 

@@ -1,7 +1,7 @@
-"""Services of a peer for jobs, and their connections: leading, working, replication, and following remote jobs. Shell.
+"""Wire up a peer's job services: leading, working, replication and following remote jobs. Shell.
 
-There is one way to put it together: real peers give a `JobDevice` of processes, files and sockets, simulated ones a
-device in virtual time.
+The wiring is always the same: real peers pass a `JobDevice` of processes, files and sockets, and simulations one in
+virtual time.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ else:  # a peer in no mesh stores no jobs
 
 
 class ServiceTypes(NamedTuple):
-    """Constructors of the services. Simulations give types that are watched while they work."""
+    """Service constructors. Simulations pass instrumented types."""
 
     worker: Callable[..., WorkerService] = WorkerService
     leader: Callable[..., LeaderService] = LeaderService
@@ -49,16 +49,16 @@ class ServiceTypes(NamedTuple):
 
 
 class JobServices:
-    """See the module. To be made on the running loop.
+    """A peer's connected job services. Create it on the running loop.
 
     Attributes:
         worker_service: works for leaders.
         leader_service: leads jobs.
-        replicated: jobs led here that outlive this peer; None if this peer stores no jobs.
-        remote_jobs: follows jobs that other peers lead.
-        known_jobs: all jobs that this peer knows without asking others.
-        router: takes the messages of other peers.
-        blobs: of this device, and those of others.
+        replicated: jobs led here that outlive this peer; None if it stores no jobs.
+        remote_jobs: follows jobs led by other peers.
+        known_jobs: the jobs known locally.
+        router: receives other peers' messages.
+        blobs: local and remote blobs.
     """
 
     def __init__(self, device: JobDevice, mesh: JobMesh, types: ServiceTypes = ServiceTypes()) -> None:  # noqa: B008
@@ -120,7 +120,7 @@ class JobServices:
             await self.replicated.replication.open()
 
     async def close(self) -> None:
-        """End jobs that would end with this peer; others go on with the rest."""
+        """End the jobs tied to this peer; other peers continue the rest."""
         self._pictures.close()
         self.remote_jobs.close()
         if self.replicated is not None:
@@ -132,7 +132,7 @@ class JobServices:
     # --- links -------------------------------------------------------------------------------------------------------
 
     def linked(self, peer: PeerId) -> None:
-        """There is a link to a peer."""
+        """Handle a new link to a peer."""
         self.router.linked(peer)
 
     def unlinked(self, peer: PeerId) -> None:
@@ -149,7 +149,7 @@ class JobServices:
             self.replicated.replication.spoke(peer)
 
     def received(self, peer: PeerId, message: PeerMessage, buffers: Sequence[Buffer]) -> None:
-        """Take a message of another peer."""
+        """Handle a message from another peer."""
         self.router.received(peer, message, buffers)
 
     def _job_changed(self, job: RunningJob) -> None:

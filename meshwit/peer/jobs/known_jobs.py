@@ -47,11 +47,11 @@ UNFINISHED: Final = ("running", "paused", INTERRUPTED, HELD)
 
 
 class KnownJobs:
-    """See the module; a `remote_jobs.local_jobs.LocalJobs`.
+    """Looks up locally known jobs; a `remote_jobs.local_jobs.LocalJobs`.
 
     Args:
-        name_of: returns the name of a peer for people.
-        pictures: small pictures of results.
+        name_of: returns a peer's display name.
+        pictures: result thumbnails.
     """
 
     def __init__(
@@ -72,7 +72,7 @@ class KnownJobs:
         self.programs = ProgramRuns()
 
     def views(self, like: str = "") -> list[JobView]:
-        """Views of the jobs, the newest first; with `like` only those whose id begins with it, or whose name it is."""
+        """Job views, newest first; `like` filters by id prefix or name."""
         like = like.strip().casefold()
         leader_service = self._leader_service
         jobs = (*leader_service.ended, *leader_service.jobs)  # of a job that was led here twice the later view counts
@@ -112,7 +112,7 @@ class KnownJobs:
         return [msgspec.structs.replace(view, older=older if view is last else 0) for view in views]
 
     async def _past(self, like: str) -> tuple[list[JobView], int]:
-        """Views of the latest remembered jobs whose id begins so or whose name it is, and the number of all such."""
+        """The latest past jobs matching an id prefix or name, and the total match count."""
         with contextlib.suppress(LookupError):
             if self._replicated is not None:
                 remembered = self._replicated.replication.remembered
@@ -138,7 +138,7 @@ class KnownJobs:
         return None if term is None else term.leader
 
     def is_followed(self, job: str) -> bool:
-        """True if another peer could lead on a job that this one leads."""
+        """True if another peer could take over a job led here."""
         return self._replicated is not None and self._replicated.replication.core.jobs.is_followed(job)
 
     def is_held(self, job: str) -> bool:
@@ -174,8 +174,8 @@ class KnownJobs:
         return self._leader_service.outcome(job)
 
     def steer(self, job: str, what: str, by: PeerId) -> None:
-        """Pause, resume or cancel a job that this peer leads, at the request of the peer `by`; of a program all that it
-        calls. Raises PeerError."""
+        """Pause, resume or cancel a job led here, for the peer `by`; for a Python caller, all its calls. Raises
+        PeerError."""
         for stream in self.programs.streams(job):
             self._steer(stream, what, by)
 
@@ -215,7 +215,7 @@ class KnownJobs:
         return running.leader.timeline.view(self._view(running).elapsed_s, window)
 
     async def timeline_stored(self, job: str, window: TimelineWindow) -> TimelineView:
-        """The same from the records of a job that has ended. Raises LookupError and StoreError."""
+        """A finished job's timeline, from its records. Raises LookupError and StoreError."""
         if self._replicated is None:
             raise LookupError("this peer stores no jobs")
         record = (await self._replicated.replication.remembered.account(job)).timeline
@@ -238,7 +238,7 @@ class KnownJobs:
         return [event for event in found if event is not None and event.number > after]
 
     async def explain_stored(self, job: str, item: int | None) -> list[str]:
-        """Explain the same from the records of a job that has ended. Raises LookupError and StoreError."""
+        """Explain a finished job from its records. Raises LookupError and StoreError."""
         if self._replicated is None:
             raise LookupError("this peer stores no jobs")
         return (await self._replicated.replication.remembered.account(job)).explain(item)
@@ -264,7 +264,7 @@ class KnownJobs:
         return self._replicated.replication.core.jobs.get(job) if self._replicated is not None else None
 
     def _goes_on(self, job: RunningJob) -> bool:
-        """True if a job that has ended or was held here is led on, here or on another peer."""
+        """True if a job that finished or was held here has been resumed on any peer."""
         tracked, state = self._tracked(job.id), job.leader.state
         if tracked is None or state is JobState.RUNNING:
             return False
@@ -324,7 +324,7 @@ class KnownJobs:
 
 
 def _recorded_view(spec: JobSpec, account: JobAccount, state: str, until: float) -> JobView:
-    """What the records of a job tell of it, whether its results are still there or not."""
+    """A job's view from its records, even if its results are gone."""
     return JobView(
         id=spec.id,
         name=spec.name,

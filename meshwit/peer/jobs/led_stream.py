@@ -11,7 +11,7 @@ from meshwit.peer.leader.stream_leader import StreamLeader
 
 
 class LedStream:
-    """See the module; a `control.api.StreamRun`."""
+    """Handle to a stream led here; a `control.api.StreamRun`."""
 
     def __init__(self, leader_service: LeaderService, job: RunningJob, leader: StreamLeader) -> None:
         self.id = job.id
@@ -26,7 +26,7 @@ class LedStream:
 
     @property
     def device(self) -> str:
-        """Name of this device in the marks of printed lines; empty if it is alone."""
+        """This device's name in output prefixes; empty if it is alone."""
         return self._leader_service.name if len(self._leader_service.workers) > 1 else ""
 
     def append(self, items: list[Any]) -> None:
@@ -34,7 +34,7 @@ class LedStream:
         self._leader_service.append(self._job, items)
 
     def count_direct(self, calls: int) -> None:
-        """Count calls that its tasks have answered without the leader."""
+        """Count calls that its tasks served without the leader."""
         self._leader.direct += calls
 
     def close(self) -> None:
@@ -46,7 +46,7 @@ class LedStream:
         self._leader_service.cancel(self._job)
 
     async def ended(self) -> str:
-        """Wait for the end of the stream; returns why it failed, or an empty text."""
+        """Wait for the stream to end; returns why it failed, or an empty string."""
         await self._job.ended.wait()
         if self._leader.state is JobState.COMPLETED:
             return ""

@@ -16,18 +16,17 @@ from meshwit.ids import PeerId
 from meshwit.peer.protocol.messages import PeerMessage
 
 TURN_S: Final = 0.002
-"""Time for which own messages are delivered before others have their turn. Each link has as much, and the answer to a
-request takes up to three turns of all."""
+"""Time slice for delivering messages to self. Each link gets the same, and a response takes up to three rounds."""
 Deliver = Callable[[PeerId, PeerMessage, Sequence[Buffer]], None]
-"""Takes a message to, or of, a peer."""
+"""Handles a message to or from a peer."""
 
 
 class Mailbox:
-    """See the module. To be made on the running loop.
+    """Sends messages to any peer, including this one. Create it on the running loop.
 
     Args:
-        send: sends a message to another peer, if it is linked.
-        deliver: takes messages of this peer to itself.
+        send: sends to another peer, if linked.
+        deliver: receives this peer's messages to itself.
     """
 
     def __init__(self, me: PeerId, send: Deliver, deliver: Deliver) -> None:

@@ -56,17 +56,17 @@ class Followers(Protocol):
     """Takes messages about jobs that owners follow from other devices; implemented by `RemoteJobsClient`."""
 
     def received(self, peer: PeerId, message: WatchMessage, buffers: Sequence[Buffer]) -> None:
-        """Take a question of a peer about a job, or an answer."""
+        """Handle a peer's request or response about a job."""
 
 
 class MessageRouter:
-    """See the module. To be made on the running loop.
+    """Dispatches job messages to services. Create it on the running loop.
 
     Args:
         me: this peer.
-        say: sends a message to a peer, this one included.
-        replication: replicates jobs; None if this peer stores no jobs.
-        wall: seconds since 1970.
+        say: sends a message to any peer, including this one.
+        replication: replicates jobs; None if this peer stores none.
+        wall: Unix time.
     """
 
     def __init__(
@@ -95,7 +95,7 @@ class MessageRouter:
             self._heartbeat_timer.cancel()
 
     def received(self, peer: PeerId, message: PeerMessage, buffers: Sequence[Buffer]) -> None:
-        """Take a message of a peer, this one included."""
+        """Handle a message from any peer, including this one."""
         match message:
             case OpenStep() if self._is_overruled(peer, message):
                 # A leader that woke after another had taken over. It will not close this step, nor will the other.
@@ -159,7 +159,7 @@ class MessageRouter:
             self._ask_about(term.leader, job)
 
     def linked(self, peer: PeerId) -> None:
-        """There is a link to a peer."""
+        """Handle a new link to a peer."""
         if self._replication is not None:
             self._replication.linked(peer)
             self._ask_about(peer)
@@ -175,7 +175,7 @@ class MessageRouter:
     # --- heartbeats --------------------------------------------------------------------------------------------------
 
     def heartbeat_soon(self) -> None:
-        """Begin to send heartbeats, if none are sent."""
+        """Start heartbeats unless already running."""
         if self._heartbeat_timer is None:
             self._heartbeat_timer = self._loop.call_at(self._loop.time() + BEAT_S, self._heartbeat)
 

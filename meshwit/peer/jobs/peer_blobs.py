@@ -12,10 +12,10 @@ from meshwit.peer.protocol.tasks import BlobRef
 
 
 class PeerBlobs:
-    """See the module; a `JobBlobs`.
+    """Stores and fetches blobs for jobs; a `JobBlobs`.
 
     Args:
-        linked_peers: the peers that there is a link to.
+        linked_peers: the currently linked peers.
     """
 
     def __init__(self, me: PeerId, exchange: BlobService, linked_peers: Callable[[], list[PeerId]]) -> None:
@@ -30,7 +30,7 @@ class PeerBlobs:
         self.let_go = exchange.let_go
 
     async def fetch(self, blobs: Sequence[BlobRef], holders: Sequence[PeerId]) -> str:
-        """Fetch blobs to this device; returns why that failed, or an empty text."""
+        """Fetch blobs to this device; returns the error, or an empty string."""
         sources = [peer for peer in dict.fromkeys(holders) if peer != self._me]
         try:
             for name, size in blobs:

@@ -1,7 +1,7 @@
-"""Small pictures of results that are images, for a page that shows many at once.
+"""Thumbnails of image results, for the dashboard.
 
-They are made on a thread, one after another, and the latest stay in memory. Without the extra `media`, and for images
-that cannot be read, there are none.
+They are made sequentially on a thread, and the latest are cached in memory. There are none without the `media`
+extra, or for unreadable images.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ PIXELS_MAX: Final = 64_000_000
 
 
 class Previews:
-    """See the module. To be used on one loop."""
+    """Creates and caches thumbnails. Use from one loop only."""
 
     def __init__(self) -> None:
         self._kept: OrderedDict[Path, bytes] = OrderedDict()

@@ -1,7 +1,7 @@
-"""Runs of Python programs whose calls this peer leads or led lately, as jobs to list. Shell.
+"""List current and recent Python callers of this peer as jobs. Shell.
 
-A program opens a stream for each kind of call, and anew when its code changes. People see one job for all of them. It
-is kept in memory only, with its events: its results are with the program.
+A caller opens a stream per kind of call, and again when its code changes; users see them as one job. It is kept only
+in memory, with its events, since the caller has the results.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from meshwit.peer.leader.running_job import RunningJob
 KEPT_MAX: Final = 32
 """Runs that are listed; the oldest that have ended go first."""
 WHOLE_MAX: Final = 8
-"""Runs that ended last, and keep all that an event log holds; the others keep its lasting events."""
+"""How many recently finished runs keep their full event log; the rest keep only persistent events."""
 
 
 class ProgramRun:
@@ -33,12 +33,12 @@ class ProgramRun:
         self.started = job.started
         self.ended_at = 0.0
         self.is_cut = False
-        """True if calls were given up: the program was stopped."""
+        """True if calls were abandoned because the caller stopped."""
         self.open: dict[str, RunningJob] = {}
         self.progress: dict[str, events.Progressed] = {}
         self.feed = JobFeed()
         self.is_whole = True
-        """False once only the lasting events are kept: see `WHOLE_MAX`."""
+        """False once only persistent events are kept; see `WHOLE_MAX`."""
 
     def add(self, job: RunningJob) -> None:
         """Add a stream; its events become those of the run."""
@@ -75,7 +75,7 @@ class ProgramRun:
 
     @property
     def state(self) -> str:
-        """As of a job."""
+        """The run's state, as for a job."""
         if self.open:
             return "paused" if any(each.leader.paused for each in self.open.values()) else JobState.RUNNING.value
         return (JobState.CANCELLED if self.is_cut else JobState.COMPLETED).value
@@ -96,7 +96,7 @@ class ProgramRun:
 
 
 class ProgramRuns:
-    """See the module."""
+    """Tracks current and recent runs of Python callers."""
 
     def __init__(self) -> None:
         self._runs: dict[str, ProgramRun] = {}
@@ -117,7 +117,7 @@ class ProgramRuns:
             del self._runs[key]
 
     def views(self, leader: str) -> list[JobView]:
-        """All that have made a call."""
+        """Views of the runs that have made a call."""
         return [run.view(leader) for run in self._runs.values() if run.progress]
 
     def ended(self, id: str) -> ProgramRun | None:
@@ -125,9 +125,9 @@ class ProgramRuns:
         return next((run for run in self._runs.values() if run.id == id and not run.open), None)
 
     def streams(self, id: str) -> list[str]:
-        """All open streams of a run; the id itself if it is no run's."""
+        """A run's open streams; the id itself if it is not a run."""
         return next((list(run.open) for run in self._runs.values() if run.id == id and run.open), [id])
 
     def stream(self, id: str) -> str:
-        """The stream that stands for a run: the last one that is open; the id itself if it is no run's."""
+        """A run's latest open stream; the id itself if it is not a run."""
         return self.streams(id)[-1]

@@ -1,8 +1,8 @@
-"""Jobs led here that outlive this peer: starts them, takes them over, steps down. Shell between `LeaderService` and
+"""Start, take over and step down from jobs that outlive this peer. Shell between `LeaderService` and
 `ReplicationService`.
 
-`ReplicationService` records what a leader learns. It hands over jobs to be led on, and results that other peers have,
-which go to the leader here.
+`ReplicationService` records what a leader learns, and hands over jobs to resume and other peers' results for the
+local leader.
 """
 
 from __future__ import annotations
@@ -64,12 +64,12 @@ _log = logging.getLogger(__name__)
 
 
 class ReplicatedJobs:
-    """See the module. To be made on the running loop.
+    """Leads replicated jobs. Create it on the running loop.
 
     Args:
-        on_term: called with every new term of a job, and with True if its leader asks workers what they hold.
-        on_end: called with jobs that ended here: this peer's worker can drop all that it holds of them.
-        replication: makes the service that replicates the jobs.
+        on_term: called for each new job term, with True if its leader asks workers what they hold.
+        on_end: called for jobs that finished here, so the local worker can drop their state.
+        replication: creates the replication service.
     """
 
     def __init__(
@@ -232,7 +232,7 @@ class ReplicatedJobs:
             raise CannotLeadError(f"cannot read its script: {reason}") from None
 
     def lead_on(self, taken: TakenOverJob) -> None:
-        """Lead a job on that was taken over."""
+        """Resume a job after a takeover."""
         spec = taken.spec
         try:
             program = self.check_leadable(spec)
@@ -303,7 +303,7 @@ class ReplicatedJobs:
                 self._leader_service.cancel(running)
 
     def paused_apart(self, job: str) -> None:
-        """Pause a job that is led here: a person did so at another leader while the two were apart."""
+        """Pause a job led here that a user paused at another leader during a partition."""
         if (running := self._jobs.get(job)) in self._leader_service.jobs and running is not None:
             self._leader_service.pause(running)
 
@@ -332,13 +332,13 @@ class ReplicatedJobs:
         return None
 
     def _is_usable(self, running: RunningJob, peer: PeerId, message: HeldBatches | KeptResults) -> bool:
-        """True if the batches or results belong to a wish that this leader makes too."""
+        """True if the batches or results belong to a command this leader also issues."""
         if isinstance(message, KeptResults) and not message.items.sane:
             return False
         log = (message.epoch, PeerId(message.leader))
         if log == (running.epoch, self._me):
             return running.leader.given(message.path, peer)
-        # Beyond the limit they rest on answers that were lost, and this leader may have got others.
+        # Beyond the limit they depend on lost results, which may differ for this leader.
         return 0 <= message.since <= running.limits.get(log, -1)
 
     async def _take_results_with_blobs(
@@ -388,11 +388,11 @@ class ReplicatedJobs:
             self._loop.call_soon(self._leader_service.fail, running, reason)
 
     def secured(self, running: RunningJob) -> asyncio.Future[None]:
-        """A future that ends when all that is recorded outlives this peer, or cannot."""
+        """A future that resolves once all records are durable beyond this peer, or cannot be."""
         return self.replication.secured(running.id)
 
     def backlog(self, running: RunningJob) -> asyncio.Future[None] | None:
-        """If the disk is far behind the job, a future that ends when it has caught up."""
+        """If the disk lags far behind the job, a future that resolves when it catches up."""
         return self.replication.backlog(running.id)
 
     def nothing_new(self, running: RunningJob, report: WorkerReport) -> None:

@@ -33,7 +33,7 @@ from meshwit.peer.replication.replication_service import ReplicationService
 
 SLOW_S: Final = 1.0
 KEPT_S: Final = 60.0
-"""Time for which an outcome stays in memory that took longer than `SLOW_S` to read."""
+"""How long to cache an outcome that took over `SLOW_S` to read."""
 _Read: TypeAlias = tuple[JobScript, Outcome]
 
 

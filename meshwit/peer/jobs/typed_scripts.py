@@ -1,4 +1,4 @@
-"""Reads jobs that a person typed: the faults of a script, the values of its parameters."""
+"""Check user-typed scripts and parse their parameters."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from meshwit.peer.control.typed_jobs import CheckedScript, ParameterView, TypedJ
 
 
 def checked(asked: TypedScript, offer: Offer) -> CheckedScript:
-    """The faults of a script, its jobs and their parameters."""
+    """A script's errors, jobs and parameters."""
     program: Program | None = None
     try:
         program = compile_script(asked.text, offer, asked.filename)
@@ -44,7 +44,7 @@ def _jobs(program: Program, offer: Offer) -> list[TypedJobView]:
 
 
 def submission(asked: TypedJob, offer: Offer, blobs: BlobStore) -> Submission:
-    """The job with the values that the texts describe; files are read. Raises PeerError."""
+    """Build a submission from the typed values, reading any files. Raises PeerError."""
     folder = Path(asked.folder)
     if asked.folder and not (folder.is_absolute() and folder.is_dir()):
         raise PeerError(f"there is no folder {asked.folder}", "use an absolute path, or leave it empty")

@@ -1,1 +1,1 @@
-"""Leader of jobs: turns a script's wishes into steps and batches of tasks, and results into values and events."""
+"""Job leader: turns a script's commands into steps and task batches, and results into values and events."""

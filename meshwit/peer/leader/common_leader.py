@@ -63,7 +63,7 @@ class Leader(abc.ABC):
         self.trace: list[str] = []
         self.stepped_down = False
         self._unanswered = NO_SIZE
-        """Of the results that no script has got: those of running steps, and partial ones of failed steps."""
+        """Size of results not yet delivered to a script: from running steps, and partial ones from failed steps."""
         self._peer = peer
         self.timeline: Timeline | None = None
         self._started = 0.0
@@ -165,7 +165,7 @@ class Leader(abc.ABC):
         if faults and step.single and not step.settings.once:
             self._dispatcher.add_other(step, peer, now)
         recorded = step.record(peer, numbers, values, seconds, faults, now)
-        if len(recorded.fresh) + len(faults) == len(numbers):  # else some are second results, which are dropped
+        if len(recorded.fresh) + len(faults) == len(numbers):  # otherwise some are duplicates, which are dropped
             step.size = step.size.plus(size)
             self._unanswered = self._unanswered.plus(size)
         if self.timeline is not None:
@@ -175,7 +175,7 @@ class Leader(abc.ABC):
         return self._after(now)
 
     def worker_died(self, step: int, peer: PeerId, worker: int, cause: str, now: float) -> list[Effect]:
-        """Tell watchers that a worker process died; what becomes of its tasks is reported apart from that."""
+        """Notify watchers that a worker process died; its tasks are reported separately."""
         if self._given(step, peer) is not None:
             name = self._name_of(peer)
             self._tell(events.WorkerDied(at=self.elapsed(now), worker=worker, cause=cause, peer=name))
@@ -222,7 +222,7 @@ class Leader(abc.ABC):
         return self._take_effects()
 
     def fail(self, reason: str, now: float) -> list[Effect]:
-        """End now as `cancel` does, since the device cannot go on."""
+        """Stop like `cancel`, because the device cannot continue."""
         if self.leads:
             self._end_with(Failure(reason), now)
         return self._take_effects()
@@ -263,7 +263,7 @@ class Leader(abc.ABC):
 
     @abc.abstractmethod
     def _end(self, state: JobState, event: events.JobEvent) -> None:
-        """End in a state; the event tells watchers so."""
+        """Finish in a state, and send watchers the event."""
 
     # --- events ------------------------------------------------------------------------------------------------
 

@@ -1,4 +1,4 @@
-"""Effects of a leader: the list of what its shell is to do. Plain data."""
+"""A leader's effects: plain data for its shell to perform."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ class DeliverOutcomes(msgspec.Struct, frozen=True):
 
 
 class RecordAnswer(msgspec.Struct, frozen=True):
-    """Record the answer to a wish: a value or a failure. `since` as in `replication.records`."""
+    """Record a command's result: a value or a failure. `since` as in `replication.records`."""
 
     path: Path
     since: int

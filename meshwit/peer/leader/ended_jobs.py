@@ -15,7 +15,7 @@ from meshwit.peer.leader.running_job import RunningJob
 
 ENDED_MAX: Final = 32
 ITEMS_MAX: Final = 1_000_000
-"""In the Grid steps of all of them; their ledgers take some ten bytes an item."""
+"""Limit across all their Grid steps; ledgers take roughly ten bytes per item."""
 
 
 class EndedJobs:

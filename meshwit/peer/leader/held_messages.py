@@ -20,12 +20,12 @@ Waiting: TypeAlias = PrepareStep | Assign | SendToWorker
 
 
 class HeldMessages:
-    """To be made on the running loop.
+    """Queues messages for steps that are not ready. Create it on the running loop.
 
     Args:
         messenger: encodes steps.
-        heard: called with workers whose messages wait: they cannot send heartbeats for a step that they do not know.
-        go_on: performs effects that have waited.
+        heard: called for workers with held messages, which cannot send heartbeats for an unknown step.
+        go_on: performs deferred effects.
     """
 
     def __init__(
@@ -42,7 +42,7 @@ class HeldMessages:
         self._tasks: set[asyncio.Task[None]] = set()
 
     def close(self) -> None:
-        """Forget all of it."""
+        """Drop all held messages."""
         self._waiting.clear()
         for task in self._tasks:
             task.cancel()

@@ -1,7 +1,7 @@
-"""Job leader: carries a job from its first statement to its outcome. Core.
+"""Job leader: drives a job from its first statement to its outcome. Core.
 
-It runs the interpreter, answers wishes from the journal where it can, turns the others into steps, which the dispatcher
-spreads over the workers, and emits events. It decides nothing about processes.
+It runs the interpreter, resolves commands from the journal where possible, turns the rest into steps for the
+dispatcher to distribute, and emits events. It makes no decisions about processes.
 """
 
 from __future__ import annotations
@@ -122,7 +122,7 @@ class JobLeader(Leader):
 
     @property
     def journal(self) -> Journal:
-        """Answers and results known so far."""
+        """Command and item results known so far."""
         return self._answers.journal
 
     @journal.setter
@@ -132,7 +132,7 @@ class JobLeader(Leader):
     # --- running the script ------------------------------------------------------------------------------------
 
     def start(self, now: float, elapsed: float = 0.0) -> list[Effect]:
-        """Begin, or go on after so many seconds under other leaders."""
+        """Start, or resume after `elapsed` seconds under other leaders."""
         self._begun = True
         self._tell_started(self._interpreter.job.name, now, elapsed)
         for warning in self._warnings:
@@ -140,17 +140,17 @@ class JobLeader(Leader):
         return self._go_on(now)
 
     def replay(self, now: float) -> None:
-        """Run the script as far as the journal has answers, without starting anything."""
+        """Run the script as far as the journal has results, without starting anything."""
         self._only_replays = True
         self.start(now)
         while self.wants_turn:
             self.turn(now)
 
     def step_down(self, now: float, *, over: bool = False) -> list[Effect]:
-        """Stop leading, since another peer leads; the state stays.
+        """Yield leadership to another peer, keeping the state.
 
-        That one asks the workers for what they have. If the job is `over` there, it does not know of them: then this
-        one tells them.
+        The new leader asks workers what they hold. If the job is already `over` there, it does not know them, so
+        this leader notifies them.
         """
         self._clear_pending()
         self._take_effects()
@@ -163,7 +163,7 @@ class JobLeader(Leader):
 
     @property
     def wants_turn(self) -> bool:
-        """True if `turn` is due: the script ran long without a wish, and yielded to others."""
+        """True if `turn` is due: the script ran long without a command and yielded."""
         return self._runs and (self._interpreter.ready or len(self._made) > 0)
 
     def turn(self, now: float) -> list[Effect]:
@@ -171,7 +171,7 @@ class JobLeader(Leader):
         return self._go_on(now)
 
     def inline_answered(self, path: Path, answer: Answer, now: float) -> list[Effect]:
-        """Take the answer of an inline activity; one that came too late is of no use."""
+        """Handle an inline activity's result; late ones are ignored."""
         if self.journal_effects.waits(path):
             self._answer(path, answer)
         return self._go_on(now)
@@ -201,7 +201,7 @@ class JobLeader(Leader):
         return self._after(now)
 
     def keep(self, work: KeptWork) -> None:
-        """Take the work that stays of a job that is resumed; before `start`."""
+        """Adopt a resumed job's preserved work; call before `start`."""
         self._answers.keep(work)
         self._warnings = work.warnings
 
@@ -218,7 +218,7 @@ class JobLeader(Leader):
         return self._after(now)
 
     def answer_learned(self, path: Path, answer: Answer, now: float) -> list[Effect]:
-        """Take the answer to a call or a wait that another leader recorded."""
+        """Accept a call or wait result recorded by another leader."""
         step = self._steps.at(path)
         if self.journal_effects.waits(path) and (step is None or step.single):
             if step is not None:
@@ -230,7 +230,7 @@ class JobLeader(Leader):
         return self._after(now)
 
     def held(self, peer: PeerId, path: Path, batches: Sequence[RecoveredBatch], now: float) -> list[Effect]:
-        """Take the batches of a step that a worker still holds for the leader before."""
+        """Adopt the batches a worker still holds for the previous leader."""
         step = self._steps.at(path)
         if step is not None or self._may_be_wished(path):
             self._recovered.held(peer, path, batches)
@@ -296,7 +296,7 @@ class JobLeader(Leader):
         return self._go_on(now)
 
     def _go_on(self, now: float) -> list[Effect]:
-        """Run the script until all of it waits; its wishes begin once it has made all of them."""
+        """Run the script until it is fully blocked, then start its commands."""
         script = self._interpreter
         while self._runs and (script.ready or self._made.due):
             if script.ready:
@@ -348,7 +348,7 @@ class JobLeader(Leader):
                 self._answer(request.path, answer)
 
     def _hold(self, now: float) -> bool:
-        """True if a wish cannot begin here: the job ends as HELD, but for want of files only once it is resumed."""
+        """True if a command cannot start here. The job becomes HELD, though for missing files only once resumed."""
         wishes = self._made.new
         doubtful = doubtful_wishes(wishes, self.journal, self._dispatcher, self._defaults)
         self.questions = [question for _, question in doubtful]

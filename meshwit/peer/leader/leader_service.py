@@ -155,7 +155,7 @@ class LeaderService:
         roots: tuple[Path, ...] = (),
         defaults: StepSettings,
     ) -> RunningJob:
-        """Lead a job that ends with this peer. Faults of the script are in the outcome, not raised."""
+        """Lead a job that ends with this peer. Script errors appear in the outcome and are not raised."""
         running = RunningJob(new_id(), self.leader_of(program, job, arguments, defaults), on_event, roots, name=job)
         self.run(running)
         return running
@@ -260,7 +260,7 @@ class LeaderService:
         self.perform(job, job.leader.cancel(self._loop.time()))
 
     def fail(self, job: RunningJob, reason: str) -> None:
-        """End a job that this device cannot lead on."""
+        """Fail a job that this device cannot continue."""
         self.perform(job, job.leader.fail(reason, self._loop.time()))
 
     def outcome(self, job: RunningJob) -> Outcome:
@@ -274,7 +274,7 @@ class LeaderService:
         return account_of(leader)
 
     async def explain(self, job: RunningJob, item: int | None) -> list[str]:
-        """Explain to people where a job, or one item of its latest Grid steps, ran and why."""
+        """Explain where a job, or an item of its latest Grid steps, ran and why."""
         return await job.leader.explain(item) if isinstance(job.leader, LeaderProxy) else explain(job.leader, item)
 
     # --- workers -----------------------------------------------------------------------------------------------
@@ -359,7 +359,7 @@ class LeaderService:
         return recorded
 
     def _go_on(self, job: RunningJob, effect: Effect) -> None:
-        """Perform an effect for which a job had no time in its last turn."""
+        """Perform an effect deferred from the job's last turn."""
         if job in self.jobs:
             self.perform(job, [effect])
 
@@ -398,5 +398,5 @@ class LeaderService:
 
 
 def new_id() -> str:
-    """Draw an id for a job."""
+    """Generate a random job id."""
     return secrets.token_hex(5)

@@ -31,11 +31,11 @@ class JobRecorder(Protocol):
         """Record what became known, with the worker's report that brought it."""
 
     def secured(self, running: RunningJob) -> asyncio.Future[None]:
-        """A future that ends when all that is recorded outlives this peer, or cannot."""
+        """A future that resolves once all records are durable beyond this peer, or cannot be."""
         ...
 
     def backlog(self, running: RunningJob) -> asyncio.Future[None] | None:
-        """If the disk is far behind the job, a future that ends when it has caught up."""
+        """If the disk lags far behind the job, a future that resolves when it catches up."""
 
     def nothing_new(self, running: RunningJob, report: WorkerReport) -> None:
         """Handle a report that brought nothing to record."""
@@ -48,26 +48,26 @@ class JobRecorder(Protocol):
 
 
 class RunningJob:
-    """A job or stream that this peer leads, or led.
+    """A job or stream that this peer leads or led.
 
     Args:
         on_event: the first watcher.
-        roots: folders that its activities may use on this device.
-        name: of the job in its script, or of the stream's activity.
-        on_outcomes: receives what a stream delivers; does not block and does not raise.
-        calling: the Python program that its tasks come from. They may call any function on devices of its person,
-            whatever the owner allows others.
+        roots: local folders its activities may use.
+        name: the job's name in its script, or the stream's activity.
+        on_outcomes: receives a stream's outcomes; must not block or raise.
+        calling: the Python caller. Its tasks may call any function on its owner's devices,
+            whatever others are allowed.
         recorder: records the job; None if it ends with its leader.
 
     Attributes:
         feed: its events.
-        shown: the events for followers: the same, or for a stream of a program those of all its streams.
-        latest_file: the latest result of a Grid step that is a file.
+        shown: the events for followers: the same, or those of all the caller's streams.
+        latest_file: the latest file result of a Grid step.
         epoch: of this leadership, with its `rank`; 0 if the job ends with its leader.
-        submitter: the peer on which it was submitted.
-        failed_before: wishes that failed before the job was resumed.
+        submitter: the peer it was submitted on.
+        failed_before: commands that failed before the job was resumed.
         released: its values are dropped; the outcome is read from the records.
-        limits: by log, the last `since` for which results computed for that leader still count.
+        limits: by log, the last `since` for which results computed for that leader are valid.
     """
 
     def __init__(
@@ -106,7 +106,7 @@ class RunningJob:
 
     @cached_property
     def run_start(self) -> tuple[str, int] | None:
-        """Its `RunStart`; None unless its script is a file, and the texts of its arguments are whole."""
+        """Its `RunStart`; None unless its script is a file and no argument string is truncated."""
         if not isinstance(self.leader, ScriptLeader):
             return None
         file, arguments = Path(*self.roots[:1], self.leader.program.filename), self.leader.all_arguments
@@ -131,7 +131,7 @@ class RunningJob:
 
     @property
     def progress(self) -> events.Progressed | None:
-        """The latest one."""
+        """The latest progress event."""
         return self.feed.progress
 
     def tell(self, event: events.JobEvent) -> None:

@@ -1,9 +1,9 @@
-"""Stream leader: runs one call over items that keep coming, until their sender closes the stream. Core.
+"""Run one call over a stream of items until the sender closes it. Core.
 
-Its shell treats it like the leader of a job, but there is no script: the step exists from the start, items are appended
-to it, and each outcome is delivered at once and forgotten. A failed item is an outcome like any other and ends nothing.
-Any number of items may be appended; at most `IN_FLIGHT_MAX` are with the scheduler at a time, so that planning stays
-cheap, and the others wait in their order.
+The shell treats it like a job leader, but there is no script: the step exists from the start, items are appended,
+and each outcome is delivered immediately and dropped. A failed item is an ordinary outcome and does not end the
+stream. Any number of items may be appended; the scheduler holds at most `IN_FLIGHT_MAX` to keep planning cheap, and
+the rest wait in order.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ FOREIGN: Final = (
     "has a different owner, or none. If it is yours, run `meshwit mine NAME`; if not, `meshwit up "
     "--allow-pickle` on both devices lets it run any code"
 )
-"""Why a device of somebody else gets no pickled calls, and what the owners can do."""
+"""Explains why another user's device gets no pickled calls, and what the owners can do."""
 FOREIGN_TOLD_MAX: Final = 3
 _NOWHERE: Final = (0, 0)
 _NAMES_PEER: Final = re.compile(r"\bpeer *[!=]=")
@@ -54,17 +54,16 @@ class StreamLeader(Leader):
 
     Args:
         task: the call; slot 0 is the item.
-        offer: the activities here.
-        settings: of its step; `skip_failed` is always set.
-        workers: peers that may work for it; more may join.
-        numbers: gives step numbers, unique within the peer.
+        offer: the local activities.
+        settings: step settings; `skip_failed` is always set.
+        workers: available peers; more may join.
+        numbers: yields step numbers, unique within the peer.
         peer: name of this peer, for messages.
-        owners: the controller of each activity here.
-        estimates: of the size of items.
-        for_program: a Python program on this device calls its own functions. So this device and the others of its
-            person run any function, if they meet what the program itself requires. Results are pickles then, which
-            can run any code in the program. So other people's devices get such calls only if this one takes pickles
-            of all members.
+        owners: the local controller of each activity.
+        estimates: estimates item sizes.
+        for_program: a local Python caller runs its own functions. This device and its owner's other devices run
+            any function if they meet the caller's requirements. Results are pickles, which can run arbitrary code
+            in the caller, so other users' devices get such calls only if this one accepts pickles from all members.
     """
 
     def __init__(
@@ -100,7 +99,7 @@ class StreamLeader(Leader):
         self.explanations = {1: self._step}
         self._queue: deque[Any] = deque()
         self.direct = 0
-        """Calls that its tasks have answered without this leader."""
+        """Number of calls that tasks served directly, bypassing this leader."""
         self._closed = False
         self._progress = StepProgress(1, 0.0, 0)
         self._report_due: float | None = None
@@ -154,7 +153,7 @@ class StreamLeader(Leader):
     wants_turn = False
 
     def turn(self, now: float) -> list[Effect]:
-        """Do nothing more than after any report: there is no script to go on with."""
+        """Do only the usual work after a report: there is no script to resume."""
         return self._after(now)
 
     def inline_answered(self, path: object, answer: Answer, now: float) -> list[Effect]:
@@ -164,7 +163,7 @@ class StreamLeader(Leader):
     def worker_joined(self, worker: WorkerPeer, now: float) -> list[Effect]:
         """Add a worker, or update what it can do."""
         if worker.id in self._step.workers and not self._trusts(worker):
-            self._dispatcher.left(worker.id, now)  # it was of this person until now
+            self._dispatcher.left(worker.id, now)  # it had the same owner until now
         return super().worker_joined(self._admitted(worker), now)
 
     def refused(self, step: int, peer: PeerId, reason: str, now: float) -> list[Effect]:
@@ -205,7 +204,7 @@ class StreamLeader(Leader):
     # --- inside --------------------------------------------------------------------------------------------------
 
     def _trusts(self, worker: WorkerPeer) -> bool:
-        """True if the program may load what the worker returns."""
+        """True if the caller may load the worker's results."""
         return worker.home or worker.own or self._takes_all or not self._gets_pickles
 
     def _given(self, step: int, peer: PeerId) -> StepRun | None:
@@ -213,7 +212,7 @@ class StreamLeader(Leader):
         return super()._given(step, peer) if worker is None or self._trusts(worker) else None
 
     def _admitted(self, worker: WorkerPeer) -> WorkerPeer:
-        """The worker, with what it does for a program of its person."""
+        """The worker, with the capabilities it offers a caller of the same owner."""
         if not self._for_program or worker.capabilities is None:
             return worker
         capabilities = dict(worker.capabilities)
@@ -224,9 +223,10 @@ class StreamLeader(Leader):
         return msgspec.structs.replace(worker, capabilities=capabilities)
 
     def _tell_left_out(self, now: float) -> None:
-        """Report which other devices of the program's person do not help, and why; without any, those of others."""
+        """Report which of the owner's other devices are excluded and why; if the owner has none, report other users'
+        devices."""
         if _NAMES_PEER.search(self._requires):
-            return  # the program has left them out itself
+            return  # the caller excluded them
         others = [worker for worker in self._dispatcher.workers.values() if not worker.home]
         own = {worker.name for worker in others if worker.own}
         peers = {name: reason for name, reason in self._step.left_out.items() if name in own}

@@ -35,8 +35,8 @@ from meshwit.peer.protocol.tasks import (
 from meshwit.peer.sched.effects import Assign
 
 SHARED_BYTES_MIN: Final = 1024 * 1024
-"""Shorter buffers go beside `OpenStep`. Lower, and workers wait for fetches of what arrives in a moment; higher, and
-the leader sends the same bytes to each."""
+"""Smaller buffers are sent with `OpenStep`. Lower: workers wait to fetch data that is quick to send; higher: the
+leader sends the same bytes to each."""
 HOLDERS_MAX: Final = 4
 """Peers named as holders of a blob; they know others."""
 HEARD_S: Final = 0.25
@@ -128,7 +128,7 @@ class WorkerMessenger:
     # --- messages ----------------------------------------------------------------------------------------------
 
     def open(self, job: RunningJob, effect: PrepareStep, *, same_person: bool = False) -> None:
-        """Make a step known to a worker; `same_person`: it belongs to this device's person."""
+        """Announce a step to a worker; `same_person` means it has the same owner as this device."""
         encoded = self._encoded(effect)
         if encoded is None:
             return
@@ -248,7 +248,7 @@ class WorkerMessenger:
             self.send(peer, message, buffers)
 
     def _put(self, large: dict[int, Buffer]) -> dict[int, BlobRef]:
-        """Store buffers; those that the disk does not take go beside `OpenStep`."""
+        """Store buffers; any that cannot be written are sent with `OpenStep`."""
         shared: dict[int, BlobRef] = {}
         for place, buffer in large.items():
             try:

@@ -16,13 +16,13 @@ class WorkerPeer(msgspec.Struct, frozen=True, eq=False):
     """A peer that may run tasks.
 
     Attributes:
-        name: shown to people.
-        slots: tasks that run at the same time, until the peer says what it grants.
-        capabilities: what requirements are checked against; None if unknown, and then every step may run on it.
-        controllers: versions of its controllers by reference; None if they are not checked.
+        name: display name.
+        slots: concurrent tasks assumed until the peer reports its grant.
+        capabilities: checked against requirements; None if unknown, which allows every step.
+        controllers: controller versions by reference; None if unchecked.
         speed_at: expected speed at an activity, per slot.
-        home: True for the leader's own device, where `local` activities run, and single calls if they can.
-        own: True for all devices of the leader's person, proved by signatures: each runs any function for the other.
+        home: True for the leader's device, which runs `local` activities and, if possible, single calls.
+        own: True if signatures prove it has the same owner as the leader; each runs any function for the other.
     """
 
     id: PeerId
@@ -36,7 +36,7 @@ class WorkerPeer(msgspec.Struct, frozen=True, eq=False):
 
     @property
     def offered(self) -> Mapping[str, object] | None:
-        """Its capabilities, with `mine` if it is a device of the leader's person; nobody can say that of itself."""
+        """Its capabilities, plus `mine` if it has the same owner as the leader; a peer cannot claim that itself."""
         if self.capabilities is None:
             return None
         return {**self.capabilities, "mine": self.own or self.home}

@@ -30,11 +30,11 @@ from meshwit.peer.protocol.tasks import (
 )
 
 TOLD_FOR_S: Final = 1.0
-"""Time for which the last word of a peer about its tasks counts; a working one tells it four times a second."""
+"""Lifetime of a peer's last task report; a working peer sends four per second."""
 UNKNOWN_TASK: Final = "what was sent is no task"
 OLDER: Final = "it has an older meshwit, which does not know this kind of task"
 TOLD_MAX: Final = 256
-"""Tasks of one peer that may tell how far they are."""
+"""Maximum number of tasks per peer that may report progress."""
 
 Fetch: TypeAlias = Callable[[Sequence[BlobRef], Sequence[PeerId]], Awaitable[str]]
 """Fetches blobs from the peers that have them; returns why that failed, or an empty string."""
@@ -84,7 +84,7 @@ class WorkerReports:
         self._told: dict[PeerId, tuple[float, list[ToldFraction]]] = {}
 
     def lanes_elsewhere(self) -> Iterator[Lane]:
-        """The tasks of other peers that tell how far they are."""
+        """Remote tasks that report progress."""
         now = self._loop.time()
         for peer, (at, told) in self._told.items():
             worker = self._workers.get(peer)
@@ -135,7 +135,7 @@ class WorkerReports:
                 assert_never(message)
 
     async def _take_with_blobs(self, peer: PeerId, report: TaskResults, buffers: Sequence[Buffer]) -> None:
-        """Take results once their blobs are here too, so that the worker may leave."""
+        """Accept results once their blobs are local, so that the worker may leave."""
         reason = await self._fetch(report.blobs, [peer])
         if reason and peer not in self._workers:
             return  # it is gone, and its items run elsewhere

@@ -1,1 +1,1 @@
-"""The mesh side of a peer: finds other peers, stays linked to them, and exchanges what peers say of themselves."""
+"""Mesh networking: discover peers, stay linked to them, and exchange their records."""

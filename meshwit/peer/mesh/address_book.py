@@ -51,10 +51,10 @@ class PeerAddresses(msgspec.Struct, frozen=True):
     """All addresses of one peer.
 
     Attributes:
-        heard_at: time of the latest news of it.
-        chain: its certificates, encoded, once it has announced itself as a member. So a member that is away is still
-            known after a restart: it stays when the one that let it in is expelled.
-        left: it said goodbye when it was last heard.
+        heard_at: when it was last heard of.
+        chain: its encoded certificates, once it has announced itself as a member. This keeps an offline member
+            known across restarts, so it remains if the member that admitted it is expelled.
+        left: its last message was a goodbye.
     """
 
     name: str = ""
@@ -92,7 +92,7 @@ class AddressBook:
 
     @property
     def hosts(self) -> list[Address]:
-        """Hosts named by people, the latest that answered first."""
+        """User-specified hosts, most recently reached first."""
         return [each.address for each in sorted(self._hosts, key=lambda each: -each.at)]
 
     def add_reached(self, peer: PeerId, address: Address, now: float, name: str = "") -> None:
@@ -104,9 +104,9 @@ class AddressBook:
     def add_announced(
         self, peer: PeerId, addresses: Iterable[Address], now: float, name: str = "", chain: bytes = b""
     ) -> None:
-        """Records where a peer listens by its own or others' account; addresses at which it was reached stay.
+        """Record a peer's announced addresses, keeping those at which it was reached.
 
-        That is no sign of life: others pass on what a peer announced long after it is gone.
+        This does not prove it is alive: others relay its announcements long after it is gone.
         """
         entry = self._peers.get(peer, PeerAddresses())
         reached = {each.address: each for each in entry.addresses}
@@ -128,7 +128,7 @@ class AddressBook:
                 self.version += 1
 
     def add_host(self, address: Address, now: float = 0.0) -> None:
-        """Records a host that people named; `now` is set if it has just answered."""
+        """Record a user-specified host; `now` is set if it has just responded."""
         entry = next((each for each in self._hosts if each.address == address), KnownAddress(*address))
         others = [each for each in self._hosts if each.address != address]
         self._hosts = [KnownAddress(*address, max(now, entry.at)), *others][:HOSTS_MAX]
@@ -181,11 +181,11 @@ class AddressBook:
 
 
 class AddressBookFile:
-    """An address book that is stored in a file.
+    """A file-backed address book.
 
     Attributes:
         book: the address book.
-        warning: the fault found in the file; empty if there is none.
+        warning: the error found in the file; empty if none.
     """
 
     def __init__(self, path: Path) -> None:
@@ -222,7 +222,7 @@ class AddressBookFile:
         if version == self._written:
             return
         payload = msgspec.json.encode(self.book.book())
-        if len(payload) > FILE_BYTES_MAX:  # `_load` would take it for damaged
+        if len(payload) > FILE_BYTES_MAX:  # `_load` would treat it as corrupt
             payload = msgspec.json.encode(self.book.book(with_chains=False))
         try:
             await asyncio.to_thread(write_private, self._path, payload)
@@ -244,7 +244,7 @@ class AddressBookFile:
 
 
 def peer_address(text: str) -> Address:
-    """Reads the argument of `--peer`: `host`, `host:port` or `[::1]:port`. Raises ValueError, worded for people."""
+    """Parse a `--peer` argument: `host`, `host:port` or `[::1]:port`. Raises ValueError with a readable message."""
     address = parse_address(text, DEFAULT_PORT)
     if address[1] == 0:
         raise ValueError(f"{text!r} has port 0, where nothing can listen: leave it out for {DEFAULT_PORT}")
@@ -258,7 +258,7 @@ def listening_ports() -> Iterator[int]:
 
 
 async def resolve(address: Address, limit_s: float = RESOLVE_LIMIT_S) -> list[Address]:
-    """The numeric addresses of a host. Raises OSError with a message for people."""
+    """Resolve a host to numeric addresses. Raises OSError with a readable message."""
     host, port = address
     with contextlib.suppress(ValueError):
         ip_address(host)

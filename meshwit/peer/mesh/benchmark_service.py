@@ -1,9 +1,9 @@
-"""Benchmarks of this device: scores, and rates of activities; decides when they run, and announces them. Shell.
+"""Schedule this device's benchmarks (scores and activity rates) and announce the results. Shell.
 
-One benchmark runs at a time on the whole device: all peers of a user share a lock, and a peer that waited for it reads
-what the one before it measured. Requests by the owner run at once. Rates that a job needs wait until the device may
-work and a core is free; scores are refreshed once the device has been idle for a while. Both are considered only in
-`update_load`, so an idle peer needs no timer for them.
+Only one benchmark runs per device: a user's peers share a lock, and a peer that waited for it reuses the previous
+holder's measurements. The owner's requests run immediately. Rates needed by a job wait until the device may work and
+a core is free; scores are refreshed after the device has been idle for a while. Both are checked only in
+`update_load`, so an idle peer needs no timer.
 """
 
 from __future__ import annotations
@@ -108,7 +108,7 @@ class BenchmarkService:
 
     @staticmethod
     async def _safely(work: Awaitable[object]) -> None:
-        """Logs an exception and goes on: a fault such as a full disk may be gone the next time."""
+        """Log an exception and continue: errors such as a full disk may be transient."""
         try:
             await work
         except Exception:

@@ -1,4 +1,4 @@
-"""Compares the clock of this device with those of the others: certificates and limits need clocks that agree. Core."""
+"""Detect clock skew against other devices: certificates and limits need synchronized clocks. Core."""
 
 from __future__ import annotations
 
@@ -8,28 +8,28 @@ from typing import Final
 from meshwit.peer.control.api import Finding
 
 DIFFERENT_S: Final = 300.0
-"""What others say of their clocks may be two minutes old, and certificates forgive ten."""
+"""Reported clock readings may be two minutes old, and certificates tolerate ten."""
 
 
 def lasting(seconds: float) -> str:
-    """A duration for people, in one unit."""
+    """Format a duration in a single unit."""
     if seconds < 100:
         return f"{round(seconds)} s"
     return f"{round(seconds / 60)} min" if seconds < 6000 else f"{round(seconds / 3600)} h"
 
 
 class ClockDifferences:
-    """The clocks of other members, each with the time at which it was told. Times are `now`, monotonic seconds."""
+    """Other members' clock readings and when each was reported. Times are `now`, monotonic seconds."""
 
     def __init__(self) -> None:
         self._told: dict[str, tuple[float, float]] = {}
 
     def look(self, clocks: Mapping[str, float], wall: float, now: float) -> Finding | None:
-        """The finding that this device's clock differs from those of most others; None if it does not.
+        """Return a finding if this device's clock differs from most others, else None.
 
         Args:
-            clocks: what each member that is here told last of its clock, by name.
-            wall: what this device's clock shows.
+            clocks: the last reading from each online member, by name.
+            wall: this device's clock reading.
         """
         self._told = {
             name: before if (before := self._told.get(name)) is not None and before[0] == clock else (clock, now)

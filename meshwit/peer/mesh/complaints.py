@@ -1,4 +1,4 @@
-"""Complaints about members that break the rules of the protocol: logged and shown, at a limited rate. Shell."""
+"""Log and display protocol violations by members, with rate limiting. Shell."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""The reasons why devices do not see each other, found from observations, each with its remedy.
+"""Diagnose why devices cannot see each other, and suggest fixes.
 
-All judgement is in this module; `meshwit.peer.mesh.network_checks` collects the observations. Each finding is about one
-point. Findings that explain the most come first.
+`meshwit.peer.mesh.network_checks` collects the observations; this module evaluates them. Each finding covers one
+issue, and those that explain the most come first.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ CLOCK_TOLERANCE_S = 600.0
 """Difference between clocks that certificates tolerate."""
 DIALLED_SHOWN_MAX = 4
 LOCAL_NETWORK_SINCE = 15
-"""Version of macOS since which programs need leave to reach devices on the local network."""
+"""First macOS version that requires permission for local network access."""
 
 
 class DialOutcome(enum.Enum):
@@ -103,7 +103,7 @@ class Observations(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def judge(observed: Observations) -> list[Finding]:
-    """The findings, worst first; points without a fault come last."""
+    """Return the findings, worst first and passed checks last."""
     found = [
         *observed.notices,
         *_peer(observed),
@@ -145,7 +145,8 @@ def _peer(observed: Observations) -> Iterator[Finding]:
 
 
 def _unlinked_answers(observed: Observations) -> str:
-    """A further reason, if more devices take a connection than are linked: the handshake needs larger packets."""
+    """An extra cause to report if more devices accept connections than are linked: the handshake needs larger
+    packets."""
     members = (each for each in observed.seen if each.sighting.mesh_hash == observed.own_mesh)
     answering = sum(DialOutcome.ANSWERED in each.dialled.values() for each in members)
     path = "; or it answers, but a VPN or switch between loses packets of 1,280 bytes: raise its MTU"

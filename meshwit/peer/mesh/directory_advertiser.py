@@ -21,7 +21,7 @@ from meshwit.peer.wire.addresses import Address, normalised
 RARE: Final = ("gpu", "gpu.cuda", "gpu.metal", "gpu.opencl")
 """Capabilities that are published in any mesh."""
 WIDE: Final = 128
-"""Members from which on everything is published: well before gossip can no longer know them all."""
+"""Mesh size at which everything is published, well before gossip stops tracking every member."""
 LOOK_EVERY_S: Final = 60.0
 LOOKED_AT_FIRST_S: Final = 5.0
 TTL_S: Final = 3600

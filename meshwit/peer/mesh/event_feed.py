@@ -1,4 +1,4 @@
-"""Events of the mesh, for all who watch it through this peer."""
+"""Broadcast mesh events to this peer's subscribers."""
 
 from __future__ import annotations
 
@@ -39,9 +39,9 @@ class EventFeed:
                 queue.put_nowait(event)
 
     def subscribe(self, after: int | None = None) -> AsyncIterator[MeshEvent]:
-        """Events from now on, or after the one with a number, of the latest ones.
+        """Yield new events, or recent ones after the given number.
 
-        The iteration ends with the peer, or when the watcher falls too far behind.
+        Iteration ends when the peer stops or the subscriber falls too far behind.
         """
         queue: asyncio.Queue[MeshEvent | None] = asyncio.Queue()
         if self._closed:

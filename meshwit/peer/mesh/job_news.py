@@ -1,4 +1,4 @@
-"""Starts and ends of jobs as events of the mesh: a leader publishes its latest ones in a record. Shell."""
+"""Report job starts and completions as mesh events; each leader publishes its latest in a record. Shell."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from meshwit.peer.system.delayed_call import DelayedCall
 TOPIC: Final = "jobs"
 LATEST_MAX: Final = 32
 PUBLISH_AFTER_S: Final = 0.5
-"""News of this time share one record."""
+"""Changes within this interval share one record."""
 TEXTS: Final = {
     "started": "starts",
     "continued": "resumes",
@@ -25,11 +25,11 @@ TEXTS: Final = {
     "cancelled": "has cancelled",
     "held": "holds",
 }
-"""By what became of a job; the kind of its event is `job-` and that word."""
+"""Messages by job status; the event kind is `job-` plus the status."""
 
 
 class JobChange(msgspec.Struct, frozen=True, array_like=True):
-    """One piece of news; `time` is in seconds since 1970."""
+    """One job status change; `time` is in seconds since 1970."""
 
     job: str
     name: str
@@ -38,13 +38,13 @@ class JobChange(msgspec.Struct, frozen=True, array_like=True):
 
 
 class JobsProfile(msgspec.Struct, frozen=True):
-    """Topic `jobs`: the latest news, oldest first."""
+    """Topic `jobs`: the latest changes, oldest first."""
 
     changes: tuple[JobChange, ...] = ()
 
 
 class JobNews:
-    """See the module. To be made on the running loop.
+    """Publishes and displays job status changes. Create it on the running loop.
 
     Args:
         publish: publishes a record of this peer: topic and payload.
@@ -69,17 +69,17 @@ class JobNews:
         self._publishing = DelayedCall(PUBLISH_AFTER_S, self._publish_own)
 
     def close(self) -> None:
-        """Publish nothing more."""
+        """Stop publishing."""
         self._publishing.close()
 
     def changed(self, job: str, name: str, what: str) -> None:
-        """Tell of a job that this peer leads; `what` is a key of `TEXTS`."""
+        """Announce a change to a job this peer leads; `what` is a key of `TEXTS`."""
         self._own.append(JobChange(job, profile.plain(name, 64), what, time.time()))
         self._show(self._me, self._own[-1])
         self._publishing.request()
 
     def record_changed(self, owner: PeerId, payload: bytes) -> None:
-        """Show what is new in the record of another peer, and not from before this one started."""
+        """Show new entries in another peer's record, except those from before this peer started."""
         changes = (profile.decode(payload, JobsProfile) or JobsProfile()).changes[-LATEST_MAX:]
         before, self._seen[owner] = self._seen.get(owner), changes
         for each in changes:

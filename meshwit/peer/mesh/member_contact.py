@@ -34,11 +34,11 @@ from meshwit.peer.wire.sealing import Sealer
 
 PRESENCE_EVERY_S: Final = 900.0
 LATELY_S: Final = 3 * 86_400.0
-"""Time for which a member that is away is expected back."""
+"""How long an offline member is expected to return."""
 
 
 class ContactListener(Protocol):
-    """Receives the events of contact; in the product the whole peer."""
+    """Receives contact events; in production, the peer itself."""
 
     def greet(self, link: Link) -> bool:
         """Sends the messages that must precede gossip on a new link. False if its peer is no longer a member."""
@@ -163,14 +163,14 @@ class MemberContact:
         return found | self.roster.chains()
 
     async def note_presence(self) -> None:
-        """Notes now and then who is here, until cancelled: after a restart people see when a member was last seen."""
+        """Periodically record who is online, until cancelled, so that last-seen times survive a restart."""
         while True:
             await asyncio.sleep(PRESENCE_EVERY_S)
             self.book.heard([member.id for member in self.gossip_service.gossip.alive()], self._wall())
             self._book_file.changed()
 
     def most_are_here(self) -> bool:
-        """True if at least half of the members that were here in the last days, this one included, are here now."""
+        """True if at least half of the members seen in the last few days, including this one, are online."""
         lately = self._wall() - LATELY_S
         seen = {peer for peer, entry in self.book.peers.items() if entry.chain and entry.heard_at > lately}
         alive = {member.id for member in self.gossip_service.gossip.alive()}
@@ -178,7 +178,7 @@ class MemberContact:
         return len(alive) + 1 >= len(missing)
 
     def clocks(self) -> dict[str, float]:
-        """What each other member that is alive told last of its clock, by name."""
+        """The last clock reading from each other live member, by name."""
         loads = {member.id: self.roster.load(member.id) for member in self.gossip_service.gossip.alive()}
         return {
             self.roster.name(peer): load.clock
@@ -210,7 +210,7 @@ class MemberContact:
         self.roster.forget(peer)
 
     def _forget_too(self, told: profile.ForgottenProfile | None) -> None:
-        """Removes those that another member calls gone for good, but not one that was heard since."""
+        """Remove peers that another member reports as permanently gone, unless heard from since."""
         alive = {member.id for member in self.gossip_service.gossip.alive()}
         for peer, _, at in told.members[: profile.FORGOTTEN_MAX] if told is not None else ():
             entry = self.book.peers.get(PeerId(peer))
@@ -280,7 +280,7 @@ class MemberContact:
                 self._unlinked_at.pop(peer, None)
             case MemberDied(peer=peer):
                 self._neighbour_links.member_died(peer)
-            case MemberLeft(peer=peer) if peer in self.links.links or peer in self._unlinked_at:  # else old news
+            case MemberLeft(peer=peer) if peer in self.links.links or peer in self._unlinked_at:  # otherwise stale
                 self.book.heard([peer], self._wall(), left=True)
                 self._book_file.changed()
             case MemberJoined(peer=peer) | MemberRecovered(peer=peer):

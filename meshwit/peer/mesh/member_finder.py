@@ -1,7 +1,7 @@
-"""Finds the other members of the mesh: in the address book, at hosts named by people, and on the local network. Shell.
+"""Find mesh members through the address book, user-specified hosts and the local network. Shell.
 
-A peer seen by mDNS is a hint where to dial. While there is no link all known addresses are tried again and again; after
-that gossip says where the others are.
+An mDNS sighting is only a hint for dialling. All known addresses are retried until a link is up; after that, gossip
+supplies addresses.
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ class MemberFinder:
         self._loop = asyncio.get_running_loop()
         self._hosts: list[Address] = []
         self._told: dict[Address, str] = {}
-        """Why the addresses that people named did not answer."""
+        """Why each user-specified address did not respond."""
         self._trying = 0
 
     async def start(self, port: int, hosts: Sequence[Address]) -> None:

@@ -1,6 +1,6 @@
-"""Collects, within five seconds, observations that may explain why devices do not see each other, and has them judged.
+"""Collect and evaluate, within five seconds, observations that may explain why devices cannot see each other.
 
-Works with and without a running peer. It changes nothing, and leaves out what a system does not show.
+Works with or without a running peer, changes nothing, and omits what the system does not expose.
 """
 
 from __future__ import annotations
@@ -173,8 +173,7 @@ async def _dial_one(address: Address) -> DialOutcome:
 
 
 def _home(folder: Path) -> tuple[str, Finding | None, float, list[str]]:
-    """The reason why the folder cannot be written, the disk if that is full, the latest change there, and keys that
-    others can read."""
+    """Inspect the folder: any write error, a full disk, the latest change, and keys readable by others."""
     fault, disk = "", None
     existing = next((each for each in (folder, *folder.parents) if each.exists()), folder)
     try:
@@ -209,7 +208,7 @@ def _stored_membership(folder: Path) -> Membership | None:
 
 
 def _profile_faults(folder: Path) -> list[tuple[str, str]]:
-    """Faults of keys and memberships, each with its remedy; keys that others can read are reported separately."""
+    """Key and membership errors, each with its fix; keys readable by others are reported separately."""
     faults = []
     for path in sorted(each for each in folder.glob("peers/*") if each.is_dir()):
         try:

@@ -1,7 +1,8 @@
-"""Faults of this device that only its owner can end: it is refused, its disk is full, another device has its identity.
+"""Problems that only the device's owner can fix: a refusal, a full disk, a duplicated identity.
 
-Each is shown once as an event, and stands in `meshwit up`, `meshwit peers` and `meshwit doctor` until it is over, or
-has not been seen for a while. Events that are over are shown once too, and then by `meshwit doctor` for a while.
+Each is shown once as an event, then listed by `meshwit up`, `meshwit peers` and `meshwit doctor` until it is
+resolved or has not recurred for a while. One-off events are also shown once, then listed by `meshwit doctor` for a
+while.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from meshwit.ids import PeerId
 from meshwit.peer.control.api import Finding
 
 STANDS_S: Final = 900.0
-"""Time for which a notice stands after it was last seen. Longer than the pauses between two attempts to link."""
+"""How long a notice stays active after it was last seen. Longer than the delay between link attempts."""
 
 
 class Notices:
@@ -21,11 +22,11 @@ class Notices:
 
     Args:
         me: the id of this peer.
-        tell: shows an event to people: kind and text.
+        tell: shows an event to the user: kind and text.
         name_of: returns the name of a member.
-        key_is_copied: called when another device has the key of this one.
-        complain: reports a member that breaks the rules, and how.
-        clock: seconds, monotonic.
+        key_is_copied: called when another device has this one's key.
+        complain: reports a member's protocol violation.
+        clock: returns monotonic seconds.
     """
 
     def __init__(
@@ -47,7 +48,7 @@ class Notices:
         self._past: dict[str, tuple[float, Finding]] = {}
 
     def told(self, kind: str, text: str) -> None:
-        """Shows an event of contact. A `refused` one, by a member that does not take this device for one, stands."""
+        """Show a contact event. A `refused` event (a member rejects this device's membership) stays active."""
         if kind == "refused":
             why = "it gets no work from the mesh, and its jobs run here alone"
             self._add(kind, f"membership: {text}", why, "to join again: meshwit leave, then meshwit up")
@@ -59,7 +60,7 @@ class Notices:
         self._found.pop("refused", None)
 
     def misbehaved(self, peer: PeerId, why: str) -> None:
-        """A peer breaks the rules. If it is this one, another device signs in its name."""
+        """Handle a protocol violation. If attributed to this peer, another device is signing with its key."""
         if peer == self._me:
             self.doubled(peer)
         else:
@@ -79,23 +80,23 @@ class Notices:
         )
 
     def standing(self) -> list[Finding]:
-        """The notices that stand now."""
+        """The active notices."""
         return [finding for at, finding in self._found.values() if not self._is_old(at)]
 
     def happened(self, kind: str, text: str, hour: str) -> None:
-        """Shows an event of this device; `hour` tells when it was."""
+        """Show a local event that occurred at `hour`."""
         self._tell(kind, text)
         self._past[kind] = self._clock(), Finding(what=f"{hour}: {text}")
 
     def lately(self) -> list[Finding]:
-        """The latest event of each kind, unless it is long ago."""
+        """The latest event of each kind, if recent."""
         return [finding for at, finding in self._past.values() if not self._is_old(at)]
 
     def stand(self, kind: str, finding: Finding | None) -> None:
-        """Records a fault. One of the same kind is replaced, and shown again only if its text is another.
+        """Record a problem, replacing any of the same kind. It is shown again only if its message changed.
 
         Args:
-            finding: None if the fault is over.
+            finding: None if the problem is resolved.
         """
         before = self._found.pop(kind, None)
         if finding is None:

@@ -1,4 +1,4 @@
-"""Turns gossiped records into `PeerView`s, the peers as people see them. Pure."""
+"""Convert gossiped records into `PeerView`s for display. Pure."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from meshwit.peer.rates.activity_rates import Unit, rate_text
 
 UNLINKED: Final = "no connection: it gets no work from here"
 UNLINKED_AFTER_S: Final = 10.0
-"""Time after which a missing connection is no mere start or change of address."""
+"""Grace period for a missing connection, to allow for startup or an address change."""
 STATE_ORDER: Final = ("alive", "suspect", "left", "dead")
 
 
@@ -44,7 +44,7 @@ class KnownPeer(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def peer_views(known_peers: Iterable[KnownPeer], own_version: str) -> list[PeerView]:
-    """One view for each peer: this device first, then the living by score, then the others by name."""
+    """One view per peer: this device, then live peers by score, then the rest by name."""
     peers = list(known_peers)
     working = {one.id: _throughput(one) for one in peers if one.state in ("alive", "suspect")}
     total = sum(working.values())
@@ -54,7 +54,7 @@ def peer_views(known_peers: Iterable[KnownPeer], own_version: str) -> list[PeerV
 
 
 def named(name: str, peers: Iterable[PeerView]) -> list[PeerView]:
-    """The peers with that name, id, short id or beginning of one; an exact match excludes the others."""
+    """Peers matching a name, id, short id or a prefix of one; an exact match excludes the others."""
     wanted = name.strip().lower()
     everyone = list(peers)
     # Ids first: a peer chooses its name, not its id, so it cannot hide behind the id of another.
@@ -67,7 +67,7 @@ def named(name: str, peers: Iterable[PeerView]) -> list[PeerView]:
 
 
 def _throughput(one: KnownPeer) -> float:
-    """A peer's contribution to the mesh: its score, scaled by the share of its cores that its owner gives."""
+    """A peer's contribution to the mesh: its score, scaled by the fraction of cores it shares."""
     if one.member is None or (one.load is not None and one.load.resting):
         return 0.0
     cores = _whole(one.member.capabilities.get("cpu.cores"))
@@ -115,7 +115,7 @@ def _with_member(view: PeerView, member: MemberProfile) -> PeerView:
 
 
 def _whole(value: object) -> int:
-    """A count reported by a peer; 0 if the value is not one."""
+    """A count reported by a peer; 0 if invalid."""
     return value if isinstance(value, int) and not isinstance(value, bool) and value >= 0 else 0
 
 

@@ -1,10 +1,10 @@
-"""Payloads of the records in which a peer describes itself, one for each topic.
+"""Payloads of the records in which a peer describes itself, one per topic.
 
-`score` is in `meshwit.bench.scores`, `rates` in `meshwit.peer.rates.activity_rates`, `jobs` in `job_news`; the
-others are here.
+`score` is in `meshwit.bench.scores`, `rates` in `meshwit.peer.rates.activity_rates`, `jobs` in `job_news`; the rest
+are here.
 
-Every payload is a MessagePack map, so older and newer peers read the fields that they know. Data of other peers is
-checked here once: texts are cut, numbers limited to their ranges.
+Every payload is a MessagePack map, so older and newer peers read the fields they know. Remote data is validated
+once, here: strings are truncated and numbers limited to their ranges.
 """
 
 from __future__ import annotations
@@ -35,16 +35,16 @@ P = TypeVar("P", bound=msgspec.Struct)
 
 
 class MemberProfile(msgspec.Struct, frozen=True):
-    """Topic `member`: identity, certificates and capabilities of a peer.
+    """Topic `member`: a peer's identity, certificates and capabilities.
 
     Attributes:
-        chain: certificates, as `meshwit.peer.trust.certificates` encodes them.
-        device: the same for all peers of one user on one device.
-        addresses: of the device, as texts; all have the same port.
-        protocols: lowest and highest version spoken.
-        system: for people: `Linux 6.1, x86_64`.
-        slots: tasks that run at the same time.
-        when: `always`, `idle` or `plugged-in`: the owner lets the device work for others then.
+        chain: certificates, encoded by `meshwit.peer.trust.certificates`.
+        device: shared by all peers of one user on one device.
+        addresses: device addresses as strings, all with the same port.
+        protocols: lowest and highest supported version.
+        system: human-readable, e.g. `Linux 6.1, x86_64`.
+        slots: number of concurrent tasks.
+        when: when the device may work for others: `always`, `idle` or `plugged-in`.
     """
 
     name: str
@@ -75,7 +75,7 @@ class LoadProfile(msgspec.Struct, frozen=True):
     resting: str = ""
     """The reason why the device may not work now; empty if it may."""
     clock: float = 0.0
-    """What its clock shows: seconds since 1970; 0 if it does not say."""
+    """Its clock reading in seconds since 1970; 0 if not reported."""
     load_known: bool = True
     """False if the system hides its CPU load; `busy_cores` is then 0."""
 
@@ -87,7 +87,7 @@ class PendingProfile(msgspec.Struct, frozen=True):
 
 
 class ForgottenProfile(msgspec.Struct, frozen=True):
-    """Topic `mesh:forgotten`: members that are gone for good: id, name, and when somebody said so."""
+    """Topic `mesh:forgotten`: permanently removed members, with id, name and time of removal."""
 
     members: tuple[tuple[str, str, float], ...] = ()
 
@@ -98,7 +98,7 @@ def encode(profile: msgspec.Struct) -> bytes:
 
 
 def decode(payload: bytes, form: type[P]) -> P | None:
-    """The content of a payload, with values cut to sane ones; None if it has another form."""
+    """Decode a payload and sanitize its values; None if malformed."""
     try:
         profile = msgspec.msgpack.decode(payload, type=form)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
@@ -126,7 +126,7 @@ def decode(payload: bytes, form: type[P]) -> P | None:
 
 
 def plain(text: str, length_max: int = TEXT_LENGTH_MAX) -> str:
-    """A text of another peer made fit for a terminal: no control characters, limited length."""
+    """Sanitize a remote string for the terminal: strip control characters and limit its length."""
     shown = "".join(letter if letter.isprintable() else "?" for letter in text[:length_max])
     return shown if len(text) <= length_max else f"{shown[:-1]}…"
 

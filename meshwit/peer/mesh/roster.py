@@ -79,7 +79,7 @@ class Roster:
         found = {}
         for peer, records in self._records.items():
             if records.member is not None:
-                with suppress(ValueError):  # gossip has checked it before; a fault must not end the whole query
+                with suppress(ValueError):  # already validated by gossip; an error must not abort the whole query
                     found[peer] = decode_chain(records.member.chain)
         return found
 

@@ -27,17 +27,17 @@ _FILE_BYTES_MAX: Final = 64 * 1024
 
 
 class SavedState(msgspec.Struct, frozen=True):
-    """What the owner chose at the last starts, and the port.
+    """The owner's saved startup options, and the port.
 
     Attributes:
-        name: chosen by the owner; empty if none was.
-        port: at which the peer listened; 0 if it never has.
-        slots: tasks at the same time; None if the owner never chose.
-        properties: capabilities that the owner defined.
+        name: chosen by the owner; empty if unset.
+        port: last listening port; 0 if none.
+        slots: number of concurrent tasks; None if unset.
+        properties: owner-defined capabilities.
         functions: packages whose functions members may call.
-        freed_name: name of a member that is gone for good: this peer has it now, without the number that was added.
+        freed_name: name of a removed member, which this peer now uses without a numeric suffix.
         rests_until: end of `meshwit rest`, in seconds since 1970.
-        when: the times at which it works for others.
+        when: when it works for others.
     """
 
     name: str = ""
@@ -50,7 +50,7 @@ class SavedState(msgspec.Struct, frozen=True):
     when: When = "always"
 
     def completed(self, options: UpOptions) -> UpOptions:
-        """The options of a start, with what was chosen before where the owner chooses nothing now."""
+        """Fill unset startup options from the saved ones."""
         return msgspec.structs.replace(
             options,
             name=options.name or self.name,
@@ -89,7 +89,7 @@ def ports_of_other_profiles(folder: Path) -> list[int]:
 
 
 def rest_of_device(folder: Path) -> float:
-    """End of the rest of a profile; a peer that has never run takes that of the others of its home."""
+    """When a profile's rest period ends; a new peer inherits it from the others in its home."""
     state = load_state(folder)
     others = [] if state.port else profile_folders(folder.parent.parent)
     return max([state.rests_until, *(load_state(each).rests_until for each in others)])
@@ -105,7 +105,7 @@ def save_state(folder: Path, state: SavedState) -> bool:
 
 
 def note_freed_name(folder: Path, name: str, payload: bytes) -> None:
-    """Saves that a peer may drop the number of its name, if the record of forgotten members has the one without."""
+    """Record that a peer may drop its name's numeric suffix, if a forgotten member had the bare name."""
     told = decode(payload, ForgottenProfile)
     stem = name.rpartition("-")[0]
     if stem and told is not None and any(each == stem for _, each, _ in told.members):

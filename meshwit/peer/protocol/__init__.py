@@ -1,1 +1,1 @@
-"""Messages between peers about jobs, and their way over links."""
+"""Job messages between peers, and their transport over links."""

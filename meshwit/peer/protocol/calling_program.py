@@ -1,8 +1,8 @@
-"""The Python program that a call comes from, as far as its functions notice: its folder, its environment, its modules.
+"""The Python caller's context, as its functions see it: folder, environment and modules.
 
-The worker processes of the device on which the program runs take its place: see `exec.pool_dispatch` about tenants. On
-other devices they have an empty folder and the environment of their own device. Other devices of the program's person
-take its variables, except those that describe a device or a session, or name a place there.
+Worker processes on the caller's device adopt this context; see tenants in `exec.pool_dispatch`. On other devices
+they get an empty folder and that device's environment. Devices with the same owner also get the caller's variables,
+except those that describe a device or session or name a local path.
 """
 
 from __future__ import annotations
@@ -20,32 +20,32 @@ _OF_DEVICE: Final = lazy_pattern(
     r"|WSL|MESHWIT_|CUDA_VISIBLE|OMP_|OPENBLAS_|MKL_)"
 )
 _FOREIGN: Final = "foreign-"
-"""Before the tenant that another person names, who must not get into the process of a program of this one."""
+"""Prefix for tenants named by another user, who must not gain access to the processes of this user's callers."""
 
 
 class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
-    """See the module.
+    """The context of a Python caller.
 
     Attributes:
-        tenant: differs for each run of a program and each `Executor`, and whenever its code changes.
-        folder: the current one; empty on other devices.
-        path: where it finds modules.
-        environment: its environment variables.
-        initializer: a pickled call that each process makes before its first task; may be empty.
-        modules: hash and size of the archive of its own modules, for other devices; empty without any.
-        packages: versions of the installed packages that it has loaded, for other devices.
-        settings: pickled values that it has changed in its own modules, by module and name; may be empty.
-        name: of its file, for people.
-        calls: pickled calls that give a process its other settings, as the precision of decimal numbers; may be empty.
-        values: as `settings`, but they may be unchanged, and count once their module is imported.
-        executor: id of the one that makes the calls.
-        stored: hash and size of blobs that hold fields which are too long for a message, by their names.
-        resets: pickled calls that undo `calls`, by setting, for steps of the program that lack it; may be empty.
+        tenant: unique per run and `Executor`; changes with the caller's code.
+        folder: working directory; empty on other devices.
+        path: module search path.
+        environment: environment variables.
+        initializer: a pickled call that each process runs before its first task; may be empty.
+        modules: hash and size of the archive of user modules, for other devices; empty if none.
+        packages: versions of the loaded installed packages, for other devices.
+        settings: pickled values changed in user modules, by module and name; may be empty.
+        name: the caller's file name, for display.
+        calls: pickled calls that apply other settings, such as decimal precision; may be empty.
+        values: like `settings`, but possibly unchanged, and applied once their module is imported.
+        executor: id of the calling executor.
+        stored: hash and size of the blobs holding fields too large for a message, by field name.
+        resets: pickled calls that undo `calls`, by setting, for steps without that setting; may be empty.
         tasks_max: calls after which a worker process is replaced; 0 for never.
-        sources: code of its own modules as it has loaded them, by name; other devices have it in `modules`.
-        removed: the files of such modules that are gone, by the module's name.
-        separate_stderr: it reads the two output streams of tasks apart, see `meshwit.joined_output`.
-        authkey: its `multiprocessing` key, which its managers ask for; empty on other devices.
+        sources: source of user modules as loaded, by name; other devices get it in `modules`.
+        removed: deleted files of such modules, by module name.
+        separate_stderr: the caller reads stdout and stderr separately; see `meshwit.joined_output`.
+        authkey: the `multiprocessing` key that its managers require; empty on other devices.
     """
 
     tenant: str
@@ -69,11 +69,12 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
     authkey: bytes = b""
 
     def by_name_only(self) -> CallingProgram:
-        """For a device that runs nothing of it but allowed functions: it learns only that the files are not its own."""
+        """The context for a device that runs only allowed functions: it reveals only that the files are remote."""
         tenant = self.tenant if self.tenant.startswith(_FOREIGN) else _FOREIGN + self.tenant
         return CallingProgram(tenant, separate_stderr=self.separate_stderr)
 
     def elsewhere(self, *, same_person: bool) -> CallingProgram:
-        """As other devices learn of it. Its variables, which may hold passwords, stay with its person."""
+        """The context for other devices. Environment variables may hold passwords, so only same-owner devices get
+        them."""
         kept = {name: text for name, text in self.environment.items() if same_person and not _OF_DEVICE.match(name)}
         return msgspec.structs.replace(self, folder="", path=[], environment=kept, sources={}, removed={}, authkey=b"")

@@ -10,14 +10,14 @@ from meshwit.events import JobEvent, Printed, Traced, Waited
 from meshwit.lazy import lazy_object
 
 BEGINNING_CHARS: Final = 1000
-"""Characters that are left of a text for which there is no room."""
+"""Characters kept when a string is truncated to fit."""
 _LENGTH_CHARS: Final = 30
 _ENCODER: Final = msgspec.msgpack.Encoder()
 _DECODER: Final[msgspec.msgpack.Decoder[JobEvent]] = lazy_object(lambda: msgspec.msgpack.Decoder(JobEvent))
 
 
 def encode_printable(message: object) -> bytes:
-    """The event or message as bytes. Invalid Unicode in its texts becomes `?`, since activities can print anything."""
+    """Encode an event or message. Invalid Unicode becomes `?`, since activities can print anything."""
     try:
         return _ENCODER.encode(message)
     except UnicodeEncodeError:
@@ -41,12 +41,12 @@ def decode_event(data: bytes | msgspec.Raw) -> JobEvent | None:
 
 
 def text_chars(event: JobEvent) -> int:
-    """Length of what a task printed or the script said; 0 for other events."""
+    """Length of the task or script output in an event; 0 for other events."""
     return len(event.text) if isinstance(event, Printed | Traced | Waited) else 0
 
 
 def shortened(event: JobEvent) -> JobEvent:
-    """The event with the beginning of a long text of the script, and its length."""
+    """Replace long script output in an event with its prefix and length."""
     if not isinstance(event, Traced | Waited) or len(event.text) <= BEGINNING_CHARS + _LENGTH_CHARS:
         return event
     return msgspec.structs.replace(event, text=f"{event.text[:BEGINNING_CHARS]}… ({len(event.text):,} characters)")

@@ -1,4 +1,4 @@
-"""Who did what in a job, as it is kept with the job's end: for people, also after the leader was restarted. Core."""
+"""Summary of which peer did what in a job, stored with its outcome so that it survives a leader restart. Core."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from meshwit.peer.protocol.timeline import TimelineRecord
 
 _EMPTY: Final[list[Any]] = []
 NOBODY = 255
-"""Index for items of which nobody noted who did them."""
+"""Index for items with no recorded peer."""
 
 
 class StepAccount(msgspec.Struct, frozen=True, array_like=True):
-    """Who did the items of a Grid step: `doers` has one byte an item, an index into `names`."""
+    """Who ran the items of a Grid step: `doers` has one byte per item, an index into `names`."""
 
     place: int
     names: list[str]
@@ -23,14 +23,14 @@ class StepAccount(msgspec.Struct, frozen=True, array_like=True):
 
 
 class JobAccount(msgspec.Struct, frozen=True, array_like=True):
-    """See the module. Stored ones may have a ninth field, a list of texts, which is not read.
+    """A job's work summary. Stored ones may have a ninth field, a list of strings, which is ignored.
 
     Attributes:
-        done, total: items of its Grid steps.
-        done_by: the same by the name of the peer that did them.
-        lines: what was to be explained of the whole job.
-        events: the latest that say what befell it, each encoded by itself.
-        failed: those of the `done` items that have no result.
+        done, total: item counts of its Grid steps.
+        done_by: finished items by peer name.
+        lines: the explanation of the whole job.
+        events: the latest incidents, each encoded separately.
+        failed: `done` items without a result.
     """
 
     done: int = 0
@@ -44,12 +44,12 @@ class JobAccount(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def listed(self) -> JobAccount:
-        """The part for lists of jobs. Names, and what is empty, are held once for all jobs."""
+        """The subset for job lists. Names and empty values are shared across jobs."""
         done_by = {sys.intern(name): count for name, count in self.done_by.items()}
         return JobAccount(self.done, self.total, done_by, _EMPTY, _EMPTY, None, _EMPTY, self.failed)
 
     def explain(self, item: int | None) -> list[str]:
-        """Explain who ran the job, or one item of its Grid steps: sentences for people."""
+        """Explain in readable sentences who ran the job, or one item of its Grid steps."""
         if item is None:
             return self.lines
         found = []

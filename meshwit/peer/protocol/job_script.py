@@ -6,13 +6,13 @@ import msgspec
 
 
 class JobScript(msgspec.Struct, frozen=True):
-    """A script, to name a job's results and to point to its errors.
+    """A script, used to name a job's results and locate its errors.
 
     Attributes:
-        text: of the script; `filename` is its name in messages.
+        text: the source; `filename` is its name in messages.
         job: name of the job in the script.
-        parameters: texts of its parameters, as a person would type them again; long ones and defaults are left out.
-        folder: where it finds its files, on the device that submitted it; may be unknown.
+        parameters: as a user would type them; long values and defaults are omitted.
+        folder: base folder for its files on the submitting device; may be unknown.
     """
 
     text: str

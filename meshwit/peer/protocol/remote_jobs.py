@@ -1,7 +1,7 @@
-"""Messages between a peer that leads or stores jobs and one whose owner asks about them.
+"""Messages for querying the jobs that another peer leads or stores.
 
-Each question has a key, which its answers carry. Events cross as the control API writes them, so that a peer can pass
-on events that it does not know.
+Each request has a key, which its responses carry. Events are sent in the control API's encoding, so a peer can relay
+events it does not know.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ EVENTS_MAX: Final = 1024
 """Events in one message; after EVENTS_BYTES bytes the next message begins."""
 EVENTS_BYTES: Final = 256 * 1024
 EVENT_BYTES_MAX: Final = 1024 * 1024
-"""Longer events are not sent; the outcome has the text that makes them long."""
+"""Larger events are not sent; the outcome contains their text."""
 LINES_MAX: Final = 10_000
 
 
 class JobListQuery(msgspec.Struct, frozen=True, array_like=True, tag=61):
-    """Ask for the jobs that the receiver leads or stores; answered by `JobList`. `like` is an id, or a part of it as a
-    person may write it."""
+    """Request the jobs that the receiver leads or stores; answered by `JobList`. `like` is a full or partial id as
+    typed by a user."""
 
     key: int
     like: str = ""
@@ -40,8 +40,9 @@ class JobList(msgspec.Struct, frozen=True, array_like=True, tag=62):
 
 
 class WatchJob(msgspec.Struct, frozen=True, array_like=True, tag=63):
-    """Ask for the events of a job, until `UnwatchJob` or its outcome; answered by `WatchAccepted`, or at once by
-    `JobOutcome`. With `after` the kept events with higher numbers come first, else those of its state."""
+    """Subscribe to a job's events until `UnwatchJob` or its outcome; answered by `WatchAccepted`, or immediately by
+    `JobOutcome`. Starts with the stored events after `after` if given, otherwise with those describing the current
+    state."""
 
     key: int
     job: str
@@ -94,7 +95,7 @@ class UnwatchJob(msgspec.Struct, frozen=True, array_like=True, tag=67):
 
 
 class SteerJob(msgspec.Struct, frozen=True, array_like=True, tag=68):
-    """Steer a job: `pause`, `resume` or `cancel`. Answered by `JobReply`."""
+    """Control a job: `pause`, `resume` or `cancel`. Answered by `JobReply`."""
 
     key: int
     job: str
@@ -102,8 +103,8 @@ class SteerJob(msgspec.Struct, frozen=True, array_like=True, tag=68):
 
 
 class ExplainQuery(msgspec.Struct, frozen=True, array_like=True, tag=69):
-    """Ask why a job, or one item of it (-1: none), ran where it did; or for a part of its timeline, a small picture of
-    a file that the receiver has, or (`pictures`) what it kept of the results. Answered by `JobReply`."""
+    """Ask why a job or one of its items (-1: none) ran where it did. Can also request part of its timeline, a
+    thumbnail of a file, or (`pictures`) the stored result thumbnails. Answered by `JobReply`."""
 
     key: int
     job: str
@@ -114,8 +115,8 @@ class ExplainQuery(msgspec.Struct, frozen=True, array_like=True, tag=69):
 
 
 class JobReply(msgspec.Struct, frozen=True, array_like=True, tag=70):
-    """The answer in lines, empty if something was only to be done; or a `timeline`; or `why` not, with a hint; or
-    `data`, a small picture or the kept results."""
+    """One of: response lines (empty for a plain command); a `timeline`; an error in `why`, with a hint; or `data`, a
+    thumbnail or the stored results."""
 
     key: int
     lines: list[str] = []

@@ -1,9 +1,9 @@
-"""Messages between peers about who leads a job, and about its records.
+"""Messages about job leadership and log replication.
 
-A leader appoints standbys, sends each the records that it lacks, and sends heartbeats; a standby says how many records
-it has. A peer that begins to lead announces it to all, and is told a higher term by any peer that knows one. The same
-exchange of `LogPositions` and `AppendRecords` serves a new standby, one that comes back, and a leader that steps down
-and hands over records that only it has.
+A leader appoints standbys and sends them missing records and heartbeats; standbys report their record counts. A new
+leader announces itself to all peers, and any that knows a higher term replies with it. The same `LogPositions` and
+`AppendRecords` exchange serves a new standby, a returning one, and a leader handing over records only it has as it
+steps down.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ Versions: TypeAlias = dict[LogId, int]
 
 
 class Term(msgspec.Struct, frozen=True, order=True, array_like=True):
-    """A leadership of a job. Of two peers that say they lead it, the one of the higher term does."""
+    """A leadership term. If two peers claim to lead a job, the higher term wins."""
 
     epoch: int
     rank: int
@@ -105,7 +105,7 @@ class AppendRecords(msgspec.Struct, frozen=True, array_like=True, tag=45):
 
 
 class LeaderHeartbeat(msgspec.Struct, frozen=True, array_like=True, tag=46):
-    """The sender lives and leads these jobs: of each its epoch and the seconds since it started."""
+    """The sender is alive and leads these jobs, each with its epoch and elapsed seconds."""
 
     jobs: dict[str, tuple[int, float]]
 

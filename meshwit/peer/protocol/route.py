@@ -1,7 +1,7 @@
-"""Message route: sends job messages to one other peer over its link, and reads those that come back. Shell.
+"""Send and receive job messages over the link to one peer. Shell.
 
-There is one writer. A message goes out at once if its frames fit the link's queue; else it waits behind those before
-it, and a task writes them as the link takes them. The queue is limited by what leaders may assign and workers may hold.
+There is one writer. A message is sent immediately if its frames fit the link's queue; otherwise it is queued and a
+task writes it as the link drains. The queue is bounded by what leaders may assign and workers may hold.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from meshwit.peer.protocol.transfer import (
 from meshwit.peer.wire.frames import Channel, FrameTarget
 
 UNFINISHED_BYTES_MAX: Final = 2 * 1024**3
-"""Buffers whose message has not come."""
+"""Byte limit for buffers whose message has not arrived."""
 _log = logging.getLogger(__name__)
 
 
@@ -80,7 +80,7 @@ class MessageRoute:
                 self._pump = asyncio.get_running_loop().create_task(self._write_on(rest))
 
     def send_now(self, message: PeerMessage) -> None:
-        """Send a small message before all that waits; it is lost if the link is full."""
+        """Send a small message ahead of the queue; it is dropped if the link is full."""
         if not self._closed:
             for frame in self._packer.frames(message):
                 self._link.send(Channel.JOB, *frame)
@@ -90,7 +90,7 @@ class MessageRoute:
         return self._unpacker.receive(frame)
 
     def target(self, begun: memoryview, missing: int) -> FrameTarget | None:
-        """The place for the rest of a long frame, see `Unpacker.target`."""
+        """The destination for the rest of a large frame; see `Unpacker.target`."""
         return self._unpacker.target(begun, missing)
 
     def close(self) -> None:

@@ -1,9 +1,8 @@
-"""Software of a job: versions of the packages that its types and activities come from. Core.
+"""Versions of the packages that provide a job's types and activities. Core.
 
-Devices may have other versions of a package, which may give other results or make values that this one cannot read.
-So a leader assigns tasks only to peers with its own versions, and a worker refuses steps that need others (the leader's
-knowledge of it may be old). A job whose leader is lost is better finished than not: a peer with compatible newer
-versions leads it on.
+Other versions may produce different results or unreadable values. A leader therefore assigns tasks only to peers
+with matching versions, and a worker refuses steps that need others (the leader's information may be stale). If the
+leader is lost, finishing matters more: a peer with compatible newer versions resumes the job.
 """
 
 from __future__ import annotations
@@ -46,7 +45,8 @@ def wanted_for(names: Iterable[str], owners: Mapping[str, ControllerVersion]) ->
 
 
 def unlike(here: Mapping[str, str], wanted: Mapping[str, str], *, or_newer: bool = False) -> str:
-    """Say why software is not what is wanted, for people; empty if it is. Compatible newer versions pass `or_newer`."""
+    """Describe how the software differs from what is wanted; empty if it matches. `or_newer` accepts compatible
+    newer versions."""
     reasons = []
     for package, version in sorted(wanted.items()):
         there = here.get(package)

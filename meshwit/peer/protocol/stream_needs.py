@@ -1,4 +1,4 @@
-"""The needs of a stream: what its caller asks of the peers and their tasks, besides the activity's own demands."""
+"""A stream caller's requirements for peers and tasks, in addition to the activity's."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ import msgspec
 
 
 class StreamNeeds(msgspec.Struct, frozen=True):
-    """See the module.
+    """Requirements of a stream.
 
     Attributes:
         requires: a requirement for the peers.
         retries: number of retries for a failed task.
-        cores: that each task uses; 0 for one, or as the activity says.
-        memory_bytes: that each task needs; 0 for what it happens to need.
+        cores: cores per task; 0 for one, or the activity's setting.
+        memory_bytes: memory per task; 0 if unspecified.
     """
 
     requires: str = ""

@@ -1,10 +1,10 @@
-"""Messages between the leader of a job and its workers.
+"""Messages between a job's leader and its workers.
 
-A leader opens a step at a worker, assigns batches, takes some back, and closes the step. The worker says how many slots
-it grants, which batches it has begun, and what came of them. Messages name a step by the number that its leader chose;
-numbers of two leaders are unrelated.
+A leader opens a step on a worker, assigns batches, reclaims some, and closes the step. The worker reports granted
+slots, started batches and outcomes. Steps are identified by a number that the leader chooses; different leaders'
+numbers are unrelated.
 
-Values cross as `meshwit.codec` encodes them: the message's `header` here, the buffers beside the message
+Values are encoded by `meshwit.codec`: the `header` is in the message, and the buffers are sent alongside
 (`protocol.transfer`).
 """
 
@@ -39,7 +39,7 @@ class Span(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def sane(self) -> bool:
-        """True if the numbers are possible ones: a peer may send anything."""
+        """True if the numbers are valid: a peer may send anything."""
         if len(self.listed) > ITEMS_MAX or min(self.listed, default=0) < 0:
             return False
         return 0 <= self.count <= ITEMS_MAX and self.first >= 0
@@ -56,26 +56,26 @@ def span(numbers: Sequence[int]) -> Span:
 
 
 class OpenStep(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """Open a step. `header` holds `task`, the call as `lang.runtime.task_packing` packs it, and `captured`, the values
-    that it uses.
+    """Open a step. `header` holds `task`, the call packed by `lang.runtime.task_packing`, and `captured`, the values
+    it uses.
 
     Attributes:
-        job: id of the job within its leader; slots are shared out by jobs.
-        blobs: that the captured values refer to; `holders` are peers that have them.
-        roots: folders for activities; granted to a peer's own jobs only.
-        any_function: the task may run any function and pickle; granted to leaders of the worker's own person only.
-        path: of the step in its job, the same under every leader.
-        epoch: of the leader, with its `rank`; 0 if the job ends with its leader.
-        since: count of answers that the leader had recorded when it wished for the step, which may rest on them.
-        adopted: batches that the worker held for the leader before: their numbers then, and now.
-        shared: buffers that are not beside the message: by their place among all, the blobs with their bytes.
-        software: versions of packages, by name, that the task needs.
-        calling: the Python program that the tasks come from.
-        cores: that each task takes, with as many threads of numerical libraries; 0 for one core, and threads as they
-            like; `ALL_CORES` for all that the worker gives.
-        memory_bytes: that each task needs; 0 if nobody said.
-        failed_before: the job was resumed after this call had failed, so it has not done its work yet.
-        start: the `RunStart` of the job, for a peer's own jobs only.
+        job: job id within its leader; slots are shared per job.
+        blobs: blobs that the captured values refer to; `holders` are peers that have them.
+        roots: folders for activities; granted only to a peer's own jobs.
+        any_function: the task may run any function and pickle; granted only to same-owner leaders.
+        path: the step's path in its job, the same under every leader.
+        epoch: the leader's epoch, with its `rank`; 0 if the job ends with its leader.
+        since: number of results recorded when the step was requested; it may depend on them.
+        adopted: old and new numbers of the batches held for the previous leader.
+        shared: blobs holding the buffers not sent with the message, by buffer index.
+        software: required package versions, by name.
+        calling: the Python caller of the tasks.
+        cores: cores and numerical library threads per task; 0 for one core with unrestricted threads;
+            `ALL_CORES` for all that the worker offers.
+        memory_bytes: memory per task; 0 if unspecified.
+        failed_before: the job was resumed after this call failed, so its work is not done yet.
+        start: the job's `RunStart`, only for a peer's own jobs.
     """
 
     step: int
@@ -143,7 +143,7 @@ class CloseStep(msgspec.Struct, frozen=True, array_like=True, tag=5):
 
 
 class ResultsDurable(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """Drop the first `upto` `TaskResults` that were sent of the step: they outlive the leader now."""
+    """Drop the step's first `upto` `TaskResults`: they would now survive the loss of the leader."""
 
     step: int
     upto: int
@@ -157,7 +157,7 @@ class StepRefused(msgspec.Struct, frozen=True, array_like=True, tag=11):
 
 
 class SlotsGranted(msgspec.Struct, frozen=True, array_like=True, tag=12):
-    """The step has so many slots until this changes."""
+    """The number of slots granted to the step, until further notice."""
 
     step: int
     slots: int
@@ -195,14 +195,14 @@ class TaskResults(msgspec.Struct, frozen=True, array_like=True, tag=14):
 
 
 class ItemsReturned(msgspec.Struct, frozen=True, array_like=True, tag=15):
-    """These items had not begun and are the leader's again; answers `ReturnItems`."""
+    """Unstarted items returned to the leader in response to `ReturnItems`."""
 
     step: int
     items: Span
 
 
 class ToldFraction(msgspec.Struct, frozen=True, array_like=True):
-    """An item whose activity says how much of it is done, from 0 to 1."""
+    """An item's progress from 0 to 1, as reported by its activity."""
 
     step: int
     item: int
@@ -220,7 +220,7 @@ class PrintedLines(msgspec.Struct, frozen=True, array_like=True):
 
 
 class WorkerHeartbeat(msgspec.Struct, frozen=True, array_like=True, tag=16):
-    """The worker lives and works for the receiver. Its fields are of the tasks that run."""
+    """The worker is alive and working for the receiver. The fields describe its running tasks."""
 
     told: list[ToldFraction] = []
     printed: list[PrintedLines] = []
@@ -243,8 +243,8 @@ class HeldBatch(msgspec.Struct, frozen=True, array_like=True):
 
 
 class HeldBatches(msgspec.Struct, frozen=True, array_like=True, tag=18):
-    """Batches of a step that are still under way, for the peer that took the job over. `leader`, its `epoch` and
-    `since` say which answers they rest on."""
+    """A step's unfinished batches, sent to the new leader. `leader`, its `epoch` and `since` identify the results
+    they depend on."""
 
     job: str
     path: tuple[int, ...]
@@ -255,8 +255,8 @@ class HeldBatches(msgspec.Struct, frozen=True, array_like=True, tag=18):
 
 
 class KeptResults(msgspec.Struct, frozen=True, array_like=True, tag=19):
-    """Results of a step that may not have outlived the leader before, for the peer that took the job over. `leader`,
-    its `epoch` and `since` say which answers they rest on."""
+    """Step results that may have been lost with the previous leader, sent to the new one. `leader`, its `epoch` and
+    `since` identify the results they depend on."""
 
     job: str
     path: tuple[int, ...]

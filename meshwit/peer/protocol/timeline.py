@@ -1,7 +1,7 @@
-"""Timeline of a job: attempts at its items as bars, in one lane for each slot. Core.
+"""A job's timeline: item attempts as bars, with one lane per slot. Core.
 
-Its leader notes it, and whoever shows it asks for the part in sight: single bars if those are few, else how busy each
-lane was, in cells, with all that went wrong as bars besides. Times are those of the leader's clock alone.
+The leader records it, and viewers request the visible window. They get individual bars if there are few, otherwise
+each lane's utilization in cells, plus bars for unsuccessful attempts. All times use the leader's clock.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ COLUMNS_MAX: Final = 2_000
 DONE: Final = 0
 FAILED: Final = 1
 SURPLUS: Final = 2
-"""Another attempt at the item was the first to end."""
+"""Another attempt at the item finished first."""
 ROW: Final = [
     ("begin", "<u4"), ("length", "<u4"), ("item", "<u4"), ("count", "<u4"), ("lane", "<u2"), ("activity", "<u2"),
     ("kind", "u1"),
@@ -58,7 +58,7 @@ class TimelineBar(msgspec.Struct, frozen=True, array_like=True):
 
 
 class TimelineWindow(msgspec.Struct, frozen=True):
-    """The part that is asked for, all of it if `end_s` is 0, and the number of cells that there is room for."""
+    """The requested range (everything if `end_s` is 0) and the number of cells available."""
 
     begin_s: float = 0.0
     end_s: float = 0.0
@@ -66,14 +66,14 @@ class TimelineWindow(msgspec.Struct, frozen=True):
 
 
 class TimelineView(msgspec.Struct, frozen=True):
-    """The part of a timeline in sight.
+    """The visible part of a timeline.
 
     Attributes:
-        length_s: of the whole timeline.
-        marks: what befell the job: seconds since its start, and a text.
-        cells: if there are too many bars: for each lane how busy it was from left to right, as digits from 0 to 9.
-            `bars` are then those attempts only that were of no use.
-        count: of all bars in this part.
+        length_s: length of the whole timeline.
+        marks: job events, as seconds since its start and a message.
+        cells: if there are too many bars, each lane's utilization from left to right, as digits 0 to 9.
+            `bars` then holds only wasted attempts.
+        count: total number of bars in this part.
     """
 
     begin_s: float = 0.0
@@ -97,13 +97,13 @@ class TimelineRecord(msgspec.Struct, frozen=True, array_like=True):
     rows: bytes = b""
 
     def view(self, window: TimelineWindow) -> TimelineView:
-        """A part of it."""
+        """Return one window of the timeline."""
         rows = np.frombuffer(zlib.decompress(self.rows) if self.rows else b"", ROW)
         return timeline_view(self, rows, window)
 
 
 def timeline_view(about: TimelineRecord, rows: npt.NDArray[np.void], window: TimelineWindow) -> TimelineView:
-    """A part of these bars; `about` has everything else."""
+    """Return one window of these bars; `about` supplies the other fields."""
     begin_s = max(0.0, window.begin_s)
     end_s = window.end_s if window.end_s > begin_s else max(about.length_s, begin_s + 0.001)
     begins = rows["begin"] / 1000

@@ -1,10 +1,10 @@
-"""Transfer: splits messages with large buffers into frames of limited size, and joins them again. Core.
+"""Split messages with large buffers into bounded frames, and reassemble them. Core.
 
-A frame on Channel.JOB is a `message` or a `piece`. The buffers of a message, and its header if that is long, go first,
-as streams of pieces; the message names them. If the rest of a message is too long for a frame, it goes as one more
-stream, followed by a frame that names it. So a message is complete when it arrives, and small messages can go between
-the pieces of a large one. A piece is a head and a view of its buffer: nothing is copied to send it, and TLS decrypts it
-into its place. A buffer that the receiver can read in shared memory is not sent: the message says where it lies.
+A frame on Channel.JOB is a `message` or a `piece`. A message's buffers, and its header if large, are sent first as
+streams of pieces, which the message references. If the rest is still too large for a frame, it becomes another
+stream, followed by a frame that references it. A message is thus complete on arrival, and small messages can
+interleave with a large one. A piece is a head plus a view of its buffer: sending copies nothing, and TLS decrypts it
+into its destination. Buffers readable through shared memory are sent by location only.
 """
 
 from __future__ import annotations
@@ -44,13 +44,13 @@ PlaceBuffer: TypeAlias = Callable[[Buffer, Later], SegmentRef | None]
 ViewSegment: TypeAlias = Callable[[SegmentRef], Buffer]
 """Reads a buffer that the sender has put there. Raises ValueError if there is none."""
 MakeRoom: TypeAlias = Callable[[int], memoryview]
-"""Gives the memory for a buffer of so many bytes. Raises MemoryError."""
+"""Allocates a buffer of the given size. Raises MemoryError."""
 
 
 Frame: TypeAlias = tuple[bytes, Buffer]
 """A frame in two parts: its head, and the bytes after that."""
 PAUSE: Final[Frame] = (b"", b"")
-"""No frame: others get a turn, amid a long copy into shared memory."""
+"""Sentinel that yields to other tasks during a large copy into shared memory."""
 
 
 class Parcel(msgspec.Struct, frozen=True):
@@ -61,10 +61,10 @@ class Parcel(msgspec.Struct, frozen=True):
 
 
 class Envelope(msgspec.Struct, frozen=True, array_like=True):
-    """A message as it crosses, with the streams that are its buffers and, if any, its header.
+    """A message on the wire, with the streams for its buffers and optional header.
 
     Attributes:
-        placed: buffers that were not sent: where they lie, by their place among all.
+        placed: locations of the buffers that were not sent, by buffer index.
     """
 
     message: PeerMessage
@@ -85,8 +85,7 @@ class Packer:
         self._stream = 0
 
     def frames(self, message: PeerMessage, buffers: Sequence[Buffer] = ()) -> Iterator[Frame]:
-        """Yield the frames of a message, in their order. Raises TransferError if the message is longer than any may
-        be."""
+        """Yield a message's frames in order. Raises TransferError if it exceeds the size limit."""
         streams = []
         placed: dict[int, SegmentRef] = {}
         for number, buffer in enumerate(buffers):
@@ -155,7 +154,7 @@ class Unpacker:
         self._room = room or (lambda size: memoryview(bytearray(size)))
         self._bytes_max = bytes_max
         self._view = view
-        self._decode = _decoder.decode  # made with the first link, not amid the start of a job
+        self._decode = _decoder.decode  # built with the first link, not during job startup
         self._bytes = 0
         self._streams: dict[int, _Stream] = {}
 
@@ -177,8 +176,8 @@ class Unpacker:
         return None
 
     def target(self, begun: memoryview, missing: int) -> FrameTarget | None:
-        """Take the beginning of a frame, and name the place of its `missing` bytes in their buffer. None if it is no
-        piece that can be taken: `receive` tells why."""
+        """Given the start of a frame, return the destination for its `missing` bytes. None if it is not a valid
+        piece; `receive` reports why."""
         if len(begun) < _PIECE.size or begun[0] != PIECE:
             return None
         try:

@@ -1,9 +1,8 @@
-"""Measures one activity in a process of its own: ``python -m meshwit.peer.rates.benchmark_process NAME``. Started only
-by `rates.isolated_benchmark`.
+"""Benchmark one activity in a subprocess: ``python -m meshwit.peer.rates.benchmark_process NAME``. Started only by
+`rates.isolated_benchmark`.
 
-The peer does not do this itself, because the controller's code creates the arguments of a benchmark, and may load much,
-take long or crash. The answer is one line of JSON on stdout: a `Rate`, or a text that says why there is none. The
-process ends when its stdin closes.
+This runs outside the peer because controller code creates the benchmark's arguments, and may load a lot, be slow or
+crash. It prints one line of JSON to stdout: a `Rate` or an error message. The process exits when stdin closes.
 """
 
 from __future__ import annotations

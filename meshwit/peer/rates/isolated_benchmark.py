@@ -1,4 +1,4 @@
-"""Measures an activity in a process of its own, which is ended after a time limit. Adapter."""
+"""Benchmark an activity in a subprocess with a time limit. Adapter."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ async def _started(activity: str) -> Process:
     return await asyncio.create_subprocess_exec(
         sys.executable, "-P", "-m", "meshwit.peer.rates.benchmark_process", activity,
         stdin=PIPE, stdout=PIPE, stderr=DEVNULL, limit=_ANSWER_BYTES_MAX,
-        cwd=root,  # `-m` imports from there first, and must not find files of the person's folder
+        cwd=root,  # `-m` imports from there first, and must not pick up the user's files
         **SYSTEM.python_options({**os.environ, "PYTHONPATH": path}),
     )  # fmt: skip
 

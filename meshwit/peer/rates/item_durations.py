@@ -1,8 +1,7 @@
-"""Remembers how long items took relative to each other, for activities that do not estimate their work. Core.
+"""Remember relative item durations for activities that do not estimate their work. Core.
 
-Often the same items come again, such as frames of a film or files of a folder; then the longest should start first. An
-item is identified by a fingerprint, and its length is in units of the step's median item. Nothing is stored if all
-items are alike.
+Items such as video frames or a folder's files often recur, and the longest should start first. Items are identified
+by fingerprint, and durations are relative to the step's median. Nothing is stored if all are similar.
 """
 
 from __future__ import annotations

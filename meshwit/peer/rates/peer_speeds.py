@@ -28,9 +28,9 @@ NOTHING_ERROR: Final = 1.0
 DRIFT: Final = 0.05
 """Standard deviation of the change of a device between two steps in which it is observed."""
 IDLE_GROWTH, IDLE_VARIANCE = 2.0, 0.04
-"""Factor and addition to the variance of an observation for each step without an item: the fifth ends it."""
+"""Multiplier and increment of an observation's variance per step without an item; it expires at the fifth."""
 ANY_FUNCTION: Final = "Python."
-"""Begins the names of activities that call any function. One peer may have run quick ones and another slow ones."""
+"""Name prefix of activities that call arbitrary functions. One peer may have run fast ones and another slow ones."""
 
 
 class _Beliefs(NamedTuple):
@@ -104,8 +104,8 @@ class PeerSpeeds:
             self._beliefs.clear()
 
     def doubt(self, activity: str, idle: Iterable[PeerId]) -> None:
-        """Trust the observations of peers less that got no item of a step: they have no chance to correct them. After
-        some such steps only benchmark or score count, and the peer gets a trial."""
+        """Discount observations of peers that got no item in a step, since they cannot correct them. After several
+        such steps only the benchmark or score counts, and the peer gets a trial."""
         for key in (f"{peer} {activity}" for peer in idle):
             if (seen := self._seen.get(key)) is not None:
                 variance = IDLE_GROWTH / seen.precision + IDLE_VARIANCE

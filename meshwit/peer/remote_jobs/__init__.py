@@ -1,1 +1,1 @@
-"""Jobs that other peers lead: listed, followed and steered for this peer's owner."""
+"""List, follow and control jobs led by other peers."""

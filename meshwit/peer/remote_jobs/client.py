@@ -1,6 +1,6 @@
-"""Remote jobs client: lists, follows and steers the jobs of other peers for this one's owner. Shell.
+"""List, follow and control remote jobs for this peer's owner. Shell.
 
-It receives all messages of this kind, and hands the questions of other peers to `remote_jobs.server`.
+Receives all remote job messages and forwards other peers' requests to `remote_jobs.server`.
 """
 
 from __future__ import annotations
@@ -80,9 +80,9 @@ class RemoteJobsClient:
             task.cancel()
 
     async def jobs(self, like: str = "") -> list[tuple[PeerId, JobView]]:
-        """List the jobs that linked peers lead or store, each with the peer that lists it.
+        """List the jobs that linked peers lead or store, each with the reporting peer.
 
-        Peers that do not answer in time are left out. `like` is an id, or a part of it as a person may write it.
+        Peers that time out are omitted. `like` is a full or partial id as typed by a user.
         """
         return (await self._queries.jobs(like))[0]
 
@@ -95,11 +95,11 @@ class RemoteJobsClient:
         return await self._queries.timeline(leader, job, window)
 
     async def picture(self, hash: str, size: int) -> bytes:
-        """Have a peer that has a file make a small picture of it; empty if none can."""
+        """Request a thumbnail from a peer that has the file; empty if none can make one."""
         return await self._queries.data(picture=(hash, size))
 
     async def pictures(self, job: str) -> bytes:
-        """What another peer kept of the pictures of a job; empty if none did."""
+        """A job's thumbnails stored by another peer; empty if there are none."""
         return await self._queries.data(job, pictures=True)
 
     def follow(
@@ -133,7 +133,7 @@ class RemoteJobsClient:
         self._server.unlinked(peer)
 
     def led_by(self, job: str, leader: PeerId) -> None:
-        """Go to the new leader of a job."""
+        """Switch to a job's new leader."""
         for followed in list(self._watches.values()):
             if followed.id == job:
                 followed.led_by(leader)

@@ -1,7 +1,7 @@
-"""A job that this peer's owner follows, whichever peer leads it now or later. Shell.
+"""Follow a job across leader changes. Shell.
 
-Its leader sends events and the outcome. When that peer is lost, or another one takes the job over, the next one is
-looked for. A job that nobody leads any more is given up after a minute.
+The leader sends events and the outcome. If it is lost or replaced, the follower looks for the next one, and gives up
+after a minute without a leader.
 """
 
 from __future__ import annotations
@@ -125,7 +125,7 @@ class FollowedJob:
         await self._queries.steer(leader, self.id, command)
 
     def detach(self) -> None:
-        """Stop following; the job goes on."""
+        """Stop following; the job keeps running."""
         if self._running is not None and self._on_event is not None:
             self._running.shown.unwatch(self._on_event)
         self._on_event = None
@@ -162,7 +162,7 @@ class FollowedJob:
             self._look.set()
 
     def led_by(self, leader: PeerId) -> None:
-        """Go to a new leader."""
+        """Switch to a new leader."""
         self._refused.discard(leader)
         if leader != self._peer:
             self._look.set()
@@ -191,13 +191,13 @@ class FollowedJob:
                 self._refuse(peer)
 
     def _tell_new(self, event: events.JobEvent) -> None:
-        """Pass an event on, and remember its number: the next peer begins after it."""
+        """Forward an event and remember its number, so that the next peer resumes after it."""
         assert self._after is not None
         self._after = max(self._after, event.number)
         self._to_tell(event)
 
     def _refuse(self, peer: PeerId) -> None:
-        """Look for another peer than one that cannot tell of the job."""
+        """Skip a peer that cannot report on the job and look for another."""
         self._refused.add(peer)
         self._peer = None
         self._look.set()
@@ -272,7 +272,7 @@ class FollowedJob:
             self._outcome.set_result(self._local.outcome(running))
 
     async def _is_stored_here(self) -> bool:
-        """Take the outcome if this peer led the job last, be it only to end it; False if it did not."""
+        """Use the local outcome if this peer was the last leader, even just to end the job; otherwise return False."""
         if self._local.leader(self.id) != self._queries.me:
             return False
         try:
@@ -321,8 +321,8 @@ class FollowedJob:
             self._queries.send(self._peer, UnwatchJob(self._key))
 
     def _stop_following(self) -> None:
-        """Cancel the task, and drop it: its exception refers to this job, and would keep the outcome in memory until
-        the next collection of cycles."""
+        """Cancel and drop the task: its exception references this job and would keep the outcome alive until the
+        next GC cycle."""
         if self._following is not None:
             self._following.cancel()
             self._following = None

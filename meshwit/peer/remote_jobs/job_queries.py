@@ -1,5 +1,4 @@
-"""Questions to other peers about their jobs: which they have, why one is where it is, and commands to steer it.
-Shell."""
+"""Requests to other peers to list, explain and control their jobs. Shell."""
 
 from __future__ import annotations
 
@@ -28,17 +27,17 @@ from meshwit.peer.protocol.timeline import TimelineView, TimelineWindow
 
 ANSWER_S: Final = 5.0
 LIST_ANSWER_S: Final = 0.7
-"""For all peers to list their jobs; people wait for it."""
+"""Timeout for all peers to list their jobs, while the user waits."""
 LOST_LATELY_S: Final = 5.0
 """A peer lost within this time may be back soon, and may be the only one that knows a job."""
 ASKED_MAX: Final = 32
-"""Peers that are asked for a picture; with more, the question would cost more than the file."""
+"""Maximum peers asked for an image; asking more would cost more than the file."""
 DATA_BYTES_MAX: Final = 4 * 1024 * 1024
 _views: Final = lazy_object(lambda: msgspec.msgpack.Decoder(list[JobView]))
 
 
 class JobQueries:
-    """Asks other peers. To be made on the running loop.
+    """Queries other peers. Create it on the running loop.
 
     Args:
         me: this peer.
@@ -46,7 +45,7 @@ class JobQueries:
         linked: the linked peers.
 
     Attributes:
-        keys: number questions and watches; answers carry the number.
+        keys: yields request and watch numbers, which responses carry.
     """
 
     def __init__(self, me: PeerId, send: MessageSender[WatchMessage], linked: Callable[[], Iterable[PeerId]]) -> None:
@@ -65,13 +64,13 @@ class JobQueries:
         return self._loop.time() <= self._began + LOST_LATELY_S
 
     async def jobs(self, like: str = "") -> tuple[list[tuple[PeerId, JobView]], bool]:
-        """List the jobs that linked peers lead or store, each with the peer that lists it.
+        """List the jobs that linked peers lead or store, each with the reporting peer.
 
         Args:
-            like: an id, or a part of it as a person may write it; empty for all jobs.
+            like: a full or partial id as typed by a user; empty for all jobs.
 
         Returns:
-            The jobs, and True if the list is complete: all peers answered in time, and none was lost lately.
+            The jobs, and True if the list is complete: all peers responded in time and none was lost recently.
         """
         others = [peer for peer in self.linked() if peer != self.me]
         questions = [
@@ -103,8 +102,8 @@ class JobQueries:
         return reply.timeline
 
     async def data(self, job: str = "", **asked: Any) -> bytes:
-        """The first answer of a linked peer to a question for data; empty if none has any. `asked` are fields of
-        `ExplainQuery`."""
+        """The first response to a data request; empty if no linked peer has any. `asked` holds `ExplainQuery`
+        fields."""
         others = [peer for peer in self.linked() if peer != self.me][:ASKED_MAX]
         questions = [
             asyncio.ensure_future(self._ask(peer, ExplainQuery(next(self.keys), job, -1, **asked), ANSWER_S))
@@ -146,13 +145,13 @@ class JobQueries:
             del self._pending[message.key]
 
     def answered(self, peer: PeerId, message: JobList | JobReply) -> None:
-        """Take a peer's answer; one from a peer that was not asked is ignored."""
+        """Handle a peer's response; ignore unsolicited ones."""
         asked, future = self._pending.get(message.key, (None, None))
         if asked == peer and future is not None and not future.done():
             future.set_result(message)
 
     def unlinked(self, peer: PeerId) -> None:
-        """Fail the questions to a peer that is lost."""
+        """Fail the pending requests to a lost peer."""
         self._lost_at = self._loop.time()
         for asked, future in list(self._pending.values()):
             if asked == peer and not future.done():

@@ -1,4 +1,4 @@
-"""Interface to the jobs that this peer knows itself, for those who follow jobs between peers."""
+"""Interface to this peer's local jobs, used to follow jobs across peers."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ from meshwit.peer.protocol.timeline import TimelineView, TimelineWindow
 
 
 class OutcomeTooLargeError(PeerError):
-    """An outcome is stored here, but cannot be read within the memory; asking again does not help."""
+    """A stored outcome does not fit in memory; retrying does not help."""
 
 
 class LocalPictures(Protocol):
-    """Small pictures of results that this peer has, or had."""
+    """Thumbnails of this peer's current and past results."""
 
     async def of(self, hash: str, size: int) -> bytes:
-        """The small picture of a file; empty if there is none."""
+        """A file's thumbnail; empty if there is none."""
 
     async def results(self, job: str) -> list[ResultView]:
-        """The pictures that are kept of a job, as results."""
+        """A job's stored images, as results."""
 
 
 class LocalJobs(Protocol):
@@ -33,10 +33,10 @@ class LocalJobs(Protocol):
 
     @property
     def pictures(self) -> LocalPictures:
-        """Small pictures of their results."""
+        """Thumbnails of the jobs' results."""
 
     def views(self, like: str = "") -> list[JobView]:
-        """List the jobs that this peer leads or stores; `like` is an id, or a part of it as a person may write it."""
+        """List the jobs that this peer leads or stores; `like` is a full or partial id as typed by a user."""
 
     def running(self, job: str) -> RunningJob | None:
         """A job that this peer leads, or led."""
@@ -48,7 +48,7 @@ class LocalJobs(Protocol):
         """Read the stored outcome of a job. Raises PeerError."""
 
     async def stored_events(self, job: str, after: int) -> list[JobEvent]:
-        """The events with higher numbers that were kept with the end of a job."""
+        """The events after the given number that were stored when the job finished."""
 
     def outcome(self, job: RunningJob) -> Outcome:
         """Outcome of a job that this peer led."""

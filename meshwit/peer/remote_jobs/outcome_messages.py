@@ -1,4 +1,4 @@
-"""Outcomes of jobs as messages between peers: written, and read with the files that they refer to."""
+"""Encode and decode job outcomes as peer messages, fetching the files they refer to."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def blobs_of(buffers: Sequence[Buffer]) -> list[BlobRef]:
 
 
 def _numbered(partial: dict[str, Any]) -> dict[str, dict[int, Any]]:
-    """Partial results with item numbers, which are texts in the message. Raises CodecError."""
+    """Partial results by item number, parsed from the message's strings. Raises CodecError."""
     try:
         return {name: {int(number): value for number, value in items.items()} for name, items in partial.items()}
     except (AttributeError, ValueError):

@@ -1,4 +1,4 @@
-"""Remote jobs server: answers other peers' questions about the jobs of this one, and sends them events. Shell."""
+"""Serve other peers' requests about local jobs, and send them events. Shell."""
 
 from __future__ import annotations
 
@@ -40,10 +40,10 @@ from meshwit.peer.remote_jobs.local_jobs import LocalJobs
 from meshwit.peer.remote_jobs.outcome_messages import outcome_message
 
 SEND_INTERVAL_S: Final = 0.05
-"""Events of this time go in one message."""
+"""Events within this interval share one message."""
 WATCHERS_MAX: Final = 1024
 WAITING_MAX: Final = 20_000
-"""Events of one watcher that wait; more would mean that its peer does not take them."""
+"""Maximum queued events per watcher; more means its peer is not reading them."""
 
 
 class RemoteJobsServer:

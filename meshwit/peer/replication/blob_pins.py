@@ -20,7 +20,7 @@ class PinnableBlobs(Protocol):
 
 
 class BlobPins:
-    """See the module."""
+    """Tracks the blobs pinned by each stored job."""
 
     def __init__(self, blobs: PinnableBlobs) -> None:
         self._blobs = blobs

@@ -1,4 +1,4 @@
-"""Durable reports of each worker: up to which number none is missing, so that the worker can drop them. Core."""
+"""Track each worker's contiguous prefix of durable reports, so that it can drop them. Core."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Effects of `Leadership`: the list of what `ReplicationService` is to do. Plain data."""
+"""Effects that `Leadership` returns for `ReplicationService` to perform. Plain data."""
 
 from __future__ import annotations
 
@@ -36,12 +36,12 @@ class SendRecords(msgspec.Struct, frozen=True):
 
 
 class TakeOver(msgspec.Struct, frozen=True):
-    """Take a job over: begin the log of the new term and lead the job on from the records here.
+    """Take over a job: start the new term's log and resume from the local records.
 
     Attributes:
         elapsed: seconds since the job started.
-        cancelled: the job was cancelled and is only to be ended.
-        without: logs whose records do not count, though some are here.
+        cancelled: the job was cancelled and only needs finalizing.
+        without: logs whose records are ignored, even if stored here.
     """
 
     job: str
@@ -52,7 +52,7 @@ class TakeOver(msgspec.Struct, frozen=True):
 
 
 class StepDown(msgspec.Struct, frozen=True):
-    """Stop leading a job by the own term: `term` is higher. With `over` the job has ended there."""
+    """Stop leading a job because `term` is higher. `over` means it finished under that term."""
 
     job: str
     term: Term
@@ -60,7 +60,7 @@ class StepDown(msgspec.Struct, frozen=True):
 
 
 class LogDurable(msgspec.Struct, frozen=True):
-    """Release what waits for the first `upto` records of the own log: they are durable now."""
+    """Release whatever is waiting for the local log's first `upto` records, which are now durable."""
 
     job: str
     upto: int

@@ -1,13 +1,13 @@
-"""States of one job in the eyes of one peer, and the events that lead from one to another. Core.
+"""The failover state machine of one job on one peer. Core.
 
-Theory of operation. A leader writes the log of a job and appoints standbys, which hold copies of it. A heartbeat renews
-the lease that each standby grants the leader. When the lease ends, the first standby takes the job over by the next
-term. The highest term wins wherever two leaders meet: the lower one steps down and hands over what it alone has. A job
-that has ended stays with its leader until all standbys have all of it.
+A leader writes the job's log and appoints standbys, which hold copies. Heartbeats renew the lease that each standby
+grants the leader. When the lease expires, the first standby takes over with the next term. If two leaders meet, the
+higher term wins: the other steps down and hands over records only it has. A finished job stays with its leader until
+all standbys have the full log.
 
-`TRANSITIONS` is the whole of it. Only our own code causes an `OwnEvent`: a state that does not know it raises
-`IllegalTransitionError`. A `PeerEvent` comes from another peer's message: a state that does not know it ignores it,
-since messages cross, and members run other versions.
+`TRANSITIONS` defines the whole machine. An `OwnEvent` comes from local code, so an unexpected one raises
+`IllegalTransitionError`. A `PeerEvent` comes from another peer, so an unexpected one is ignored: messages race, and
+members run different versions.
 """
 
 from __future__ import annotations
@@ -26,17 +26,17 @@ class FailoverState(enum.Enum):
     LEADING = "leading"
     """This peer leads it."""
     CLOSING = "closing"
-    """Led to its outcome here; standbys, or the disk, lack some of it."""
+    """Finished under this leader, but not yet fully on disk or at the standbys."""
     CLOSED = "closed"
-    """Led to its outcome here; disk and standbys have all of it."""
+    """Finished under this leader, and fully on disk and at the standbys."""
     ENDED = "ended"
-    """It has its outcome, whose record is here; another peer led it, or this one before it was restarted."""
+    """Finished under another leader, or this one before a restart; the outcome record is stored here."""
     STORED = "stored"
     """Found on disk; no leader is known."""
     GATHERING = "gathering"
     """All peers are asked for their records: it is about to be resumed here."""
     HELD = "held"
-    """Waits for a person's decision."""
+    """Waiting for a user's decision."""
 
 
 class OwnEvent(enum.Enum):
@@ -48,7 +48,7 @@ class OwnEvent(enum.Enum):
     GATHERED = "gathered"
     RESUMED = "resumed"
     REOPENED = "reopened"
-    """A person has a failed job go on from before its failure."""
+    """A user resumes a failed job from before its failure."""
     LEASE_ENDED = "lease ended"
     CONCLUDED = "concluded"
     QUESTIONED = "stopped with a question"
@@ -65,7 +65,7 @@ class PeerEvent(enum.Enum):
     APPOINTED = "appointed as a standby"
     DISMISSED = "dismissed as a standby"
     END_RECORDED = "end recorded"
-    """The record of its outcome has come."""
+    """Its outcome record has arrived."""
     HOLD_ANNOUNCED = "hold announced"
 
 
@@ -91,7 +91,7 @@ TRANSITIONS: Final[dict[FailoverState | None, dict[JobEvent, FailoverState]]] = 
     },
     FailoverState.FOLLOWING: _BY_OTHERS,
     FailoverState.STORED: _BY_OTHERS,
-    # That it is held is why it is resumed here; the records of that leader are needed all the same.
+    # It is being resumed here because it is held; that leader's records are still needed.
     FailoverState.GATHERING: {**_BY_OTHERS, PeerEvent.HOLD_ANNOUNCED: FailoverState.GATHERING},
     FailoverState.HELD: {
         **_BY_OTHERS,
@@ -130,11 +130,11 @@ TRANSITIONS: Final[dict[FailoverState | None, dict[JobEvent, FailoverState]]] = 
         OwnEvent.REOPENED: FailoverState.LEADING,
     },
 }
-"""Events that each state knows, with the state that follows. A job that is not known yet has None."""
+"""The next state for each state and event. None is the state of an unknown job."""
 
 LED_HERE: Final = frozenset({FailoverState.LEADING, FailoverState.CLOSING, FailoverState.CLOSED})
 """States in which this peer is the leader."""
 
 
 class IllegalTransitionError(Exception):
-    """Our own code asked for a transition that the state does not know: a fault in meshwit."""
+    """Local code requested an invalid transition: a bug in meshwit."""

@@ -15,7 +15,7 @@ from meshwit.peer.replication.store_thread import StoreThread
 from meshwit.peer.replication.takeover_handler import CannotLeadError
 
 Fetch: TypeAlias = Callable[[Sequence[tuple[str, int]], Sequence[PeerId]], Coroutine[Any, Any, str]]
-"""Fetches blobs from peers that have them; returns why that failed, or an empty text."""
+"""Fetches blobs from peers that have them; returns an error message or an empty string."""
 
 
 class RecordsRefusedError(Exception):
@@ -23,7 +23,7 @@ class RecordsRefusedError(Exception):
 
 
 class IncomingRecords:
-    """See the module.
+    """Validates and stores incoming records in order.
 
     Args:
         prepare: called before `check`.

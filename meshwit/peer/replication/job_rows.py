@@ -1,9 +1,9 @@
-"""Rows of the file of jobs: writes them with checksums, and reads those whose checksum is right. Adapter.
+"""Write job database rows with checksums, and verify them on read. Adapter.
 
-The checksum of a row covers its data and its key. For a record it also covers the checksum of the buffers, which are
-stored in pieces, since SQLite takes values of at most a gigabyte. A job's specification, with its arguments as buffers,
-is stored as the only record of the log `SUBMITTED`. Functions raise sqlite3.Error; `job_database.is_damage` says
-whether it means a damaged file.
+A row's checksum covers its data and key. For a record it also covers the checksum of the buffers, which are stored
+in chunks because SQLite limits values to a gigabyte. A job's specification, with its arguments as buffers, is the
+only record of the `SUBMITTED` log. Functions raise sqlite3.Error; `job_database.is_damage` tells whether the file is
+corrupt.
 """
 
 from __future__ import annotations
@@ -151,8 +151,8 @@ def insert(db: Database, job: str, log: LogId, number: int, body: bytes, buffers
 
 
 def _insert_long(db: Database, key: tuple[bytes, int, bytes, int], entry: bytes) -> None:
-    """Python keeps its global lock while it binds a parameter, but not while it writes a blob. Only tables with row
-    ids have blobs, so the entry goes through one in memory."""
+    """Insert a large entry as a blob: Python holds the GIL to bind a parameter, but not to write a blob. Blobs need
+    row ids, so the entry goes through an in-memory table."""
     db.execute(_STAGED)
     db.execute("REPLACE INTO staged (rowid, entry) VALUES (1, zeroblob(?))", (len(entry),))
     with db.blobopen("staged", "entry", 1, name="temp") as blob:
@@ -162,7 +162,7 @@ def _insert_long(db: Database, key: tuple[bytes, int, bytes, int], entry: bytes)
 
 
 def _read_long(db: Database, key: tuple[bytes, int, bytes, int]) -> bytes | None:
-    """The way back of `_insert_long`; None if the entry is damaged."""
+    """The inverse of `_insert_long`; None if the entry is corrupt."""
     db.execute(_STAGED)
     found = f"SELECT 1, entry FROM entries WHERE {_OF_LOG} AND number = ? AND typeof(entry) = 'blob'"
     if not db.execute(f"REPLACE INTO staged (rowid, entry) {found}", key).rowcount:
@@ -360,7 +360,7 @@ def _text(raw: object) -> str | None:
 
 def _sealed(data: bytes, *place: object) -> bytes:
     """Data with a checksum in front, which covers the data and its key."""
-    return b"".join([_check([data], place), data])  # `+` would keep the global lock while it copies
+    return b"".join([_check([data], place), data])  # `+` would hold the GIL while copying
 
 
 def _unsealed(sealed: object, *place: object) -> memoryview | None:

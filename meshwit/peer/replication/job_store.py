@@ -50,8 +50,8 @@ _T = TypeVar("_T")
 
 
 class StoreError(Exception):
-    """Jobs cannot be stored or read on this device; the message is for people. Stored data is unchanged, and the call
-    can be repeated."""
+    """Jobs cannot be stored or read on this device; the message is user-facing. Stored data is unchanged, and the
+    call can be retried."""
 
 
 class StoredJob(msgspec.Struct, frozen=True):
@@ -92,15 +92,15 @@ class JobStorage(Protocol):
 
 
 class JobStore:
-    """See the module. Every method raises StoreError where the disk fails.
+    """SQLite storage for jobs. Every method raises StoreError on disk failure.
 
     Args:
-        folder: folder of the file; it is created if it is missing.
-        bytes_max: limit that `expire` enforces by deleting jobs that have ended.
-        pages_max: limit of the file, by which tests simulate a full disk.
+        folder: folder of the file; created if missing.
+        bytes_max: limit that `expire` enforces by deleting finished jobs.
+        pages_max: file size limit, used by tests to simulate a full disk.
 
     Attributes:
-        notice: message for people about the latest damage found; empty if there was none.
+        notice: user-facing message about the latest corruption found; empty if none.
     """
 
     def __init__(self, folder: Path, bytes_max: int = BYTES_MAX, pages_max: int | None = None) -> None:
@@ -168,8 +168,8 @@ class JobStore:
         self._write(lambda db: job_rows.delete(db, job))
 
     def expire(self, now: float, spared: Set[str] = frozenset()) -> list[str]:
-        """Delete jobs that ended longer ago than they are to be kept, and the oldest ended ones while all jobs together
-        exceed the limit. Jobs that have not ended stay, and so do `spared` ones.
+        """Delete finished jobs past their retention time, then the oldest finished ones while over the size limit.
+        Unfinished and `spared` jobs are kept.
 
         Args:
             now: seconds since 1970.
@@ -246,8 +246,8 @@ class JobStore:
     # --- damage ------------------------------------------------------------------------------------------------------
 
     def _cut(self, job: str, log: LogId, number: int) -> None:
-        """Cut a log before a damaged record. If the same log is damaged a second time, the file itself is: start a new
-        one. Errors of the disk are ignored, since the next read finds the damage again."""
+        """Truncate a log before a corrupt record. If it happens twice to one log, the file is corrupt: start a new
+        one. Disk errors are ignored, since the next read finds the corruption again."""
         with contextlib.suppress(StoreError):
             if (job, log) in self._cuts:
                 self._start_anew(f"records of job {job}")

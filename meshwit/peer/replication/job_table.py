@@ -1,4 +1,4 @@
-"""All jobs that this peer knows of, by id: bounded, with those apart for which time matters. Core."""
+"""A bounded table of known jobs by id, with an index of those that have deadlines. Core."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from meshwit.peer.replication.tracked_job import TrackedJob
 
 
 class JobTable(dict[str, TrackedJob]):
-    """See the module.
+    """Known jobs by id.
 
     Attributes:
-        timed: jobs for which heartbeats are sent or expected, and some for which they are not any more.
+        timed: jobs for which heartbeats are sent or expected; may include stale entries.
     """
 
     def __init__(self) -> None:
@@ -20,7 +20,7 @@ class JobTable(dict[str, TrackedJob]):
         self._timed_max = TIMED_MIN
 
     def time(self, job_id: str) -> None:
-        """The state of a job has changed: time may matter for it."""
+        """Mark a job whose state changed as possibly having a deadline."""
         job = self[job_id]
         if job.is_timed:
             self.timed[job_id] = job
@@ -29,7 +29,7 @@ class JobTable(dict[str, TrackedJob]):
             self._timed_max = max(TIMED_MIN, 2 * len(self.timed))
 
     def is_led(self, job_id: str) -> bool:
-        """True if a leader is known that goes on with a job."""
+        """True if a job has a known active leader."""
         job = self.get(job_id)
         return job is not None and job.is_led
 
@@ -39,13 +39,13 @@ class JobTable(dict[str, TrackedJob]):
         return job is not None and (job.is_led or job.state is FailoverState.STANDBY)
 
     def is_followed(self, job_id: str) -> bool:
-        """True if another peer has some of the log that this one writes, and so could lead the job on."""
+        """True if another peer has part of this peer's log and could resume the job."""
         job = self.get(job_id)
         return job is not None and any(each.has.get(job.term.log, 0) for each in job.replicas.standbys.values())
 
     @property
     def closing_count(self) -> int:
-        """Number of jobs that ended here and whose standbys lack some of them."""
+        """Number of jobs finished here but not yet fully replicated."""
         return sum(job.needs_heartbeats and job.is_over for job in self.timed.values())
 
     def drop(self, job_id: str) -> None:

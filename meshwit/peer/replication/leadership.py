@@ -1,10 +1,10 @@
-"""Leadership of all jobs that this peer knows of: who leads, who stands by, when a leader steps down. Core.
+"""Track each known job's leader and standbys, and decide when a leader steps down. Core.
 
-`failover_states` has the table of a job's states and transitions, `takeover_time` says when a standby takes over, and
-`log_replication` the way of logs to standbys. This module knows the length of a log, not its content.
+`failover_states` defines a job's states and transitions, `takeover_time` decides when a standby takes over, and
+`log_replication` copies logs to standbys. This module knows only the length of a log, not its content.
 
-Members of the mesh are trusted: one that sends a false term can take a job over, but none can change the records of
-others. Senseless numbers are ignored.
+Members are trusted: one can take over a job with a false term, but cannot change another's records. Invalid numbers
+are ignored.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from meshwit.peer.replication.tracked_job import Lease, TrackedJob
 
 
 class Leadership:
-    """See the module; `me` is this peer. Each call returns effects for `ReplicationService`.
+    """Leadership state of peer `me`. Each call returns effects for `ReplicationService`.
 
     Attributes:
         jobs: all known jobs, by id.
@@ -86,7 +86,7 @@ class Leadership:
     def resume(
         self, job_id: str, elapsed: float, standbys: int, now: float, *, to_end: bool = False
     ) -> list[do.Effect]:
-        """Lead a job on from the records on this device; with `to_end` only to end it as cancelled."""
+        """Resume a job from the local records; with `to_end`, only finalize it as cancelled."""
         job = self.jobs[job_id]
         job.on(OwnEvent.REOPENED if job.is_over else OwnEvent.RESUMED)
         job.cancelled = to_end
@@ -95,7 +95,7 @@ class Leadership:
         return self._effects.take()
 
     def ended(self, job_id: str, outcome: JobState) -> list[do.Effect]:
-        """A job led here has its outcome, which is recorded; or it is held, and has no leader until it is resumed."""
+        """Handle a job led here whose outcome is recorded, or which is held and leaderless until resumed."""
         job = self.jobs[job_id]
         job.on(OwnEvent.QUESTIONED if outcome is JobState.HELD else OwnEvent.CONCLUDED)
         job.outcome = outcome
@@ -105,7 +105,7 @@ class Leadership:
         return self._effects.take()
 
     def forget(self, job_id: str) -> None:
-        """Forget a job that is kept here no longer, unless it is led here."""
+        """Forget a job that is no longer stored here, unless it is led here."""
         job = self.jobs.get(job_id)
         if job is not None and job.state is not FailoverState.LEADING:
             self.jobs.drop(job_id)
@@ -117,7 +117,7 @@ class Leadership:
     # --- the own log, and others' ------------------------------------------------------------------------------------
 
     def written(self, job_id: str, count: int) -> list[do.Effect]:
-        """The own log has grown to `count` records, which can be sent."""
+        """The local log has grown to `count` records, ready to send."""
         job = self.jobs.get(job_id)
         if job is not None and job.is_led_here:
             job.versions[job.term.log] = max(count, job.versions.get(job.term.log, 0))
@@ -125,7 +125,7 @@ class Leadership:
         return self._effects.take()
 
     def unwritable(self, job_id: str) -> list[do.Effect]:
-        """This device's disk does not take the own log: the standbys' copies must do."""
+        """The local log cannot be written to disk; rely on the standbys' copies."""
         job = self.jobs.get(job_id)
         if job is not None and job.is_led_here:
             job.replicas.unwritable = True
@@ -133,7 +133,7 @@ class Leadership:
         return self._effects.take()
 
     def stored(self, job_id: str, log: LogId, count: int, outcome: JobState | None, now: float) -> list[do.Effect]:
-        """`count` records of a log are on disk with their blobs; `outcome`, if one of them is the record of the end."""
+        """`count` records of a log are on disk with their blobs; `outcome` is set if they include the end record."""
         job = self.jobs.get(job_id)
         if job is None:
             return []
@@ -157,7 +157,7 @@ class Leadership:
         return self._effects.take()
 
     def not_stored(self, job_id: str, why: str) -> list[do.Effect]:
-        """Records of another leader, or a job's specification, could not be stored: this peer is no standby of it."""
+        """Another leader's records or specification could not be stored, so this peer is not a standby for the job."""
         job = self.jobs.get(job_id)
         if job is not None:
             job.coming = dict(job.versions)
@@ -170,8 +170,8 @@ class Leadership:
     def may_append(
         self, peer: PeerId, job_id: str, log: LogId, first: int, count: int, now: float
     ) -> tuple[bool, list[do.Effect]]:
-        """Decide whether records are taken: a leader's at its standbys, anybody's where the job is led or gathered.
-        They must continue a log."""
+        """Decide whether to accept records. Standbys accept their leader's; a peer leading or gathering the job
+        accepts anyone's. They must continue a log."""
         job = self.jobs.get(job_id)
         if job is None or log[0] < 1:
             return False, []
@@ -192,7 +192,7 @@ class Leadership:
     # --- standing by -------------------------------------------------------------------------------------------------
 
     def may_stand_by(self, peer: PeerId, job_id: str, term: Term, now: float) -> tuple[bool, list[do.Effect]]:
-        """Decide whether a request to stand by counts: it is its leader's, and no higher term is known."""
+        """Accept a standby request only if it comes from the leader and no higher term is known."""
         if peer != term.leader or not _is_sane(term):
             return False, self._effects.take()
         job = self.jobs.get(job_id)
@@ -296,8 +296,8 @@ class Leadership:
         return min((each for each in due if each is not None), default=None)
 
     def overslept(self, now: float, *, suspended: bool = False) -> None:
-        """This process did not run for a while, so the silence of leaders says nothing; with `suspended` its device
-        slept, and the network takes its time to come back."""
+        """Disregard leaders' silence after this process stalled. `suspended` means the device slept, so the network
+        needs time to recover."""
         self.liveness.overslept(self.jobs.values(), now, suspended=suspended)
 
     def check(self) -> None:
@@ -309,7 +309,7 @@ class Leadership:
     # --- terms -------------------------------------------------------------------------------------------------------
 
     def _begin(self, job_id: str, job: TrackedJob, standbys: int, *, took_over: bool) -> None:
-        """Lead a job by the term that it has."""
+        """Lead a job under its current term."""
         self.jobs.time(job_id)
         self._logs.begin(job_id, job, min(standbys, STANDBYS_MAX))
         self._effects.add(do.TermChanged(job_id, job.term, took_over))
@@ -319,7 +319,7 @@ class Leadership:
     def _lead_on(
         self, job_id: str, job: TrackedJob, standbys: int, now: float, *, without: frozenset[LogId] = frozenset()
     ) -> None:
-        """Lead a job by the next term, over all records `without` these logs."""
+        """Resume a job under the next term, excluding the logs in `without`."""
         before = {job.term.leader, *job.standbys, *(leader for _, leader in job.versions)}
         job.term = next_term(job, self.me)
         job.outcome = job.rumoured_end = None
@@ -357,13 +357,13 @@ class Leadership:
             job.rumoured_end = notice.over
 
     def _leader_says(self, leader: PeerId, notice: LeaderNotice, job: TrackedJob, now: float) -> None:
-        """The leader of a job says how it stands with it."""
+        """Handle a status notice from the job's leader."""
         job.rumoured_end = notice.over
         job.lease.confirmed = notice.over is None and not notice.left
         job.cancelled |= notice.over is JobState.CANCELLED
         if notice.left and notice.over is None:
             return
-        if notice.took_over and not job.lease.took_over:  # another peer had told who leads
+        if notice.took_over and not job.lease.took_over:  # another peer had already named the leader
             job.lease.took_over = True
             self._effects.add(do.TermChanged(notice.job, notice.term, took_over=True))
         self._name_standbys(job, notice)
@@ -383,7 +383,7 @@ class Leadership:
             job.on(PeerEvent.DISMISSED)
 
     def _overruled(self, notice: LeaderNotice, job: TrackedJob, now: float) -> None:
-        """Another peer leads by a higher term."""
+        """Handle another leader with a higher term."""
         if job.is_led_here:
             self._effects.add(do.StepDown(notice.job, notice.term, notice.over is not None))
             for each in job.standbys:  # the other leader may not know that they stood by
@@ -396,7 +396,7 @@ class Leadership:
             self._effects.say(notice.term.leader, LogPositions(notice.job, counts_of(job.versions)))
 
     def _follow(self, notice: LeaderNotice, job: TrackedJob, now: float, *, took_over: bool) -> None:
-        """Follow the leader of a higher term. Records that the disk did not take go with the own leadership."""
+        """Follow the leader of a higher term. Unwritten records are discarded along with this peer's leadership."""
         if job.is_led_here:
             job.versions[job.term.log] = job.replicas.stored
             job.coming = dict(job.versions)
@@ -408,14 +408,14 @@ class Leadership:
         job.cancelled = False
 
     def _lead_above(self, notice: LeaderNotice, job: TrackedJob, now: float) -> None:
-        """Lead on by a term above a higher one that nobody leads by: its leader ended, restarted, or holds the job with
-        a question, which this peer can answer. It has gone on alone, so its own records come first."""
+        """Resume above a higher term that has no active leader: that leader finished, restarted, or holds the job on
+        a question this peer can answer. This peer continued alone, so its records take precedence."""
         self._effects.add(do.StepDown(notice.job, notice.term))
         standbys, cancelled = job.standbys, job.cancelled or job.outcome is JobState.CANCELLED
         written = {} if job.replicas.unwritable else dict(job.versions)
         later = frozenset(log for log in job.versions if log[0] >= job.term.epoch and log != job.term.log)
         self._follow(notice, job, now, took_over=False)
-        job.versions = job.versions | written  # what is on its way to the disk is there when it is read
+        job.versions = job.versions | written  # pending writes finish before the log is read
         job.coming = dict(job.versions)
         job.standbys, job.cancelled = standbys, cancelled
         job.on(OwnEvent.RESUMED)
@@ -434,5 +434,5 @@ class Leadership:
 
 
 def _is_sane(term: Term) -> bool:
-    """Numbers that a term can have."""
+    """True if the term's numbers are valid."""
     return 1 <= term.epoch < 2**31 and 0 <= term.rank <= STANDBYS_MAX and bool(term.leader)

@@ -27,11 +27,11 @@ from meshwit.peer.replication.records import Body, JobSpec, LogRecord
 from meshwit.peer.replication.store_thread import StoreThread
 
 BACKLOG_BYTES_MAX: Final = 8 * RECENT_BYTES_MAX
-"""Records in memory beyond which new steps wait: a loop can read files faster than the disk takes their records."""
+"""Size of in-memory records above which new steps wait: a loop can read files faster than their records are written."""
 _SMALL_SHARE: Final = 0.01
-"""Jobs with less of the memory for refused records go on when others have filled it."""
+"""Jobs using less than this share of the memory for unwritten records continue when others fill it."""
 CONFIRMED_MAX: Final = 64
-"""Steps that are confirmed in one turn of the loop."""
+"""Maximum steps confirmed per loop iteration."""
 FLUSH_S: Final = 0.05
 """Interval at which new records are closed; each time costs a message to each standby, and one write."""
 RETRY_S: Final = 1.0
@@ -51,7 +51,7 @@ class LogListener(Protocol):
         """The first `count` records of the log are on disk."""
 
     def unwritable(self, job: str) -> None:
-        """The disk does not take the records."""
+        """The records cannot be written to disk."""
 
     def confirm_reports(self, peer: PeerId, step: int, upto: int) -> None:
         """The reports of a worker on a step are durable up to this number."""
@@ -61,15 +61,15 @@ class LogListener(Protocol):
 
 
 class LeaderLog:
-    """The log of one job that this peer leads, with the specification that its standbys are sent too.
+    """The log of a job led by this peer, and the specification sent to its standbys.
 
     Attributes:
         timer: closes the new records.
-        retry: writes the records again that the disk did not take.
-        is_refused: the disk did not take the latest records.
-        stored: count of records on disk.
-        durable: count of those that the standbys have too.
-        waiting: futures that end when so many records are durable, or the disk does not take them.
+        retry: retries failed writes.
+        is_refused: the latest write failed.
+        stored: number of records on disk.
+        durable: number of those that the standbys also have.
+        waiting: futures that resolve when a given number of records is durable, or the write fails.
     """
 
     def __init__(
@@ -88,13 +88,13 @@ class LeaderLog:
         self.waiting: deque[tuple[int, asyncio.Future[None]]] = deque()
 
     def release(self, upto: float = math.inf) -> None:
-        """End the futures that wait for no more than so many records."""
+        """Resolve the futures waiting for at most `upto` records."""
         while self.waiting and self.waiting[0][0] <= upto:
             self.waiting.popleft()[1].set_result(None)
 
 
 class LogRecorder:
-    """See the module. To be made on the running loop."""
+    """Writes the logs of jobs led by this peer. Create it on the running loop."""
 
     def __init__(self, disk: StoreThread, listener: LogListener) -> None:
         self.logs: dict[str, LeaderLog] = {}
@@ -105,7 +105,7 @@ class LogRecorder:
         self._closed = False
 
     def close(self) -> None:
-        """Write all new records, and call the listener no more."""
+        """Write all new records and stop calling the listener."""
         for job in list(self.logs):
             self.flush(job)
         self._closed = True
@@ -116,7 +116,7 @@ class LogRecorder:
         self._write(job, log, 0, log.writer.close())
 
     def leave(self, job: str) -> None:
-        """Stop recording a job that this peer leads no more."""
+        """Stop recording a job that this peer no longer leads."""
         log = self.logs.pop(job, None)
         for timer in (log.timer, log.retry) if log is not None else ():
             if timer is not None:
@@ -126,7 +126,7 @@ class LogRecorder:
             log.writer.recent.clear()
 
     def secured(self, job: str) -> asyncio.Future[None]:
-        """A future that ends when all records so far are durable, or cannot be made so."""
+        """A future that resolves when all records so far are durable, or cannot be made durable."""
         future = self._loop.create_future()
         log = self.logs.get(job)
         self.flush(job)
@@ -137,13 +137,13 @@ class LogRecorder:
         return future
 
     def backlog(self, job: str) -> asyncio.Future[None] | None:
-        """If the disk is far behind the job, a future that ends when it has caught up."""
+        """If the disk is far behind the job, a future that resolves when it catches up."""
         log = self.logs.get(job)
         is_behind = log is not None and not self._closed and log.writer.recent_bytes > BACKLOG_BYTES_MAX
         return self._disk.start(lambda: None) if is_behind else None
 
     def overflow(self, job: str) -> str:
-        """The reason why a job must end, if records that the disk does not take fill the memory; else empty."""
+        """The reason to abort a job if unwritten records fill the memory; otherwise empty."""
         log = self.logs.get(job)
         if log is None or not log.is_refused or log.writer.recent_bytes <= _SMALL_SHARE * self._refused_bytes_max:
             return ""
@@ -214,7 +214,7 @@ class LogRecorder:
             self._listener.intended(job, intent)
 
     def _confirm(self, reports: list[tuple[PeerId, int, int]], first: int = 0) -> None:
-        """Some in each turn of the loop: a standby that comes late makes thousands of steps durable at once."""
+        """Confirm a few reports per loop iteration: a late standby makes thousands of steps durable at once."""
         if first and self._closed:
             return
         stop = first + CONFIRMED_MAX

@@ -18,13 +18,13 @@ from meshwit.peer.replication.tracked_job import Replicas, Standby, TrackedJob
 
 
 class LogReplication:
-    """See the module.
+    """Replicates this leader's logs to standbys.
 
     Args:
-        linked: peers that there is a connection to.
+        linked: connected peers.
 
     Attributes:
-        candidates: peers that can stand by, the best first.
+        candidates: possible standbys, best first.
     """
 
     def __init__(self, me: PeerId, jobs: JobTable, linked: Set[PeerId], effects: do.EffectQueue) -> None:
@@ -46,7 +46,7 @@ class LogReplication:
         self._appoint(job_id, job, before)
 
     def appoint(self, job_id: str, job: TrackedJob, *, changed: bool = False) -> None:
-        """Fill the places of standbys, and announce them if they have changed."""
+        """Fill standby vacancies and announce any change."""
         if self._appoint(job_id, job) or changed:
             self.announce(job_id, job)
 
@@ -94,7 +94,7 @@ class LogReplication:
     # --- records -----------------------------------------------------------------------------------------------------
 
     def positions(self, job_id: str, job: TrackedJob, peer: PeerId, message: LogPositions) -> None:
-        """A peer says which records it has: it is sent what it lacks, and asked for what is missing here."""
+        """Handle a peer's log positions: send the records it lacks and request those missing here."""
         theirs = message.versions
         if job.state is FailoverState.GATHERING:
             known = job.offered or {}
@@ -134,7 +134,7 @@ class LogReplication:
                 self._effects.add(do.SendRecords(peer, job_id, log, first, count))
 
     def report_durable(self, job_id: str, job: TrackedJob) -> None:
-        """Report records that have become durable, and a concluded job of which all are."""
+        """Report newly durable records, and a finished job once it is fully durable."""
         if not job.is_led_here:
             return
         count = job.safe_count
@@ -150,7 +150,7 @@ class LogReplication:
     # --- time --------------------------------------------------------------------------------------------------------
 
     def heartbeat(self, now: float) -> None:
-        """Tell standbys that this peer lives and leads: one message to each, for all jobs."""
+        """Send each standby one heartbeat covering all jobs."""
         beats: dict[PeerId, dict[str, tuple[int, float]]] = {}
         for job_id, job in self._jobs.items():
             if job.needs_heartbeats:

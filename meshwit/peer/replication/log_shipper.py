@@ -1,7 +1,7 @@
-"""Sends specifications and records of jobs to standbys, from memory or from disk. Shell.
+"""Send job specifications and records to standbys, from memory or disk. Shell.
 
-Records of one job go to a peer in order, wherever they are read. The bytes under way are limited: the peer's
-`LogPositions` acknowledge records and make room for more.
+A job's records reach a peer in order, whatever their source. Bytes in flight are limited: the peer's `LogPositions`
+acknowledge records and free up room.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ asks for those that it lacks."""
 _Key: TypeAlias = tuple[PeerId, str]
 _Messages: TypeAlias = list[tuple[AppendRecords, list[Buffer]]]
 _MANY_RECORDS, _LONG_BYTES = 1024, 1024 * 1024
-"""More take over 5 ms to be encoded."""
+"""Anything larger takes over 5 ms to encode."""
 
 
 class _Shipment:
@@ -99,7 +99,7 @@ class _Shipment:
 
 
 class LogShipper:
-    """See the module. To be made on the running loop."""
+    """Sends records to standbys with flow control. Create it on the running loop."""
 
     def __init__(
         self,
@@ -117,7 +117,7 @@ class LogShipper:
         self._timer: asyncio.TimerHandle | None = None
 
     def close(self) -> None:
-        """Send nothing more."""
+        """Stop sending."""
         self._shipments.clear()
         if self._timer is not None:
             self._timer.cancel()
@@ -158,7 +158,7 @@ class LogShipper:
             self._timer = self._loop.call_later(UNACKNOWLEDGED_S, self._check_acknowledged)
 
     def _check_acknowledged(self) -> None:
-        """Go on with peers that have acknowledged nothing for `UNACKNOWLEDGED_S`."""
+        """Resume sending to peers that have acknowledged nothing for `UNACKNOWLEDGED_S`."""
         self._timer = None
         now = self._loop.time()
         for key, shipment in list(self._shipments.items()):
@@ -194,7 +194,7 @@ class LogShipper:
             self._shipments.pop(key, None)
 
     async def _read(self, key: _Key, shipment: _Shipment, effect: do.SendRecords, records: Sequence[LogRecord]) -> None:
-        """Send records that take a while: they are on disk, unless they are given, or long."""
+        """Send records that are slow to prepare: large ones, or ones read from disk if not given."""
         if not records:
             read = partial(self._disk.store.read, effect.job, effect.log, effect.first, effect.stop, APPEND_BYTES_MAX)
             with contextlib.suppress(StoreError):
@@ -211,7 +211,7 @@ class LogShipper:
         self._send(key, shipment)
 
     def _say_records(self, shipment: _Shipment, effect: do.SendRecords, count: int, messages: _Messages) -> None:
-        """Send as many of the messages as may be under way; together they hold `count` records."""
+        """Send as many messages as the in-flight limit allows; together they hold `count` records."""
         stops = [message.first for message, _ in messages[1:]] + [effect.first + count]
         for (message, buffers), stop in zip(messages, stops, strict=True):
             self._say(effect.peer, message, buffers)
@@ -226,5 +226,5 @@ def _messages(effect: do.SendRecords, records: Sequence[LogRecord]) -> _Messages
 
 
 def _are_long(records: Sequence[LogRecord]) -> bool:
-    """True if their copies would hold up the loop."""
+    """True if copying the records would block the loop."""
     return len(records) > _MANY_RECORDS or sum(map(record_size, records)) > _LONG_BYTES

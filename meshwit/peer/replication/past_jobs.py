@@ -1,8 +1,8 @@
-"""Past jobs: what a device remembers of the jobs of its person when their results are gone. Adapter.
+"""History of the owner's jobs, kept after their results are deleted. Adapter.
 
-Script, end, failure, timeline, output and small pictures stay for `DAYS`, within `BYTES_MAX`; the oldest go first. They
-are written when a job ends, to a file of their own, apart from its results in `jobs.sqlite`. A damaged file is begun
-anew, since nothing rests on it.
+Script, outcome, failure, timeline, output and thumbnails are kept for `DAYS`, up to `BYTES_MAX`; the oldest are
+evicted first. They are written when a job finishes, to a file separate from the results in `jobs.sqlite`. A corrupt
+file is recreated, since nothing depends on it.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ FILE: Final = "past_jobs.sqlite"
 DAYS: Final = 90
 BYTES_MAX: Final = 1024**3
 LISTED_MAX: Final = 1_000
-"""Jobs in memory, for lists: the latest. Others are found by `search`."""
+"""Number of recent jobs kept in memory for listing; `search` finds the rest."""
 _KEPT: Final = 0.95
-"""Part of the limit that is left when it was reached."""
+"""Fraction of the size limit to shrink to when it is reached."""
 _VERSION: Final = 1
 _TABLE: Final = "CREATE TABLE jobs (id TEXT PRIMARY KEY, ended REAL, name TEXT, listed BLOB, whole BLOB) WITHOUT ROWID"
 _MORE: Final = (
@@ -53,18 +53,18 @@ class PastJob(msgspec.Struct, frozen=True):
 
     @property
     def listed(self) -> PastJob:
-        """The job with what lists show."""
+        """The job with only the fields shown in lists."""
         return msgspec.structs.replace(self, spec=self.spec.listed, failure=None, account=self.account.listed)
 
 
 _ID: Final = re.compile(r"\w+")
-"""An id, the beginning of one, or the name of a job."""
+"""A job id, id prefix or name."""
 _encode: Final = msgspec.msgpack.encode
 _decoder: Final = msgspec.msgpack.Decoder(PastJob)
 
 
 class PastJobs:
-    """See the module. All methods but `listed` are called in one thread."""
+    """The job history database. Call all methods except `listed` from one thread."""
 
     def __init__(self, folder: Path, bytes_max: int = BYTES_MAX) -> None:
         self._listed: dict[str, PastJob] = {}
@@ -84,7 +84,7 @@ class PastJobs:
             return list(self._listed.values())
 
     def open(self, now: float) -> None:
-        """Read the file, and forget what is too old. Without a file that can be used nothing is remembered."""
+        """Read the file and drop expired jobs. If the file is unusable, no history is kept."""
         for _ in range(2):
             with contextlib.suppress(sqlite3.Error, msgspec.MsgspecError, UnicodeDecodeError, OSError):
                 self._db = self._opened()
@@ -104,8 +104,8 @@ class PastJobs:
             self._db = None
 
     def add(self, spec: JobSpec, end: EndRecord, now: float, listed: PastJob | None = None) -> None:
-        """Remember a job that has ended; a job that was led on and has ended again counts as it ended last. What is
-        held for lists already can be given as `listed`."""
+        """Record a finished job; for a resumed job, the last outcome wins. Pass `listed` to reuse an existing
+        summary."""
         bare = msgspec.structs.replace(spec, arguments=Content(b"", [], []), software=None)
         past = PastJob(bare, end.state, end.ended_at, end.failure, end.account or JobAccount())
         if self._db is None:
@@ -128,7 +128,7 @@ class PastJobs:
             _log.warning("the job %s is not remembered: %s", spec.id, reason)
 
     def search(self, like: str) -> list[PastJob]:
-        """The latest jobs as lists show them whose id begins so, or whose name it is."""
+        """Summaries of the latest jobs matching an id prefix or name."""
         query = "SELECT listed FROM jobs WHERE id GLOB ? OR name = ? ORDER BY ended DESC LIMIT ?"
         with contextlib.suppress(sqlite3.Error):
             if self._db is not None and _ID.fullmatch(like):
@@ -139,7 +139,7 @@ class PastJobs:
         return []
 
     def count(self, like: str) -> int:
-        """The number of all such jobs."""
+        """The number of matching jobs."""
         query = "SELECT COUNT(*) FROM jobs WHERE id GLOB ? OR name = ?"
         with contextlib.suppress(sqlite3.Error):
             if self._db is not None and _ID.fullmatch(like):
@@ -156,7 +156,7 @@ class PastJobs:
         return _decoder.decode(row[0])
 
     def add_pictures(self, job: str, results: bytes, pictures: Mapping[str, bytes]) -> None:
-        """Remember small pictures of a job that is remembered: by the hashes of their files, and as results."""
+        """Store a recorded job's thumbnails, by file hash and as results."""
         if self._db is None:
             return
         try:
@@ -172,7 +172,7 @@ class PastJobs:
         return self._found("SELECT results FROM results WHERE job = ?", job)
 
     def picture(self, hash: str) -> bytes:
-        """The small picture of a file. Raises LookupError."""
+        """A file's thumbnail. Raises LookupError."""
         return self._found("SELECT picture FROM pictures WHERE hash = ? LIMIT 1", hash)
 
     def _found(self, query: str, key: str) -> bytes:
@@ -200,8 +200,7 @@ class PastJobs:
         return db
 
     def _forget(self, now: float) -> None:
-        """Forget jobs that are too old, and the oldest ones beyond the limit of size: so many that the next look at all
-        jobs is far off."""
+        """Evict expired jobs and the oldest over the size limit, leaving enough headroom that full scans are rare."""
         assert self._db is not None
         pictures = "(SELECT COALESCE(SUM(LENGTH(picture)), 0) FROM pictures WHERE job = id)"
         sizes = f"SELECT id, ended, LENGTH(whole) + LENGTH(listed) + {pictures} FROM jobs ORDER BY ended DESC"

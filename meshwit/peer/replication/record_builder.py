@@ -42,11 +42,11 @@ from meshwit.peer.replication.records import (
 )
 
 CHUNK_BYTES_MAX: Final = 4 * 1024 * 1024
-"""Size from which a chunk of results takes no more."""
+"""Size at which a chunk of results is full."""
 RECENT_BYTES_MAX: Final = 64 * 1024 * 1024
 """Limit for the records that stay in memory after they were written, since standbys are about to need them."""
 RECENT_MAX: Final = 2000
-"""The same by their number."""
+"""Limit on the number of such records."""
 
 
 class _Chunk:
@@ -202,7 +202,7 @@ def content_of(codec: Codec, value: object) -> tuple[Content, list[Buffer]]:
 
 
 def _as_reported(value: object, report: WorkerReport | None) -> tuple[Content, list[Buffer]] | None:
-    """As `content_of`, without the work, if the value is the only one of a worker's report."""
+    """Like `content_of`, but skips encoding if the value is the only one in a worker's report."""
     if report is None or not report.holds_only(value):
         return None
     sizes = [memoryview(each).nbytes for each in report.buffers]

@@ -23,7 +23,7 @@ from meshwit.peer.protocol.job_account import JobAccount
 from meshwit.peer.protocol.tasks import BlobRef, Span
 
 RECORD_BYTES_MAX: Final = 64 * 1024 * 1024
-"""Size from which a chunk of results takes no more; a single larger value makes a larger chunk."""
+"""Size at which a chunk of results is full; a single larger value makes a larger chunk."""
 
 
 class Content(msgspec.Struct, frozen=True, array_like=True):
@@ -59,11 +59,11 @@ class StartRecord(msgspec.Struct, frozen=True, array_like=True, tag=1):
 
 
 class AnswerRecord(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """Answer to a call, a wait, or an inline activity of the leader's process: a value, or a failure.
+    """The result (value or failure) of a call, a wait, or an inline activity in the leader's process.
 
     Attributes:
-        since: count of answers in this log when the wish was made.
-        events: what was printed or traced since the last record that had such; see `leader.progress.recorded_events`.
+        since: number of results in this log when the command was issued.
+        events: output and traces since the last record with events; see `leader.progress.recorded_events`.
     """
 
     path: Path
@@ -74,11 +74,11 @@ class AnswerRecord(msgspec.Struct, frozen=True, array_like=True, tag=2):
 
 
 class ResultsRecord(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """A chunk of results of items of a Grid step.
+    """A chunk of a Grid step's item results.
 
     Attributes:
-        timeline: what the leader's timeline noted since the last such record, see `leader.progress.timeline`.
-        events: as of an `AnswerRecord`.
+        timeline: timeline entries since the last such record; see `leader.progress.timeline`.
+        events: as in `AnswerRecord`.
     """
 
     path: Path
@@ -89,7 +89,7 @@ class ResultsRecord(msgspec.Struct, frozen=True, array_like=True, tag=3):
 
 
 class StepEndRecord(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """End of a Grid step: it failed, or its answer is the list of the recorded results, with None for other items."""
+    """End of a Grid step: a failure, or the list of recorded results with None for other items."""
 
     path: Path
     since: int
@@ -106,7 +106,7 @@ class IntentRecord(msgspec.Struct, frozen=True, array_like=True, tag=5):
 
 
 class SleepRecord(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """Start of a wait that ends `until` seconds after the start of the job; `events` as of an `AnswerRecord`."""
+    """Start of a wait that ends `until` seconds into the job; `events` as in `AnswerRecord`."""
 
     path: Path
     since: int
@@ -115,7 +115,7 @@ class SleepRecord(msgspec.Struct, frozen=True, array_like=True, tag=6):
 
 
 class DecisionRecord(msgspec.Struct, frozen=True, array_like=True, tag=7):
-    """Decision of a person about intended items that may or may not have run: they run again, or they fail."""
+    """A user's decision to rerun or fail intended items that may or may not have run."""
 
     path: Path
     items: Span
@@ -129,7 +129,7 @@ class PauseRecord(msgspec.Struct, frozen=True, array_like=True, tag=9):
 
 
 class EndRecord(msgspec.Struct, frozen=True, array_like=True, tag=8):
-    """Outcome of the job, without its values, which follow from the history. `account` is for people."""
+    """The job's outcome, without its values, which follow from the history. `account` is for display."""
 
     state: JobState
     ended_at: float
@@ -169,19 +169,19 @@ class LogRecord(msgspec.Struct, frozen=True):
 
 
 class JobSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """Specification of a job as it was submitted: all that a peer needs to lead it, besides its history.
+    """A job as submitted: everything a peer needs to lead it, besides its history.
 
     Attributes:
         id: unique in the mesh.
         text: source of the script.
         filename: name of the script in messages.
         name: name of the job in its script.
-        arguments: list of the values of its parameters; the buffers are stored beside the specification.
-        submitter: the peer that was asked to run it.
+        arguments: list of parameter values; their buffers are stored separately.
+        submitter: the peer it was submitted to.
         started_at: seconds since 1970.
-        keep_s: seconds for which its results are kept after its end.
-        standbys: number of standbys that it should have.
-        software: required version of each package, by name; peers with other versions cannot lead it on.
+        keep_s: seconds to keep its results after it finishes.
+        standbys: desired number of standbys.
+        software: required package versions, by name; peers with other versions cannot resume it.
     """
 
     id: str
@@ -200,8 +200,8 @@ class JobSpec(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def listed(self) -> JobSpec:
-        """The specification without script and arguments, which stays in memory after the job's end. Texts that many
-        jobs have in common are held once."""
+        """The specification without script and arguments, kept in memory after the job finishes. Common strings are
+        shared across jobs."""
         blobs = self.arguments.blobs
         return msgspec.structs.replace(
             self, text="", software=None, arguments=Content(b"", [], blobs) if blobs else _NOTHING,

@@ -1,4 +1,4 @@
-"""Remembers jobs that have ended, also when their results are gone; those of this device's person only. Shell."""
+"""Keep a history of the owner's finished jobs, even after their results are deleted. Shell."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ T = TypeVar("T")
 
 
 class RememberedJobs:
-    """See the module.
+    """Access to the job history.
 
     Args:
-        past: the memory; None remembers nothing.
-        belongs: true for a submitter whose jobs this device remembers.
+        past: the history store; None disables it.
+        belongs: true for submitters whose jobs are recorded here.
         wall: seconds since 1970.
     """
 
@@ -40,17 +40,17 @@ class RememberedJobs:
         self._wall = wall
 
     async def open(self) -> None:
-        """Open the memory."""
+        """Open the history."""
         if self.past is not None:
             await self._disk.run(self.past.open, self._wall())
 
     async def close(self) -> None:
-        """Close the memory."""
+        """Close the history."""
         if self.past is not None:
             await self._disk.run(self.past.close)
 
     def ended(self, spec: JobSpec, end: EndRecord) -> None:
-        """Keep what lists show of a job that has ended, and its record if it is one of this device's person."""
+        """Keep a finished job's summary, and its full record if it belongs to this device's owner."""
         self._stored.ended(spec.id, end)
         if self.past is not None and spec.text and self._belongs(spec.submitter):
             account = self._stored.listed_account(spec.id)
@@ -58,7 +58,7 @@ class RememberedJobs:
             self._disk.start(self.past.add, spec, end, self._wall(), listed)
 
     async def account(self, job: str) -> JobAccount:
-        """Who did what in a job that has ended, also long ago. Raises LookupError and StoreError."""
+        """The work summary of a finished job, even an old one. Raises LookupError and StoreError."""
         with contextlib.suppress(LookupError):
             return await self._stored.account(job)
         return (await self.find(job)).account
@@ -68,7 +68,7 @@ class RememberedJobs:
         return await self.ask(lambda past: past.find(job))
 
     async def ask(self, question: Callable[[PastJobs], T]) -> T:
-        """Ask the memory, in the thread for it. Raises LookupError."""
+        """Query the history on its thread. Raises LookupError."""
         if self.past is None:
             raise LookupError("this peer remembers no jobs")
         return await self._disk.run(question, self.past)

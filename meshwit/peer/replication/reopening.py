@@ -1,7 +1,7 @@
-"""Where a job that has ended is opened again: before the first record of work that is done again. Adapter.
+"""Find where to reopen a finished job: before the first record of work to redo. Adapter.
 
-The next leader begins with the records before that place. Later work that stays is handed to it (`ResumePlan.kept`),
-and it records that anew.
+The next leader starts from the records before that point. It receives later work that is kept (`ResumePlan.kept`)
+and records it again.
 """
 
 from __future__ import annotations
@@ -18,15 +18,14 @@ from meshwit.peer.replication.replay import records_of, undamaged
 
 
 class Reopening(NamedTuple):
-    """How a job is opened again: counts of records that its next leader begins with, where these are not all, and
-    decisions about items that run again."""
+    """How to reopen a job: record counts for the logs that are cut short, and decisions about items to rerun."""
 
     basis: Versions
     decisions: Sequence[DecisionRecord] = ()
 
 
 def reopening_of(store: JobStorage, job: str, plan: ResumePlan) -> Reopening:
-    """Find the place. Raises StoreError."""
+    """Find the reopening point. Raises StoreError."""
     again = {path: [0] for path in plan.stale} | plan.begun | plan.skipped
     decisions = [DecisionRecord(path, span(items), True) for path, items in again.items()]
     return Reopening(undamaged(job, lambda: _basis(store, job, plan)), decisions)

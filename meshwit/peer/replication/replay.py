@@ -1,4 +1,5 @@
-"""Reads a job's history from disk for its next leader: answers by path, results by path and item. Adapter."""
+"""Read a job's history from disk for its next leader: command results by path, item results by path and item.
+Adapter."""
 
 from __future__ import annotations
 
@@ -134,7 +135,7 @@ def replay_of(store: JobStorage, job: str) -> Replay:
 
 
 def undamaged(job: str, read: Callable[[], _T]) -> _T:
-    """Read records of a job, and again if some of them turn out to be damaged. Raises StoreError."""
+    """Read a job's records, retrying if some turn out to be corrupt. Raises StoreError."""
     for _ in range(TRIES_MAX):
         try:
             return read()
@@ -233,7 +234,7 @@ def _decode_answer(body: AnswerRecord, buffers: Sequence[Buffer], codec: Codec) 
 def _late_parts(
     journal: Journal, path: Path, record: LogRecord, codec: Codec
 ) -> Iterator[tuple[Sequence[int], list[Any]]]:
-    """Results outside the view, without items that a person has decided to run again."""
+    """Results outside the view, except items that a user chose to rerun."""
     for numbers, values, given_up in _parts(record, codec):
         if given_up:
             numbers = [number for number in numbers if not journal.runs_again(path, number)]

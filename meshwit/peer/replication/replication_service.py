@@ -55,24 +55,24 @@ EXPIRE_EVERY_S: Final = 600.0
 
 
 class ReplicationService:
-    """See the module. To be made on the running loop.
+    """Performs the effects of `Leadership`. Create it on the running loop.
 
     Args:
         me: this peer.
-        open_store: opens the store of jobs; raises StoreError.
+        open_store: opens the job store; raises StoreError.
         say: sends a message to a peer.
-        fetch: fetches blobs to this device; returns why that failed, or an empty text.
-        linked: the peers that there is a link to.
+        fetch: fetches blobs to this device; returns an error message or an empty string.
+        linked: the linked peers.
         handler: leads jobs.
-        blobs: those of this device.
+        blobs: the local blobs.
         wall: seconds since 1970.
-        past: remembers jobs when their results are gone; None remembers none.
-        remembers: true for jobs that this peer submitted, if this device remembers those.
+        past: history kept after results are deleted; None disables it.
+        remembers: true if this device keeps history for the given submitter.
 
     Attributes:
         core: decides who leads what.
         stored_jobs: the jobs on this device.
-        remembered: those that have ended, also long ago.
+        remembered: finished jobs, including old ones.
     """
 
     def __init__(
@@ -113,11 +113,11 @@ class ReplicationService:
         self._timer = WakeUpTimer(self.core, self._perform, wall)
         self._expire_timer: asyncio.TimerHandle | None = None
         self._bases: dict[str, Versions] = {}
-        """Records with which a resumed job is led on, where these were chosen; logs that came since are left out."""
+        """The records chosen to resume each job from, if any; logs that arrived later are excluded."""
 
     @property
     def notice(self) -> str:
-        """A problem of the store that people should know of; empty if there is none."""
+        """A storage problem to show the user; empty if none."""
         return self._disk.notice
 
     async def open(self) -> None:
@@ -136,7 +136,7 @@ class ReplicationService:
             self._recorder.flush(job)
 
     async def close(self) -> None:
-        """Write what waits, and stop. Others take the jobs over that run here."""
+        """Flush pending writes and stop. Other peers take over the running jobs."""
         self._recorder.close()
         self._shipper.close()
         self._timer.close()
@@ -174,11 +174,11 @@ class ReplicationService:
         self._recorder.record(job, effect, report)
 
     def secured(self, job: str) -> asyncio.Future[None]:
-        """A future that ends when all records of a job so far are durable, or cannot be made so."""
+        """A future that resolves when a job's records so far are durable, or cannot be made durable."""
         return self._recorder.secured(job)
 
     def backlog(self, job: str) -> asyncio.Future[None] | None:
-        """If the disk is far behind the job, a future that ends when it has caught up."""
+        """If the disk is far behind the job, a future that resolves when it catches up."""
         return self._recorder.backlog(job)
 
     def overflow(self, job: str) -> str:
@@ -186,7 +186,7 @@ class ReplicationService:
         return self._recorder.overflow(job)
 
     def follow_news(self, job: str, timeline: Callable[[], bytes], events: Callable[[], list[bytes]]) -> None:
-        """Record what a job's leader notes for people."""
+        """Record the timeline and events of a job's leader."""
         if (log := self._recorder.logs.get(job)) is not None:
             log.writer.timeline, log.writer.events = timeline, events
 
@@ -219,10 +219,9 @@ class ReplicationService:
         to_end: bool = False,
         plan: Callable[[], Awaitable[ResumePlan]] | None = None,
     ) -> bool:
-        """Lead a job on that no peer leads, or only end it; False if a peer leads it. One that has ended goes on only
-        by a `plan`.
+        """Resume or just finalize a leaderless job; False if it has a leader. A finished job needs a `plan`.
 
-        Raises StoreError, CannotLeadError, and LookupError if nothing of it is here, or there is nothing to do.
+        Raises StoreError, CannotLeadError, and LookupError if it is not stored here or there is nothing to do.
         """
         spec, _ = await self.stored_jobs.specification(job)
         if not to_end:
@@ -270,7 +269,7 @@ class ReplicationService:
         return spec, arguments, await self.stored_jobs.replay(job)
 
     def give_up(self, job: str) -> None:
-        """Give a job up that this peer took over and cannot lead: heartbeats end, and another standby leads it."""
+        """Abandon a taken-over job that this peer cannot lead: heartbeats stop, and another standby takes over."""
         self._recorder.leave(job)
         self._takeovers.drop(job)
         self.core.give_up(job)
@@ -319,7 +318,7 @@ class ReplicationService:
     # --- as a `LogListener` ------------------------------------------------------------------------------------------
 
     def written(self, job: str, count: int) -> None:
-        """The own log of a job has `count` records, which can be sent."""
+        """A job's local log has `count` records ready to send."""
         self._perform(self.core.written(job, count))
 
     def refers_to(self, job: str, hashes: Iterable[str]) -> None:
@@ -327,11 +326,11 @@ class ReplicationService:
         self.stored_jobs.pins.add(job, hashes)
 
     def stored(self, job: str, log: LogId, count: int) -> None:
-        """`count` records of the own log are on disk."""
+        """`count` records of the local log are on disk."""
         self._perform(self.core.stored(job, log, count, None, self._loop.time()))
 
     def unwritable(self, job: str) -> None:
-        """The disk does not take the own log."""
+        """The local log cannot be written to disk."""
         self._perform(self.core.unwritable(job))
 
     def confirm_reports(self, peer: PeerId, step: int, upto: int) -> None:
@@ -380,7 +379,7 @@ class ReplicationService:
             self._loop.call_soon(self._end_cancelled, effect.job, effect.term)
 
     def _end_cancelled(self, job: str, term: Term) -> None:
-        """End a cancelled job unread."""
+        """Finalize a cancelled job without reading its records."""
         if self.term(job) == term:
             self.ended(job, EndRecord(JobState.CANCELLED, self._wall()))
 

@@ -1,4 +1,4 @@
-"""How safely a job is kept, as its submitter asks."""
+"""Durability settings requested by a job's submitter."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ import msgspec
 
 
 class Safety(msgspec.Struct, frozen=True):
-    """Settings for the replication of a job.
+    """Replication settings of a job.
 
     Attributes:
-        keep_s: seconds for which its results are kept after its end.
-        standbys: number of peers that stand by to lead it on.
+        keep_s: seconds to keep its results after it finishes.
+        standbys: number of peers standing by to resume it.
     """
 
     keep_s: float = 86_400.0

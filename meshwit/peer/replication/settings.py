@@ -7,10 +7,10 @@ from typing import Final
 BEAT_S: Final = 0.25
 """Interval of a leader's heartbeats to its standbys."""
 SILENCE_S: Final = 2.5
-"""Lease of a leader after its last heartbeat while the connection to it stands. Short faults of the network or of a
-busy device last less. A needless takeover costs work, never results."""
+"""A connected leader's lease after its last heartbeat. Outlasts brief network or load stalls. A needless takeover
+costs work, never results."""
 PATIENCE_MAX: Final = 8
-"""Times `SILENCE_S` for which the latest leaders of a job may be silent; the first has one of them, the second two."""
+"""Maximum silence, in multiples of `SILENCE_S`; a job's first leader gets one, the second two."""
 GRACE_S: Final = 0.25
 """Lease of a leader after the connection to it ended: a link that is replaced by a better one is back sooner."""
 BUSY_S: Final = 10.0
@@ -24,9 +24,9 @@ STAGGER_S: Final = 0.4
 KNOWN_MAX: Final = 8192
 """Limit for the jobs in memory. Most are known only by their leader."""
 TIMED_MIN: Final = 32
-"""Least size at which the table of jobs with heartbeats is cleared of those that have none any more."""
+"""Minimum size at which stale entries are pruned from the table of jobs with heartbeats."""
 STANDBYS_MAX: Final = 16
 APPEND_BYTES_MAX: Final = 8 * 1024 * 1024
 """Limit for the records in one message; a single record may be larger."""
 RESTORED_MAX: Final = 256
-"""Limit for the ended jobs found on disk at the start about which this peer asks others; the latest ones count."""
+"""Maximum number of stored finished jobs to query other peers about at startup, newest first."""

@@ -1,4 +1,4 @@
-"""This peer as a standby: takes the specifications and records that leaders send, each job's in their order. Shell."""
+"""Act as a standby: receive specifications and records from leaders, in order per job. Shell."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ _log = logging.getLogger(__name__)
 
 
 class StandbyService:
-    """See the module. To be made on the running loop.
+    """Handles standby requests and records. Create it on the running loop.
 
     Args:
         perform: performs effects of the core.
         say: sends a message to a peer.
-        paused_apart: is told of a job whose new records end with a pause.
+        paused_apart: called with a job whose new records end in a pause.
     """
 
     def __init__(

@@ -16,13 +16,13 @@ _log = logging.getLogger(__name__)
 
 
 class StoreThread:
-    """See the module. To be made on the running loop.
+    """Serializes job store calls on one thread. Create it on the running loop.
 
     Args:
         open_store: opens the store; raises StoreError if this device cannot store jobs.
 
     Attributes:
-        notice: a problem of the store that people should know of; empty if there is none.
+        notice: a storage problem to show the user; empty if none.
     """
 
     def __init__(self, open_store: Callable[[], JobStorage]) -> None:

@@ -34,11 +34,11 @@ class FoundJob(NamedTuple):
 
 
 class StoredJobs:
-    """See the module.
+    """The jobs stored on this device.
 
     Attributes:
         specs: specifications of all stored jobs, by id.
-        pins: pinned blobs, to which these jobs refer.
+        pins: the pinned blobs that they refer to.
     """
 
     def __init__(self, disk: StoreThread, blobs: PinnableBlobs) -> None:
@@ -49,8 +49,7 @@ class StoredJobs:
         self._accounts: dict[str, JobAccount] = {}
 
     async def load(self) -> list[FoundJob]:
-        """Read which jobs there are; the logs only of those that were taken over or have not ended, since others wait
-        for a peer that starts."""
+        """Load the job list. To keep startup fast, read logs only for jobs that were taken over or are unfinished."""
         found: list[FoundJob] = []
         with contextlib.suppress(StoreError):
             store = self._disk.store
@@ -103,7 +102,7 @@ class StoredJobs:
             self._disk.problem(problem)
 
     def ended(self, job: str, end: EndRecord) -> None:
-        """Release what is not listed of a job that has ended."""
+        """Free everything but the summary of a finished job."""
         if job in self.specs:
             self._ended_at[job] = end.ended_at
             if end.account is not None:
@@ -147,11 +146,11 @@ class StoredJobs:
         return await self._disk.run(lambda: self._disk.store.history(job).basis_for(leader))
 
     async def reopening(self, job: str, plan: ResumePlan) -> Reopening:
-        """Find where a job that has ended is opened again. Raises StoreError."""
+        """Find where to reopen a finished job. Raises StoreError."""
         return await self._disk.run(reopening_of, self._disk.store, job, plan)
 
     async def expire(self, now_s: float, running: Iterable[str]) -> list[str]:
-        """Delete jobs whose time is over at `now_s`, seconds since 1970, but none that are `running`; returns them."""
+        """Delete and return the jobs expired at `now_s` (seconds since 1970), except `running` ones."""
         with contextlib.suppress(StoreError):
             expired = await self._disk.run(self._disk.store.expire, now_s, set(running))
             for job in expired:

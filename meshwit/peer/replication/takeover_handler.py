@@ -1,4 +1,4 @@
-"""Interface by which `ReplicationService` hands jobs to the part of a peer that leads them."""
+"""The interface through which `ReplicationService` hands jobs to the component that leads them."""
 
 from __future__ import annotations
 
@@ -30,13 +30,13 @@ class TakeoverHandler(Protocol):
         """Raise CannotLeadError if a job cannot be led here."""
 
     def lead_on(self, taken: TakenOverJob) -> None:
-        """Lead a job on that was taken over."""
+        """Resume a job that was taken over."""
 
     def learn(self, job: str, replay: Replay) -> None:
         """Take records of other leaders for a job that is led here."""
 
     def paused_apart(self, job: str) -> None:
-        """Pause a job if it is led here: a person did so at another leader while the two were apart."""
+        """Pause a job if it is led here: a user paused it at another leader during a partition."""
 
     def handover_received(
         self, job: str, peer: PeerId, message: HeldBatches | KeptResults, buffers: Sequence[Buffer]
@@ -47,7 +47,7 @@ class TakeoverHandler(Protocol):
         """Send the items of an intent, which is durable now."""
 
     def step_down(self, job: str, term: Term, over: bool) -> None:
-        """Stop leading a job: another peer leads it by `term`, or has led it to its end."""
+        """Stop leading a job: another peer leads it under `term`, or has finished it."""
 
     def replicated(self, job: str) -> None:
         """Release a job that has ended: disk and standbys have all of it."""
@@ -57,14 +57,14 @@ class TakeoverHandler(Protocol):
 
 
 class TakenOverJob(msgspec.Struct, frozen=True):
-    """A job that this peer has taken over and is to lead on.
+    """A job that this peer has taken over and will resume.
 
     Attributes:
         arguments: buffers of the arguments in the specification.
         roots: folders for activities.
         replay: its history.
         elapsed: seconds since it started.
-        reports: batches and results that workers hold, with the worker and the buffers of each.
+        reports: batches and results that workers hold, each with its worker and buffers.
     """
 
     spec: JobSpec

@@ -1,6 +1,6 @@
-"""Carries a takeover out: reads the job from disk, waits a moment for what workers hold, and has it led on. Shell.
+"""Perform a takeover: read the job from disk, wait briefly for worker handovers, and resume it. Shell.
 
-When a takeover is due is decided in `takeover_time`.
+`takeover_time` decides when a takeover is due.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ from meshwit.peer.replication.stored_jobs import StoredJobs
 from meshwit.peer.replication.takeover_handler import TakenOverJob, TakeoverHandler
 
 HANDOVER_S: Final = 0.5
-"""Longest wait for workers to say what they hold; what comes later is learned later."""
+"""Maximum wait for worker handovers; late ones are merged on arrival."""
 
 
 class PendingTakeover:
-    """A job that was taken over and is not led on yet, since peers say what they hold of it."""
+    """A taken-over job that is waiting for handovers before it resumes."""
 
     def __init__(self, peers: set[PeerId]) -> None:
         self.all_done = asyncio.Event()
@@ -37,20 +37,20 @@ class PendingTakeover:
         self._peers = peers
 
     def done(self, peer: PeerId) -> None:
-        """A peer has said all, or is gone."""
+        """A peer has finished its handover, or is gone."""
         self._peers.discard(peer)
         if not self._peers:
             self.all_done.set()
 
 
 class TakeoverService:
-    """See the module. To be made on the running loop.
+    """Performs takeovers. Create it on the running loop.
 
     Args:
-        linked: peers that may hold something of a job.
-        spawn: runs a coroutine beside.
+        linked: peers that may hold part of a job.
+        spawn: runs a coroutine in the background.
         give_up: called with a job that cannot be led here, so that another standby leads it.
-        fail: ends a job unread, with a reason.
+        fail: fails a job with a reason, without reading its records.
     """
 
     def __init__(
@@ -83,7 +83,7 @@ class TakeoverService:
         return job in self._pending
 
     def take_over(self, effect: do.TakeOver, versions: Versions, me: PeerId) -> None:
-        """Begin the log of a new term; lead the job on from `versions` of the others, unless it is only to be ended."""
+        """Start a new term's log and resume from `versions` of the other logs, unless the job only needs finalizing."""
         job, term = effect.job, effect.term
         basis = [(epoch, leader, count) for (epoch, leader), count in versions.items() if (epoch, leader) != term.log]
         writer = RecordBuilder(term.log, self._codec)
@@ -101,7 +101,7 @@ class TakeoverService:
             log.spec, log.arguments = await self._stored.specification(job)
             replay = await self._stored.replay(job)
             await self._handler.prepare(log.spec)
-        except RecordsTooLargeError as reason:  # given up, standbys would pass it to and fro
+        except RecordsTooLargeError as reason:  # if abandoned, it would bounce between standbys
             if self._pending.get(job) is pending:
                 del self._pending[job]
                 self._fail(job, str(reason))
@@ -126,7 +126,7 @@ class TakeoverService:
         self._pending.pop(job, None)
 
     def unlinked(self, peer: PeerId) -> None:
-        """A peer is gone: it says nothing more."""
+        """Stop waiting for a lost peer."""
         for pending in self._pending.values():
             pending.done(peer)
 

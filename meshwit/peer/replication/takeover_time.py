@@ -1,8 +1,8 @@
-"""Time of a takeover: how long a standby waits before it leads a job on, and by which term. Core.
+"""Decide when a standby takes over a job, and under which term. Core.
 
-The lease of a leader ends `SILENCE_S` after its last heartbeat, or `GRACE_S` after the connection to it ended. Silence
-counts for less after each takeover: a job whose large values keep each leader busy must not go round. Standbys take
-over in their order, `STAGGER_S` apart, so that the first one is heard of before the second one begins.
+A leader's lease expires `SILENCE_S` after its last heartbeat, or `GRACE_S` after its connection closed. The allowed
+silence grows with each takeover, so that a job whose large values stall every leader does not circulate. Standbys
+take over in order, `STAGGER_S` apart, so the first is announced before the second starts.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class Liveness:
         self.spoke_at.pop(peer, None)
 
     def overslept(self, jobs: Iterable[TrackedJob], now: float, *, suspended: bool) -> None:
-        """This process did not run for a while: leases begin anew. A wait for the network after sleep goes on."""
+        """Restart leases after this process stalled. Any wait for the network after sleep continues."""
         for job in jobs:
             if suspended or job.lease.heard_at > self.woke_at:
                 job.lease.heard_at = now
@@ -62,6 +62,6 @@ def takeover_due(job: TrackedJob, me: PeerId, linked: Set[PeerId], liveness: Liv
 
 
 def next_term(job: TrackedJob, me: PeerId) -> Term:
-    """The term by which this peer leads a job on: above all that it has heard of."""
+    """The term under which this peer resumes a job, higher than any it has seen."""
     rank = job.standbys.index(me) + 1 if me in job.standbys else 0
     return Term(max([job.term.epoch, *(epoch for epoch, _ in job.versions)]) + 1, rank, me)

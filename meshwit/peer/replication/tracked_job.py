@@ -20,7 +20,7 @@ from meshwit.peer.replication.failover_states import (
 
 NOBODY: Final[frozenset[PeerId]] = frozenset()
 STORY_MAX: Final = 6
-"""Latest events that the error about an illegal transition names."""
+"""Number of recent events included in an illegal transition error."""
 _log = logging.getLogger(__name__)
 
 
@@ -40,14 +40,14 @@ class Standby:
 
 
 class Replicas:
-    """Copies of the log that this peer writes as the leader of a job.
+    """Replicas of the log that this peer writes as a job's leader.
 
     Attributes:
-        standbys: those that hold a copy, or are being sent one.
+        standbys: peers that hold or are receiving a copy.
         refused: peers that cannot stand by, and why.
-        stored: records of the own log on this device's disk.
-        durable: records that were reported as durable.
-        unwritable: the disk does not take the log: the standbys' copies must do.
+        stored: records on the local disk.
+        durable: records reported as durable.
+        unwritable: disk writes fail, so only the standbys' copies count.
     """
 
     __slots__ = ("durable", "refused", "standbys", "stored", "unwritable")
@@ -79,21 +79,21 @@ class Lease:
 
 
 class TrackedJob:
-    """See the module. `on` changes the state.
+    """A job's failover state, changed by `on`.
 
     Attributes:
-        versions: records of each log that lie here, the own log included.
-        coming: the same with records that are being stored.
-        standbys: in the order in which they take over.
-        standbys_wanted: as the job's submitter asked, where this peer has led it.
-        origin: when the job began, by this peer's clock.
-        lease: the leader's, where another peer leads.
-        replicas: copies of the own log, where this peer leads.
-        outcome: its state at the end, or HELD; None while it goes on.
-        rumoured_end: the outcome that a peer named; its record has not come.
-        offered: records that other peers had when they were last gathered.
-        cancelled: its leader has reported it as cancelled, so that the next leader only ends it.
-        parted: peers that stood by or led when the connection to them ended. They may lead on, or name another end.
+        versions: locally stored records per log, including this peer's.
+        coming: the same, including pending writes.
+        standbys: in takeover order.
+        standbys_wanted: the submitter's request, if this peer has led the job.
+        origin: the job's start time on this peer's clock.
+        lease: the leader's lease, if another peer leads.
+        replicas: copies of the local log, if this peer leads.
+        outcome: the final state, or HELD; None while running.
+        rumoured_end: an outcome reported by a peer, whose record has not arrived.
+        offered: records that other peers had when last gathered.
+        cancelled: its leader reported it cancelled, so the next leader only finalizes it.
+        parted: disconnected standbys and leaders, which may resume it or report another outcome.
     """
 
     __slots__ = (
@@ -119,10 +119,10 @@ class TrackedJob:
         self._story: tuple[JobEvent, ...] = (event,)
 
     def on(self, event: JobEvent) -> bool:
-        """Take the transition that an event causes. False if another peer caused it and the state does not know it.
+        """Apply an event. Return False for a remote event that is invalid in this state.
 
         Raises:
-            IllegalTransitionError: the state does not know an event that this peer caused.
+            IllegalTransitionError: a local event is invalid in this state.
         """
         after = TRANSITIONS[self.state].get(event)
         if after is None:
@@ -144,7 +144,7 @@ class TrackedJob:
 
     @property
     def is_led(self) -> bool:
-        """True if a leader is known that goes on with it."""
+        """True if it has a known active leader."""
         if self.state in (FailoverState.FOLLOWING, FailoverState.STANDBY):
             return self.lease.confirmed and self.lease.left_at is None
         return self.state is FailoverState.LEADING
@@ -161,8 +161,8 @@ class TrackedJob:
 
     @property
     def has_ended_elsewhere(self) -> bool:
-        """True if a peer in reach has the records of its end, which a full disk or large files keep from this one. To
-        lead it on would replace that end."""
+        """True if a reachable peer has its end records, missing here due to a full disk or large files. Resuming
+        would overwrite that outcome."""
         lacks = any(count > self.versions.get(log, 0) for log, count in (self.offered or {}).items())
         return lacks and not self.is_over and self.rumoured_end not in (None, JobState.HELD)
 
@@ -185,12 +185,12 @@ class TrackedJob:
 
     @property
     def all_durable(self) -> bool:
-        """True if all of the own log is durable."""
+        """True if the whole local log is durable."""
         return self.replicas.durable == self.versions.get(self.term.log, 0)
 
     @property
     def safe_count(self) -> int:
-        """Records of the own log that are on this disk, where it takes them, and at all standbys."""
+        """Number of local log records that are at all standbys and, if it is writable, on disk."""
         own = self.term.log
         counts = [standby.has.get(own, 0) for standby in self.replicas.standbys.values()]
         counts += [] if self.replicas.unwritable else [self.replicas.stored]

@@ -1,20 +1,19 @@
-"""Valid records of a job: which of them count for the present leader, and which others it can still use. Core.
+"""Decide which of a job's records are valid for the current leader, and which others it can reuse. Core.
 
-Theory of operation. Records are a grow-only set, keyed by log and number. Copies merge by union, so the result depends
-on the records held here, never on the order in which they came. The log of the highest term is the **head**. A leader
-begins with the records of other logs that it has (`StartRecord.basis`), and answers the script from the **lineage** of
-its log: the parent, which is the log of the highest term in the basis, the parent's parent, and so on, each up to the
-count that its child names. These records are the **view**. A successor that runs the script over the view meets the
-same wishes, which are the calls, waits and steps that the script asks for.
+Records form a grow-only set keyed by log and number. Copies merge by union, so arrival order never matters. The log
+of the highest term is the **head**. A leader starts from the records it has of other logs (`StartRecord.basis`) and
+replays the script from its log's **lineage**: the parent (the highest-term log in the basis), the parent's parent,
+and so on, each up to the count its child names. These records are the **view**. A successor that replays the script
+over the view sees the same commands (calls, waits and steps).
 
-Records outside the view come from an old leader that went on alone, or from a dead one that wrote more than its
-successor had. They may rest on other answers. A record is **consistent** if its wish was made before the two logs
-parted: a wish follows from the answers before it, so it is the same as long as all of those are in the view. The
-present leader may write consistent records into its own log, and so into the view; the rest is computed again. Bodies
-of records are not held here, only what these questions need.
+Records outside the view come from an old leader that continued alone, or a dead one that wrote more than its
+successor received. They may depend on different results. A record is **consistent** if its command was issued before
+the logs diverged: a command is determined by the results before it, so it is unchanged if all of those are in the
+view. The current leader may copy consistent records into its log, and thus the view; the rest is recomputed. Only
+the metadata for these decisions is held here, not record bodies.
 
-Invalid records of other peers do no harm: a basis counts only for logs of lower epochs, so there are no cycles, and a
-count above the number of records held is cut to that number.
+Invalid remote records are harmless: a basis applies only to logs of lower epochs, so there are no cycles, and counts
+are clamped to the number of records held.
 """
 
 from __future__ import annotations
@@ -44,14 +43,14 @@ _NEVER: Final = -1
 
 
 class _Log:
-    """One log, reduced to the times of its wishes and the places of its answers.
+    """One log, reduced to when its commands were issued and where its results are.
 
     Attributes:
-        basis: records of other logs that its leader began with, without invalid entries.
-        since: for each record, the count of answers in the log when its wish was made; -1 if it belongs to no wish.
-        answers: numbers of the records that are answers, ascending.
+        basis: records of other logs that its leader started from, without invalid entries.
+        since: per record, the number of results in the log when its command was issued; -1 if it has no command.
+        answers: numbers of the result records, ascending.
         ended: true if the log has the job's outcome.
-        paused: number of its last pause; -1 if there is none, or it was ended.
+        paused: number of its last pause record; -1 if there is none or it was lifted.
     """
 
     __slots__ = ("answers", "basis", "ended", "paused", "since", "term")
@@ -65,7 +64,7 @@ class _Log:
         self.paused = _NEVER
 
     def answered(self, stop: int) -> int:
-        """Count of answers among the records before `stop`."""
+        """Number of command results before record `stop`."""
         return bisect_left(self.answers, stop)
 
     def append(self, body: Body) -> None:
@@ -93,7 +92,7 @@ class _Log:
 
 
 class History:
-    """Records of one job that are held here, by log; see the module.
+    """The locally held records of one job, by log.
 
     Attributes:
         head: the log of the highest term; None while there is no log.
@@ -154,7 +153,7 @@ class History:
         return 0 if held is None else len(held.since)
 
     def answers(self, log: LogId) -> int:
-        """Count of answers in a log: the `since` of a wish that its leader makes now."""
+        """Number of command results in a log: the `since` of a command that its leader issues now."""
         held = self._logs.get(log)
         return 0 if held is None else len(held.answers)
 
@@ -170,11 +169,12 @@ class History:
     # --- the view ----------------------------------------------------------------------------------------------------
 
     def lineage(self) -> list[tuple[LogId, int]]:
-        """Logs of the view, the oldest first, each with its count of records in the view.
+        """The logs of the view, oldest first, each with its record count in the view.
 
-        Where a leader began with more records than are held here, its parent is cut to those held, and the lineage
-        begins with the first log whose parent is not held at all. Answers are missing then: their wishes are made
-        again, and may get other answers than those that later records rest on. `lacking` lists the missing records.
+        If a leader started from more records than are held here, its parent is truncated to those held, and the
+        lineage starts at the first log whose parent is missing entirely. Commands with missing results are then
+        reissued, and may return results other than those later records depend on. `lacking` lists the missing
+        records.
         """
         return [(log, min(named, self.count(log))) for log, named in self._named_counts()]
 
@@ -191,8 +191,8 @@ class History:
         return [(log, self.count(log), count) for log, count in counts if self.count(log) < count]
 
     def basis_for(self, leader: PeerId) -> Versions:
-        """Records that `leader` leads on from. All logs of higher terms than its own latest one are left out if it had
-        gone on alone and got as far as the view did: its answers may be of files, and these have changed."""
+        """The records that `leader` resumes from. If it continued alone and got as far as the view, logs with higher
+        terms than its latest are excluded: its results may come from files that have since changed."""
         own = max((log for log in self._logs if log[1] == leader), key=self.term, default=None)
         if own is None:
             return self.versions
@@ -206,16 +206,16 @@ class History:
     # --- consistent records outside the view -------------------------------------------------------------------------
 
     def consistent(self, log: LogId, number: int) -> bool:
-        """True if a record that is held belongs to a wish that the lineage makes too; see the module.
+        """True if a held record belongs to a command that the lineage also issues.
 
-        Records that belong to no wish (`StartRecord`, `DecisionRecord`, `PauseRecord`, `EndRecord`) are never
-        consistent: the present leader decides about them anew.
+        Records without a command (`StartRecord`, `DecisionRecord`, `PauseRecord`, `EndRecord`) are never consistent:
+        the current leader decides those again.
         """
         return self._fits(log, number, dict(self.lineage()))
 
     def limits(self) -> dict[LogId, int]:
-        """Highest `since` of each log up to which its wishes are wishes of the lineage too; -1 if none are. Results
-        that were never recorded count as well if their wish is within the limit."""
+        """The highest `since` per log up to which its commands match the lineage's; -1 if none do. Unrecorded
+        results are also valid if their command is within the limit."""
         cuts = dict(self.lineage())
         found: dict[LogId, int] = {}
         for log, held in self._logs.items():
@@ -277,7 +277,7 @@ class History:
         return named + [(log, self.count(log)) for log in lineage[-1:]]
 
     def _answer_counts(self, last: LogId | None) -> Versions:
-        """Answers that the leader of a log goes by, for each log of its lineage."""
+        """Number of results that a log's leader relies on, per log in its lineage."""
         return {log: self._logs[log].answered(count) for log, count in self._with_counts(self._lineage_of(last))}
 
     def _fits(self, log: LogId, number: int, cuts: Versions) -> bool:
@@ -289,9 +289,9 @@ class History:
         return held.since[number] == 0 and self._begun_before_parting(log, cuts)
 
     def _begun_before_parting(self, log: LogId, cuts: Versions) -> bool:
-        """True if all answers that the leader of a log outside the lineage began with are in the view.
+        """True if the view contains all results that the leader of a log outside the lineage started from.
 
-        Follows the parents up to the first log of the lineage; the result is the same for all logs on the way.
+        Follows parents up to the first log in the lineage; the return value holds for every log on the way.
         """
         way: list[LogId] = []
         fits: bool | None = None
@@ -314,7 +314,7 @@ class History:
         return all(other in cuts or self._no_more_answers(other, count, 0) for other, count in basis.items())
 
     def _no_more_answers(self, log: LogId, count: int, cut: int) -> bool:
-        """True if the first `count` records have no more answers than the first `cut`; False if some are not held."""
+        """True if the first `count` records have no more results than the first `cut`; False if some are missing."""
         held = self._logs.get(log)
         return held is not None and count <= len(held.since) and held.answered(count) <= held.answered(cut)
 

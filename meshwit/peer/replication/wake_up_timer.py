@@ -13,7 +13,7 @@ from meshwit.peer.system.sleep_detection import SleepDetector
 
 
 class WakeUpTimer:
-    """See the module. To be made on the running loop.
+    """Wakes `Leadership` at its deadlines. Create it on the running loop.
 
     Args:
         perform: performs effects of the core.
@@ -31,7 +31,7 @@ class WakeUpTimer:
         self._closed = False
 
     def arm(self) -> None:
-        """Set the timer anew: the next deadline may have changed."""
+        """Reset the timer: the next deadline may have changed."""
         if self._sleeps.suspended():
             self._core.overslept(self._loop.time(), suspended=True)
         if self._timer is not None:
@@ -50,7 +50,7 @@ class WakeUpTimer:
     def _tick(self) -> None:
         assert self._timer is not None
         due, self._timer = self._timer.when(), None
-        # On Windows the clock of the loop goes on while the device is suspended.
+        # On Windows the loop's clock keeps running during suspend.
         suspended = self._sleeps.suspended() or self._loop.time() - due > SILENCE_S
         if suspended or self._sleeps.overslept(due):
             self._core.overslept(self._loop.time(), suspended=suspended)

@@ -1,7 +1,7 @@
-"""Assigns pending items: which peer gets the next batch, and when all peers are looked at again.
+"""Assign pending items: choose the peer for the next batch, and when to rescan all peers.
 
-`batch_choice` chooses the items. A peer that reports gets more at once. The others are looked at as often as the number
-of slots allows (`Forecast.pass_s`); then `stragglers` also moves items that would end too late.
+`batch_choice` chooses the items. A peer that reports gets more immediately. The others are scanned as often as the
+slot count allows (`Forecast.pass_s`), and `stragglers` then moves items that would finish too late.
 """
 
 from __future__ import annotations
@@ -21,15 +21,15 @@ _RETURNS_MAX: Final = 3
 ever."""
 _LOOKS_PER_TASK: Final = 10
 _RUNS_S_MAX: Final = 5.0
-"""Tasks that run for longer than expected are looked at less often, up to this time."""
+"""Overdue tasks are checked less often, up to this interval."""
 _LOOK_S_MIN: Final = 0.002
 
 
 class BatchAssignment:
-    """Assigns batches to peers that have room.
+    """Assigns batches to peers with spare capacity.
 
     Attributes:
-        next_look: latest time for the next look at all peers; infinite if no peer has room.
+        next_look: deadline for the next scan of all peers; infinite if none has capacity.
     """
 
     def __init__(self, forecast: Forecast, ledger: StepLedger, placement: BatchChoice, rescue: Stragglers) -> None:
@@ -48,7 +48,7 @@ class BatchAssignment:
             self._returns[item] = self._returns.get(item, 0) + 1
 
     def to_reporter(self, holder: Holder, now: float) -> tuple[list[Effect], bool]:
-        """More batches for a peer that has just reported; and True if it is time for a look at all peers."""
+        """Return more batches for a peer that just reported, and whether a scan of all peers is due."""
         forecast, placement = self._forecast, self._choice
         forecast.sum_up(now)
         effects: list[Effect] = []

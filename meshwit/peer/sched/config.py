@@ -61,7 +61,7 @@ class SchedulerConfig(msgspec.Struct, frozen=True, kw_only=True):
     balanced_batches: int = 4096
 
     def for_items_of(self, size: float) -> SchedulerConfig:
-        """These settings for items of so many bytes."""
+        """Adjust these settings for items of `size` bytes."""
         if size * self.batch_items_max <= BATCH_BYTES_MAX:
             return self
         most = max(1, int(BATCH_BYTES_MAX / size))

@@ -33,7 +33,7 @@ class Assign(msgspec.Struct, frozen=True):
 
 
 class TakeBack(msgspec.Struct, frozen=True):
-    """Ask a peer for items that it has not begun; it answers with those that it really had not."""
+    """Ask a peer to return unstarted items; it responds with those that really had not started."""
 
     peer: PeerId
     items: Sequence[int]
@@ -80,5 +80,5 @@ class Share(msgspec.Struct, frozen=True):
     items: int
 
     def as_data(self) -> dict[str, Any]:
-        """The share as data for programs."""
+        """The share in machine-readable form."""
         return {"peer": self.peer, "share": self.share, "items": self.items}

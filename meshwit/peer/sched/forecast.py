@@ -43,12 +43,12 @@ class Forecast:
 
     @property
     def delay_s(self) -> float:
-        """Seconds from a decision to the start of a task; 0 while the unit of paces is not seconds yet."""
+        """Seconds from a decision to the start of a task; 0 until paces are calibrated in seconds."""
         return self.config.delay_s if self.rates.measured else 0.0
 
     @property
     def pass_s(self) -> float:
-        """Shortest interval between looks at all peers: short in a small mesh, long in a large one."""
+        """Minimum interval between scans of all peers; grows with the mesh."""
         return 0.0 if self.slots <= _SMALL_MESH_SLOTS else self.slots * _PASS_S_PER_SLOT
 
     def sum_up(self, now: float, *, force: bool = False) -> None:
@@ -68,8 +68,7 @@ class Forecast:
         return 0.0
 
     def prefetches(self, holder: Holder) -> bool:
-        """True if tasks are so short that waiting for the next one costs more than an early decision about its
-        place."""
+        """True if tasks are so short that waiting for the next costs more than placing it early."""
         if not self.rates.measured or not self.pending.count:
             return True
         task_s = self.pace_s(holder) * self.pending.work / self.pending.count
@@ -86,8 +85,8 @@ class Forecast:
             return batch.left_work * pace
         elapsed = max(0.0, now - batch.since)
         if not self.rates.measured:
-            # The unit of paces is not seconds yet. But after a while without any result, what earlier and shorter runs
-            # said of the peers counts for little, and idle ones would wait in vain.
+            # Paces are not in seconds yet. After a while without results, estimates from earlier, shorter runs are
+            # unreliable, and idle peers would wait needlessly.
             return batch.left_work * pace if elapsed < PATIENCE_S else max(batch.left_work * pace, elapsed)
         if batch.left == 1:
             return max(0.0, self.rates.expected_s(batch.owner.rate, batch.left_work, elapsed) - elapsed)

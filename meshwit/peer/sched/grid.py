@@ -259,10 +259,10 @@ class GridScheduler:
     def try_elsewhere(
         self, peer: PeerId, items: Sequence[int], unfit: Callable[[int], Set[PeerId]], now: float
     ) -> list[Effect]:
-        """Items failed on a peer: assign each to the least loaded peer that is fit for it, if there is one.
+        """Reassign each item that failed on a peer to the least loaded eligible peer, if any.
 
         Args:
-            unfit: returns the peers that shall not try an item, as those on which it has failed.
+            unfit: returns the peers to exclude for an item, such as those where it failed.
         """
         holder = self._holders.get(peer)
         if holder is None or self._done:
@@ -282,7 +282,7 @@ class GridScheduler:
         return effects + self._after(holder, now)
 
     def has_other(self, unfit: Set[PeerId]) -> bool:
-        """True if a peer that can take items now is none of these."""
+        """True if a peer outside `unfit` can accept items now."""
         return any(each.peer not in unfit for each in self._forecast.working())
 
     def has_batches(self, peer: PeerId) -> bool:
@@ -295,10 +295,10 @@ class GridScheduler:
         return batch is not None and self.ledger.other_run(item, batch) is not None
 
     def taken_back(self, peer: PeerId, items: Sequence[int], now: float) -> list[Effect]:
-        """A peer answers `TakeBack` with the items that it had not begun; they are no longer its own.
+        """Handle the unstarted items that a peer returns after `TakeBack`.
 
-        A batch of which it returned nothing is not asked for again: a peer that cannot split what runs would be asked
-        for ever.
+        If it returns nothing from a batch, that batch is not requested again: a peer that cannot split running work
+        would be asked forever.
         """
         holder = self._holders.get(peer)
         if holder is None or self._done:
@@ -349,7 +349,7 @@ class GridScheduler:
         return [share for _, share in shares(self._forecast, now)]
 
     def explain(self, item: int) -> list[str]:
-        """The reasons for the places at which an item ran: one sentence per assignment."""
+        """Explain where an item ran, in one sentence per assignment."""
         return reasons(self.ledger, self._pending, item)
 
     @property
@@ -382,7 +382,7 @@ class GridScheduler:
         return {each.peer: 1 / each.rate.median_s for each in self._forecast.holders if each.rate.count}
 
     def seen(self) -> dict[PeerId, ObservedPace]:
-        """The same, from the finished items alone."""
+        """Like `rates`, but based only on finished items."""
         found = {each.peer: self._rates.seen(each.rate) for each in self._forecast.holders}
         return {peer: each for peer, each in found.items() if each is not None}
 
@@ -418,7 +418,7 @@ class GridScheduler:
         return [TakeBack(holder.peer, items)] if items else []
 
     def _after(self, holder: Holder, now: float) -> list[Effect]:
-        """Effects after a report: more items for that peer, and at times a look at all peers."""
+        """Effects after a report: more items for that peer, and sometimes a scan of all peers."""
         ended = self._end()
         if ended:
             return ended

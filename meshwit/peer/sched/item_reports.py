@@ -78,8 +78,8 @@ class ItemReports:
         return fresh
 
     def _welcome(self, holder: Holder, item: int, now: float, effects: list[Effect]) -> bool:
-        """True if a result counts although the peer no longer had the item: it woke, or kept an item that it was asked
-        for."""
+        """True if a result is accepted although the peer no longer owned the item: it woke up, or kept a recalled
+        item."""
         ledger = self._ledger
         if not any(ledger.batch_peer[number] == holder.index for number in ledger.given(item)):
             self.strays += 1

@@ -98,7 +98,7 @@ class LocalityChoice(BatchChoice):
         begin, moving = self._begin(holder, items, now), sum(self._groups.near.move_s.get(each, 0.0) for each in items)
         end = begin + work * pace
         if not self._forecast.rates.measured:
-            moving = 0.0  # the unit of paces is not seconds yet
+            moving = 0.0  # paces are not in seconds yet
         return self._forecast.needed(holder, end - moving, now)
 
     def _fitting(self, positions: Iterator[int], work: float, count_max: int) -> list[int]:

@@ -188,11 +188,10 @@ class RateModel:
         return rate.median_s * self.mean_factor
 
     def seen(self, rate: PeerRate) -> ObservedPace | None:
-        """The speed of a peer from all its tasks; None if it has finished none.
+        """A peer's speed over all its tasks; None if it has finished none.
 
-        Unlike the estimate for immediate use, it is neither clipped nor limited to samples since a change. If all tasks
-        of a step become shorter in its course, the peers have not changed, and those that ran the long ones are not
-        slower.
+        Unlike the live estimate, it is neither clipped nor limited to samples since a change. If tasks get shorter
+        as a step progresses, the peers have not changed, and those that ran the long ones are not slower.
         """
         whole = rate.whole
         if not whole.count:
@@ -226,8 +225,7 @@ class RateModel:
         return min(expected, generous) * rate.median_s
 
     def generous_s(self, rate: PeerRate, work: float) -> float:
-        """Seconds that hardly any task of this much work exceeds on the peer; more generous while few tasks are
-        measured."""
+        """A duration that tasks of this much work rarely exceed on the peer; looser while samples are few."""
         sigma = self.sigma * (1 + 2 / math.sqrt(max(1, self.measured)))
         return work * rate.median_s * math.exp(_IMPLAUSIBLE * sigma)
 

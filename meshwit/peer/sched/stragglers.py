@@ -104,7 +104,7 @@ class Stragglers:
         return [TakeBack(holder.peer, items) for holder, items in wanted.values()]
 
     def _late(self, now: float) -> Iterable[tuple[float, GivenBatch, list[int]]]:
-        """Items that could be asked back: waiting batches, and the second half of running ones."""
+        """Items that could be recalled: waiting batches, and the second half of running ones."""
         forecast, ledger = self._forecast, self._ledger
         for holder in forecast.working():
             for end, batch in forecast.queued_ends(holder, now):
@@ -155,7 +155,7 @@ class Stragglers:
         return effects
 
     def _second_run(self, taker: Holder, batch: GivenBatch, end: float, now: float) -> list[Effect]:
-        """Let an idle peer run a batch of another peer as well, or instead, if that pays."""
+        """Duplicate or move another peer's batch to an idle peer, if worthwhile."""
         forecast = self._forecast
         elapsed = now - batch.since
         pace, owner_pace = forecast.pace_s(taker), forecast.pace_s(batch.owner)
@@ -190,7 +190,7 @@ class Stragglers:
         return _CAUTION * self._forecast.config.waste_max * self.total_work
 
     def at_stake(self, now: float) -> float:
-        """Least waste of the present pairs if they ended now."""
+        """Minimum waste of the current pairs if they ended now."""
         batches = self._ledger.batches
         return sum(
             min(self.run_work(copy, now), self.run_work(batches[copy.twin], now)) for copy in self.pairs.values()

@@ -1,4 +1,4 @@
-"""A call that is made a moment after it was asked for, once for all who asked meanwhile."""
+"""A delayed call that coalesces all requests made during the delay."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 
 class DelayedCall:
-    """See the module."""
+    """Coalesces requests into one delayed call."""
 
     def __init__(self, delay_s: float, call: Callable[[], None]) -> None:
         self._delay_s = delay_s
@@ -16,12 +16,12 @@ class DelayedCall:
         self._closed = False
 
     def request(self) -> None:
-        """Make the call after the delay, unless it is due already. To be called on the running loop."""
+        """Schedule the call unless it is already pending. Call this on the running loop."""
         if self._due is None and not self._closed:
             self._due = asyncio.get_running_loop().call_later(self._delay_s, self._make)
 
     def close(self) -> None:
-        """Make no more calls, not even the one that is due."""
+        """Cancel the pending call and ignore further requests."""
         self._closed = True
         if self._due is not None:
             self._due.cancel()

@@ -21,7 +21,7 @@ def is_full(error: OSError) -> bool:
 
 
 class FullDisk(NamedTuple):
-    """A full disk in words for people: which one, what follows, and what to do."""
+    """A readable description of a full disk: which one, the consequences, and the fix."""
 
     what: str
     why: str

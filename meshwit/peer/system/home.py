@@ -1,4 +1,4 @@
-"""The folder of a user's configuration: defined here alone, in a module light enough for every command."""
+"""Locate the user's configuration folder. The only definition, light enough for every command to import."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def default_folder() -> Path:
 
 
 def account_name() -> str:
-    """The name of the account that this process runs in; `owner` if the system does not tell."""
+    """The name of this process's user account; `owner` if unavailable."""
     try:
         return getpass.getuser()
     except (OSError, KeyError, ImportError):

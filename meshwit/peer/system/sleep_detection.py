@@ -1,4 +1,4 @@
-"""Detects that this process or its device did not run for a while: the silence of others means nothing then. Shell."""
+"""Detect that this process stalled or its device slept, so that other peers' silence is disregarded. Shell."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Memory for long buffers that arrive over links, used again once nothing refers to them. Adapter.
+"""A pool of large receive buffers, reused once unreferenced. Adapter.
 
-The system takes longer to provide fresh pages than TLS takes to fill them.
+The system takes longer to supply fresh pages than TLS takes to fill them.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ MAPPED_BYTES_MIN: Final = 1024 * 1024
 """The C library keeps smaller blocks for the next use by itself."""
 SPARE_BYTES_MAX: Final = 1024 * 1024 * 1024
 SPARE_SHARE_MAX: Final = 1 / 16
-"""Of the memory of the device. A program that maps again and again gets its results into the pages of the last ones."""
+"""Fraction of device memory. A caller that maps repeatedly reuses the pages of its previous results."""
 SPARE_S: Final = 5.0
-"""Spare memory goes back to the system once no long buffer has come for so long."""
+"""Spare memory is released after this long without a large buffer."""
 
 
 class SpareMemory:
-    """See the module. To be made on the running loop."""
+    """A pool of reusable buffers. Create it on the running loop."""
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
@@ -33,7 +33,7 @@ class SpareMemory:
         self._spare_bytes_max = min(SPARE_BYTES_MAX, SPARE_SHARE_MAX * usable_memory_bytes())
 
     def room_for(self, size: int) -> memoryview:
-        """So many bytes, all to be overwritten: they may be those of an earlier buffer. Raises MemoryError."""
+        """Allocate `size` bytes, which may hold stale data and must all be overwritten. Raises MemoryError."""
         if size < MAPPED_BYTES_MIN:
             return memoryview(bytearray(size))
         if self._timer is not None:
@@ -46,7 +46,7 @@ class SpareMemory:
         return memoryview(exporter).cast("B")[:size]
 
     def drop(self) -> None:
-        """Return the memory that no buffer uses to the system, and that of the others when they end."""
+        """Release unused memory now, and the rest as its buffers are freed."""
         if self._timer is not None:
             self._timer.cancel()
         self._timer, self._spare = None, []

@@ -1,1 +1,1 @@
-"""Membership of a mesh: keys, certificates, expulsions, the ways of joining, and the files that store them."""
+"""Mesh membership: keys, certificates, expulsions, join methods, and their storage."""

@@ -1,14 +1,13 @@
-"""The member's side of a joining: decides whether the device behind one connection is admitted.
+"""The member's side of a join: decide whether to admit the device on one connection.
 
-    FRESH -> NONCE_SENT -> PENDING -> DONE     a person approves here (`approve`, `deny`)
+    FRESH -> NONCE_SENT -> PENDING -> DONE     a user approves here (`approve`, `deny`)
     FRESH, NONCE_SENT, PENDING -> CODE_BEGUN -> DONE    the code that this member shows
-    FRESH -> TOKEN_BEGUN -> DONE               an invite of any member
+    FRESH -> TOKEN_BEGUN -> DONE               an invite from any member
     FRESH -> DONE                              the mesh is open
 
-Until the joiner has proved itself or was approved it learns only the name of the mesh. Everything else is read from
-`handout` at that moment, since the mesh may change within the ten minutes that a person may take. Wrong codes are
-counted in the `CodeBook`, which all connections share. Pure; `now` is seconds since 1970. After `Admit` or
-`JoinRefused` the joining is over, and further messages are ignored.
+Until authenticated or approved, the joiner learns only the mesh name. Everything else is read from `handout` on
+admission, since the mesh may change in the ten minutes a user may take. Wrong codes are counted in the `CodeBook`,
+shared by all connections. Pure; `now` is seconds since 1970. Messages after `Admit` or `JoinRefused` are ignored.
 """
 
 from __future__ import annotations
@@ -69,7 +68,7 @@ from meshwit.peer.trust.membership import Membership
 from meshwit.records import Signer
 
 STEP_S: Final = 15.0
-"""Time limit for each message of the joiner's program."""
+"""Timeout for each automatic message from the joiner."""
 APPROVAL_S: Final = 600.0
 """Time limit for the person who approves or types a code."""
 
@@ -161,10 +160,10 @@ class Admitter:
         return self._step(message, raw, now)
 
     def approve(self, now: float, *, own: bool = False) -> list[Effect]:
-        """Handles the approval of a person, who says with `own` that it is a device of this one's person, too.
+        """Handle a user's approval; `own` also declares that the device has the same owner.
 
         Raises:
-            TrustError: the joiner does not wait for approval.
+            TrustError: the joiner is not awaiting approval.
         """
         self._require_pending()
         if now >= self._deadline:
@@ -172,7 +171,7 @@ class Admitter:
         return self._admit(JoinMethod.APPROVAL, now, self._me if own else None)
 
     def deny(self, now: float) -> list[Effect]:
-        """Handles the refusal of a person. Raises TrustError if the joiner does not wait for approval."""
+        """Handle a user's refusal. Raises TrustError if the joiner is not awaiting approval."""
         self._require_pending()
         return self._refuse(RefusalKind.DENIED, "a member declined")
 
@@ -185,7 +184,7 @@ class Admitter:
         return self._refuse(RefusalKind.TIMEOUT, "the other device did not answer in time")
 
     def next_deadline(self) -> float | None:
-        """The time of the next `tick`; None if the joining is over."""
+        """The time of the next `tick`; None if the join has finished."""
         return None if self.state is AdmitterState.DONE else self._deadline
 
     def check(self) -> None:

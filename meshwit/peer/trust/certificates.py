@@ -198,7 +198,7 @@ def decode_chain(raw: bytes) -> Chain:
 
 
 def name_fault(name: str) -> str:
-    """The fault of a name for a device or mesh; empty if it is valid. Names are used on terminals and in commands."""
+    """Why a device or mesh name is invalid; empty if valid. Names are used on terminals and in commands."""
     if not 0 < len(name) <= NAME_LENGTH_MAX:
         return f"a name has 1 to {NAME_LENGTH_MAX} characters"
     if not name.isprintable() or " " in name:
@@ -220,7 +220,7 @@ def unique_name(wanted: str, taken: Collection[str]) -> str:
 
 
 def _link_fault(certificate: Certificate, mesh: MeshId, before: Certificate | None, kind: CertificateKind) -> str:
-    """The fault of one certificate in its place, apart from signature and expiry."""
+    """Why a certificate is invalid at its position in the chain, ignoring signature and expiry."""
     if certificate.mesh != mesh:
         return f"the certificate of {short(certificate.id)} belongs to another mesh"
     if before is not None and certificate.issuer != before.subject:

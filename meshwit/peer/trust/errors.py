@@ -1,14 +1,14 @@
-"""The error for faults of keys and memberships on this device, which their owner can correct."""
+"""Errors in local keys and memberships that the owner can fix."""
 
 from __future__ import annotations
 
 
 class TrustError(Exception):
-    """A key, a membership or one of their files cannot be used.
+    """A key, a membership or one of their files is unusable.
 
     Attributes:
-        message: the fault, with its values.
-        hint: the remedy in one sentence; may be empty.
+        message: the error, with its values.
+        hint: the fix in one sentence; may be empty.
     """
 
     def __init__(self, message: str, hint: str = "") -> None:

@@ -1,17 +1,17 @@
-"""Expulsions: a member declares that another is no longer one, and all members then refuse that peer for good.
+"""Expulsions: one member removes another, and all members then refuse that peer permanently.
 
-A certificate cannot be revoked, so an expulsion is a signed record, topic `expel:<id>`, that all members store and pass
-on. It lists the peers admitted through the expelled one that stay members. All others whose chain leads through it are
-refused, so an expelled peer cannot admit itself again under a new key.
+Certificates cannot be revoked, so an expulsion is a signed record, topic `expel:<id>`, that all members store and
+relay. It lists the peers admitted through the target that remain members. Any other chain through the target is
+refused, so it cannot readmit itself under a new key.
 
-The expulsions in force follow from the set of records alone, so the order of their arrival does not matter. **Seniority
-decides**: records are considered by the place of their signer in the mesh (number of certificates to the root, then
-date of its certificate, then id), the founder's first. A record is in force unless its signer is expelled by one
-already in force. Of two members that expel each other the senior stays, and nobody wins by setting back a clock. The
-price: the thief of a senior device can answer its expulsion where the news has not arrived yet. The time in a record
-could not prevent that, since the thief writes it. If a stolen founder device has issued an expulsion, found a new mesh.
+The expulsions in force depend only on the set of records, not their arrival order. **Seniority decides**: records
+are ordered by signer (chain length, then certificate date, then id), the founder first. A record is in force unless
+one already in force expels its signer. If two members expel each other, the senior stays, and setting a clock back
+gains nothing. The trade-off: the thief of a senior device can counter its expulsion on peers that have not received
+it yet. Timestamps cannot prevent this, since the thief writes them. If a stolen founder device has issued an
+expulsion, create a new mesh.
 
-An expulsion lapses when its signer is expelled in turn. So the new record takes it over, unless its signer wants that
+An expulsion lapses when its signer is expelled. The new record therefore inherits it, unless its signer wants that
 member back.
 """
 
@@ -104,7 +104,7 @@ def read_expulsion(record: Record) -> Expulsion:
 
 
 def expulsion_fault(record: Record, mesh: MeshId, verify: Verifier) -> str:
-    """The reason why a record is no expulsion by a member of the mesh; empty if it is. It may still not be in force."""
+    """Why a record is not a valid expulsion by a member; empty if valid, though not necessarily in force."""
     fault = record_fault(record, verify)
     if fault:
         return fault

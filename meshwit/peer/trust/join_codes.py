@@ -1,8 +1,8 @@
-"""Codes that a member shows and that admit one device: valid once, for ten minutes, with three wrong tries.
+"""Single-use codes that admit one device, valid for ten minutes with three wrong attempts.
 
-Nobody can test a guess without a count in this book, since the joiner has to prove first that it knows the code. Three
-wrong tries, by anybody and over any number of connections, close all codes for a minute. So in the lifetime of a code
-some thirty guesses are possible at 4,194,304 values. Pure; `now` is seconds of any clock that does not go back.
+Every guess is counted here, since the joiner must prove knowledge of the code first. Three wrong attempts, by anyone
+over any number of connections, lock all codes for a minute. That allows about thirty guesses among 4,194,304 values
+in a code's lifetime. Pure; `now` is monotonic seconds.
 """
 
 from __future__ import annotations
@@ -33,10 +33,10 @@ class CodeBook:
         self._begun: deque[float] = deque(maxlen=BEGUN_MAX)
 
     def new(self, now: float, entropy: Entropy, *, own: bool = False) -> str:
-        """Makes a code, `own` if it is for a device of this one's person.
+        """Create a code; `own` marks it for a device with the same owner.
 
         Raises:
-            ValueError: there are eight valid ones already.
+            ValueError: eight codes are already valid.
         """
         self._expire(now)
         if len(self._codes) >= CODES_MAX:
@@ -69,7 +69,7 @@ class CodeBook:
         return any(each == code for each, _ in self._codes.values())
 
     def is_for_own(self, code: str) -> bool:
-        """True if the code is for a device of this one's person."""
+        """True if the code is for a device with the same owner."""
         return code in self._for_own
 
     def count_wrong(self, now: float) -> None:

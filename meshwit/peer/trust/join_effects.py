@@ -1,4 +1,4 @@
-"""Effects of the state machines of joining, for the shell that holds the connection and talks to people."""
+"""Effects of the join state machines, for the shell that owns the connection and prompts the user."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from meshwit.peer.trust.membership import Membership
 
 
 class JoinMethod(IntEnum):
-    """The way of joining."""
+    """How a device joins."""
 
     OPEN = 0
     APPROVAL = 1
@@ -51,11 +51,11 @@ class SendMessage(msgspec.Struct, frozen=True):
 
 
 class Show(msgspec.Struct, frozen=True):
-    """Show the two words to the person here, who compares them with those on the other device.
+    """Show the user the two words to compare with the other device.
 
     Attributes:
         words: the two words.
-        name: name of the device (on a member) or of the mesh (on a joiner), by the other side's account, unproven.
+        name: unverified name of the device (on a member) or the mesh (on a joiner).
     """
 
     words: str
@@ -63,24 +63,24 @@ class Show(msgspec.Struct, frozen=True):
 
 
 class AskCode(msgspec.Struct, frozen=True):
-    """Let the person here type a code, now or while waiting; pass it to `Joiner.code`."""
+    """Let the user type a code, now or while waiting; pass it to `Joiner.code`."""
 
 
 class Confirm(msgspec.Struct, frozen=True):
-    """Ask the person here whether the words were the same, since a member approved; call `confirm` or `deny`."""
+    """A member approved: ask the user whether the words matched, then call `confirm` or `deny`."""
 
     words: str
     name: str
 
 
 class Joined(msgspec.Struct, frozen=True):
-    """Save the membership, then close the connection: this device is a member now.
+    """Save the membership, then close the connection: this device is now a member.
 
     Attributes:
-        membership: to be saved.
-        addresses: of other members.
-        way: the way of joining.
-        own: the member that let it in, or made its token, holds it for a device of the same person.
+        membership: the membership to save.
+        addresses: addresses of other members.
+        way: the join method.
+        own: the admitting member or token issuer claims to have the same owner.
     """
 
     membership: Membership
@@ -90,14 +90,14 @@ class Joined(msgspec.Struct, frozen=True):
 
 
 class Admit(msgspec.Struct, frozen=True):
-    """Tell the other members that this one was admitted; the welcome is sent with it.
+    """Notify the other members of an admission; the welcome is sent with it.
 
     Attributes:
-        certificate: of the new member.
-        chain: that certificate with those above it.
-        way: the way of joining.
-        code: the code that was used, which is no longer valid.
-        host: the member that holds the new one for a device of its person: this one, or the maker of a token.
+        certificate: the new member's certificate.
+        chain: that certificate and its ancestors.
+        way: the join method.
+        code: the code used, now invalid.
+        host: the member that claims the same owner as the new one: this one, or the token issuer.
     """
 
     certificate: Certificate
@@ -108,12 +108,12 @@ class Admit(msgspec.Struct, frozen=True):
 
 
 class JoinRefused(msgspec.Struct, frozen=True):
-    """Show the reason and the hint, then close the connection: the joining has failed.
+    """Show the reason and hint, then close the connection: the join failed.
 
     Attributes:
-        reason: for people.
-        hint: the remedy; may be empty.
-        why: the reason for programs.
+        reason: human-readable reason.
+        hint: the fix; may be empty.
+        why: machine-readable reason.
     """
 
     reason: str

@@ -100,7 +100,7 @@ class Welcome(msgspec.Struct, frozen=True, array_like=True, tag=10):
 
 
 class JoinRefusal(msgspec.Struct, frozen=True, array_like=True, tag=11):
-    """Refuses. The texts are cleaned before people see them."""
+    """A refusal. Its strings are sanitized before display."""
 
     why: int
     reason: str
@@ -108,7 +108,7 @@ class JoinRefusal(msgspec.Struct, frozen=True, array_like=True, tag=11):
 
 
 class WelcomeBody(msgspec.Struct, frozen=True, array_like=True):
-    """All data that makes a device a member; `own` if its host holds it for one of its own person."""
+    """Everything a device needs to become a member; `own` if its host claims the same owner."""
 
     way: JoinMethod
     mesh_key: bytes
@@ -162,7 +162,7 @@ def decode_body(raw: bytes) -> WelcomeBody:
 
 
 def refused_by_other(message: JoinRefusal) -> JoinRefused:
-    """The effect of the other side's refusal; its texts are cleaned, since they are shown on a terminal."""
+    """Convert the other side's refusal to an effect, sanitizing its strings for the terminal."""
     kinds = {each.value for each in RefusalKind}
     return JoinRefused(
         plain(message.reason) or "the other side refused",
@@ -172,12 +172,12 @@ def refused_by_other(message: JoinRefusal) -> JoinRefused:
 
 
 def plain(text: str) -> str:
-    """A text from outside on one line, without control characters, of limited length."""
+    """Sanitize an untrusted string: one line, no control characters, limited length."""
     return " ".join("".join(each if each.isprintable() else " " for each in text[:_TEXT_LENGTH_MAX]).split())
 
 
 def shown_name(name: str) -> str:
-    """A name from outside; a question mark if it is invalid."""
+    """An untrusted name, or a question mark if it is invalid."""
     return "?" if name_fault(name) else name
 
 
@@ -191,7 +191,7 @@ def valid_addresses(addresses: tuple[Address, ...]) -> tuple[Address, ...]:
 
 
 def first_that_fit(records: tuple[Record, ...]) -> tuple[Record, ...]:
-    """The first records, those of seniors, that fit into a welcome."""
+    """The most senior records that fit in a welcome."""
     room, chosen = EXPULSIONS_BYTES_MAX, []
     for each in records:
         room -= len(each.payload) + 256

@@ -1,7 +1,6 @@
-"""Values that both sides of a joining compute: words to compare, proofs, and the key exchange over a code.
+"""Values that both sides of a join compute: comparison words, proofs, and the code-based key exchange.
 
-All of them depend on the two keys that TLS has proved. So an attacker between two connections causes different words on
-the two sides, and proofs that do not match.
+All depend on the two keys authenticated by TLS, so a man in the middle causes mismatched words and proofs.
 """
 
 from __future__ import annotations
@@ -69,7 +68,7 @@ class CodeExchange:
         self.share: bytes = self._exchange.start()
 
     def finish(self, share: bytes, ask: bytes, reply: bytes) -> str:
-        """Takes the other side's share, and both messages as sent. Returns the fault; empty if there is none."""
+        """Process the other side's share and both messages as sent. Return the error; empty if none."""
         if len(share) != SHARE_BYTES:
             return "a share of the code exchange has the wrong length"
         try:

@@ -1,9 +1,8 @@
-"""Tokens: invites as one long word, for devices without a person in front of them.
+"""Tokens: single-string invites for unattended devices.
 
-A token holds a private key made for it, with a certificate of kind INVITE: it proves to any member that a member
-invited the bearer. It also fixes the mesh. It is valid for many devices until it expires, so it must be kept as secret
-as a password. The text is `meshwit1`, then base32 of MessagePack and four bytes of its hash. Pure; `now` is seconds
-since 1970.
+A token holds a dedicated private key with an INVITE certificate, which proves to any member that a member invited
+the bearer. It also identifies the mesh. It works for many devices until it expires, so treat it like a password. The
+format is `meshwit1`, then base32 of MessagePack and four bytes of its hash. Pure; `now` is seconds since 1970.
 """
 
 from __future__ import annotations
@@ -40,7 +39,7 @@ HOURS_MAX: Final = 24 * 366
 _CHECK_BYTES: Final = 4
 _NAME: Final = "invite"
 _NAME_OF_OWN: Final = "invite-own"
-"""The name in the certificate of a token for devices of its maker's person. Older releases admit by it, too."""
+"""Certificate name of a token for the issuer's same-owner devices. Older releases accept it too."""
 
 Address = tuple[str, int]
 
@@ -96,10 +95,10 @@ def make_token(
     *,
     own: bool = False,
 ) -> str:
-    """Makes a token of this member; `own` if it is for devices of its person.
+    """Issue a token; `own` marks it for devices with the same owner.
 
     Raises:
-        ValueError: `hours` is not positive, or more than a year.
+        ValueError: `hours` is not positive, or exceeds a year.
     """
     if not 0 < hours <= HOURS_MAX:
         raise ValueError(f"a token is good for up to {HOURS_MAX} hours, not {hours:g}")
@@ -113,15 +112,15 @@ def make_token(
 
 
 def maker_for_own(chain: Chain) -> PeerId | None:
-    """The maker of a token with these certificates, if it is for devices of the maker's person."""
+    """The issuer of the token with this chain, if the token is for same-owner devices."""
     return chain[-2].id if len(chain) > 1 and chain[-1].name == _NAME_OF_OWN else None
 
 
 def read_token(text: str, now: float) -> Token:
-    """The content of a token. Spaces and line breaks, as mail programs add them, do no harm.
+    """Parse a token, ignoring spaces and line breaks that mail programs add.
 
     Raises:
-        ValueError: `text` is no token, or one that is damaged or expired; the message says which.
+        ValueError: `text` is not a token, or is corrupt or expired; the message says which.
     """
     word = re.sub(r"\s+", "", text[: 2 * TOKEN_LENGTH_MAX]).lower()
     if not word.startswith(PREFIX):
@@ -150,7 +149,7 @@ def _text(content: _Content) -> str:
 
 
 def _content(letters: str) -> _Content:
-    """Decodes the part behind the prefix. Raises ValueError."""
+    """Decode the part after the prefix. Raises ValueError."""
     if len(letters) > TOKEN_LENGTH_MAX:
         raise ValueError("this is not an invite: it is too long")
     try:

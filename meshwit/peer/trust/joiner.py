@@ -1,15 +1,14 @@
-"""The joining device's side of a joining: from a connection with a member to a membership of its own.
+"""The new device's side of a join: turn a connection to a member into a membership.
 
     NEW -> ASKED -> WAITING -> (CONFIRMING) -> DONE    two words on both devices; a member approves
     NEW, ASKED, WAITING -> CODE_SENT -> CODE_PROVEN -> DONE
     NEW -> TOKEN_SENT -> TOKEN_PROVEN -> DONE
     NEW -> ASKED -> DONE                               the mesh is open, and the user allowed that
 
-Each way proves something to the joiner. A code proves that this member showed it; a token, that the member belongs to
-the token's mesh; two equal words, that no attacker is in between. With words alone the joiner trusts the approving
-member, since the same person sits at both devices. Otherwise `confirm=True` asks the person here before the membership
-is taken. Pure; `now` is seconds since 1970. After `Joined` or `JoinRefused` the joining is over, and further messages
-are ignored.
+Each method proves something to the joiner. A code proves that this member showed it; a token, that the member
+belongs to the token's mesh; matching words, that there is no man in the middle. With words alone the joiner trusts
+the approving member, since one user operates both devices. Otherwise `confirm=True` asks the local user before
+accepting the membership. Pure; `now` is seconds since 1970. Messages after `Joined` or `JoinRefused` are ignored.
 """
 
 from __future__ import annotations
@@ -73,7 +72,7 @@ WAITING_S: Final = APPROVAL_S + STEP_S
 
 
 class JoinerState(Enum):
-    """Progress of a joining."""
+    """Progress of a join."""
 
     NEW = auto()
     ASKED = auto()
@@ -133,7 +132,7 @@ class Joiner:
         self._joined: Joined | None = None
 
     def start(self, now: float) -> list[Effect]:
-        """Sends the first message of the chosen way."""
+        """Send the first message of the chosen method."""
         if self.state is not JoinerState.NEW:
             raise RuntimeError(f"joining has already begun: {self.state.name}")
         if self._token is not None:
@@ -188,7 +187,7 @@ class Joiner:
         return self._step(message, raw, now)
 
     def give_up(self) -> list[Effect]:
-        """Ends the joining at the wish of the person here."""
+        """Abort the join at the user's request."""
         if self.state is JoinerState.DONE:
             return []
         return self._refuse(RefusalKind.GIVEN_UP, "the other device gave up")
@@ -218,7 +217,7 @@ class Joiner:
             case JoinerState.ASKED, Nonce():
                 return self._nonce_came(message, now)
             case JoinerState.CODE_SENT, Nonce():
-                return []  # it crossed with the code
+                return []  # sent before the code arrived
             case JoinerState.CODE_SENT, CodeReply():
                 return self._code_replied(message, raw, now)
             case JoinerState.TOKEN_SENT, TokenReply():

@@ -37,8 +37,8 @@ SECRETS_MAX: Final = 3
 SECRET_GRACE_S: Final = 10.0
 """Time for which datagrams under the previous secret are still read: the new one has to reach all peers."""
 SECRET_AHEAD_MAX_S: Final = 366 * 86_400
-"""Largest lead of a secret's date over the clock and over the newest known secret. A secret from the far future would
-remain the newest for ever, even one by an expelled peer."""
+"""How far a secret's date may be ahead of the clock and the newest known secret. A far-future secret would stay the
+newest forever, even one from an expelled peer."""
 _TIME_MAX: Final = 2**53
 
 
@@ -127,7 +127,7 @@ def found_mesh(
 
 
 def admits(membership: Membership, chain: Chain | bytes, key: bytes, now: float) -> str:
-    """The reason why the holder of a key is no member; empty if it is one."""
+    """Why the holder of a key is not a member; empty if it is."""
     try:
         links = decode_chain(chain) if isinstance(chain, bytes) else chain
     except ValueError as error:
@@ -250,7 +250,7 @@ def merge_secrets(membership: Membership, raw: bytes, now: float) -> Membership:
 
 
 def secret_fault(secret: MeshSecret) -> str:
-    """The fault of a secret; empty if there is none."""
+    """Why a secret is invalid; empty if valid."""
     sound = (
         len(secret.id) == SECRET_ID_BYTES and len(secret.key) == SECRET_BYTES and len(secret.covers) <= SECRET_ID_BYTES
     )

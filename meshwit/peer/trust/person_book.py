@@ -1,13 +1,13 @@
-"""Judges whose device each member is, from the claims of `persons` and what this device has seen.
+"""Determine each member's owner from the claims in `persons` and local observations.
 
-A claim counts if its signatures hold and no device that vouched in it is expelled. An expelled device could sign new
-vouchers for ever, and date them back. So those that it signed count only for devices that were known here before its
-expulsion, or came through one that was: innocent devices stay, and it can vouch for no more. The same holds for devices
-that the person gave up, until one of its others vouches for them again. A new device of a person takes over what the
-one that vouched for it knows. It cannot tell who was innocent before its time: its owner's word on a device counts.
+A claim is valid if its signatures verify and no vouching device is expelled. An expelled device could keep signing
+backdated vouchers, so its vouchers count only for devices known here before the expulsion, or added through such a
+device: innocent devices remain, and it cannot add more. The same applies to devices the owner released, until
+another of the owner's devices vouches for them again. A new device inherits the knowledge of the one that vouched
+for it. It cannot tell who was innocent earlier, so it trusts its owner's word.
 
-A member whose clock is wrong, or who lies, can date an expulsion back, which parts devices of a person. Nobody can join
-them by that. Pure; `now` is seconds since 1970.
+A member that lies or has a wrong clock can backdate an expulsion. That can split an owner's devices, but never add
+one. Pure; `now` is seconds since 1970.
 """
 
 from __future__ import annotations
@@ -39,15 +39,15 @@ CLAIMS_MAX: Final = 1024
 
 
 class PersonMemory(msgspec.Struct, frozen=True):
-    """What a device remembers of persons, as stored on disk.
+    """A device's persisted ownership state.
 
     Attributes:
-        mesh: in another one it means nothing.
-        own: the claim of this device.
-        since: seconds since 1970 at which each device was first seen to belong to its person; 0 for devices that were
-            taken over with the own claim.
-        claims: of other devices, without their lists.
-        changed_at: milliseconds since 1970 of the last change of the own person.
+        mesh: the only mesh in which it is valid.
+        own: this device's claim.
+        since: when each device was first seen with its owner, in seconds since 1970; 0 for devices inherited
+            with this device's claim.
+        claims: other devices' claims, without their lists.
+        changed_at: when this device's owner last changed, in milliseconds since 1970.
     """
 
     mesh: MeshId
@@ -58,12 +58,12 @@ class PersonMemory(msgspec.Struct, frozen=True):
 
 
 class PersonBook:
-    """Whose device each member is, as this one judges.
+    """This device's view of who owns each member.
 
     Args:
-        signer: the key of this device.
-        memory: from the last run.
-        expelled: expelled peers with the times of their expulsion.
+        signer: this device's key.
+        memory: state from the last run.
+        expelled: expelled peers and their expulsion times.
     """
 
     def __init__(self, signer: Signer, memory: PersonMemory, expelled: Mapping[PeerId, int], verify: Verifier) -> None:
@@ -88,34 +88,34 @@ class PersonBook:
 
     @property
     def memory(self) -> PersonMemory:
-        """What the next run needs."""
+        """The state to save for the next run."""
         claims = {peer: _without_lists(claim) for peer, claim in self._claims.items()}
         return PersonMemory(self.mesh, self.own, dict(self._since), claims, self._changed_at)
 
     def claim_of(self, peer: PeerId) -> PersonClaim:
-        """The claim of a member if it counts; else that of nobody's device."""
+        """A member's claim if valid; otherwise that of an unowned device."""
         if peer == self.me:
             return self._own
         claim = self._claims.get(peer, NOBODY)
         return claim if self._counts(peer, claim) else NOBODY
 
     def stated_by(self, peer: PeerId) -> PersonClaim:
-        """The claim of a member, also one of another person's that came through an expelled device."""
+        """A member's claim, including another owner's claim that passes through an expelled device."""
         claim = self._claims.get(peer, NOBODY)
         is_other = claim.person != self._own.person and peer not in self._expelled
         return claim if is_other else self.claim_of(peer)
 
     def is_own(self, peer: PeerId) -> bool:
-        """True if a device is of the same person as this one."""
+        """True if a device has the same owner as this one."""
         return peer == self.me or bool(self._own.person and self.claim_of(peer).person == self._own.person)
 
     def knows_me(self, peer: PeerId) -> bool:
-        """True if a device is of the same person as this one, and says the same of this one."""
+        """True if a device has the same owner as this one and acknowledges it."""
         return peer == self.me or (self.is_own(peer) and self.me in self._claims[peer].known)
 
     def names(self) -> dict[PeerId, str]:
-        """The name of the person of each device that is somebody's. Persons of one name have their ids, too, but for
-        that of this device."""
+        """The owner's name for each owned device. Duplicate names include the owner's id, except for this device's
+        owner."""
         persons = {peer: claim for peer in (self.me, *self._claims) if (claim := self.claim_of(peer)).person}
         keys: dict[str, set[bytes]] = {}
         for claim in persons.values():
@@ -128,16 +128,16 @@ class PersonBook:
         }
 
     def offers(self) -> dict[PeerId, PersonClaim]:
-        """Devices that say that this one and they are one person's, with their claims. This one has not said so."""
+        """Devices that claim the same owner as this one, not yet confirmed here, with their claims."""
         return {peer: claim for peer, claim in self._offers().items() if peer not in self._own.offers}
 
     # --- changes -----------------------------------------------------------------------------------------------------
 
     def learn(self, peer: PeerId, claim: PersonClaim | None, now: float) -> str:
-        """Take the claim of a member. Returns the fault if it does not hold.
+        """Record a member's claim. Return the error if it is invalid.
 
         Args:
-            claim: None if the member withdrew it, as an older release does: the device belongs to its person still.
+            claim: None if the member withdrew it, as older releases do; the device keeps its owner.
         """
         if peer == self.me:
             return ""
@@ -163,16 +163,16 @@ class PersonBook:
         return ""
 
     def expel(self, expelled: Mapping[PeerId, int], now: float) -> None:
-        """Take all expulsions that are in force now."""
+        """Set the expulsions currently in force."""
         self._expelled = expelled
         self._note(now)
 
     def found(self, name: str, entropy: Entropy, now: float) -> None:
-        """Make this device the first of a new person."""
+        """Create an owner identity with this as its first device."""
         self._become(new_person(self._signer, self.mesh, name, entropy, now), now)
 
     def accept(self, claim: PersonClaim, offer: PersonOffer, now: float) -> str:
-        """Make this device one of another's person, which vouched for it. Returns the fault if it did not."""
+        """Adopt the owner of a device that vouched for this one. Return the error if it did not."""
         own = accepted(claim, self._signer.public_key, offer)
         fault = claim_fault(own, self.mesh, self.me, self._verify)
         if not fault:
@@ -180,7 +180,7 @@ class PersonBook:
         return fault
 
     def offer(self, device: PeerId, now: float) -> None:
-        """Say that another device and this one are one person's. One of them follows once the other says so, too.
+        """Declare that another device has the same owner. Once both agree, one adopts the other's owner.
 
         Raises:
             ValueError: this device cannot vouch for others.
@@ -190,10 +190,10 @@ class PersonBook:
         self._own = msgspec.structs.replace(self._own, offers=dict(latest))
 
     def agree(self, now: float) -> None:
-        """Follow a device to its person if both sides have said that they are one person's.
+        """Adopt another device's owner once both have declared the same owner.
 
-        The device that knows fewer others of its person follows: one that is nobody's, or alone. What it has said of a
-        device holds for that one's person, also for devices that it vouched for while it is away.
+        The device that knows fewer of its owner's devices switches: one that is unowned or alone. Its declaration
+        covers the other's owner, including devices the other vouched for, even while the other is offline.
         """
         self._own = self.own  # without offers that were taken up
         persons = {self.claim_of(each).person for each in self._own.offers}
@@ -205,11 +205,11 @@ class PersonBook:
                 return
 
     def release(self, now: float) -> None:
-        """Make this device nobody's."""
+        """Mark this device as unowned."""
         self._become(NOBODY, now)
 
     def give_up(self, device: PeerId, now: float) -> None:
-        """Make another device of this one's person nobody's."""
+        """Mark another of the owner's devices as unowned."""
         self._note_left({device: self._left_at(self.claim_of(device), now)})
 
     # --- inside ------------------------------------------------------------------------------------------------------
@@ -225,7 +225,7 @@ class PersonBook:
         return {peer: claim for peer, claim in claims.items() if self.me in claim.offers}
 
     def _note(self, now: float) -> None:
-        """Remember since when the claims that count do so."""
+        """Record when each claim became valid."""
         for peer, claim in self._claims.items():
             if claim.person and peer not in self._since and self._counts(peer, claim):
                 self._since[peer] = int(now)
@@ -234,7 +234,8 @@ class PersonBook:
         return not claim_fault(claim, self.mesh, peer, self._verify)
 
     def _counts(self, peer: PeerId, claim: PersonClaim) -> bool:
-        """True if no device that vouched in a claim was expelled, or one behind it was known before that."""
+        """True if no vouching device in a claim was expelled, or a later device in it was known before the
+        expulsion."""
         return peer not in self._expelled and all(
             any(self._was_known(later, claim.person, ended) for later in claim.devices[index + 1 :])
             for index, voucher in enumerate(claim.vouchers)
@@ -242,13 +243,13 @@ class PersonBook:
         )
 
     def _ended(self, voucher: Voucher, person: bytes) -> int | None:
-        """The time at which a device was expelled, or its person gave it up after that voucher; None if it was not."""
+        """When a device was expelled, or released by its owner after that voucher; None if neither."""
         device = peer_id(voucher.key)
         left = self._own.left.get(device, -1) if person == self._own.person else -1
         return self._expelled.get(device, left if left >= voucher.at else None)
 
     def _left_at(self, claim: PersonClaim, now: float) -> int:
-        """A time at which a device leaves that is not before its voucher, whose signer's clock may be fast."""
+        """A release time no earlier than the device's voucher, whose signer's clock may be fast."""
         return max(int(now), *(each.at for each in claim.vouchers[-1:]), 0)
 
     def _note_left(self, left: Mapping[PeerId, int]) -> None:
@@ -258,7 +259,7 @@ class PersonBook:
             self._own = msgspec.structs.replace(self._own, left=dict(latest))
 
     def _was_known(self, peer: PeerId, person: bytes, before: int) -> bool:
-        """True if a device was known to belong to that person before that time."""
+        """True if a device was known to have that owner before that time."""
         if peer == self.me:
             return self._own.person == person
         claim = self._claims.get(peer, self._own)

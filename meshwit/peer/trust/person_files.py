@@ -1,6 +1,6 @@
-"""Files in which a peer keeps whose device it is, one beside each membership.
+"""Ownership files, one next to each membership.
 
-Other peers of the same user on this device are of one person: who can read their keys may sign for them.
+A user's peers on one device share an owner: whoever can read their keys can sign for them.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ _decoder: Final = msgspec.msgpack.Decoder(PersonMemory)
 
 
 def load_persons(folder: Path, mesh: MeshId) -> PersonMemory:
-    """What the peer of a profile's folder remembers of persons in that mesh. Raises TrustError if others can read it.
+    """Load a profile's ownership state for a mesh. Raises TrustError if others can read it.
 
-    A damaged file counts as missing: the device is nobody's then, and its owner can take it again.
+    A corrupt file counts as missing: the device becomes unowned, and its owner can claim it again.
     """
     content = read_private(folder / PERSONS_FILE) or b""
     try:
@@ -35,12 +35,12 @@ def load_persons(folder: Path, mesh: MeshId) -> PersonMemory:
 
 
 def save_persons(folder: Path, memory: PersonMemory) -> None:
-    """Writes it atomically. Raises TrustError."""
+    """Write the ownership state atomically. Raises TrustError."""
     write_private(folder / PERSONS_FILE, _MAGIC + msgspec.msgpack.encode(memory))
 
 
 def persons_beside(folder: Path, mesh: MeshId) -> Iterator[tuple[DeviceKey, PersonMemory]]:
-    """Other peers of this user and device that are somebody's, with their keys. Raises TrustError."""
+    """This user's other local peers that have an owner, with their keys. Raises TrustError."""
     for other in sorted(folder.parent.iterdir()):
         if other != folder and (other / PERSONS_FILE).exists():
             memory, key = load_persons(other, mesh), DeviceKey.load(other)

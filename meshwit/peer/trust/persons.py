@@ -1,12 +1,12 @@
-"""Persons: a signed claim says whose a device is, and every member can check it.
+"""Signed claims of device ownership, verifiable by every member.
 
-A person is a key, and the name is its label. Its private part signs the person's first device and is then discarded,
-like that of a mesh. From then on each device of the person may vouch for another one. The other accepts by publishing
-the vouchers in a record of its own, topic `person`. So a device belongs to a person only if both sides agree: the
-vouchers have signatures of the person's devices, and the record has that of the device itself. A device that was given
-up could publish its vouchers again, so the others list it, and it needs a new one.
+An owner is a key labelled with a name. Its private part signs the owner's first device and is then discarded, like a
+mesh key. After that, each of the owner's devices may vouch for another, which accepts by publishing the vouchers in
+its own `person` record. Ownership thus needs both sides: the owner's devices sign the vouchers, and the device signs
+the record. A released device could republish its vouchers, so the others list it and it needs a new one.
 
-All signatures name the mesh: a person of another mesh is another person. Pure; `PersonBook` judges the claims.
+All signatures include the mesh, so identities do not carry over between meshes. Pure; `PersonBook` evaluates the
+claims.
 """
 
 from __future__ import annotations
@@ -23,19 +23,19 @@ from meshwit.records import Signer, Verifier
 
 TOPIC: Final = "person"
 KNOWN_MAX: Final = 256
-"""Devices of one person that a claim lists."""
+"""Maximum number of an owner's devices listed in a claim."""
 OFFERS_MAX: Final = 16
 LEFT_MAX: Final = 64
-"""Devices that a claim lists as given up, the latest ones."""
+"""Maximum number of released devices listed in a claim; the latest are kept."""
 _TIME_MAX: Final = 2**53
 _LABEL: Final = b"meshwit person 1\0"
 
 
 class PersonOffer(msgspec.Struct, frozen=True, array_like=True):
-    """The signature by which a device vouches for another one; empty if it is nobody's, and wants to follow that one.
+    """A device's signature vouching for another; empty if it is unowned and wants to adopt the other's owner.
 
     Attributes:
-        at: seconds since 1970, later than the other was given up.
+        at: seconds since 1970, later than any release of the other device.
     """
 
     signature: bytes = b""
@@ -43,7 +43,7 @@ class PersonOffer(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Voucher(msgspec.Struct, frozen=True, array_like=True):
-    """A device of a person: its public key, with the `PersonOffer` of the one that vouches for it."""
+    """An owned device's public key, with the `PersonOffer` that vouches for it."""
 
     key: bytes
     signature: bytes
@@ -51,16 +51,16 @@ class Voucher(msgspec.Struct, frozen=True, array_like=True):
 
 
 class PersonClaim(msgspec.Struct, frozen=True):
-    """Topic `person`: the person that a device belongs to. Without a key it belongs to nobody.
+    """Topic `person`: a device's owner. Without a key, the device is unowned.
 
     Attributes:
-        person: the public key of the person.
-        name: of the person, for people.
-        vouchers: the first is signed by the person's key, each later one by the device before; the last is for the
-            device of the claim.
-        known: other devices of the person that this one knows: they may run any function here.
-        offers: devices that this one holds for its person's; they have not accepted yet.
-        left: devices that the person gave up, with the time: older vouchers for them are void.
+        person: the owner's public key.
+        name: the owner's display name.
+        vouchers: the first is signed by the owner's key, each later one by the previous device; the last is for the
+            claiming device.
+        known: the owner's other known devices, which may run any function here.
+        offers: devices claimed for this owner that have not accepted yet.
+        left: released devices, with the time; older vouchers for them are void.
     """
 
     person: bytes = b""
@@ -81,7 +81,7 @@ _decoder: Final = msgspec.msgpack.Decoder(PersonClaim)
 
 
 def new_person(device: Signer, mesh: MeshId, name: str, entropy: Entropy, now: float) -> PersonClaim:
-    """The claim of the first device of a new person. Nobody keeps the person's private key."""
+    """Create the claim for a new owner's first device. The owner's private key is discarded."""
     person = DeviceKey(entropy(KEY_BYTES))
     claim = PersonClaim(person.public_key, clean_name(name))
     offer = _offer(person, mesh, claim, peer_id(device.public_key), int(now))
@@ -89,10 +89,10 @@ def new_person(device: Signer, mesh: MeshId, name: str, entropy: Entropy, now: f
 
 
 def vouch(signer: Signer, mesh: MeshId, claim: PersonClaim, device: PeerId, now: float) -> PersonOffer:
-    """The device of a claim vouches for another one.
+    """Vouch for another device.
 
     Raises:
-        ValueError: the claim is not the signer's, or too many devices stand between it and the person's first.
+        ValueError: the claim is not the signer's, or its chain from the owner's first device is too long.
     """
     if not claim.vouchers or claim.vouchers[-1].key != signer.public_key:
         raise ValueError("this device has no owner")
@@ -110,7 +110,7 @@ def accepted(claim: PersonClaim, key: bytes, offer: PersonOffer) -> PersonClaim:
 
 
 def claim_fault(claim: PersonClaim, mesh: MeshId, owner: PeerId, verify: Verifier) -> str:
-    """The reason why the claim of a device does not hold; empty if it does, or if it claims nothing."""
+    """Why a device's claim is invalid; empty if it is valid or claims nothing."""
     if not claim.person:
         return ""
     if name_fault(claim.name):
@@ -136,7 +136,7 @@ def encode_claim(claim: PersonClaim) -> bytes:
 
 
 def decode_claim(payload: bytes) -> PersonClaim | None:
-    """The claim in a payload, with lists of limited length; None if it has another form. Signatures are not checked."""
+    """Decode a claim, truncating its lists; None if malformed. Signatures are not checked."""
     try:
         claim = _decoder.decode(payload)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):

@@ -76,7 +76,7 @@ def _write_new(path: Path, content: bytes) -> None:
 
 
 def _take_name(temporary: Path, path: Path) -> None:
-    """Gives the file its name unless that is taken. Without hard links a race of a moment remains."""
+    """Rename the file unless the name is taken. Without hard links, a brief race remains."""
     if not SYSTEM.rename_exclusive(temporary, path):
         if path.exists():
             raise FileExistsError(str(path))

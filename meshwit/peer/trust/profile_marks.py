@@ -1,4 +1,5 @@
-"""Empty files that mark a profile whose key is in trouble. Commands look for them without loading any cryptography."""
+"""Empty marker files for a profile whose key was refused or copied. Commands check them without importing
+cryptography."""
 
 from __future__ import annotations
 

@@ -126,14 +126,15 @@ class Profile:
             (self.folder / COPIED_FILE).touch()
 
     def mark_refused(self) -> None:
-        """Records that a member takes this device for expelled: one that was off then has no record of that."""
+        """Record that a member considers this device expelled; a device that was offline then has no expulsion
+        record."""
         with contextlib.suppress(OSError):
             (self.folder / REFUSED_FILE).touch()
 
     def leave(self) -> Membership | None:
-        """Ends the membership and returns it.
+        """End the membership and return it.
 
-        The key goes too if the mesh refuses it for ever, as that of an expelled peer, or if another device has it.
+        Also deletes the key if the mesh refuses it permanently, as after an expulsion, or another device has it.
         """
         membership = self.load_membership()
         if membership is None:
@@ -233,10 +234,10 @@ class Home:
         return left
 
     def renew(self, entropy: Entropy = os.urandom) -> None:
-        """Makes new devices of the profiles that are in no mesh, as a peer needs that left before it was expelled.
+        """Give new identities to profiles without a mesh, as needed by a peer that left before being expelled.
 
         Raises:
-            TrustError: a file is damaged.
+            TrustError: a file is corrupt.
         """
         for name in self._names():
             profile = self._take(name, entropy)

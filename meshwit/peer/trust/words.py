@@ -37,10 +37,10 @@ def make_code(entropy: Entropy) -> str:
 
 
 def read_code(text: str) -> str:
-    """The typed code in the form of `make_code`.
+    """Normalize a typed code to the format of `make_code`.
 
     Raises:
-        ValueError: the code is invalid; the message is for people, and suggests the word that was probably meant.
+        ValueError: the code is invalid; the user-facing message suggests the likely word.
     """
     pieces = [each for each in _SPLIT.split(text.strip().lower()[:_TEXT_LENGTH_MAX]) if each]
     joined = re.fullmatch(r"(\d+)([a-z]+)", pieces[0]) if pieces else None

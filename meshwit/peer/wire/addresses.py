@@ -32,7 +32,7 @@ def from_socket(name: Any) -> Address:
 
 
 def parse_address(text: str, default_port: int = 0) -> Address:
-    """Reads `host`, `host:port`, `[::1]:port` or `::1`. Raises ValueError, worded for people."""
+    """Parse `host`, `host:port`, `[::1]:port` or `::1`. Raises ValueError with a readable message."""
     text = text.strip()
     host, port_text = text, ""
     if text.startswith("["):

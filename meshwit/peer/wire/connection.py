@@ -30,12 +30,12 @@ from meshwit.peer.wire.traffic import Traffic
 WRITE_BYTES: Final = 2 * 1024 * 1024
 """Bytes of one write, and bytes that the transport may hold before it gets the next."""
 _JOINED_BYTES: Final = 64 * 1024
-"""Payloads are joined up to this size: each part of a write becomes a record of TLS or more."""
+"""Payloads are joined up to this size: each part of a write becomes at least one TLS record."""
 _SHORT_BYTES: Final = 4096
 _QUIET_S: Final = 0.0005
 """Time since the last write after which a short frame does not wait for others: its sender may have more to do."""
 _HANDLING_S: Final = 0.002
-"""Time in the handlers of frames after which the rest of the loop gets a turn."""
+"""Time spent in frame handlers before yielding to the loop."""
 _BURST_S: Final = 1.0
 """Seconds of input above the allowed rate before reading pauses."""
 
@@ -273,7 +273,7 @@ class Connection(asyncio.BufferedProtocol):
         return parts
 
     def _watch_output(self, sent_before: int = -1) -> None:
-        """Ends the connection if the transport holds output, and has sent nothing since the last look."""
+        """Close the connection if the transport has pending output and has sent nothing since the last check."""
         assert self._transport is not None
         unsent, stalled_s = self._transport.get_write_buffer_size(), self._settings.stalled_s
         if not unsent:

@@ -1,8 +1,8 @@
 """Sealed datagrams over UDP, IPv4 and IPv6. Adapter.
 
-A lost datagram is no error: failed sends are counted. ICMP errors (port unreachable, no route) reach the socket as
-exceptions, and are only counted too. A host whose datagrams cannot be opened may send a limited number of them per
-second, so that a flood costs less than its decryption.
+A lost datagram is not an error: failed sends are only counted, as are ICMP errors (port unreachable, no route),
+which reach the socket as exceptions. Datagrams that fail to decrypt are rate-limited per host, so that a flood is
+dropped without decrypting it.
 """
 
 from __future__ import annotations
@@ -35,8 +35,8 @@ class DatagramKind(IntEnum):
 Handler: TypeAlias = Callable[[PeerId, Address, bytes], None]
 
 FORGED_PER_HOST_S: Final = 50.0
-"""Datagrams per second of one host that may fail to open; the burst is four times as many. Above that all datagrams of
-the host are dropped unread. Too low: a member behind the same address as an attacker is cut off sooner."""
+"""Undecryptable datagrams allowed per host per second; the burst is four times that. Beyond it, all of the host's
+datagrams are dropped unread. Too low: a member sharing an attacker's address is cut off sooner."""
 _BUFFER_BYTES: Final = 4 * 1024 * 1024
 
 

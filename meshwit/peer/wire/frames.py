@@ -43,13 +43,13 @@ LIMITS: Final[Mapping[int, int]] = {
 }
 """Payload bytes by channel, for channels with a lower limit."""
 BEGUN_BYTES: Final = 64
-"""Bytes of the payload that are there when a long frame is offered."""
+"""Payload bytes available when a large frame is offered."""
 _HEADER: Final = struct.Struct(">IB")
 _NOTHING: Final = memoryview(bytearray())
 _SHORT_BYTES: Final = 32 * 1024
 _CHUNK_BYTES: Final = 16 * 1024
 _SHORT_FRAMES: Final = 32
-"""After so many short frames in a row, a buffer that has grown for long ones is given back."""
+"""Release a buffer grown for large frames after this many consecutive small ones."""
 
 
 class WireFrameError(Exception):
@@ -69,7 +69,7 @@ def frame_header(channel: int, payload_bytes: int) -> bytes:
 
 
 class FrameTarget(NamedTuple):
-    """The memory for the rest of a long frame, and a function that hears how many more of its bytes have come."""
+    """The destination for the rest of a large frame, and a callback for the number of bytes received."""
 
     room: memoryview
     filled: Callable[[int], None]
@@ -104,7 +104,7 @@ class FrameParser:
         self.filled(len(chunk))
 
     def room(self, size: int) -> memoryview:
-        """A place for at least so many further bytes, see `filled`. Payloads of earlier frames may be overwritten."""
+        """Return writable space for at least `size` more bytes; see `filled`. Earlier payloads may be overwritten."""
         rest = self._buffer[self._at : self._end]
         needed = len(rest) + size
         is_wasteful = self._short_frames >= _SHORT_FRAMES and needed < _SHORT_BYTES < len(self._buffer) // 2
@@ -117,14 +117,15 @@ class FrameParser:
         return self._buffer[self._end :]
 
     def next_room(self) -> memoryview:
-        """The place for the next bytes, see `filled`. It ends with a long frame, so that the frame is never moved."""
+        """Return writable space for the next bytes; see `filled`. It ends where a large frame ends, so the frame is
+        never moved."""
         if self._target is not None:
             return self._target.room
         missing = self._missing()
         return self.room(missing)[:missing] if missing > _CHUNK_BYTES else self.room(_CHUNK_BYTES)[:_CHUNK_BYTES]
 
     def filled(self, size: int) -> None:
-        """Takes the next bytes of the stream, which were written into the last room."""
+        """Commit the bytes written to the last returned space."""
         target = self._target
         if target is None:
             self._end += size
@@ -133,7 +134,7 @@ class FrameParser:
             target.filled(size)
 
     def divert(self, find: FindTarget) -> bool:
-        """Offers a long frame that has begun; True if it has a target now, and so does not come from `next_frame`."""
+        """Offer a partly received large frame; True if it got a target, so that `next_frame` will not return it."""
         missing = self._missing()
         if missing <= _CHUNK_BYTES or self.buffered_bytes < HEADER_BYTES + BEGUN_BYTES:
             return False

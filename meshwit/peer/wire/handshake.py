@@ -54,7 +54,7 @@ _NO_MESH: Final = b"\0" * 32
 
 
 class Authority(Protocol):
-    """The membership of this peer. It is asked anew in each handshake, so it may change."""
+    """This peer's membership. It is queried on every handshake, so it may change."""
 
     @property
     def signer(self) -> Signer:
@@ -62,15 +62,15 @@ class Authority(Protocol):
 
     @property
     def chain(self) -> bytes:
-        """The own certificates, encoded; empty on a device that is not yet a member."""
+        """This peer's encoded certificates; empty if it is not yet a member."""
 
     def mesh_hash(self, nonce: bytes) -> bytes:
         """The salted hash of the mesh id, 32 bytes; it tells an outsider nothing."""
 
     def admits(self, chain: bytes, key: bytes) -> str:
-        """The reason why the holder of `key` is no member by that chain; empty if it is one. Never raises.
+        """Why the chain does not prove that `key` belongs to a member; empty if it does. Never raises.
 
-        A reason with the word "expelled" becomes an error of kind `expelled`, every other one of kind `identity`.
+        A reason containing "expelled" becomes an error of kind `expelled`; any other, of kind `identity`.
         """
 
 
@@ -368,7 +368,7 @@ def signed_bytes(
     mesh: bytes,
     hello: bytes,
 ) -> bytes:
-    """The bytes that both signatures cover, after their labels. All parts have fixed lengths: there is one reading."""
+    """The bytes that both signatures cover, after their labels. Fixed-length fields make the encoding unambiguous."""
     return b"".join(
         (
             protocol.to_bytes(2, "big"),

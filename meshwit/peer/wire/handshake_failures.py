@@ -1,4 +1,4 @@
-"""The reasons why a handshake fails, in words for the owner of this device. Core."""
+"""User-facing explanations of handshake failures. Core."""
 
 from __future__ import annotations
 

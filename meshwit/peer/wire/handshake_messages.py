@@ -45,7 +45,7 @@ class Hello(msgspec.Struct, frozen=True, tag="hello", tag_field="type"):
 
 
 class Challenge(msgspec.Struct, frozen=True, tag="challenge", tag_field="type"):
-    """Chooses the version and proves the server."""
+    """Selects the version and authenticates the server."""
 
     key: _Key
     nonce: _Nonce
@@ -56,7 +56,7 @@ class Challenge(msgspec.Struct, frozen=True, tag="challenge", tag_field="type"):
 
 
 class Proof(msgspec.Struct, frozen=True, tag="proof", tag_field="type"):
-    """Proves the client. `gone` is the id of the last connection to this server that the client lost."""
+    """Authenticates the client. `gone` is the id of its last lost connection to this server."""
 
     signature: bytes
     chain: bytes = b""

@@ -76,7 +76,7 @@ async def open_tcp(
 
 
 def most_telling(failures: Iterable[LinkError]) -> LinkError:
-    """The failure to report of several: one that met a peer comes first, `refused` only if all refused."""
+    """Pick the failure to report: prefer one that reached a peer, and use `refused` only if all refused."""
     ranked = sorted(failures, key=lambda failure: _TELLING.index(failure.kind))
     return ranked[0] if ranked else LinkError("unreachable", "no address of the peer is known")
 

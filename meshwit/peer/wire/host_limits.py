@@ -7,7 +7,7 @@ from collections import OrderedDict
 from typing import Final
 
 HOSTS_MAX: Final = 1024
-"""Hosts with a stored bucket; the one that spent longest ago is dropped first."""
+"""Maximum hosts with a stored bucket; the least recently used is evicted first."""
 
 
 class TokenBuckets:
@@ -67,7 +67,7 @@ class ConnectionGate:
         return True
 
     def leave(self, host: str) -> None:
-        """Ends the count of a connection that has proved itself or closed."""
+        """Stop counting a connection that has authenticated or closed."""
         host = host_group(host)
         inside = self._inside.get(host, 0)
         if inside == 0:

@@ -1,8 +1,8 @@
-"""Decides which of two devices with one key keeps the link: the one that was here first. Shell.
+"""When two devices share a key, keep the link to the first. Shell.
 
-Each start of a peer has an instance. After a restart the earlier one answers no more. If it does, both run, as after a
-copied home folder. The newcomer is told by its refusal. The linked one is told by a goodbye, and its place is kept
-until it has dialled again.
+Each run of a peer has an instance id. After a restart, the earlier instance stops responding. If it still responds,
+both are running, for example from a copied home folder. The newcomer is notified by a refusal. The linked device is
+notified by a goodbye, and its place is reserved until it redials.
 """
 
 from __future__ import annotations
@@ -16,8 +16,7 @@ from meshwit.peer.wire.link import ANSWER_S, Link
 from meshwit.peer.wire.link_errors import CHECKING, DOUBLED
 
 TELL_EVERY_S: Final = 600.0
-"""Pause between two messages to a linked device that another one has its identity: each costs it the link for a
-moment."""
+"""Interval between duplicate-identity warnings to a linked device: each briefly drops its link."""
 PLACE_KEPT_S: Final = 2 * ANSWER_S
 """Time for that device to link again."""
 
@@ -41,7 +40,7 @@ class IdentityGuard:
         self._told: dict[PeerId, _ToldInstance] = {}
 
     def objection(self, peer: PeerId, instance: bytes) -> str:
-        """The reason to refuse this start of a member for now; empty if there is none."""
+        """The reason to refuse this instance of a member for now; empty if none."""
         now = asyncio.get_running_loop().time()
         link, told = self._links.get(peer), self._told.get(peer)
         if link is None:

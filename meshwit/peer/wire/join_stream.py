@@ -15,7 +15,7 @@ from meshwit.peer.wire.peer_info import PeerInfo
 _QUEUE_MAX: Final = 4
 """Messages that wait for `receive`; with more, reading pauses."""
 _MESSAGES_MAX: Final = 256
-"""Messages in total: a joining needs a dozen."""
+"""Total message limit; a join needs about a dozen."""
 
 
 class JoinStream:

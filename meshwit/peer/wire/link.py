@@ -44,8 +44,8 @@ FrameHandler: TypeAlias = Callable[["Link", memoryview], None]
 TargetFinder: TypeAlias = Callable[["Link", memoryview, int], FrameTarget | None]
 _LOG: Final = logging.getLogger(__name__)
 ANSWER_S: Final = 2.0
-"""Time in which a peer answers if it runs. Lower: it counts as restarted while the link is busy. Higher: a device that
-starts again after a power cut is let in later."""
+"""Response timeout for a running peer. Lower: a busy link looks like a restart. Higher: a device reconnects more
+slowly after a power cut."""
 _SMOOTHING: Final = 0.25
 """Weight of a new round trip in the average."""
 
@@ -54,7 +54,7 @@ class LinkOwner(Protocol):
     """The object that holds all links."""
 
     def second_may_come(self, link: Link) -> bool:
-        """True if a second connection to the same peer, dialled here, may still be proved."""
+        """True if a second, outgoing connection to the same peer may still authenticate."""
 
     def link_ended(self, link: Link, end: LinkEnd) -> None:
         """Handles the end of a link."""
@@ -134,7 +134,7 @@ class Link:
             self._say(LinkPing(self._ping))
 
     def answers(self) -> bool | None:
-        """True if the peer has just answered, False if it does not; None while its answer is due."""
+        """True if the peer just responded, False if it did not; None while waiting."""
         now = asyncio.get_running_loop().time()
         if now - self._asked_at > 2 * ANSWER_S:
             self._ping += 1
@@ -277,7 +277,7 @@ class Link:
             self._retire(self._retiring)
 
     def no_second_comes(self) -> None:
-        """Handles the news that this side's own dial will not add a second connection."""
+        """Note that this side's dial will not add a second connection."""
         if self._retiring is not None or self.ended is not None:
             return
         if self._current in self._over_received:

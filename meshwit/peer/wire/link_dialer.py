@@ -200,9 +200,10 @@ class LinkDialer:
 
 
 def _is_elsewhere(connection: Connection) -> bool:
-    """True if the other end is another host of the same network: this one reaches itself from the dialled address.
+    """True if the other end is a different host on the same network: a connection to this host would originate from
+    the dialled address.
 
-    Public addresses tell nothing: a router may lead them back to this device.
+    Public addresses are inconclusive: a router may loop them back to this device.
     """
     host = ipaddress.ip_address(connection.remote[0].split("%")[0])
     return bool(connection.local) and connection.remote[0] != connection.local and host.is_private

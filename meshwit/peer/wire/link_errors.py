@@ -23,7 +23,7 @@ reported as down."""
 DOUBLED: Final = "another device that runs now has the same identity"
 """The reason that a peer gives to both devices that hold one key."""
 CHECKING: Final = "its earlier connection may still be in use: it can come back in a moment"
-"""The reason for a refusal that does not last."""
+"""The reason for a temporary refusal."""
 
 
 class LinkError(Exception):
@@ -39,7 +39,7 @@ class LinkError(Exception):
 
     @property
     def shuts_out(self) -> bool:
-        """True if the other side takes this device for expelled."""
+        """True if the other side considers this device expelled."""
         return self.kind == "expelled" and not self.local
 
 

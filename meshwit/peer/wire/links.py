@@ -153,7 +153,7 @@ class Links:
         self._handlers[channel] = handler
 
     def on_long_frame(self, channel: int, finder: TargetFinder) -> None:
-        """Offers long frames as they begin: `finder(link, begun, missing)`. One with a target skips the handler."""
+        """Offer large frames as they start: `finder(link, begun, missing)`. A frame with a target skips the handler."""
         self._finders[channel] = finder
 
     async def start(self, hosts: Sequence[str] = ("0.0.0.0", "::"), port: int = 0) -> int:
@@ -215,7 +215,7 @@ class Links:
             redialer.link_up(self._links[peer].address)
 
     def unkeep(self, peer: PeerId) -> None:
-        """Dials the peer no longer; an existing link stays."""
+        """Stop redialling the peer; an existing link stays up."""
         redialer = self._redialers.pop(peer, None)
         if redialer is not None:
             redialer.stop()
@@ -247,12 +247,12 @@ class Links:
 
     @property
     def turned_away(self) -> int:
-        """Connections closed unread because too many had proved nothing."""
+        """Connections closed unread because too many were unauthenticated."""
         return self._listener.turned_away if self._listener is not None else 0
 
     @property
     def unproven(self) -> int:
-        """Incoming connections that have proved nothing yet."""
+        """Incoming connections that are not yet authenticated."""
         return self._listener.unproven if self._listener is not None else 0
 
     async def close(self) -> None:
@@ -334,7 +334,7 @@ class Links:
         return link
 
     def second_may_come(self, link: Link) -> bool:
-        """For `Link`: True if a second connection, dialled here, may still be proved."""
+        """For `Link`: True if a second, outgoing connection may still authenticate."""
         return self._dialer.proof_sent(link.peer)
 
     def link_ended(self, link: Link, end: LinkEnd) -> None:
@@ -343,7 +343,7 @@ class Links:
         if self._links.get(peer) is not link:
             return
         if end.reason == DOUBLED:
-            end = LinkEnd("closed", DOUBLED, end.local)  # the peer that says so goes on
+            end = LinkEnd("closed", DOUBLED, end.local)  # the reporting peer is still running
             if not end.local:
                 self.on_double(self._handshakes.me)
         del self._links[peer]

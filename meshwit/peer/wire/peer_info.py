@@ -53,7 +53,7 @@ def about_of(info: PeerInfo, purpose: Purpose) -> About:
 
 
 def proved_info(key: bytes, about: About, instance: bytes, protocol: int, chain: bytes) -> PeerInfo:
-    """The description of a peer that has proved its key; texts, lists and numbers are cut to what is sane."""
+    """Describe an authenticated peer, limiting its strings, lists and numbers."""
     return PeerInfo(
         id=peer_id(key),
         key=key,
@@ -71,7 +71,7 @@ def proved_info(key: bytes, about: About, instance: bytes, protocol: int, chain:
 
 
 def printable(text: str, length_max: int = _NAME_LENGTH_MAX) -> str:
-    """The text of another peer, cut and without control characters, since it is shown on terminals."""
+    """Truncate a remote string and strip control characters for the terminal."""
     return "".join(c for c in text[:length_max] if c.isprintable())
 
 

@@ -50,7 +50,7 @@ class Redialer:
             self.hurry()
 
     def hurry(self) -> None:
-        """Dials at once if there is no link, and begins with short pauses again."""
+        """Dial immediately if there is no link, and reset the backoff."""
         self._pause_s = 0.0
         self._changed.set()
 

@@ -49,7 +49,7 @@ def encode_session(message: SessionMessage) -> bytes:
 
 
 def decode_session(payload: bytes) -> SessionMessage | str | None:
-    """The message; None if its type is unknown; a text with the fault if it is malformed."""
+    """Decode a message. Return None for an unknown type, or an error string if it is malformed."""
     try:
         message: SessionMessage = _DECODER.decode(payload)
         return message

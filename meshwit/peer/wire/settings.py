@@ -1,4 +1,4 @@
-"""Limits and times of the wire, each in one place."""
+"""Limits and timeouts of the transport."""
 
 from __future__ import annotations
 

@@ -16,10 +16,10 @@ SocketAddress: TypeAlias = tuple[str, int] | tuple[str, int, int, int]
 PORT_TAKEN: Final = {errno.EADDRINUSE, errno.EACCES}
 """Errors for a port held by another socket; Windows reports some as EACCES."""
 UNCONFIRMED_S: Final = 4
-"""Seconds without a confirmation by the other device after which a connection with sent data ends. Lower: a short
-disturbance of the radio ends links; higher: work stands still for longer after a device has moved."""
+"""Seconds that sent data may stay unacknowledged before the connection closes. Lower: brief wireless interference
+drops links; higher: work stalls longer after a device moves."""
 IDLE_S: Final = 10
-"""Seconds of silence after which the system asks the other device for a sign of life."""
+"""Idle seconds before the system sends a keepalive probe."""
 SEGMENT_BYTES: Final = 1200
 """Data in one packet of a connection between devices. With all headers it fits into 1280 bytes, which each path of IPv6
 has to carry. Higher: devices behind some VPNs do not work together; lower: more of the network goes into headers."""
@@ -87,11 +87,11 @@ def socket_address(address: Address) -> tuple[socket.AddressFamily, SocketAddres
 
 
 def prepare_for_links(sock: socket.socket) -> None:
-    """Sets up a TCP socket for a link, whose other end may move, sleep or lose power.
+    """Configure a TCP socket for a link whose other end may move, sleep or lose power.
 
-    Nagle's algorithm is off: writes are joined before, and asyncio turns it off only for sockets that it made itself.
-    The system ends the connection if sent data stay unconfirmed for `UNCONFIRMED_S`, by default only after minutes, and
-    asks an idle peer every `IDLE_S` whether it is still there. That also keeps the connection open in routers.
+    Disables Nagle's algorithm: writes are already coalesced, and asyncio disables it only on sockets it creates. The
+    system closes the connection if data stays unacknowledged for `UNCONFIRMED_S` (the default is minutes), and
+    probes an idle peer every `IDLE_S`, which also keeps the connection open in routers.
     """
     _set(sock, socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     _set(sock, socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
@@ -108,9 +108,10 @@ def prepare_for_links(sock: socket.socket) -> None:
 
 
 def limit_segments(sock: socket.socket, host: str) -> None:
-    """Keeps the packets of a connection small, both ways, for `SEGMENT_BYTES`; call it before connecting.
+    """Limit packets to `SEGMENT_BYTES` in both directions; call before connecting.
 
-    Some VPNs and switches drop larger packets in silence: devices then meet, but no data arrives. Loopback drops none.
+    Some VPNs and switches silently drop larger packets, so devices connect but no data arrives. Loopback is
+    unaffected.
     """
     option = getattr(socket, "TCP_MAXSEG", None)  # Windows has none, and finds such paths by itself
     if option is not None and not ipaddress.ip_address(host.split("%")[0]).is_loopback:
@@ -118,6 +119,6 @@ def limit_segments(sock: socket.socket, host: str) -> None:
 
 
 def _set(sock: socket.socket, level: int, option: int, value: int) -> None:
-    """Sets an option that the system may lack: the link then works with less."""
+    """Set an option if the system supports it; the link works without it."""
     with contextlib.suppress(OSError):
         sock.setsockopt(level, option, value)

@@ -18,10 +18,10 @@ from typing import Any, Final
 from meshwit.peer.wire.frames import Payload
 
 ENCRYPTED_BYTES: Final = 256 * 1024
-"""Bytes for one call of the system."""
+"""Bytes per system call."""
 TURN_S: Final = 0.003
-"""Time for reading or writing in one turn of the loop. Beside threads that compute, each call of OpenSSL waits for the
-interpreter's lock."""
+"""Time budget for reading or writing per loop iteration. With CPU-bound threads running, each OpenSSL call waits for
+the GIL."""
 READ_BYTES_MIN: Final = 16 * 1024
 READ_BYTES_MAX: Final = 256 * 1024
 """The buffer for input doubles each time that a read fills it, and is small again after `_SHORT_READS` short ones."""
@@ -49,19 +49,19 @@ async def start_tls(
 
 
 def _input_buffer(size: int) -> memoryview:
-    """A buffer that begins half a page after its memory. OpenSSL's buffer is made next, and would else lie whole pages
-    and a few bytes away: processors of AMD's Zen 3 then copy at a tenth of their speed."""
+    """A buffer offset by half a page. OpenSSL's buffer is allocated next and would otherwise be whole pages plus a
+    few bytes away, which makes copies ten times slower on AMD Zen 3."""
     return memoryview(bytearray(size + 2 * _HALF_A_PAGE))[_HALF_A_PAGE:-_HALF_A_PAGE]
 
 
 class TlsLayer(asyncio.BufferedProtocol, asyncio.Transport):
-    """The protocol of a socket's transport, and the transport of `protocol`, which hears of it once TLS is up.
+    """Acts as the protocol of a socket's transport and, once TLS is up, as the transport of `protocol`.
 
-    All input that has been read is handed over, also after `pause_reading`. `close` waits for the other end to close
-    too, so that unread input does not reset the connection; the owner sets a limit to that by `abort`.
+    Input already read is delivered even after `pause_reading`. `close` waits for the other end to close, so that
+    unread input does not reset the connection; the owner bounds that wait with `abort`.
 
     Attributes:
-        shaken: the end of the handshake, with the error if it failed.
+        shaken: completes with the handshake, with the error if it failed.
     """
 
     _plain: asyncio.Transport
@@ -71,7 +71,7 @@ class TlsLayer(asyncio.BufferedProtocol, asyncio.Transport):
         self.shaken: asyncio.Future[OSError | None] = self._loop.create_future()
         self._protocol = protocol
         self._socket = sock
-        self._reads_on = isinstance(self._loop, asyncio.SelectorEventLoop)  # others have a read of their own under way
+        self._reads_on = isinstance(self._loop, asyncio.SelectorEventLoop)  # other loops have their own read in flight
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, context.protocol == ssl.PROTOCOL_TLS_SERVER)
         self._input = _input_buffer(READ_BYTES_MIN)
@@ -131,7 +131,7 @@ class TlsLayer(asyncio.BufferedProtocol, asyncio.Transport):
         self._send_soon()  # the transport is in the middle of its own write
 
     def _take(self, nbytes: int) -> bool:
-        """Works on input; True if it had filled the buffer, and more is welcome."""
+        """Process input; True if it filled the buffer and more can be read."""
         is_full = nbytes == len(self._input)
         self._incoming.write(self._input[:nbytes])
         self._fit_input(nbytes)
@@ -144,7 +144,7 @@ class TlsLayer(asyncio.BufferedProtocol, asyncio.Transport):
     def _read_more(self) -> int:
         try:
             return self._socket.recv_into(self._input)
-        except OSError:  # empty, or broken: the transport then meets the end
+        except OSError:  # empty or broken: the transport will detect the end
             return 0
 
     def _shake_hands(self) -> None:
@@ -194,7 +194,7 @@ class TlsLayer(asyncio.BufferedProtocol, asyncio.Transport):
         self.writelines([data])
 
     def writelines(self, list_of_data: Iterable[Payload]) -> None:
-        """Sends parts of single bytes, which must not change afterwards; drops them if the connection is closing."""
+        """Send byte buffers, which must not change afterwards; drop them if the connection is closing."""
         if not self.is_closing():
             for part in filter(None, list_of_data):
                 self._waiting.append(part)
@@ -237,7 +237,7 @@ class TlsLayer(asyncio.BufferedProtocol, asyncio.Transport):
             self._sending = self._loop.call_soon(self._send)
 
     def _send(self) -> None:
-        """Encrypts no more than the socket takes, and one slice."""
+        """Encrypt at most one slice more than the socket accepts."""
         self._sending = None
         plain, until = self._plain, self._loop.time() + TURN_S
         while self._waiting and not plain.get_write_buffer_size() and not plain.is_closing():

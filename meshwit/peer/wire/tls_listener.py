@@ -63,7 +63,7 @@ class TlsListener:
 
     @property
     def unproven(self) -> int:
-        """Connections that have not proved anything yet."""
+        """Connections that are not yet authenticated."""
         return self._gate.total
 
     def start(self, hosts: Sequence[str], port: int) -> int:

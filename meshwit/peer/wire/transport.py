@@ -30,7 +30,7 @@ class LinkListener(Protocol):
 
     @property
     def unproven(self) -> int:
-        """Connections that have not proved anything yet."""
+        """Connections that are not yet authenticated."""
 
     def start(self, hosts: Sequence[str], port: int) -> int:
         """Listens; returns the port. Raises OSError."""

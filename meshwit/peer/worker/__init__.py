@@ -1,1 +1,1 @@
-"""Worker for leaders: queues and runs batches of tasks, and goes on when a leader is lost."""
+"""The worker: queues and runs task batches for leaders, and keeps running when a leader is lost."""

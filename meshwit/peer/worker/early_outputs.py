@@ -1,7 +1,7 @@
-"""Lines that long tasks print, for their leaders while the tasks still run. Core.
+"""Stream the output of long-running tasks to their leaders. Core.
 
-The results of a task still hold all that it printed, for its failure and for leaders of earlier releases. They say how
-much of it was told early.
+A task's result still contains all its output, for failure reports and leaders on older releases, and records how
+much was sent early.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from meshwit.peer.exec.output_capture import OUTPUT_BYTES_MAX
 PRINTED_CHARS_MAX: Final = 8000
 """Limit for each stream of a task in one message."""
 EARLY_AFTER_S: Final = 1.0
-"""A shorter task has all of its lines in one piece, with its result."""
+"""A shorter task sends all its output with its result."""
 _IN_CHARACTER: Final = bytes(range(0x80, 0xC0))
-"""Bytes that follow the first of a character in UTF-8."""
+"""UTF-8 continuation bytes."""
 _FORGOTTEN_AFTER_S: Final = 10.0
-"""Since a task was last seen: it was cancelled."""
+"""A task not seen for this long was cancelled."""
 
 
 class _SeenTask(msgspec.Struct):
@@ -34,11 +34,11 @@ class _SeenTask(msgspec.Struct):
 
 
 class EarlyOutputs:
-    """See the module.
+    """Tracks the output sent for running tasks.
 
     Args:
-        lanes: what the worker processes do now, with the numbers of steps as activities.
-        printed_by: takes a slot, a start, a size and True for stderr; returns these bytes of the task's output.
+        lanes: the worker processes' current tasks, with step numbers as activities.
+        printed_by: takes a slot, a start, a size and True for stderr; returns those bytes of the task's output.
     """
 
     def __init__(self, lanes: Callable[[], Sequence[Lane]], printed_by: Callable[[int, int, int, bool], bytes]) -> None:
@@ -57,14 +57,15 @@ class EarlyOutputs:
                 lines = self._lines(key[2], len(task.stdout), False), self._lines(key[2], len(task.stderr), True)
                 if any(lines):
                     found[key] = lines
-        same = [key for key in self._running() if key in found] if found else []  # else the lines may be of the next
+        # otherwise the lines may belong to the next task
+        same = [key for key in self._running() if key in found] if found else []
         for key in same:
             self._tasks[key].stdout += found[key][0]
             self._tasks[key].stderr += found[key][1]
         return [(*key, join_streams(*map(decode_output, found[key]))) for key in same]
 
     def ended(self, step: int, slot: int, outputs: dict[int, str]) -> tuple[dict[int, str], dict[int, int]]:
-        """For the results of items: the end of the output of each, and how many of those characters were sent."""
+        """For finished items, return the tail of each output and how many of its characters were already sent."""
         texts, sent = {}, {}
         for item, output in outputs.items():
             task = self._tasks.pop((step, item, slot), None) or _SeenTask(0.0, 0.0)
@@ -76,7 +77,7 @@ class EarlyOutputs:
         return texts, sent
 
     def died(self, slot: int) -> None:
-        """Forget the task of a process that has died: its next attempt prints anew."""
+        """Forget a dead process's task: its next attempt prints from the start."""
         self._tasks = {key: task for key, task in self._tasks.items() if key[2] != slot}
 
     def _lines(self, slot: int, start: int, stderr: bool) -> bytes:

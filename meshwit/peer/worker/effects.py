@@ -1,4 +1,4 @@
-"""Effects of a worker: the list of what the shell of its `TaskHost` is to do. Plain data."""
+"""Effects that a worker's `TaskHost` returns for its shell to perform. Plain data."""
 
 from __future__ import annotations
 

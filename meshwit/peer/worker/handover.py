@@ -1,7 +1,7 @@
-"""Handover of a job to a new leader, as a worker does it, and the adoption of batches that follows. Core.
+"""The worker's side of a handover to a new leader, and the batch adoption that follows. Core.
 
-The worker tells the new leader which batches are under way and which results it retains. The leader's `OpenStep` then
-adopts some of the batches, and gets what came of them in between.
+The worker reports its unfinished batches and retained results. The leader's `OpenStep` then adopts some batches and
+receives the results they produced meanwhile.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from meshwit.peer.worker.retained_results import RetainedResults
 
 
 def hand_over(job: str, term: Term, orphans: OrphanedSteps, retained: RetainedResults) -> list[Effect]:
-    """Send the leader of a term everything here that it has not got of a job."""
+    """Send a term's leader everything held here for a job that it has not received."""
     leader = term.leader
     held = [SendToLeader(leader, each) for each in orphans.hand_over(job, leader, retained.serial)]
     results = [
@@ -76,9 +76,9 @@ def settled_since(step: HostedStep | None, handover: StepHandover, opened: OpenS
 def send_settled(
     step: HostedStep, handover: StepHandover, settled: Sequence[int], retained: RetainedResults
 ) -> list[Effect]:
-    """Send the results of adopted batches since the handover, and return the settled items that have none.
+    """Send adopted batches' results since the handover, and return the settled items without one.
 
-    Results of other batches are not sent: they may rest on answers that were lost.
+    Other batches' results are not sent: they may depend on lost command results.
     """
     effects: list[Effect] = []
     left = set(settled)

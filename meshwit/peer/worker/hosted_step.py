@@ -21,7 +21,7 @@ StepKey: TypeAlias = tuple[str, tuple[int, ...]]
 
 
 class Origin(msgspec.Struct, frozen=True):
-    """The leader that results are computed for, and the count of answers it had recorded when it wished for them."""
+    """The leader that requested the work, and how many command results it had recorded then."""
 
     epoch: int
     leader: PeerId
@@ -63,7 +63,7 @@ class RunningBatch:
         self.wanted = True
 
     def unsettled(self) -> Sequence[int]:
-        """Items of which something is still to come."""
+        """Items still awaiting an outcome."""
         return [item for item in self.items if item not in self.settled] if self.settled else self.items
 
 
@@ -97,7 +97,7 @@ class HostedStep:
         self.led_by(leader, opened, number, now)
 
     def led_by(self, leader: PeerId, opened: OpenStep, opening: int, now: float) -> None:
-        """Give the step to a leader, as that one opened it."""
+        """Assign the step to a leader, with that leader's settings."""
         self.leader = leader
         self.opened = opened
         self.exclusive = frozenset(opened.exclusive)

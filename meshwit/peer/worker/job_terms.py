@@ -1,6 +1,6 @@
-"""Terms of jobs at a worker: decides which leader of a job is obeyed, and which step a leader's number means. Core.
+"""Track job terms on a worker: which leader to obey, and which step a leader's number refers to. Core.
 
-Of two peers that say they lead a job, the one of the higher term does.
+If two peers claim to lead a job, the higher term wins.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Steps that have lost their leader, and what the next leader was told of them. Core.
+"""Steps that lost their leader, and what was reported to the next one. Core.
 
-A replicated step goes on without its leader for some time. The peer that takes its job over is told which batches are
-under way. That handover is remembered until the new leader opens the step, or stops leading: if it adopts a batch, it
-must get everything that came of the batch in between.
+A replicated step keeps running for a while without a leader. The peer that takes over is sent the unfinished
+batches. This handover is kept until the new leader opens the step or stops leading: if it adopts a batch, it must
+receive everything the batch produced meanwhile.
 """
 
 from __future__ import annotations
@@ -16,21 +16,21 @@ from meshwit.peer.protocol.tasks import HeldBatch, HeldBatches, OpenStep, span
 from meshwit.peer.worker.hosted_step import HostedStep, StepKey
 
 ORPHAN_S: Final = 60.0
-"""Time that a step goes on without a leader: much longer than a takeover takes."""
+"""How long a step runs without a leader; much longer than a takeover."""
 ORPHANS_MAX: Final = 4096
 HELD_NUMBERS_MAX: Final = 50_000
 """Item numbers in one message, which has to fit a frame; a single batch may have more."""
 _BATCH_NUMBERS: Final = 8
-"""Numbers that a batch counts for besides its listed items."""
+"""Per-batch overhead, measured in item numbers."""
 
 
 class StepHandover:
-    """Record of what a new leader was told of a step.
+    """What was reported about a step to a new leader.
 
     Attributes:
-        opened: the step, as the leader before had opened it.
-        batches: items by the number that the leader before gave their batch.
-        serial: of the newest result that was retained by then.
+        opened: the step as the previous leader opened it.
+        batches: items by the previous leader's batch number.
+        serial: serial of the newest result retained at that time.
     """
 
     __slots__ = ("batches", "leader", "opened", "serial")
@@ -100,7 +100,7 @@ class OrphanedSteps:
         for key, step in self._steps.items():
             if key[0] == job:
                 handover = self._handovers.get(key)
-                if handover is None or handover.leader != leader:  # else it may go by what it heard first
+                if handover is None or handover.leader != leader:  # otherwise it may rely on the first handover
                     handover = self._handovers[key] = StepHandover(leader, step.opened, serial)
                 self._handovers.move_to_end(key)
                 if len(self._handovers) > ORPHANS_MAX:
@@ -118,7 +118,7 @@ class OrphanedSteps:
             self._void(key, now)
 
     def _void(self, key: StepKey, now: float) -> None:
-        """Drop a handover; the time without a leader begins anew."""
+        """Drop a handover and restart the orphan timeout."""
         del self._handovers[key]
         step = self._steps.get(key)
         if step is not None:

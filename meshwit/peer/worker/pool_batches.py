@@ -74,7 +74,7 @@ class PoolBatches:
             step.running[number].settled.update(items)
 
     def ended(self, number: int, now: float) -> None:
-        """Drop a batch of which nothing more comes."""
+        """Drop a batch that will report nothing more."""
         step = self._steps.pop(number, None)
         if step is not None:
             step.running.pop(number, None)

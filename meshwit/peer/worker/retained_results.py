@@ -1,9 +1,9 @@
-"""Results that a worker retains until they are durable elsewhere, to send them to the next leader again. Core.
+"""Retain results until they are durable elsewhere, so they can be resent to the next leader. Core.
 
-Results of replicated steps are retained, also after the step is closed, until their leader says `ResultsDurable` or the
-job is over. Their size is limited; the oldest go first, and after a leader's death they are computed again. A report
-with failures is not retained: a failed item is not finished, and the values of the others lie in one encoded list with
-it. Nothing is remembered of a job without retained results, so the limit holds for everything here.
+Results of replicated steps are kept, even after the step closes, until the leader sends `ResultsDurable` or the job
+finishes. Their size is limited; the oldest are evicted first, and recomputed if the leader dies. Reports with
+failures are not retained: a failed item is unfinished, and the other values share its encoded list. Jobs without
+retained results leave no state, so the limit covers everything here.
 """
 
 from __future__ import annotations
@@ -152,8 +152,7 @@ class RetainedResults:
 
 
 def owned(buffer: Buffer) -> Buffer:
-    """A buffer in memory of its own: views of shared memory, which is scarce, are copied, unless that would
-    hold up the loop."""
+    """Copy a buffer out of shared memory, which is scarce, unless copying would block the loop."""
     view = memoryview(buffer)
     return buffer if isinstance(view.obj, bytes) or view.nbytes > _COPIED_BYTES_MAX else view.tobytes()
 

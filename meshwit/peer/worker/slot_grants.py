@@ -1,7 +1,7 @@
-"""Slot grants: decides how many slots each step may use now, and tells leaders when that changes. Core.
+"""Decide how many slots each step may use, and notify leaders of changes. Core.
 
-`slot_shares` divides the slots; this module decides which steps take part. A step that has had no batch for a while
-keeps no slots from others, and one that the owner lets rest gets none.
+`slot_shares` divides the slots; this module decides which steps take part. A step without recent batches reserves no
+slots, and a step suspended by the owner gets none.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from meshwit.peer.worker.slot_shares import SlotClaim, share_slots
 TURN_S: Final = 1.0
 """Length of a turn if there are more steps than slots: shorter costs messages, longer makes steps wait."""
 IDLE_S: Final = 0.25
-"""Time without a batch after which a step keeps no slots from others."""
+"""Idle time after which a step stops reserving slots."""
 
 
 class SlotGrants:
@@ -48,7 +48,7 @@ class SlotGrants:
         self._turned_at = 0.0
 
     def limit(self, slots: int) -> None:
-        """Give only so many slots from now on, at least one and no more than at the start."""
+        """Limit the slots offered, between one and the initial count."""
         self.slots = max(1, min(slots, self._slots_max))
 
     def rests_for(self, step: HostedStep) -> bool:
@@ -102,7 +102,7 @@ class SlotGrants:
             self._turn += 1
 
     def share(self, now: float) -> list[Effect]:
-        """Share the slots out anew, and tell each leader whose number changed."""
+        """Redistribute the slots and notify each leader whose grant changed."""
         claims = {
             step.number: SlotClaim(
                 (step.leader, step.opened.job), step.opened.priority, step.slots_max, step.cores, step.memory_bytes
@@ -114,7 +114,7 @@ class SlotGrants:
         granted = share_slots(self.slots, claims, self._turn, self.memory_bytes)
         effects: list[Effect] = []
         for step in self._steps():
-            # An idle step keeps no slot from others, but its leader may go on counting on its own.
+            # An idle step reserves no slots, but its leader keeps its grant.
             slots = granted.get(step.number, 0 if self.rests_for(step) else step.granted)
             if step.number in claims or slots == 0:
                 if slots != step.granted and step.orphaned_at is None:

@@ -184,7 +184,7 @@ class TaskHost:
         return self._take_effects()
 
     def disown(self, leader: PeerId, reason: str, now: float) -> list[Effect]:
-        """End the steps that may run any function, of a leader that is of this device's person no more."""
+        """End a leader's steps that may run any function, since it no longer has the same owner."""
         found = [step for (by, _), step in self._steps.items() if by == leader and step.opened.any_function]
         return [effect for step in found for effect in self.refuse(step.number, reason, now)]
 
@@ -279,7 +279,7 @@ class TaskHost:
         return step
 
     def _adopt(self, step: HostedStep, leader: PeerId, opened: OpenStep, buffers: Sequence[Buffer], now: float) -> None:
-        """Go on with an orphan for the new leader, with the batches that it adopts and no others."""
+        """Continue an orphan under the new leader, with only the batches it adopts."""
         changed = (step.leader == self.me) != (leader == self.me) or step.opened.any_function
         needed = opened.needed if changed else [*dict.fromkeys((*step.opened.needed, *opened.needed))]
         unwanted = keep_adopted(step, opened)
@@ -351,13 +351,13 @@ class TaskHost:
         return self._take_effects()
 
     def limit(self, slots: int, now: float) -> list[Effect]:
-        """Run only so many tasks at the same time."""
+        """Limit the number of concurrent tasks."""
         self.slot_grants.limit(slots)
         self._share(now)
         return self._take_effects()
 
     def tick(self, now: float) -> list[Effect]:
-        """End orphans that are due, and share the slots out anew."""
+        """End expired orphans and redistribute the slots."""
         self.slot_grants.tick(now)
         for orphan in self._orphans.take_due(now):
             self._end(orphan, cancel=orphan.busy)

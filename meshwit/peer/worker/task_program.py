@@ -18,7 +18,7 @@ from meshwit.plugins.registry import Registry
 from meshwit.surroundings import Surroundings
 
 SURROUNDED_MAX: Final = 1000
-"""Jobs whose surroundings are remembered; those that opened a step last stay."""
+"""Number of jobs whose environment is kept; those that opened a step most recently stay."""
 
 
 class StepRefusedError(Exception):
@@ -26,11 +26,11 @@ class StepRefusedError(Exception):
 
 
 class TaskProgram(msgspec.Struct, frozen=True):
-    """Fields that `exec.pool` hands to worker processes, and the name of the outermost activity, for people.
+    """The fields that `exec.pool` passes to worker processes, and the outermost activity's name for display.
 
     Attributes:
-        tenant: the Python program whose worker processes run it, see `exec.pool_dispatch`; may be empty.
-        tasks_max: of one of these processes; 0 for any number.
+        tenant: the Python caller whose worker processes run it (see `exec.pool_dispatch`); may be empty.
+        tasks_max: task limit per process; 0 for none.
     """
 
     fields: dict[str, Any]
@@ -71,18 +71,18 @@ class TaskPrograms:
         self._surroundings: dict[str, Surroundings] = {}
 
     def surround(self, job: str, surroundings: Surroundings) -> None:
-        """Give further steps of a job that this peer leads the surroundings of a command, over earlier ones."""
+        """Apply a command's environment to later steps of a job led here, overriding earlier ones."""
         earlier = self._surroundings.pop(job, surroundings)
         self._surroundings[job] = Surroundings(earlier.variables | surroundings.variables, surroundings.umask)
         if len(self._surroundings) > SURROUNDED_MAX:
             del self._surroundings[next(iter(self._surroundings))]
 
     def make(self, opened: OpenStep, buffers: Sequence[Buffer], *, own: bool, same_person: bool = False) -> TaskProgram:
-        """Make the program of a step.
+        """Build a step's program.
 
         Args:
             own: this peer leads it.
-            same_person: a device of this one's person leads it.
+            same_person: its leader has the same owner as this device.
 
         Raises:
             StepRefusedError, CodecError, OSError: the step cannot run here.
@@ -113,9 +113,9 @@ class TaskPrograms:
         return TaskProgram(fields, activity)
 
     def _rights(self, opened: OpenStep, *, own: bool, same_person: bool) -> dict[str, Any]:
-        """What tasks may do here, by whose device leads them: the table in docs/mesh.md#persons.
+        """Task permissions, based on who owns the leader; see the table in docs/mesh.md#persons.
 
-        A sandbox for the code of other people would be one more right, without `pickles`.
+        A sandbox for other users' code would be one more permission, without `pickles`.
         """
         any_function = opened.any_function and (own or same_person)
         return {

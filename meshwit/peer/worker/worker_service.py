@@ -41,7 +41,7 @@ Fetch = Callable[[Sequence[BlobRef], Sequence[PeerId]], Awaitable[str]]
 """Fetches blobs from the peers that have them; returns why that failed, or an empty string."""
 DISOWNED = "runs arbitrary code only for its owner, and is no longer yours: `meshwit mine` links the devices again"
 BEGUN_AFTER_S = 0.002
-"""Delay before a leader hears that a batch has begun. Results of short ones come first, and say so by themselves."""
+"""Delay before reporting that a batch started. A short batch's results arrive first and make the report unnecessary."""
 WARM_AFTER_S = 0.1
 """Delay before killed worker processes are replaced; they are gone by then."""
 
@@ -77,20 +77,20 @@ class TaskPool(Protocol):
 
 
 class WorkerService:
-    """Works for all leaders. To be made on the running loop.
+    """Runs tasks for all leaders. Create it on the running loop.
 
     Args:
         me: this peer.
-        pool: runs the tasks; entered and left by its owner.
+        pool: runs the tasks; its owner enters and exits it.
         codec: knows all types of the registry.
-        software: versions of the packages that the registry's controllers come from.
+        software: package versions of the registry's controllers.
         fetch: fetches blobs.
         send: sends a message to a leader.
         functions: packages whose functions tasks may call by name.
-        pickles: tasks may bring pickles, which can run any code.
-        bytes_of: bytes of a blob that is here. Raises OSError.
-        package_change: how the packages of these controllers changed since they were loaded; empty if they did not.
-        is_own: true for other devices of this one's person: their steps may run any function and pickle.
+        pickles: tasks may carry pickles, which can run arbitrary code.
+        bytes_of: reads a local blob. Raises OSError.
+        package_change: how these controllers' packages changed since loading; empty if unchanged.
+        is_own: true for same-owner devices, whose steps may run any function and pickle.
     """
 
     def __init__(
@@ -164,7 +164,7 @@ class WorkerService:
         self.feed()
 
     def disown(self, leader: PeerId) -> None:
-        """Run no more code of a leader that is of this device's person no more."""
+        """Stop running code from a leader that no longer has the same owner."""
         self._perform(self.host.disown(leader, DISOWNED, self._loop.time()))
         self.feed()
 
@@ -191,13 +191,13 @@ class WorkerService:
         self.feed()
 
     def limit(self, slots: int) -> int:
-        """Run only so many tasks at the same time from now on; returns how many these are."""
+        """Limit the number of concurrent tasks; return the effective limit."""
         self._perform(self.host.limit(slots, self._loop.time()))
         self.feed()
         return self.host.slot_grants.slots
 
     def beat(self) -> None:
-        """Send heartbeats to leaders, and share the slots out anew."""
+        """Send heartbeats to leaders and redistribute the slots."""
         leaders = self.host.leaders()
         told = self._told_fractions() if leaders != [self._me] else {}
         printed: dict[PeerId, list[PrintedLines]] = {}
@@ -210,7 +210,7 @@ class WorkerService:
         self.feed()
 
     def _told_fractions(self) -> dict[PeerId, list[ToldFraction]]:
-        """What running tasks say of how far they are, by the leader that they are for."""
+        """Progress reported by running tasks, by leader."""
         found: dict[PeerId, list[ToldFraction]] = {}
         for lane in self._pool.lanes(str):
             step = self.host.hosted(int(lane.activity)) if lane.fraction is not None else None
@@ -352,7 +352,7 @@ class WorkerService:
     def _results(self, results: BatchResults) -> None:
         unstartable = [each for each in results.failures.values() if each.kind == "unstartable"]
         if unstartable:
-            # A fault of this device and of no item; other devices may not have it.
+            # A device error, not an item error; other devices may not have it.
             cause = unstartable[0].traceback.strip().rpartition("\n")[2]
             step = self.host.batches.step_number(results.batch_id)
             self._refuse(step, ": ".join(filter(None, [unstartable[0].message, cause])))
@@ -375,7 +375,7 @@ class WorkerService:
         self.feed()
 
     def _count_ended(self, number: int, count: int, *, over: bool = False) -> None:
-        """Count ended items of a batch, which is over with its last one."""
+        """Count a batch's finished items; the last one completes the batch."""
         left = self._left.get(number, 0) - count
         if over or left <= 0:
             self._forget(number)
@@ -385,7 +385,7 @@ class WorkerService:
 
     def _forget(self, batch: int) -> None:
         self._begun_lately.pop(batch, None)
-        if self._telling_begun is not None and not self._begun_lately:  # else it would tell the next batch too soon
+        if self._telling_begun is not None and not self._begun_lately:  # or the next batch would be reported too early
             self._telling_begun.cancel()
             self._telling_begun = None
         self._left.pop(batch, None)

@@ -1,4 +1,5 @@
-"""Reads `.blend` files without Blender: which version saved one (newer ones open it), and which texts stand in it."""
+"""Read `.blend` files without Blender: the version that saved them (newer ones can open them) and the strings they
+contain."""
 
 from __future__ import annotations
 
@@ -26,13 +27,13 @@ _CHUNK_BYTES: Final = 1 << 22
 
 
 def version_of(blend: Path) -> tuple[int, int]:
-    """The version, such as (3, 4). Raises ValueError if it is no `.blend` file, and OSError."""
+    """The version, such as (3, 4). Raises ValueError if it is not a `.blend` file, and OSError."""
     with blend.open("rb") as file:
         return version_in(file, blend.name)
 
 
 def version_in(file: IO[bytes], name: str) -> tuple[int, int]:
-    """The version of an open file, which can seek and has this name for people. Raises as `version_of`."""
+    """The version of an open, seekable file; `name` is for messages. Raises as `version_of`."""
     try:
         with _plain(file) as plain:
             found = _HEAD.match(plain.read(_HEAD_BYTES))
@@ -45,7 +46,7 @@ def version_in(file: IO[bytes], name: str) -> tuple[int, int]:
 
 
 def texts_in(blends: Iterable[Path], texts: Collection[str]) -> set[str]:
-    """Those of some texts that stand in one of these files. Raises OSError."""
+    """The given strings that occur in any of these files. Raises OSError."""
     wanted = {text: text.encode() for text in texts if text}
     longest = max(map(len, wanted.values()), default=0)
     found: set[str] = set()
@@ -73,6 +74,6 @@ def _plain(file: IO[bytes]) -> IO[bytes]:
 
 
 def _damages() -> tuple[type[Exception], ...]:
-    """What reading a damaged file raises."""
+    """The exceptions raised when reading a corrupt file."""
     libraries = {"zstandard": zstandard, "compression.zstd": _standard_zstd}
     return EOFError, gzip.BadGzipFile, *(each.ZstdError for name, each in libraries.items() if is_installed(name))

@@ -1,7 +1,7 @@
-"""The Blenders of this device: the installed programs, and the `bpy` package. Chooses one for a scene, and asks it.
+"""Find the local Blender installations (programs and the `bpy` package), choose one for a scene, and call it.
 
-A worker process keeps one open, with factory settings. Scripts and drivers of a scene run in it only if its artist
-wants that.
+Each worker process keeps one running with factory settings. A scene's scripts and drivers run only if the user
+allows it.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ INSTALL: Final = f"install Blender (blender.org), or on Python 3.11 or 3.13: {in
 _HOST: Final = Path(__file__).with_name("inside") / "host.py"
 _OPTIONS: Final = ("--background", "--factory-startup", "--disable-autoexec", "--python-exit-code", "1", "--python")
 _SURVEY: Final = "blender-1"
-"""Name of what the Blenders said; another one if `inside.survey` tells more."""
+"""Cache key of the survey results; change it when `inside.survey` reports more."""
 _SURVEY_S: Final = 120.0
 _LOOKING: Final = threading.Lock()
 _DRIVER_FILES: Final = ("/etc/ld.so.cache", "/dev/dri")
@@ -54,11 +54,11 @@ _DRIVER_FILES: Final = ("/etc/ld.so.cache", "/dev/dri")
 
 
 class Blender(NamedTuple):
-    """A Blender of this device.
+    """A local Blender installation.
 
     Attributes:
         version: (5, 0, 1).
-        features: what it was built with, of those in `inside.survey`.
+        features: its build features, among those in `inside.survey`.
     """
 
     version: tuple[int, ...]
@@ -67,7 +67,7 @@ class Blender(NamedTuple):
 
     @property
     def number(self) -> str:
-        """Its version as people write it."""
+        """The version as a string."""
         return ".".join(map(str, self.version))
 
     @property
@@ -77,7 +77,7 @@ class Blender(NamedTuple):
 
     @property
     def name(self) -> str:
-        """For messages."""
+        """The name shown in messages."""
         return f"Blender {self.number}"
 
 
@@ -137,20 +137,20 @@ def ask_blender(
     scripts: bool = False,
     **arguments: Any,
 ) -> Any:
-    """Ask the Blender for a scene.
+    """Call a function in the Blender that suits a scene.
 
     Args:
-        blend: its file, which becomes the first argument; None for the oldest, whose files most devices can open.
+        blend: the scene file, passed as first argument; None uses the oldest Blender, whose files most devices open.
         call: a function of `inside`, as `module.function`.
-        version: the least that will do; that of the file if None.
-        root: folder with all files that the scene may use, if it comes from another device.
-        needs: features that it must have.
-        scripts: Python code of the scene runs.
-        arguments: of the call.
+        version: minimum version; the file's if None.
+        root: for a remote scene, the folder with all files it may use.
+        needs: required features.
+        scripts: run the scene's Python code.
+        arguments: the call's arguments.
 
     Raises:
-        ValueError: something about the scene, for its artist.
-        RuntimeError: Blender failed, or there is none that opens the file.
+        ValueError: a problem with the scene, worded for the user.
+        RuntimeError: Blender failed, or no installation can open the file.
     """
     blenders = installed_blenders()
     if not blenders:
@@ -173,7 +173,7 @@ class _OpenBlender:
         self._program: OpenProgram | None = None
 
     def ask(self, blender: Blender, environment: dict[str, str] | None, question: list[Any]) -> Any:
-        """The value of a call: its function, its arguments, and the root."""
+        """Run a request (function, arguments and root) and return its value."""
         environment = dict(os.environ) if environment is None else environment  # it differs from job to job
         try:
             if self._program is None or self._started != (blender, environment):
@@ -198,7 +198,7 @@ class _OpenBlender:
             raise RuntimeError(f"{expected.name} was replaced by {version}: restart the peer or the command")
 
     def close(self) -> None:
-        """End it."""
+        """Stop Blender."""
         if self._program is not None:
             self._program.close()
             self._program = None
@@ -206,12 +206,12 @@ class _OpenBlender:
 
 _OPEN: Final = _OpenBlender()
 close_blender: Final = _OPEN.close
-"""Ends the Blender that this process has open; the next question starts another."""
+"""Stops this process's Blender; the next request starts a new one."""
 atexit.register(close_blender)
 
 
 def host_command(command: Command, script: Path = _HOST) -> list[str]:
-    """The command with which a Blender runs a script that answers questions."""
+    """The command that runs a request-serving script in Blender."""
     return [sys.executable, str(script)] if command[0] == sys.executable else [*command, *_OPTIONS, str(script)]
 
 

@@ -1,6 +1,6 @@
-"""Chooses the version of Blender that renders a scene: its own, or the next newer one that some device has.
+"""Choose the Blender version for a scene: the one that saved it, or the next newer one on any device.
 
-Usually all frames come from one version, since others may draw the same scene in another way, and a film would flicker.
+All frames normally use one version, since versions may render differently and make a video flicker.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from meshwit.plugins.blender.blenders import INSTALL
 
 _VERSION: Final = re.compile(r"blender\.(\d+)\.(\d+)")
 DRAWN_BY_DEVICE: Final = frozenset({"eevee", "workbench"})
-"""Engines that an installed Blender lacks for want of a graphics device."""
+"""Engines that are unavailable without a GPU."""
 Version = tuple[int, int]
 
 

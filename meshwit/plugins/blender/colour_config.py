@@ -57,10 +57,10 @@ def _with_tables(config: Path) -> list[Path]:
 
 
 def environment_for(root: Path | None) -> dict[str, str] | None:
-    """The environment of the Blender that opens a scene from another device, None for one of this device.
+    """Blender's environment for a remote scene; None for a local one.
 
     Raises:
-        ValueError: the configuration lies outside of the scene's folder.
+        ValueError: the configuration is outside the scene's folder.
     """
     if root is None:
         return None

@@ -1,4 +1,4 @@
-"""The controller Render: renders `.blend` files with Blender, under WitEngine's names."""
+"""The Render controller: renders `.blend` files with Blender, using WitEngine's names."""
 
 from __future__ import annotations
 
@@ -67,10 +67,10 @@ def _task_work(task: Any) -> float:
 
 
 class Render(Controller):
-    """Videos and still images of `.blend` files. `Render.Scene` bakes simulations.
+    """Videos and still images from `.blend` files. `Render.Scene` bakes simulations.
 
-    Frames are sampled and denoised as the scene says. Tiles have neither noise threshold nor denoiser, which would read
-    across their edges; they need no overlap.
+    Frames use the scene's sampling and denoising settings. Tiles skip the noise threshold and denoiser, which would
+    read across their edges, so they need no overlap.
     """
 
     types = TYPES
@@ -96,7 +96,7 @@ class Render(Controller):
     def DemoScene(
         self, context: Context, frames: Int = 48, width: Int = 320, height: Int = 180, samples: Int = 16
     ) -> RenderSceneRef:
-        """A small animated scene for trials: balls run through a golden ring, in frames 1 to `frames`."""
+        """A small animated test scene: balls pass through a golden ring, in frames 1 to `frames`."""
         if not 2 <= frames <= FRAME_MAX:
             raise ValueError(f"frames must be from 2 to {FRAME_MAX}, got {frames}")
         _checked(samples=samples, width=width, height=height)
@@ -242,9 +242,9 @@ class Render(Controller):
         resolutionY: Int = 0,
         denoise: Bool = False,
     ) -> RenderOptions:
-        """Render settings: format PNG or JPEG; engine Cycles, Eevee or Workbench; 0 for the setting of the file.
+        """Render settings: format PNG or JPEG; engine Cycles, Eevee or Workbench; 0 uses the file's setting.
 
-        With `denoise` whole frames are denoised, also where the file does not say so.
+        `denoise` denoises whole frames even if the file does not enable it.
         """
         _checked(samples=samples, width=resolutionX, height=resolutionY)
         kind, drawn_by = _one_of("format", format, FORMATS), _one_of("engine", engine, ENGINES)
@@ -252,7 +252,7 @@ class Render(Controller):
 
     @activity(inline=True, name="TileOptions")
     def tile_options(self, overlapPx: Int = 0, blendMode: String = "CenterPriorityCrop") -> TileOptions:
-        """An overlap for tiles, without effect: tiles are exact parts of the frame. For scripts that set one."""
+        """Tile overlap, accepted for scripts that set it. It has no effect: tiles are exact parts of the frame."""
         if not 0 <= overlapPx <= engine.SIZE_MAX:
             raise ValueError(f"overlapPx must be from 0 to {engine.SIZE_MAX}, got {overlapPx}")
         return TileOptionsValue(overlapPx, _one_of("blendMode", blendMode, BLEND_MODES))
@@ -274,7 +274,7 @@ class Render(Controller):
 
     @activity(name="RenderResult")
     def result(self, index: Int, image: Image) -> RenderResult:
-        """An image from elsewhere as the rendered frame `index`, to be collected with others."""
+        """Wraps an existing image as rendered frame `index`, to be collected with others."""
         width, height = load_image(image).size
         return RenderResultValue(index, index, image, 0, 0, width, height)
 

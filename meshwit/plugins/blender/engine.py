@@ -1,7 +1,7 @@
-"""Renders frames and tiles of a `.blend` file to plain pictures. `inside.pictures` is the part that Blender runs.
+"""Render frames and tiles of a `.blend` file to plain images. `inside.pictures` is the part that runs in Blender.
 
-Measured on one core of an EPYC with the demo scene at 16 samples: a frame of 160 x 90 pixels 0.6 s, of 320 x 180 1.7 s,
-the fixed cost of a frame 0.02 s.
+Measured on one EPYC core with the demo scene at 16 samples: 0.6 s per frame at 160 x 90 pixels, 1.7 s at 320 x 180,
+and a fixed cost of 0.02 s per frame.
 """
 
 from __future__ import annotations

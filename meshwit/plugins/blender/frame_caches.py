@@ -1,6 +1,6 @@
-"""Sends the baked caches of a scene by the frame: in parts, of which a device gets those that its frames read.
+"""Split a scene's baked caches into parts, so that each device receives only those its frames read.
 
-The scene has an empty file in the place of each, since Blender looks only once which there are.
+The scene has an empty placeholder for each cache file, since Blender lists them only once.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from meshwit.plugins.blender.scene_archive import add_file
 from meshwit.plugins.blender.scene_types import CacheReadValue
 
 PART_BYTES: Final = 1 << 20
-"""Size at which a part is full, since each is asked for. Caches that are smaller in all travel with the scene."""
+"""Target size of a part, since each costs a request. Caches smaller than this in total are sent with the scene."""
 
 
 class CacheParts(msgspec.Struct, frozen=True):
@@ -55,16 +55,16 @@ class CacheParts(msgspec.Struct, frozen=True):
 
 
 def numbered(contents: Mapping[Path, Path]) -> list[Path]:
-    """The cache files that frames read by their numbers, in the order of these; none if all are small."""
+    """The numbered cache files that frames read, in numeric order; empty if all are small."""
     found = sorted((number, file) for file in contents if (number := cache_number(file.name)[1]))
     is_large = sum(contents[file].stat().st_size for _, file in found) >= PART_BYTES
     return [file for _, file in found] if is_large else []
 
 
 def packed(files: Sequence[Path], contents: Mapping[Path, Path], blobs: BlobSource) -> Iterator[tuple[Blob, list[str]]]:
-    """Parts with these files, each with the places of its own. Raises OSError.
+    """Pack files into parts, each with its files' paths. Raises OSError.
 
-    A large file is a part by itself, so that it lies on a disk once. Equal ones give the same part again.
+    A large file gets its own part, so it is stored only once per disk. Identical files produce the same part.
     """
     sizes = {file: contents[file].stat().st_size for file in files}
     small = [file for file in files if sizes[file] < PART_BYTES]

@@ -1,4 +1,4 @@
-"""The files of a frame as one file: the picture itself, or an archive if there are several."""
+"""Bundle a frame's files into one: the image itself, or an archive if there are several."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _LIST: Final = "files"
 
 
 def as_one(files: Sequence[SceneFileValue], blobs: BlobSource, *, named: bool = False) -> Blob:
-    """One file for all; with `named` always an archive, which has their names. Raises OSError."""
+    """Bundle the files; `named` forces an archive, which keeps their names. Raises OSError."""
     if len(files) == 1 and not named:
         picture: Blob = files[0].content
         return picture
@@ -32,7 +32,7 @@ def as_one(files: Sequence[SceneFileValue], blobs: BlobSource, *, named: bool = 
 
 
 def taken_apart(one: Blob, folder: str, name: str, blobs: BlobSource) -> list[SceneFileValue]:
-    """The files of a frame; the picture has that folder and name. Raises ValueError and OSError."""
+    """Unbundle a frame's files; a bare image gets the given folder and name. Raises ValueError and OSError."""
     if one.media_type != ARCHIVE:
         return [SceneFileValue(folder, name, one)]
     try:

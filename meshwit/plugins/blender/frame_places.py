@@ -1,4 +1,4 @@
-"""The files of rendered frames: where the scene wants them, and known again when the scene is rendered once more."""
+"""Resolve the output paths of rendered frames, and recognize existing frames on a re-render."""
 
 from __future__ import annotations
 
@@ -12,27 +12,28 @@ from typing import Any, Final
 from meshwit.plugins.blender.inside.file_names import BLEND_NAME
 
 RECORD: Final = ".meshwit-frames.json"
-"""Beside the frames: what each was made from, by file name. Each line is a JSON object that adds to those before."""
+"""Stored next to the frames: the source of each, by file name. Each line is a JSON object that extends the earlier
+ones."""
 _FORMATS: Final = (
     "png jpe?g exr tiff? webp bmp tga hdr dpx cin jp2 j2c rgb iris "
     "mp4 m4v mkv mov avi webm mpe?g m2v dvd vob ogv ogg flv dv ts"
 )
 _PICTURE: Final = re.compile(rf"[^.].*(\.({'|'.join(_FORMATS.split())})|\d[^.]*)", re.IGNORECASE | re.DOTALL)
-"""Names of pictures and films. Without extension they have the number of the frame, and no dot after it."""
+"""Image and video file names. Those without an extension have a frame number with no dot after it."""
 _DRIVE: Final = re.compile(r"[A-Za-z]:[\\/]")
 
 
 class FramePlaces:
-    """Places on the artist's device for the files that other devices send.
+    """Local paths for the files that other devices send.
 
     Args:
-        home: folder of the scene.
-        folders: those that the scene writes to; `//` is its own. The first one is that of the frames.
-        blend: name of its file, without `.blend`.
-        out: put everything there instead; folders other than the first are made in it.
+        home: the scene's folder.
+        folders: the scene's output folders, the first for frames; `//` is the scene's folder.
+        blend: the scene's file name, without `.blend`.
+        out: write everything here instead; folders after the first become subfolders.
 
     Attributes:
-        frames: folder for the frames of a film, instead of the first one.
+        frames: folder for a video's frames, replacing the first.
     """
 
     def __init__(self, home: Path, folders: Collection[str], out: Path | None = None, blend: str = "") -> None:
@@ -43,7 +44,7 @@ class FramePlaces:
         self.frames: Path | None = None
 
     def place(self, folder: str, name: str) -> Path:
-        """The path of a file. Raises ValueError if the scene writes none there, or it is no picture."""
+        """The path for a file. Raises ValueError if the scene does not write there or it is not an image."""
         parts = PurePosixPath(name.replace("\\", "/").replace(BLEND_NAME, self._blend)).parts
         if folder not in self._folders or not parts or ":" in name or not _PICTURE.fullmatch(parts[-1]):
             raise ValueError(f"the scene writes no file {name!r} to {folder!r}")
@@ -65,11 +66,11 @@ class FramePlaces:
 
 
 class MadeFrames:
-    """The frames in a folder that were made before, and from what.
+    """Previously rendered frames in a folder, and their sources.
 
     Args:
-        folder: of the frames.
-        source: names scene and settings of the present run.
+        folder: the frames' folder.
+        source: identifies the scene and settings of this run.
     """
 
     def __init__(self, folder: Path, source: str) -> None:
@@ -82,7 +83,7 @@ class MadeFrames:
                     self._made |= json.loads(line)
 
     def is_made(self, path: Path) -> bool:
-        """True if the frame lies there and was made from the same scene with the same settings."""
+        """True if the frame exists and was rendered from the same scene and settings."""
         return self._made.get(path.name) == self._source and path.is_file()
 
     def made(self, path: Path) -> None:

@@ -43,7 +43,7 @@ def frames(results: Sequence[RenderResultValue | None], blobs: BlobSource) -> li
 
 
 def tell_of_versions(results: Iterable[RenderResultValue]) -> None:
-    """Prints that several versions of Blender have rendered: their pixels may differ."""
+    """Warn if several Blender versions rendered the frames: their pixels may differ."""
     versions = sorted({result.blender for result in results} - {""})
     if len(versions) > 1:
         print(

@@ -1,8 +1,8 @@
-"""Packs a `.blend` file with all files that it uses, so that it renders on another device as at home.
+"""Pack a `.blend` file with its dependencies, so that it renders the same on another device.
 
-The archive keeps each file at its place in the tree of folders. So relative paths lead to it, also those inside of
-linked libraries, and those of sequences and caches that Blender cannot pack itself. Absolute paths of the scene are
-made relative first. Equal files give equal bytes: an archive crosses once to each device.
+The archive preserves the folder tree, so relative paths still resolve, including those in linked libraries and those
+of sequences and caches that Blender cannot pack. The scene's absolute paths are made relative first. Archives are
+reproducible, so each is sent to a device only once.
 """
 
 from __future__ import annotations
@@ -28,17 +28,17 @@ from meshwit.plugins.blender.projects import find_project
 from meshwit.plugins.unpacking import unpack
 
 MAIN: Final = "scene"
-"""Member with the place of the `.blend` file in the archive."""
+"""Archive member holding the path of the `.blend` file."""
 APART: Final = "apart"
-"""Member that lists files which travel by themselves, with the hashes of their blobs."""
+"""Archive member listing the files sent separately, with their blob hashes."""
 CACHES: Final = "caches"
-"""Member that tells which cache files travel by the frame; these are empty in the archive."""
+"""Archive member listing the cache files sent per frame; these are empty in the archive."""
 _TIME: Final = (1980, 1, 1, 0, 0, 0)
 _PRESSED_MAX: Final = 1 << 20
-"""Size of a file that is not worth compressing: such ones mostly are already, and travel once."""
+"""Larger files are not compressed: most already are, and they are sent only once."""
 SHOWN_MAX: Final = 8
 BESIDE_MAX: Final = 20_000
-"""Files below the folder of a scene that are looked at where no Blender can say which ones it uses."""
+"""Maximum files scanned below a scene's folder when no Blender is available to list its dependencies."""
 
 
 class UsedFiles(NamedTuple):
@@ -56,7 +56,7 @@ class UsedFiles(NamedTuple):
 
     @property
     def changes(self) -> bool:
-        """True if the `.blend` file alone is not what other devices need."""
+        """True if other devices need more than the unmodified `.blend` file."""
         return bool(self.files or self.absolute or self.unbaked or self.colours)
 
 
@@ -139,9 +139,9 @@ def bake_archive(archive: Path, target: Path, lay_out: Callable[[str, Path], Non
 
 
 def named_beside(blend: Path) -> list[Path]:
-    """Files below the folder of a scene whose names stand in it, without asking Blender. Raises OSError.
+    """Find files below a scene's folder whose names occur in it, without Blender. Raises OSError.
 
-    Of a sequence the scene names one file, of tiles their common name: the others differ in digits only.
+    A scene names one file of a sequence, or the common name of tiles; the others differ only in digits.
     """
     found = (each for each in blend.parent.rglob("*") if each != blend and each.is_file())
     shown = (each for each in found if not is_hidden(each, blend.parent))
@@ -162,13 +162,13 @@ def write_archive(
     caches: bytes = b"",
     colours: str = "",
 ) -> None:
-    """Write an archive of a scene and the files that it uses. Raises OSError.
+    """Write an archive of a scene and its files. Raises OSError.
 
     Args:
         files: the scene comes first.
-        copies: of some files, whose content is taken instead.
-        apart: files that travel by themselves, with the hashes of their blobs.
-        caches: tells what travels by the frame, see `frame_caches`.
+        copies: replacements for the content of some files.
+        apart: files sent separately, with their blob hashes.
+        caches: the files sent per frame; see `frame_caches`.
         colours: see `colour_config.PLACE`.
     """
     with zipfile.ZipFile(target, "w", zipfile.ZIP_STORED, allowZip64=True) as archive:
@@ -184,7 +184,7 @@ def write_archive(
 
 
 def add_file(archive: zipfile.ZipFile, name: str, content: Path) -> None:
-    """Add a file so that equal ones give equal bytes. Raises OSError."""
+    """Add a file reproducibly. Raises OSError."""
     entry = zipfile.ZipInfo(name, _TIME)
     if content.stat().st_size < _PRESSED_MAX:
         entry.compress_type = zipfile.ZIP_DEFLATED
@@ -220,10 +220,10 @@ def digest_of(files: Iterable[Path], colours: str) -> str:
 
 
 def unpacked_scene(archive: Path, folder: Path, lay_out: Callable[[str, Path], None]) -> Path:
-    """The `.blend` file of an archive, unpacked into a folder once for all worker processes.
+    """Unpack an archive once for all worker processes and return its `.blend` file.
 
     Args:
-        lay_out: puts the file with a hash, which travelled by itself, to a path.
+        lay_out: places a separately sent file, given by hash, at a path.
 
     Raises:
         OSError, ValueError: it cannot be unpacked.

@@ -1,4 +1,4 @@
-"""The script types of scenes that are rendered as they say."""
+"""Script types for rendering scenes with their own settings."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from meshwit.plugins.structs import StructType
 
 
 class SceneSettingsValue(msgspec.Struct, frozen=True):
-    """Settings that replace those of a file.
+    """Overrides for a file's settings.
 
     Attributes:
         scene: its name; empty for the active one.
-        camera: its name; empty for those that the scene chooses.
-        percent: of the scene's size.
-        samples: of Cycles; 0 for the scene's.
-        blender: version that renders, such as `4.2`; empty for that of the file, or the next newer one.
-        needs: features that it must have, see `ScenePlanValue`.
-        scripts: Python code of the scene runs, which needs a device of the artist's own.
+        camera: its name; empty for the scene's choice.
+        percent: percentage of the scene's size.
+        samples: Cycles samples; 0 for the scene's setting.
+        blender: version to render with, such as `4.2`; empty for the file's version or the next newer one.
+        needs: required features; see `ScenePlanValue`.
+        scripts: run the scene's Python code; only on the user's own devices.
     """
 
     scene: String = ""
@@ -33,9 +33,9 @@ class SceneSettingsValue(msgspec.Struct, frozen=True):
 
 
 class CacheReadValue(msgspec.Struct, frozen=True):
-    """Numbered files of caches that a frame reads: from its own number plus `before` to that plus `after`.
+    """The numbered cache files that a frame reads: from its number plus `before` to its number plus `after`.
 
-    No number lies below `first` or above `last`. Where there is no file of a number, those next to it are read.
+    Numbers are limited to `first` through `last`. If a number has no file, its neighbours are read.
     """
 
     before: Int
@@ -48,21 +48,21 @@ CacheReadCollection = Annotated[list[CacheReadValue], Script("CacheReadCollectio
 
 
 class ScenePlanValue(msgspec.Struct, frozen=True):
-    """What rendering a scene means.
+    """A scene's render plan.
 
     Attributes:
-        frames: their numbers, and `names` their files in the first of the folders.
-        folders: that the scene writes to; `//` is that of the scene.
-        overwrite: false if frames that are there stay.
-        needs: features of Blender that the scene uses, as in the capability `blender.4.2.denoiser`.
-        engine: Blender's name for it.
-        missing: files that the scene uses and that were not sent with it.
-        film: name of the file if the scene writes a film, which `Render.Film` makes of the frames.
-        unbaked: simulations that `Render.Bake` has to bake before.
-        scripts: Python code of the scene, which runs only as `SceneSettings` says.
-        uncut: why its frames cannot be made in parts; empty if they can, see `Render.ScenePart`.
-        reads: what each frame reads of the caches; empty if it may read all.
-        samples: of Cycles; 0 for other engines.
+        frames: frame numbers; `names` holds their files in the first folder.
+        folders: output folders; `//` is the scene's folder.
+        overwrite: false if existing frames are kept.
+        needs: Blender features used, as in the capability `blender.4.2.denoiser`.
+        engine: Blender's name for the engine.
+        missing: files that the scene uses but that were not sent.
+        film: the file name if the scene writes a video, which `Render.Film` encodes from the frames.
+        unbaked: simulations that `Render.Bake` must bake first.
+        scripts: the scene's Python code, which runs only if `SceneSettings` allows it.
+        uncut: why frames cannot be split; empty if they can. See `Render.ScenePart`.
+        reads: the cache files each frame reads; empty if it may read all.
+        samples: Cycles samples; 0 for other engines.
     """
 
     scene: String

@@ -1,4 +1,5 @@
-"""The controller Scenes: sends `.blend` files, also from devices without Blender, and renders them as they say."""
+"""The Scenes controller: sends `.blend` files, even from devices without Blender, and renders them with their own
+settings."""
 
 from __future__ import annotations
 
@@ -47,17 +48,18 @@ _SETTINGS = SceneSettingsValue()
 
 
 class Scenes(Controller):
-    """Renders Blender scenes as they say: their formats, views, region, sequencer, compositor and names of files."""
+    """Renders Blender scenes with their own formats, views, region, sequencer, compositor and file names."""
 
     prefix = "Render"
     types = SCENE_TYPES
 
     @activity(local=True, volatile=True)
     def Scene(self, context: Context, path: String, ignoreMissing: Bool = False) -> RenderSceneRef:
-        """A `.blend` file on the leading device, from an allowed folder, with all files that it uses.
+        """A `.blend` file from an allowed folder on the leading device, with all files it uses.
 
-        Textures, sequences, movies, libraries and caches travel with it. It fails if one is missing, unless
-        `ignoreMissing` is true. Without Blender on this device only files below its folder travel, and packed ones.
+        Textures, sequences, movies, libraries and caches are sent with it. Fails if one is missing, unless
+        `ignoreMissing` is true. Without Blender on this device, only packed files and files below its folder are
+        sent.
         """
         file = existing_file(context, path)
         check_blend_file(file, file.name)
@@ -85,17 +87,17 @@ class Scenes(Controller):
         files: BlobCollection | None = None,
         camera: String = "",
     ) -> ScenePlan:
-        """The frames of a scene, where they go, and what a device needs for them.
+        """A scene's frames, output paths and device requirements.
 
-        Without `name` it is the active scene of the file, without `frames` they are those of the scene. `files` are
-        large ones that travel beside the scene.
+        `name` defaults to the file's active scene, and `frames` to the scene's frames. `files` are large files sent
+        separately.
         """
         blend, root = stored_scenes.unpacked(scene, files or (), context.cache)
         return planned(blend, name, frames or (), camera, root)
 
     @activity(requires="blender", cores=ALL_CORES)
     def Bake(self, context: Context, scene: Blob, name: String = "", files: BlobCollection | None = None) -> Blob:
-        """A scene with its simulations baked, which needs the same `files`."""
+        """The scene with its simulations baked. The result needs the same `files`."""
         return stored_scenes.baked(stored_scenes.StoredScene(scene, files or []), name, context.blobs, context.cache)
 
     @activity(requires="blender", cores=ALL_CORES)
@@ -107,7 +109,7 @@ class Scenes(Controller):
         settings: SceneSettings = _SETTINGS,
         files: BlobCollection | None = None,
     ) -> SceneFileCollection:
-        """All files that Blender writes for a frame, as the scene says."""
+        """All files that Blender writes for a frame, using the scene's settings."""
         return _files(context, scene, files, settings, "scene_frames.frame_files", frame=frame)
 
     @activity(requires="blender", cores=ALL_CORES)
@@ -119,7 +121,7 @@ class Scenes(Controller):
         settings: SceneSettings = _SETTINGS,
         files: BlobCollection | None = None,
     ) -> Blob:
-        """The files of `Render.SceneFrame` as one: the picture, or an archive if there are several."""
+        """The output of `Render.SceneFrame` as one file: the image, or an archive if there are several."""
         return frame_files.as_one(self.SceneFrame(context, scene, frame, settings, files), context.blobs)
 
     @activity(requires="blender", cores=ALL_CORES)
@@ -134,9 +136,9 @@ class Scenes(Controller):
         files: BlobCollection | None = None,
         samples: Bool = False,
     ) -> Blob:
-        """One of `count` parts of a large frame, from number 0 on, for `Render.SceneOfParts`.
+        """One of `count` parts of a large frame, numbered from 0, for `Render.SceneOfParts`.
 
-        A part is a strip of the picture, or with `samples` some samples of the whole picture.
+        A part is a strip of the image or, with `samples`, a subset of the whole image's samples.
         """
         with tempfile.TemporaryDirectory(dir=context.scratch) as folder:
             target = Path(folder) / "part.exr"
@@ -197,13 +199,13 @@ class Scenes(Controller):
         name: String = "",
         files: BlobCollection | None = None,
     ) -> Blob:
-        """The film of a scene from its frames, with its settings and its sound.
+        """Encodes a scene's frames as a video, with the scene's settings and sound.
 
         Args:
-            frames: pictures, in their order.
-            first: number of the first one.
-            step: distance from one number to the next.
-            name: of the scene; empty for the active one.
+            frames: images, in order.
+            first: number of the first frame.
+            step: frame increment.
+            name: the scene's name; empty for the active one.
         """
         if not frames or step < 1:
             raise ValueError(f"a video has at least one frame, in steps of at least 1: got {len(frames)}, step {step}")
@@ -229,10 +231,10 @@ class Scenes(Controller):
         blender: String = "",
         scripts: Bool = False,
     ) -> SceneSettings:
-        """Settings instead of those of the file: names of a scene and a camera, size in percent, samples of Cycles.
+        """Overrides for the file's settings: scene and camera names, size in percent, and Cycles samples.
 
-        `blender` is the version to render with, such as "4.2", if a device has several. With `scripts` Python code of a
-        scene runs, on devices of your own only: `ProcessingOptions(Requires: "mine")`.
+        `blender` selects a version, such as "4.2", if a device has several. `scripts` runs the scene's Python code,
+        only on your own devices: `ProcessingOptions(Requires: "mine")`.
         """
         if not 1 <= percent <= 10_000 or samples < 0:
             raise ValueError(f"percent must be from 1 to 10000 and samples at least 0, got {percent} and {samples}")
@@ -256,7 +258,7 @@ def _files(
 def _ask(
     context: Context, scene: Blob, files: BlobCollection | None, settings: SceneSettings, call: str, **arguments: Any
 ) -> Any:
-    """Ask the Blender that the settings want for a scene."""
+    """Call the Blender version that the settings select for a scene."""
     blend, root = stored_scenes.unpacked(scene, files or (), context.cache, arguments["frame"])
     wanted = msgspec.structs.asdict(settings)
     version = tuple(map(int, filter(None, wanted.pop("blender").split(".")))) or None
@@ -277,6 +279,6 @@ def planned(
 
 
 def media_type(name: str) -> str:
-    """The media type of a picture, by its name."""
+    """An image's media type, from its name."""
     suffix = Path(name).suffix.lower()
     return next((kind for kind, each in SUFFIXES.items() if each == suffix), "application/octet-stream")

@@ -1,7 +1,7 @@
-"""Scenes as blobs: stored with their files on one device, and laid out again on another.
+"""Store a scene and its files as blobs on one device, and restore them on another.
 
-Large files are blobs of their own, so that each crosses once to a device, whatever else of the scene changes. Caches
-cross by the frame, see `frame_caches`. The rest is one archive, which names them.
+Large files are separate blobs, so each is sent to a device once, however the rest of the scene changes. Caches are
+sent per frame; see `frame_caches`. The rest is one archive that references them.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from meshwit.system.shared_files import replace_file
 APART_BYTES: Final = 1 << 20
 """Size from which a file is a blob of its own."""
 APART_MAX: Final = 200
-"""Most of these, since each task names them all. The largest count."""
+"""Maximum number of separate blobs, since each task lists them all. The largest files are chosen."""
 
 
 class StoredScene(NamedTuple):
@@ -47,7 +47,7 @@ class StoredScene(NamedTuple):
         return [[by_hash[part] for part in needed] for needed in self.parts.needed(frames)]
 
     def files_for_cut(self, frames: Sequence[int]) -> list[Blob]:
-        """All blobs for frames that are cut. Blender looks at the frames beside them for the denoiser."""
+        """All blobs needed for split frames. Blender reads the adjacent frames for the denoiser."""
         around = sorted({frame + distance for frame in frames for distance in (-1, 0, 1)})
         return [*self.files, *{each.hash: each for caches in self.caches_for(around) for each in caches}.values()]
 
@@ -105,7 +105,7 @@ def store_whole(
 
 
 def divided(stored: StoredScene, blobs: BlobSource, reads: Sequence[CacheReadValue]) -> StoredScene:
-    """A stored scene with its caches by the frame, as `store_scene` makes it. Raises OSError."""
+    """Split a stored scene's caches by frame, as `store_scene` does. Raises OSError."""
     if not reads or not is_archive(stored.scene.path):
         return stored
     with tempfile.TemporaryDirectory() as folder:
@@ -154,16 +154,16 @@ def unpacked(scene: Blob, files: Sequence[Blob], scratch: Path, frame: int | Non
 
 
 def _lay_out_stored(stored: Mapping[str, Path], hash: str, target: Path) -> None:
-    """Give a stored file its place in the scene."""
+    """Put a stored file at its path in the scene."""
     if hash not in stored:
         raise ValueError(f"the scene comes without its file {target.name}")
     lay_out(stored[hash], target)
 
 
 def _lay_out_caches(root: Path, frame: int, stored: Mapping[str, Path]) -> None:
-    """Give the cache files that a frame reads their places in an unpacked scene, and all others that came along.
+    """Put the cache files that a frame reads, and any others sent with them, into an unpacked scene.
 
-    Raises ValueError if some of them did not come.
+    Raises ValueError if some are missing.
     """
     told = root / CACHES
     if not told.is_file():
@@ -188,7 +188,7 @@ def _lay_out_caches(root: Path, frame: int, stored: Mapping[str, Path]) -> None:
 
 
 def lay_out(content: Path, target: Path) -> None:
-    """Give a file another place: a second name where the disk knows such, else a copy."""
+    """Hard-link a file to the target, or copy it if links are unsupported."""
     target.parent.mkdir(parents=True, exist_ok=True)
     try:
         SYSTEM.hard_link(content, target)

@@ -38,8 +38,8 @@ def checked_blend(blob: BlobHandle) -> BlobHandle:
 
 
 def check_blend_file(file: Path, name: str) -> bool:
-    """Raise ValueError unless a file, with that name for people, begins like a `.blend` file. Returns true for the
-    archive of a scene with its files."""
+    """Raise ValueError unless the file starts like a `.blend` file; `name` is for messages. Return True for a scene
+    archive."""
     with file.open("rb") as content:
         head = content.read(7)
     if not head.startswith(_MAGIC):

@@ -1,4 +1,4 @@
-"""Collections as wholes: choosing, ordering, grouping and adding up their items; maps of named values, and JSON."""
+"""Filter, sort, group and aggregate collections; also maps and JSON."""
 
 from meshwit.plugins.collections.controller import Collections
 from meshwit.plugins.collections.maps import Json, Maps

@@ -1,4 +1,4 @@
-"""Compares items of collections: keys to sort by, and keys that are equal if the values are."""
+"""Sort keys and equality keys for collection items."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _PARTS_MAX: Final = 1_000_000
 
 
 def sort_keys(values: Sequence[Any]) -> list[Any]:
-    """The keys to sort by: numbers in texts count by their value, also in each place of tuples."""
+    """Natural sort keys: numbers in strings compare by value, including inside tuples."""
     key = key_for(value for value in values if isinstance(value, str))
     keys = [key(value) if isinstance(value, str) else value for value in values]
     if places := _keys_by_place(values):
@@ -29,7 +29,7 @@ def sort_keys(values: Sequence[Any]) -> list[Any]:
 
 
 def _keys_by_place(values: Sequence[Any]) -> dict[int, dict[str, Key]]:
-    """The key of each text in tuples."""
+    """The key of each string in tuples."""
     texts: defaultdict[int, set[str]] = defaultdict(set)
     for value in (each for each in values if type(each) is tuple):
         for at, part in enumerate(value):
@@ -39,15 +39,15 @@ def _keys_by_place(values: Sequence[Any]) -> dict[int, dict[str, Key]]:
 
 
 def in_order(items: Sequence[Any], keys: Sequence[Any], *, descending: bool = False) -> list[Any]:
-    """The items in the order of their keys; equal ones keep theirs. NULL and NaN come last in either order. Raises
-    ValueError if keys cannot be compared."""
+    """Stably sort items by their keys. NULL and NaN come last in either direction. Raises ValueError if keys are not
+    comparable."""
     given: list[int] = []
     missing: list[int] = []
     for at, key in enumerate(keys):
         (missing if key is None or (isinstance(key, float) and math.isnan(key)) else given).append(at)
     try:
         made = [_with_missing_last(key, descending) if type(key) is tuple else key for key in sort_keys(keys)]
-        # In tuples, equal keys are not asked for their order, which maps and records do not have.
+        # Tuples skip the ordering of equal keys, which maps and records do not support.
         places = sorted(given, key=lambda at: (made[at],), reverse=descending)
     except TypeError:
         message = "only values of one kind can be sorted, such as numbers, dates or strings"
@@ -76,12 +76,12 @@ class _NullPart:
 
 
 def identity(value: Any) -> Hashable:
-    """A key that is the same for equal values only. Raises ValueError for values that have none, such as pictures."""
+    """A key shared only by equal values. Raises ValueError for values without one, such as images."""
     return _key(value, 0, [_PARTS_MAX])
 
 
 def _key(part: Any, depth: int, left: list[int]) -> Hashable:
-    """No inner function: one that calls itself leaves a cycle for each value, which the collector has to find."""
+    """Not nested: a recursive closure would leave a reference cycle per value for the garbage collector."""
     left[0] -= 1
     if left[0] < 0 or depth > NESTING_MAX:
         raise ValueError("a value is nested too deeply, or has too many parts, to be compared")
@@ -97,7 +97,7 @@ def _key(part: Any, depth: int, left: list[int]) -> Hashable:
 
 
 def are_equal(one: Any, other: Any) -> bool:
-    """True if two values are equal; a truth value is no number."""
+    """True if two values are equal; booleans never equal numbers."""
     return isinstance(one, bool) is isinstance(other, bool) and same(one, other)
 
 
@@ -107,7 +107,7 @@ def has_nan(values: Sequence[Any]) -> bool:
 
 
 def extreme(values: Sequence[Any], choose: Callable[..., Any], name: str) -> Any:
-    """The smallest or largest value, without NULL; NaN if one is that. Raises ValueError."""
+    """The smallest or largest value, ignoring NULL; NaN if any is NaN. Raises ValueError."""
     given = [value for value in values if value is not None]
     if not given:
         raise ValueError(f"{name} is undefined: the collection has no values")
@@ -122,7 +122,7 @@ def extreme(values: Sequence[Any], choose: Callable[..., Any], name: str) -> Any
 
 
 def two_kinds(values: Sequence[Any]) -> str:
-    """The end of a message, which names two values of different kinds; empty if all are of one."""
+    """A message suffix naming two values of different types; empty if all have the same type."""
     kinds: dict[type, Any] = {}
     for each in values:
         kinds.setdefault(float if type(each) is int else type(each), each)

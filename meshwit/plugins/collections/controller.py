@@ -1,6 +1,6 @@
-"""The controller of collections: chooses, orders, groups and adds up items.
+"""The Collections controller: filters, sorts, groups and aggregates items.
 
-Most activities have two forms: for the items themselves, and with `=>` for what is computed of each.
+Most activities have two forms: one for the items themselves, and one with `=>` for a value computed from each.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ else:
 
 
 class Collections(Controller):
-    """Collections as wholes. A NaN among numbers makes their sum, mean, median, deviation and extremes NaN."""
+    """Operations on collections. A NaN among numbers makes their sum, mean, median, deviation and extremes NaN."""
 
     prefix = "Transform"
 
@@ -36,22 +36,22 @@ class Collections(Controller):
 
     @composite(gives=Gives.COLLECTION)
     def Filter(self, each: Each, test: Test) -> Control:
-        """The items for which the value behind `=>` is true, in their order."""
+        """The items for which the expression after `=>` is true, in order."""
         return list(compress(each, (yield from _truths("Filter", each, test))))
 
     @activity(inline=True, gives=Gives.COLLECTION)
     def Take(self, items: Array, count: Int) -> Array:
-        """The first items, or all if there are fewer."""
+        """The first `count` items, or all if there are fewer."""
         return items[: _count("Take", count)]
 
     @activity(inline=True, gives=Gives.COLLECTION)
     def Skip(self, items: Array, count: Int) -> Array:
-        """The items without the first ones."""
+        """The items after the first `count`."""
         return items[_count("Skip", count) :]
 
     @activity(inline=True, gives=Gives.COLLECTION)
     def With(self, items: Array, place: Int, value: Object) -> Array:
-        """The items with another value at one place, counted from 0."""
+        """The items with the value at one index replaced, counting from 0."""
         if not 0 <= place < len(items):
             raise ValueError(f"there is no item {place}: the collection has {len(items)}")
         changed = list(items)
@@ -60,40 +60,40 @@ class Collections(Controller):
 
     @activity(inline=True, gives=Gives.COLLECTION)
     def Distinct(self, items: Array) -> Array:
-        """The items without those that equal an earlier one."""
+        """The items without duplicates, keeping the first of each."""
         return _first_of_each(items, items)
 
     @composite(name="Transform.Distinct", gives=Gives.COLLECTION)
     def distinct_by(self, each: Each, arrow: Arrow) -> Control:
-        """The first item for each value behind `=>`."""
+        """The first item for each distinct value after `=>`."""
         return _first_of_each(each, (yield from _values(each, arrow)))
 
     # --- in another order ----------------------------------------------------------------------------------------
 
     @activity(inline=True, gives=Gives.COLLECTION)
     def Sort(self, items: Array, descending: Bool = False) -> Array:
-        """The items in order: numbers, dates or texts.
+        """The sorted items: numbers, dates or strings.
 
-        Numbers in texts count by their value: `s2` comes before `s10`, `<0.5` before `0.5`. NULL comes last.
-        Beside words each group of digits counts alone, as in versions: `J 8.92` comes before `J 8.912`.
+        Numbers in strings compare by value: `s2` comes before `s10`, `<0.5` before `0.5`. NULL comes last. Next to
+        words, each digit group is compared separately, as in versions: `J 8.92` comes before `J 8.912`.
         """
         return in_order(items, items, descending=descending)
 
     @composite(name="Transform.Sort", gives=Gives.COLLECTION)
     def sort_by(self, each: Each, arrow: Arrow, descending: Bool = False) -> Control:
-        """The items in the order of the values behind `=>`; equal ones keep theirs."""
+        """The items sorted by the value after `=>`; ties keep their order."""
         return in_order(each, (yield from _values(each, arrow)), descending=descending)
 
     @activity(inline=True, gives=Gives.COLLECTION)
     def Reverse(self, items: Array) -> Array:
-        """The items from the last to the first."""
+        """The items in reverse order."""
         return list(reversed(items))
 
     # --- other collections ---------------------------------------------------------------------------------------
 
     @composite(gives="TupleCollection")
     def GroupBy(self, each: Each, arrow: Arrow) -> Control:
-        """Tuples (value, items) for each value behind `=>`, in the order in which the values first come."""
+        """Tuples (value, items) for each value after `=>`, in order of first appearance."""
         values = yield from _values(each, arrow)
         groups: list[tuple[Any, list[Any]]] = []
         by_key: dict[object, list[Any]] = {}
@@ -107,89 +107,89 @@ class Collections(Controller):
 
     @activity(inline=True, gives=Gives.ITEM)
     def Flatten(self, items: Array) -> Array:
-        """The items of all collections in a collection, as one."""
+        """Concatenates a collection of collections."""
         return _flat(items)
 
     @composite(name="Transform.Flatten", gives=Gives.ITEM)
     def flatten_each(self, each: Each, arrow: Arrow) -> Control:
-        """The items of all collections that the value behind `=>` gives, as one."""
+        """Concatenates the collections that the expression after `=>` returns."""
         return _flat((yield from _values(each, arrow)))
 
     # --- one value -----------------------------------------------------------------------------------------------
 
     @activity(inline=True, gives=Gives.ITEM)
     def Sum(self, items: Array) -> Object:
-        """The sum of numbers or time spans, without NULL; 0 for nothing."""
+        """The sum of numbers or time spans, ignoring NULL; 0 if empty."""
         return _sum(items)
 
     @composite(name="Transform.Sum", gives=Gives.ITEM)
     def sum_of(self, each: Each, arrow: Arrow) -> Control:
-        """The sum of the values behind `=>`."""
+        """The sum of the values after `=>`."""
         return _sum((yield from _values(each, arrow)))
 
     @activity(inline=True, gives=Gives.ITEM)
     def Min(self, items: Array) -> Object:
-        """The smallest item, without NULL. Fails for nothing."""
+        """The smallest item, ignoring NULL. Fails if empty."""
         return extreme(items, min, "Min")
 
     @composite(name="Transform.Min", gives=Gives.ITEM)
     def min_of(self, each: Each, arrow: Arrow) -> Control:
-        """The smallest of the values behind `=>`."""
+        """The smallest of the values after `=>`."""
         return extreme((yield from _values(each, arrow)), min, "Min")
 
     @activity(inline=True, gives=Gives.ITEM)
     def Max(self, items: Array) -> Object:
-        """The largest item, without NULL. Fails for nothing."""
+        """The largest item, ignoring NULL. Fails if empty."""
         return extreme(items, max, "Max")
 
     @composite(name="Transform.Max", gives=Gives.ITEM)
     def max_of(self, each: Each, arrow: Arrow) -> Control:
-        """The largest of the values behind `=>`."""
+        """The largest of the values after `=>`."""
         return extreme((yield from _values(each, arrow)), max, "Max")
 
     @activity(inline=True)
     def Average(self, items: Array) -> Double:
-        """The mean of numbers, without NULL. Fails for nothing."""
+        """The mean of numbers, ignoring NULL. Fails if empty."""
         return _average(items)
 
     @composite(name="Transform.Average", gives="Double")
     def average_of(self, each: Each, arrow: Arrow) -> Control:
-        """The mean of the values behind `=>`."""
+        """The mean of the values after `=>`."""
         return _average((yield from _values(each, arrow)))
 
     @activity(inline=True)
     def Median(self, items: Array) -> Double:
-        """The middle of numbers in order, or the mean of the middle two, without NULL. Fails for nothing."""
+        """The middle of the sorted numbers, or the mean of the middle two, ignoring NULL. Fails if empty."""
         return _median(items)
 
     @composite(name="Transform.Median", gives="Double")
     def median_of(self, each: Each, arrow: Arrow) -> Control:
-        """The median of the values behind `=>`."""
+        """The median of the values after `=>`."""
         return _median((yield from _values(each, arrow)))
 
     @activity(inline=True)
     def Deviation(self, items: Array) -> Double:
-        """The standard deviation of numbers that are a sample, without NULL. Fails for fewer than two."""
+        """The sample standard deviation, ignoring NULL. Fails for fewer than two numbers."""
         return _deviation(items)
 
     @composite(name="Transform.Deviation", gives="Double")
     def deviation_of(self, each: Each, arrow: Arrow) -> Control:
-        """The standard deviation of the values behind `=>`."""
+        """The standard deviation of the values after `=>`."""
         return _deviation((yield from _values(each, arrow)))
 
     @composite(gives="Bool")
     def Any(self, each: Each, test: Test) -> Control:
-        """True if the value behind `=>` is true for an item."""
+        """True if the expression after `=>` is true for any item."""
         return any((yield from _truths("Any", each, test)))
 
     @composite(gives="Bool")
     def All(self, each: Each, test: Test) -> Control:
-        """True if the value behind `=>` is true for each item."""
+        """True if the expression after `=>` is true for every item."""
         return all((yield from _truths("All", each, test)))
 
     @activity(inline=True)
     def IndexOf(self, items: Array, value: Object) -> Int:
-        """The place of the first item that equals a value, from 0; -1 if there is none."""
+        """The index of the first item equal to a value, from 0; -1 if there is none."""
         return next((at for at, item in enumerate(items) if are_equal(item, value)), -1)
 
     @activity(inline=True)
@@ -199,7 +199,7 @@ class Collections(Controller):
 
 
 def _values(items: Sequence[Any], arrow: control.Arrow) -> Control:
-    """What the arrow gives for each item, in order."""
+    """Evaluate the arrow for each item, in order."""
     values = []
     for item in items:
         values.append((yield control.Apply(arrow, item)))

@@ -1,4 +1,4 @@
-"""The controllers Map and Json: values by name, made in scripts and read from texts."""
+"""The Map and Json controllers: named values, built in scripts or parsed from strings."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ Map = Annotated[dict[str, Any], Script("Map")]
 
 
 class Maps(Controller):
-    """Values by name. `person.Age` and `person["Age"]` read one, `person + Map(Age: 32)` has another one."""
+    """Values by name. `person.Age` and `person["Age"]` read one; `person + Map(Age: 32)` returns an updated map."""
 
     prefix = "Map"
 
@@ -28,7 +28,8 @@ class Maps(Controller):
     def of(self, *entries: Entry) -> Map:
         """A map of named values: `Map(Name: "Ann", Age: 31)`.
 
-        Names that are computed stand in arrays: `Map([name, value])`, or in a collection of tuples, as `Zip` makes it.
+        For computed names, pass arrays, as in `Map([name, value])`, or a collection of tuples, such as `Zip`
+        returns.
         """
         only = entries[0] if len(entries) == 1 else None
         if isinstance(only, dict):
@@ -39,7 +40,7 @@ class Maps(Controller):
 
     @activity(inline=True)
     def Names(self, map: Map) -> StringCollection:
-        """The names in a map, in the order in which they came."""
+        """The names in a map, in insertion order."""
         return list(map)
 
     @activity(inline=True)
@@ -59,23 +60,23 @@ class Maps(Controller):
 
     @activity(inline=True)
     def Get(self, map: Map, name: String, otherwise: Object = None) -> Object:
-        """The value of a name; if the map has none, `otherwise`."""
+        """The value for a name, or `otherwise` if it is missing."""
         return map.get(name, otherwise)
 
     @activity(inline=True)
     def Without(self, map: Map, name: String) -> Map:
-        """The map without one of its names."""
+        """The map with one name removed."""
         if name not in map:
             raise ValueError(f'the map has no "{name}": it has {names_in(map)}')
         return {key: value for key, value in map.items() if key != name}
 
 
 class Json(Controller):
-    """JSON, the text form of maps, arrays, texts and numbers."""
+    """JSON, the text format for maps, arrays, strings and numbers."""
 
     @activity(light=True)
     def Parse(self, text: String) -> Object:
-        """The value that a JSON text describes: an object becomes a Map, `null` becomes NULL."""
+        """Parses a JSON string: an object becomes a Map, and `null` becomes NULL."""
         try:
             return json.loads(text.removeprefix("\ufeff"), parse_constant=_refuse_constant)
         except json.JSONDecodeError as reason:
@@ -87,7 +88,7 @@ class Json(Controller):
 
     @activity(light=True)
     def Text(self, value: Object, indent: Int = 0) -> String:
-        """The JSON text of a value; dates and the like become texts. With `indent` on several lines."""
+        """A value as JSON; dates and the like become strings. With `indent`, it spans several lines."""
         return json.dumps(value, ensure_ascii=False, indent=indent or None, default=_written, allow_nan=False)
 
 
@@ -100,7 +101,7 @@ def _name(entry: Sequence[Any]) -> str:
 
 
 def _written(value: Any) -> object:
-    """What stands in JSON for a value that it does not know."""
+    """The JSON representation of a value that JSON does not support."""
     if isinstance(value, Blob):
         raise ValueError("a file cannot be stored in JSON: write its path, its hash or its text")
     if isinstance(value, msgspec.Struct) and type(value).__str__ is msgspec.Struct.__str__:

@@ -1,4 +1,4 @@
-"""Changes of the pixels of one picture, after which it is still the same photo."""
+"""Pixel edits that preserve a photo's metadata."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def enhanced_image(image: Blob, change: Callable[[Picture], Picture], factor: fl
 
 
 def changed_image(image: Blob, change: Callable[[Picture], Picture]) -> Picture:
-    """The image after a change that makes new pixels; it is still the same photo, with its metadata."""
+    """Apply a pixel edit, keeping the photo's metadata."""
     pixels = load_edited_image(image)
     metadata = pixels.info
     changed = change(pixels)

@@ -67,14 +67,14 @@ PIXELS_MAX = 16_384**2
 """A gibibyte when decoded. Phones take 200 megapixels; without a limit a small file could fill the memory."""
 _WITH_EXIF = ("PNG", "JPEG", "WEBP", "TIFF")
 _FOR_PRINT = ("JPEG", "TIFF")
-"""Without a profile, programs for layout and print take their own colour space; browsers take sRGB."""
+"""Without a profile, layout and print software assumes its own colour space; browsers assume sRGB."""
 QUALITY = {"JPEG": 90, "WEBP": 90}
 _FULL_COLOR_FROM = 95
 _STRETCH_UNSEEN = 0.02
 
 
 def checked_size(width: int, height: int, what: str = "an image") -> tuple[int, int]:
-    """The size, if an image may have it. Raises ValueError."""
+    """Validate and return an image size. Raises ValueError."""
     if width < 1 or height < 1:
         raise ValueError(f"{what} of {width} x {height} pixels: width and height must be at least 1")
     if width * height > PIXELS_MAX:
@@ -83,7 +83,7 @@ def checked_size(width: int, height: int, what: str = "an image") -> tuple[int, 
 
 
 def stretch_note(old: tuple[int, int], new: tuple[int, int]) -> str:
-    """Says that images change their proportions visibly; empty if they do not."""
+    """A warning that the aspect ratio changes visibly; empty if it does not."""
     off = abs(new[0] * old[1] - new[1] * old[0])
     is_kept = off <= max(*old, _STRETCH_UNSEEN * new[0] * old[1])
     return "" if is_kept else f"is stretched from {old[0]} x {old[1]} to {new[0]} x {new[1]} pixels"
@@ -174,7 +174,7 @@ def load_image(source: Blob | Path, scale_to: int | None = None) -> Picture:
 
 
 def load_edited_image(source: Blob) -> Picture:
-    """As `load_image`, for a result that is the same picture: prints what it loses."""
+    """Like `load_image`, for editing an image; warns about what is lost."""
     with opened_image(source) as image:
         losses.tell_of_bits(image)
         losses.tell_of_colors(image)
@@ -183,7 +183,7 @@ def load_edited_image(source: Blob) -> Picture:
 
 
 def load_placed_image(source: Blob, scale_to: int | None = None) -> Picture:
-    """As `load_image`, for a picture that becomes part of another: prints the colours that it loses."""
+    """Like `load_image`, for an image placed in another; warns about lost colours."""
     with opened_image(source) as image:
         losses.tell_of_colors(image)
     return load_image(source, scale_to)
@@ -202,7 +202,7 @@ def _decode(image: Any) -> None:
 
 
 def load_deep_image(source: Blob, scale_to: int | None = None) -> Picture | DeepImage:
-    """As `load_image`, but with 16 bits per channel if the file has them; the colours of such are those of the file."""
+    """Like `load_image`, but a 16-bit file keeps its depth and its colour space."""
     with opened_image(source) as image:
         colors, grey = deep.has_deep_colors(image), image.mode.startswith("I;16")
         if colors or grey:
@@ -229,7 +229,7 @@ def load_deep_image(source: Blob, scale_to: int | None = None) -> Picture | Deep
 
 
 _SERIES = ("GIF", "PNG", "TIFF", "WEBP")
-"""Formats whose further pictures are animations or pages; those of phones hold previews."""
+"""Formats whose extra images are animation frames or pages; in phone formats they are previews."""
 
 
 class _MissingPackageError(ValueError):
@@ -285,7 +285,7 @@ def _eight_bits(image: Picture, shown: str) -> Picture:
 
 
 def _content(file: BinaryIO) -> str:
-    """The first bytes in words, for error messages."""
+    """Describe the first bytes, for error messages."""
     try:
         file.seek(0)
         head = file.read(24)

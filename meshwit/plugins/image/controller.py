@@ -1,4 +1,4 @@
-"""The controller Image: activities on single images, and contact sheets of many."""
+"""The Image controller: activities for single images and contact sheets."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ _FORMATS = {
 }
 ColorCollection = Annotated[Sequence[Color], Script("ColorCollection")]
 _DOTS_MAX = 65_535
-"""Of a JPEG."""
+"""The highest DPI that a JPEG can store."""
 _BLACK, _WHITE, _DARK = Color(0, 0, 0), Color(255, 255, 255), Color(32, 32, 36)
 
 
@@ -92,16 +92,16 @@ def _bytes_of_all(images: Any, *_: Any) -> float:
 
 
 class Images(Controller):
-    """Images: reading, sizes, filters, formats, contact sheets. All results are PNG unless converted.
+    """Images: reading, resizing, filters, formats and contact sheets. Results are PNG unless converted.
 
-    A changed photo keeps its date, place, camera with serial number, author, copyright, keywords and dots per inch,
-    IPTC's persons shown and its original file name, except as GIF or BMP. It loses its preview, the notes of the
-    camera's maker, and the history and settings of editing programs.
-    Fields of IPTC become XMP, unless XMP has no such field, or the photo's XMP has it already.
-    Sizes, parts and quarter turns of a photo of 16 bits per channel keep these and its colour profile, as PNG and TIFF.
-    All other results have 8 bits in sRGB; a note tells of lost bits, and of CMYK, Adobe RGB, Display P3 and ProPhoto.
-    A JPEG or TIFF in colour has the profile of sRGB embedded.
-    Of a RAW file only the preview is read.
+    An edited photo keeps its date, location, camera and serial number, author, copyright, keywords, DPI, IPTC
+    persons shown and original file name, except as GIF or BMP. It loses its preview, maker notes, and editing
+    history and settings.
+    IPTC fields become XMP, unless XMP has no such field or the photo's XMP already sets it.
+    Resizing, cropping and quarter turns keep a 16-bit photo's depth and colour profile, as PNG and TIFF. All other
+    results are 8-bit sRGB; a note reports lost bit depth and conversion from CMYK, Adobe RGB, Display P3 or
+    ProPhoto. Colour JPEGs and TIFFs embed the sRGB profile.
+    Only the preview of a RAW file is read.
     """
 
     prefix = "Image"
@@ -120,7 +120,7 @@ class Images(Controller):
 
     @activity(work=_bytes_of, aliases=("Image",))
     def FromBlob(self, blob: Blob) -> Image:
-        """The image in a blob, for example from `Files.Read`; fails if it is no image, or broken."""
+        """The image in a blob, for example from `Files.Read`; fails if it is corrupt or not an image."""
         return blob.retyped(identify(blob))
 
     @activity
@@ -140,25 +140,25 @@ class Images(Controller):
 
     @activity
     def Metadata(self, image: Image) -> Map:
-        """The facts that a photo tells in EXIF, XMP and IPTC: `Image.Metadata(photo).Rating >= 4`.
+        """A photo's EXIF, XMP and IPTC metadata: `Image.Metadata(photo).Rating >= 4`.
 
-        The texts `Make`, `Model`, `Serial`, `Lens`, `Offset` (of the camera's clock, as `+02:00`), `Label`, `Title`,
-        `Caption`, `Author`, `Copyright`, `Headline`, `Credit`, `Instructions`, `City` and `Location` are empty if it
-        does not tell. The numbers `Exposure` (seconds), `Aperture`, `FocalLength` (mm) and `Iso` are NULL then.
-        `Rating` is 0 without stars, and -1 for a rejected photo. `Keywords` and `People` (IPTC's persons shown) are
-        collections. Accents are joined with their letters, as keyboards write them. Notes of the camera's maker are not
-        read: older cameras have lens and serial number only there. Nor are the own fields of digiKam and Microsoft.
+        The strings `Make`, `Model`, `Serial`, `Lens`, `Offset` (of the camera's clock, as `+02:00`), `Label`,
+        `Title`, `Caption`, `Author`, `Copyright`, `Headline`, `Credit`, `Instructions`, `City` and `Location` are
+        empty if missing. The numbers `Exposure` (seconds), `Aperture`, `FocalLength` (mm) and `Iso` are NULL if
+        missing. `Rating` is 0 without stars, and -1 for a rejected photo. `Keywords` and `People` (IPTC persons
+        shown) are collections. Accented letters are composed, as when typed. Maker notes are not read, although
+        older cameras store lens and serial number only there. Nor are fields specific to digiKam and Microsoft.
         """
         with opened_image(image) as opened:
             return photo_facts(opened)
 
     @activity(name="Files.Taken", local=True, volatile=True)
     def taken_in_file(self, context: Context, path: String) -> DateTime:
-        """When the photo or film in a file was taken, as `Image.Taken`, without reading all of it.
+        """When a photo or video file was taken, like `Image.Taken`, without reading the whole file.
 
-        An `.xmp` file beside a photo is not read, here and elsewhere: have its program write into the photo. Films of
-        Android phones, and of cameras that know their time zone, tell the time in UTC. The time of an `.xmp` or `.aae`
-        file is that of its photo, so that both stay together.
+        `.xmp` sidecar files are never read: have your software write to the photo itself. Videos from Android
+        phones, and from cameras that know their time zone, use UTC. An `.xmp` or `.aae` file gets its photo's time,
+        so that the two stay together.
         """
         file = existing_file(context, path)
         dates.tell_of_sidecar(file, path)
@@ -166,7 +166,7 @@ class Images(Controller):
 
     @activity(work=_bytes_of)
     def Resize(self, image: Image, width: Int, height: Int | None = None) -> Image:
-        """The image in another size; without a height it keeps its proportions."""
+        """The resized image; without a height, it keeps its aspect ratio."""
         pixels = load_deep_image(image)
         if height is None:
             height = max(1, round(pixels.height * width / pixels.width))
@@ -187,12 +187,12 @@ class Images(Controller):
 
     @activity(work=_bytes_of)
     def Pad(self, image: Image, width: Int, height: Int, background: ColorValue = _BLACK) -> Image:
-        """The image in the middle of a ground of this size, scaled down if it is larger: for slide shows and mats."""
+        """The image centred on a background of this size, scaled down if larger: for slide shows and mats."""
         return changed_image(image, lambda pixels: padded(pixels, checked_size(width, height), background))
 
     @activity(work=_bytes_of)
     def Fill(self, image: Image, width: Int, height: Int) -> Image:
-        """The image scaled to cover this size, and cut evenly at the two edges that stand out: for prints and tiles."""
+        """The image scaled to cover this size, with the overflow cropped evenly: for prints and tiles."""
         size, pixels = checked_size(width, height), load_deep_image(image)
         return pixels.crop(middle_part(pixels.size, size)).resize(size, Pillow.Resampling.LANCZOS)
 
@@ -219,10 +219,9 @@ class Images(Controller):
 
     @activity(work=_bytes_of)
     def Filter(self, image: Image, name: String) -> Image:
-        """The image after a filter: Blur, Sharpen, Contour, Edges, Emboss, Detail, Smooth, Grayscale, Sepia, Invert,
-        Autocontrast or Equalize. The last two stretch each colour by itself, which removes a tint, also a wanted one.
-        None changes nothing.
-        """
+        """The filtered image: Blur, Sharpen, Contour, Edges, Emboss, Detail, Smooth, Grayscale, Sepia, Invert,
+        Autocontrast or Equalize. The last two stretch each channel separately, which removes any tint, even an
+        intended one. None leaves the image unchanged."""
         return changed_image(image, lambda pixels: apply_filter(pixels, name))
 
     @activity(work=_bytes_of)
@@ -242,9 +241,10 @@ class Images(Controller):
 
     @activity(work=_bytes_of)
     def WithDpi(self, context: Context, image: Image, dots: Double) -> Image:
-        """The image with so many dots per inch, which give the size of a print.
+        """The image with its dots per inch set, which determines the print size.
 
-        A JPEG stays one, with its very pixels, here and in the next three; a clip or preview in its file is left out.
+        Here and in the next three activities, a JPEG stays a JPEG with identical pixels; an embedded clip or preview
+        is dropped.
         """
         if not 1 <= dots <= _DOTS_MAX:
             raise ValueError(f"dots per inch must be from 1 to {_DOTS_MAX:,}, got {dots:g}")
@@ -252,11 +252,11 @@ class Images(Controller):
 
     @activity(work=_bytes_of)
     def WithMetadata(self, context: Context, image: Image, facts: Map) -> Image:
-        """The image with other facts: `Image.WithMetadata(photo, Map(Caption: "Finale", Keywords: ["stage"]))`.
+        """The image with updated metadata: `Image.WithMetadata(photo, Map(Caption: "Finale", Keywords: ["stage"]))`.
 
-        The facts of `Image.Metadata` that do not come from the camera are written as XMP; caption, author and
-        copyright as EXIF too. Each replaces the one that was there; an empty one or NULL removes it. Other metadata
-        is kept as in any changed photo, so use it for copies, not for an archive.
+        The `Image.Metadata` fields that do not come from the camera are written as XMP; caption, author and
+        copyright also as EXIF. Each replaces the old value; an empty value or NULL removes it. Other metadata is
+        treated as in any edited photo, so use this for copies, not for an archive.
         `City` and `Location` also remove IPTC's locations shown and created.
         """
         written = written_facts.WrittenFacts(facts)
@@ -264,7 +264,7 @@ class Images(Controller):
 
     @activity(work=_bytes_of)
     def WithoutGps(self, context: Context, image: Image) -> Image:
-        """The image without the position at which it was taken. Names of places in captions and other fields stay."""
+        """The image without its GPS position. Place names in captions and other fields are kept."""
         return relabelling.relabelled(context, image, exif=without_gps, xmp=without_position)
 
     @activity(work=_bytes_of)
@@ -274,9 +274,9 @@ class Images(Controller):
 
     @activity(work=_bytes_of)
     def Convert(self, context: Context, image: Image, format: String, quality: Int | None = None) -> Image:
-        """The image as PNG, JPEG, WEBP, TIFF, GIF or BMP; JPEG and WEBP have a `quality` from 1 to 100, else 90.
+        """The image as PNG, JPEG, WEBP, TIFF, GIF or BMP; JPEG and WEBP take a `quality` from 1 to 100, default 90.
 
-        From 95 on, a JPEG has a colour for each pixel, not one for four.
+        At 95 and above, a JPEG stores colour for every pixel instead of every four.
         """
         kind = {"JPG": "JPEG", "TIF": "TIFF"}.get(format.upper(), format.upper())
         return context.blobs.put(encode_image(_loaded_for(kind, image), kind, quality), MEDIA_TYPES[kind])
@@ -291,10 +291,11 @@ class Images(Controller):
         background: ColorValue = _DARK,
         font: Blob | None = None,
     ) -> Image:
-        """All images on one sheet, in rows; each in a square of `cell` pixels. Without `columns` it is about square.
+        """All images on one sheet, in rows, each in a square of `cell` pixels. Without `columns`, the sheet is
+        roughly square.
 
-        A NULL, from a skipped task, leaves its place empty. `font` is that of `Image.Text`. Metadata is kept as by
-        `Image.Join`. A caption is one line.
+        A NULL from a skipped task leaves its cell empty. `font` works as in `Image.Text`, and metadata is kept as in
+        `Image.Join`. Captions are one line.
         """
         infos: list[PictureInfo] = []
 
@@ -322,12 +323,12 @@ class Images(Controller):
         font: Blob | None = None,
         corner: String = "TopLeft",
     ) -> Image:
-        """The image with a text on it, `size` pixels high; x and y are its distance from a `corner` of the image:
-        TopLeft, TopRight, BottomLeft or BottomRight. Top, Bottom, Left, Right and Center put it in the middle of that
-        edge, or of the image; a distance along the edge, or from the Center, does not count.
+        """The image with text drawn on it, `size` pixels high. x and y are offsets from a `corner`: TopLeft,
+        TopRight, BottomLeft or BottomRight. Top, Bottom, Left, Right and Center centre it on that edge or the image;
+        offsets along the edge, or from the Center, are ignored.
 
-        `font` is a TrueType or OpenType file; without one, a text with letters beyond ASCII is written in a font of the
-        device, and so looks unlike others.
+        `font` is a TrueType or OpenType file. Without one, non-ASCII text uses a system font and so looks different
+        from other text.
         """
         letters = b"" if font is None else font.read()
         return changed_image(image, lambda pixels: write_text(pixels, text, x, y, size, color, letters, corner))
@@ -343,13 +344,13 @@ class Images(Controller):
         opacity: Double = 1.0,
         corner: String = "TopLeft",
     ) -> Image:
-        """The image with another picture on it, such as a logo, in `width` pixels if given.
+        """The image with an overlay, such as a logo, scaled to `width` pixels if given.
 
-        x and y are the distance from the left and upper edge; negative ones, as in `x: -20, y: -20`, from the right and
-        lower one. `opacity` goes from 0, not to be seen, to 1. A picture that fills a tenth or more of a ground
-        that is no photo, and mostly of one colour, keeps its own metadata, but for the dpi of a ground that has
-        them. A note names a credit that is lost. With a `corner`, as of `Image.Text`, x and y count from there, but
-        not along an edge; from the Center they go right and down.
+        x and y are offsets from the left and top edges; negative ones, as in `x: -20, y: -20`, from the right and
+        bottom. `opacity` ranges from 0 (invisible) to 1. If the background is mostly one colour and not a photo, an
+        overlay covering at least a tenth of it keeps its own metadata, except for any dpi the background sets. A
+        note reports lost credits. With a `corner`, as in `Image.Text`, x and y are measured from there, but not
+        along an edge; from the Center they go right and down.
         """
         ground, front = load_edited_image(image), load_placed_image(picture)
         whole = overlaid(ground, front, x, y, width, opacity, corner)
@@ -385,9 +386,10 @@ class Images(Controller):
         low: Double | None = None,
         high: Double | None = None,
     ) -> Image:
-        """An image with a pixel for each number in rows: `[[0, 1], [1, 0]]`. NULL looks like the smallest.
+        """An image with one pixel per number, given in rows: `[[0, 1], [1, 0]]`. NULL is drawn as the smallest.
 
-        The smallest number, or `low`, has the first colour, the largest, or `high`, the last; others lie between them.
+        The smallest number, or `low`, gets the first colour, and the largest, or `high`, the last; the rest are
+        interpolated.
         """
         return picture_of(rows, colors, low, high)
 
@@ -404,9 +406,9 @@ class Images(Controller):
 
     @activity(work=_bytes_of_all)
     def Join(self, tiles: ImageCollection, columns: Int) -> Image:
-        """The tiles as one image, in rows of so many, without gaps.
+        """The tiles joined into one image without gaps, `columns` per row.
 
-        It keeps the metadata that all have alike, but for tiles without EXIF and credit, such as a strip for a caption.
+        Keeps the metadata common to all tiles, ignoring those without EXIF or credit, such as a caption strip.
         """
         pictures = [load_edited_image(tile) for tile in tiles]
         whole = joined(pictures, columns)
@@ -415,12 +417,12 @@ class Images(Controller):
 
     @activity(local=True, effect=True)
     def Save(self, context: Context, image: Image, path: String, quality: Int | None = None) -> None:
-        """Writes the image to a file on the leading device, in the format of the file name's ending.
+        """Writes the image to a file on the leading device, in the format given by its extension.
 
-        Folders are created. A photo of that name, which names its camera or date and was not made by meshwit, is kept:
-        as `NAME.jpg_original` if the image was made of it, else as `NAME.own1.jpg`, like a result that was changed
-        since. Other files are replaced, with a note if their content changes. The rest of the folder stays.
-        `quality` is that of `Image.Convert`.
+        Creates folders. An existing photo that has a camera or date and was not made by meshwit is preserved: as
+        `NAME.jpg_original` if the image derives from it, otherwise as `NAME.own1.jpg`, like a result that was edited
+        since. Other files are replaced, with a note if their content changes. The rest of the folder is untouched.
+        `quality` works as in `Image.Convert`.
         """
         kind = _FORMATS.get(PurePath(path).suffix.lower())
         if kind is None:

@@ -1,4 +1,4 @@
-"""The metadata of a picture that is made of several, and the credits that it loses of them."""
+"""Merge the metadata of combined images, and report lost credits."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ if TYPE_CHECKING:
     from meshwit.plugins.image.coding import Picture
 
 PictureInfo: TypeAlias = Mapping[Any, Any]
-"""`exif` and `xmp`, as `lasting_info` gives them."""
+"""`exif` and `xmp`, as returned by `lasting_info`."""
 _PLAIN_COLORS_MAX: Final = 4096
 _NAMED_MAX: Final = 4
 _FRAMED_PART: Final = 0.1
 
 
 def credit_of(info: PictureInfo) -> str:
-    """The copyright of a picture, else its author, credit line or source; empty if it names none."""
+    """An image's copyright, else its author, credit line or source; empty if it has none."""
     return "".join(_credits(info)[:1])
 
 
@@ -36,24 +36,24 @@ def _credits(info: PictureInfo) -> list[str]:
 
 
 def _credits_by_kind(info: PictureInfo) -> dict[str, str]:
-    """`Copyright` and `Author`, which may be empty; XMP counts before EXIF."""
+    """`Copyright` and `Author`, which may be empty; XMP takes precedence over EXIF."""
     of_xmp, of_exif = credits_in_xmp(info.get("xmp", b"")), credits_in_exif(info.get("exif", b""))
     return {kind: " ".join((of_xmp[kind] or text).split()) for kind, text in of_exif.items()}
 
 
 def _notices(info: PictureInfo) -> dict[str, list[str]]:
-    """The texts that a publisher may have to pass on, by their kind."""
+    """Notices that a publisher may have to reproduce, by kind."""
     xmp = info.get("xmp", b"")
     return {"credit": _credits(info), "terms": terms_in_xmp(xmp), "mark of generated content": generated_in_xmp(xmp)}
 
 
 def has_credit(info: PictureInfo) -> bool:
-    """True if a picture names its copyright, author or terms of use, or is marked as generated."""
+    """True if an image has a copyright, author or terms of use, or is marked as generated."""
     return any(_notices(info).values())
 
 
 def _printed_dots(info: PictureInfo) -> float:
-    """Dots per inch; 0 for none, and for those of any screen."""
+    """Dots per inch; 0 if unset or a screen default."""
     return (printed_dots(info.get("exif", b"")) or (0, 0))[0]
 
 
@@ -63,7 +63,7 @@ def _is_photo(info: PictureInfo) -> bool:
 
 
 def joined_info(parts: Sequence[PictureInfo]) -> dict[Any, bytes]:
-    """The metadata that all photos among these have alike. Prints a credit that is not among it."""
+    """The metadata common to all photos among the parts. Warns about lost credits."""
     photos = [each for each in parts if _is_photo(each)] or [each for each in parts if each] or [{}]
     info, credits = common_info(photos), [*map(_credits_by_kind, photos)]
     for kind, kept in _credits_by_kind(info).items():  # one photo has it in EXIF, another in XMP
@@ -76,7 +76,7 @@ def joined_info(parts: Sequence[PictureInfo]) -> dict[Any, bytes]:
 
 
 def overlaid_info(ground: Picture, front: Picture, front_area: float) -> dict[Any, Any]:
-    """The metadata of the ground, unless that is a plain frame for the other picture. Prints a credit that is lost."""
+    """The background's metadata, unless it is just a plain frame for the overlay. Warns about lost credits."""
     is_large = front_area >= _FRAMED_PART * ground.width * ground.height
     is_frame = is_large and not _is_photo(ground.info) and bool(front.info) and _is_plain(ground)
     info = front.info if is_frame else ground.info
@@ -89,7 +89,7 @@ def overlaid_info(ground: Picture, front: Picture, front_area: float) -> dict[An
 
 
 def tell_of_lost_credit(parts: Sequence[PictureInfo], result: PictureInfo, why: str) -> None:
-    """Prints the credits, terms of use and marks of the parts that their result lacks."""
+    """Warn about credits, terms of use and marks that the parts have and the result lacks."""
     given = [*map(_notices, parts)]
     for what, kept in _notices(result).items():
         if lost := [*dict.fromkeys(f'"{text[:80]}"' for part in given for text in part[what] if text not in kept)]:

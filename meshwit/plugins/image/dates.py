@@ -1,4 +1,4 @@
-"""Finds out when a photo or film was taken."""
+"""Determine when a photo or video was taken."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def when_taken(source: Blob | Path) -> datetime:
 
 
 def photo_of(file: Path) -> Path:
-    """The photo or film that a file with edits belongs to; any other file itself."""
+    """The photo or video that a sidecar file belongs to; other files are returned unchanged."""
     if file.suffix.lower() not in (".xmp", ".aae"):
         return file
     beside = (file.with_suffix(ending) for each in _WITH_SIDECARS for ending in (each, each.upper()))
@@ -49,6 +49,6 @@ def photo_of(file: Path) -> Path:
 
 
 def tell_of_sidecar(file: Path, path: str) -> None:
-    """Prints that a photo's program keeps keywords, ratings or a corrected date beside it."""
+    """Warn that a photo has keywords, ratings or a corrected date in a sidecar file."""
     if name := sidecar_of(file):
         print(f'"{name}" beside "{path}" is not read: have its program write the metadata into the photo')

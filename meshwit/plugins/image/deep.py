@@ -1,7 +1,7 @@
-"""Images of 16 bits per channel, which are scaled and cut without losing half of their bits.
+"""Resize and crop images with 16 bits per channel without losing depth.
 
-Each channel is a Pillow image of mode I;16, since Pillow has no mode for colours of 16 bits. Colours stay in the space
-of the file's profile, which is written with them: Pillow converts colours of 8 bits only.
+Each channel is a Pillow image in mode I;16, since Pillow has no 16-bit colour mode. Colours stay in the file's
+colour space and its profile is written with them, since Pillow converts only 8-bit colours.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ FORMATS = ("PNG", "TIFF")
 _PNG_COLORS = {1: 0, 3: 2, 4: 6}
 _TILE_WIDTH, _EXTRA = 322, 338
 _MULTIPLIED = (1,)
-"""The fourth channel is transparency that is multiplied into the colours, as Photoshop writes it."""
+"""The fourth channel is premultiplied alpha, as Photoshop writes it."""
 _DOTS_MAX = 10_000_000
 _PNG_UP = 2
 """The filter of a PNG's rows that writes each as its difference to the one above."""
@@ -69,7 +69,7 @@ class DeepImage:
         """The image in another size."""
         if len(self._channels) < 4:
             return DeepImage([channel.resize(size, resample) for channel in self._channels], self.info)
-        # Colours count as much as they are seen: those of invisible pixels would seep into an edge.
+        # Weight colours by alpha, or invisible pixels would bleed into edges.
         *colors, alpha = (np.asarray(channel, np.float32) for channel in self._channels)
         *sums, seen = (
             np.asarray(Image.fromarray(plane).resize(size, resample))
@@ -101,7 +101,7 @@ class DeepImage:
         return DeepImage([channel.transpose(turn) for channel in self._channels], self.info)
 
     def turned(self, quarters: int) -> DeepImage:
-        """The image turned counterclockwise by so many right angles."""
+        """Rotate counterclockwise by the given number of quarter turns."""
         return DeepImage.of(np.rot90(self.pixels(), quarters % 4), self.info)
 
     def pixels(self) -> NDArray[np.uint16]:
@@ -142,7 +142,7 @@ class DeepImage:
         tags[256], tags[257], tags[258], tags[277], tags[278] = *self.size, (16,) * count, count, self.height
         tags[259], tags[262], tags[273], tags[279] = 8, 2 if count > 1 else 1, 0, len(data)
         if count == 4:
-            tags[_EXTRA] = 2  # transparency, not multiplied into the colours
+            tags[_EXTRA] = 2  # straight alpha, not premultiplied
         if "icc_profile" in self.info:
             tags.tagtype[34675] = 7
             tags[34675] = self.info["icc_profile"]
@@ -174,14 +174,15 @@ def _png_bits(image: Image.Image) -> int:
 
 
 def deep_grey(image: Image.Image) -> NDArray[np.uint16]:
-    """The pixels of a grey image of 16 bits, with 0 for black; Pillow leaves those of a TIFF with 0 for white."""
+    """The pixels of a 16-bit grey image, with 0 as black; Pillow does not invert white-is-zero TIFFs."""
     pixels = np.asarray(image)
     is_negative = image.format == "TIFF" and image.tag_v2.get(262) == 0  # type: ignore[attr-defined]
     return ~pixels if is_negative else pixels
 
 
 def shallow_grey(image: Image.Image) -> Image.Image:
-    """A grey image of 16 bits with 8, in mode L, or RGBA if one value is transparent. Pillow would clip at 255."""
+    """Reduce a 16-bit grey image to 8 bits, in mode L, or RGBA if one value is transparent. Pillow would clip at
+    255."""
     values = np.asarray(image) if image.mode == "I" else deep_grey(image)
     if values.min() < 0 or values.max() > 65535:
         print("an image has negative values, or more than 16 bits: beyond 0 and 65535 all are black or white")

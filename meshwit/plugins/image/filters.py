@@ -1,4 +1,4 @@
-"""The filters of `Image.Filter`, by name, and contrast. Invisible pixels count for none of them."""
+"""The `Image.Filter` filters, and contrast. All ignore invisible pixels."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ _OF_VISIBLE: dict[str, Callable[[Picture, Picture], Picture]] = {
     "autocontrast": lambda image, alpha: ImageOps.autocontrast(image, cutoff=1, mask=alpha),
     "equalize": lambda image, alpha: ImageOps.equalize(image, alpha),
 }
-"""Filters that count pixels, for a cut-out."""
+"""Variants of the histogram filters for images with transparency."""
 _BY_LOWER_NAME = {name.lower(): change for name, change in FILTERS.items()}
 
 
@@ -68,7 +68,7 @@ def with_contrast(image: Picture, factor: float) -> Picture:
 
 
 def _continued(image: Picture) -> Picture:
-    """The colours of a cut-out. Invisible pixels get those of their neighbours: their own would seep into its edge."""
+    """Fill a cut-out's invisible pixels with neighbouring colours, so that they do not bleed into its edge."""
     around = image.convert("RGBa").filter(ImageFilter.BoxBlur(3 * _blur_radius(image))).convert("RGBA")
     return Image.composite(image, around, image.getchannel("A").point(lambda value: 255 * bool(value))).convert("RGB")
 

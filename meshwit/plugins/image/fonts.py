@@ -22,21 +22,21 @@ USUAL: Final = (
     "DejaVuSans.ttf", "NotoSans-Regular.ttf", "LiberationSans-Regular.ttf", "segoeui.ttf", "arial.ttf", "Arial.ttf",
     "Helvetica.ttc", "Arial Unicode.ttf", "NotoSansCJK-Regular.ttc", "msgothic.ttc",
 )  # fmt: skip
-"""Files of fonts that systems have, those with the plainest letters first."""
+"""Common system font files, plainest first."""
 _LACKING: Final = "\uffff"
 """No font has this character: all draw it as the box for a missing one."""
 
 
 def font_for(text: str, size: int, given: bytes = b"") -> Font:
-    """The font for a text. Letters that no usual font of this device has are named, and drawn as boxes.
+    """Choose a font for the text. Characters missing from all common local fonts are reported and drawn as boxes.
 
     Args:
-        text: to be written.
+        text: the text to draw.
         size: its height in pixels.
-        given: content of a font file; empty for a font of this device.
+        given: content of a font file; empty for a local font.
 
     Raises:
-        ValueError: the given font is none, or lacks a letter.
+        ValueError: the given font is invalid or lacks a character.
     """
     if given:
         try:

@@ -1,4 +1,4 @@
-"""Finds the gaps that a faulty card or a copy that broke off leaves in a JPEG: decoders make pixels of them."""
+"""Detect gaps left in a JPEG by a faulty card or an interrupted copy, which decoders would render as pixels."""
 
 from __future__ import annotations
 
@@ -37,9 +37,9 @@ def refuse_holes(data: bytes) -> None:
 
 
 def refuse_early_end(data: bytes, decoded: Image.Image) -> None:
-    """Raises OSError for a JPEG that has its last marker before its last pixels, as programs for rescue leave it.
+    """Raise OSError if a JPEG's end marker precedes its last pixels, as left by recovery tools.
 
-    Its last pixel is grey then. More bytes before that marker change such a picture, and none that is whole.
+    Its last pixel is then grey. Inserting bytes before the marker changes such an image, but not an intact one.
     """
     if decoded.getpixel((decoded.width - 1, decoded.height - 1)) not in _MISSING:
         return

@@ -1,4 +1,4 @@
-"""Gives a JPEG other metadata without coding its pixels anew, which would cost quality."""
+"""Replace a JPEG's metadata without re-encoding, which would lose quality."""
 
 from __future__ import annotations
 
@@ -9,21 +9,21 @@ from typing import Final
 _START, _END = b"\xff\xd8", b"\xff\xd9"
 _JFIF, _METADATA, _PROFILE, _ADOBE = 0xE0, 0xE1, 0xE2, 0xEE
 _MARKER: Final = re.compile(rb"\xff[^\0\xd0-\xd7\xff]")
-"""Among pixels, 0xFF is followed by a zero or by the number of a restart."""
+"""In scan data, 0xFF is followed by zero or a restart number."""
 _XMP_NAME: Final = b"http://ns.adobe.com/xap/1.0/\0"
 _PROFILE_PART_BYTES: Final = 65_000
 
 
 def with_metadata(data: bytes, info: Mapping[str, bytes], dots: float | None) -> bytes:
-    """A JPEG with the pixels of this one and nothing else of it: no preview, and no clip behind its end.
+    """Copy only a JPEG's pixels into a new file, without any preview or trailing clip.
 
     Args:
-        info: its `exif`, `xmp` and `icc_profile`, as far as it is to have them.
-        dots: per inch; None leaves those of its JFIF segment.
+        info: the `exif`, `xmp` and `icc_profile` to write, each optional.
+        dots: dots per inch; None keeps the JFIF value.
     """
     segments = list(_segments(data))
     made = []
-    # This segment and that of Adobe tell how colours are coded, also by being there.
+    # This segment and Adobe's determine the colour encoding, partly by their presence.
     if jfif := next((each for kind, each in segments if kind == _JFIF and each[4:9] == b"JFIF\0"), None):
         density = jfif[11:16] if dots is None else b"\1" + 2 * round(dots).to_bytes(2)
         made.append(_segment(_JFIF, jfif[4:11] + density + b"\0\0"))

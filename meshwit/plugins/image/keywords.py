@@ -1,6 +1,6 @@
-"""The keywords, titles, names and ratings that people give to their photos, in XMP.
+"""User-assigned keywords, titles, names and ratings in XMP.
 
-Only parts that stay true when the pixels change are kept: others tell how a program would develop the original.
+Only fields that remain valid after a pixel edit are kept; the others describe how to develop the original.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ else:
 XMP_BYTES_MAX: Final = 65_000
 """A JPEG holds at most 65,502 bytes of it."""
 _FRAME_BYTES: Final = 1000
-"""Of a packet without its fields."""
+"""Size of a packet without its fields."""
 _RDF: Final = "http://www.w3.org/1999/02/22-rdf-syntax-ns#"
 _KEPT: Final = {
     "dc": "http://purl.org/dc/elements/1.1/",
@@ -33,7 +33,7 @@ _KEPT: Final = {
     "plus": "http://ns.useplus.org/ldf/xmp/1.0/",
     "xmpRights": "http://ns.adobe.com/xap/1.0/rights/",
 }
-"""Namespaces that tell about a photo, not about its file."""
+"""Namespaces that describe the photo rather than its file."""
 _XMP: Final = "http://ns.adobe.com/xap/1.0/"
 _OF_FILE: Final = (
     f"{{{_KEPT['dc']}}}format",
@@ -43,7 +43,7 @@ _OF_FILE: Final = (
 _EXIF: Final = "http://ns.adobe.com/exif/1.0/"
 _AUX: Final = f"{{{_EXIF}aux/}}"
 _POSITION: Final = f"{{{_EXIF}}}GPS"
-"""The start of the names of its fields."""
+"""Prefix of the GPS field names."""
 _DATES: Final = (f"{{{_EXIF}}}DateTimeOriginal", f"{{{_KEPT['photoshop']}}}DateCreated", f"{{{_XMP}}}CreateDate")
 _OF_PROGRAMS: Final = {
     "digiKam": "http://www.digikam.org/ns/1.0/",
@@ -51,7 +51,7 @@ _OF_PROGRAMS: Final = {
 }
 _TAGS: Final = (f"{{{_OF_PROGRAMS['digiKam']}}}TagsList", f"{{{_OF_PROGRAMS['MicrosoftPhoto']}}}LastKeywordXMP")
 _SPHERE: Final = "http://ns.google.com/photos/1.0/panorama/"
-"""Makes viewers show a panorama; it is true of the whole picture only."""
+"""Marks a panorama for viewers; valid only for the whole image."""
 PANORAMA: Final = "mark of a 360° panorama"
 _OF_CAMERA: Final = (f"{_AUX}Lens", f"{_AUX}LensInfo", f"{_AUX}LensSerialNumber", f"{_AUX}SerialNumber")
 _MEDIA: Final = "http://ns.adobe.com/xmp/1.0/DynamicMedia/"
@@ -60,7 +60,7 @@ _OF_ORIGINAL: Final = (f"{{{_XMP}mm/}}PreservedFileName", f"{{{_XMP}mm/}}Origina
 _ALSO: Final = (f"{{{_XMP}}}Rating", f"{{{_XMP}}}Label", *_DATES, *_TAGS, *_OF_CAMERA, *_OF_CHOICE, *_OF_ORIGINAL)
 _RAW: Final = "{http://ns.adobe.com/camera-raw-settings/1.0/}"
 _TECHNICAL: Final = re.compile(r"\{http://(?:ns\.(?:adobe|apple|google)\.com|www\.(?:w3|gimp)\.org|cipa\.jp)/")
-"""The other fields of these makers describe a file; those of further namespaces may be the work of people."""
+"""These vendors' other fields describe the file; fields in other namespaces may be user-entered."""
 _FACES: Final = frozenset({"Regions", "RegionInfo"})
 _PREFIXES: Final = {
     "x": "adobe:ns:meta/",
@@ -114,22 +114,22 @@ _IPTC_ONLY: Final = {
 _TERMS: Final = (f"{{{_KEPT['xmpRights']}}}UsageTerms", f"{{{_KEPT['photoshop']}}}Instructions")
 _TOLD: Final = {f"{{{_KEPT['dc']}}}description": "captions", f"{{{_KEPT['dc']}}}subject": "lists of keywords"}
 _OF_ENCODERS: Final = re.compile(r"jpe?g|lavc|quality|(created|written|compressed|optimized) (with|by)", re.IGNORECASE)
-"""Comments that programs write by themselves."""
+"""Comments that software adds automatically."""
 _OF_MACS: Final = re.compile(rb"[A-Za-z][\x8a\x8c\x8e\x9f][a-z]|[a-z][\x8a\x8c\x8e\x9f]|[\x81\x8d\x8f\x90\x9d]")
-"""Small letters of old Macs, where Windows has a capital within a word, or no letter."""
+"""Lowercase letters from old Macs that Windows decodes as a mid-word capital or a non-letter."""
 _PHOTOSHOP, _CLIPPING = 34377, 2999
-"""The tag of TIFF with the resources of Photoshop, and the one that names the path around a product."""
+"""The TIFF tag for Photoshop resources, and the resource that names the clipping path."""
 _DAY, _TIME = (2, 55), (2, 60)
 _ANY_LANGUAGE: Final = {"{http://www.w3.org/XML/1998/namespace}lang": "x-default"}
 
 
 def lasting_xmp(image: Image.Image) -> bytes:
-    """The XMP for an image of the same photo; empty if there is none, or if it is damaged."""
+    """The XMP to preserve in an edited photo; empty if missing or corrupt."""
     return _lasting(image)[0]
 
 
 def _lasting(image: Image.Image) -> tuple[bytes, list[str]]:
-    """The packet, and the names of the longest fields, for which it has no room."""
+    """The packet, and the names of the longest fields, dropped to make it fit."""
     made = _empty_description()
     for description in _descriptions(image):
         for name, value in description.attrib.items():
@@ -163,7 +163,7 @@ def _panorama(image: Image.Image) -> dict[str, str]:
 
 
 def _plain_fields(image: Image.Image, start: str) -> dict[str, str]:
-    """The fields with one text whose names have this start."""
+    """Single-string fields whose names have this prefix."""
     descriptions = _descriptions(image)
     pairs = [pair for each in descriptions for pair in (*each.attrib.items(), *((one.tag, one.text) for one in each))]
     return {name: text.strip() for name, text in pairs if text and name.startswith(start)}
@@ -197,7 +197,7 @@ def with_fields(packet: bytes, texts: Mapping[str, Sequence[str]]) -> bytes:
 
 
 def common_xmp(packets: Sequence[bytes]) -> bytes:
-    """The XMP with the fields that all of these packets of `lasting_xmp` have alike."""
+    """XMP with the fields common to all these `lasting_xmp` packets."""
     made = _empty_description()
     fields = [dict(_fields(_parsed(packet))) for packet in dict.fromkeys(packets)]
     made.extend(
@@ -209,8 +209,7 @@ def common_xmp(packets: Sequence[bytes]) -> bytes:
 
 
 def texts_in_xmp(packet: bytes) -> dict[str, list[str]]:
-    """The texts of each lasting field of a packet, by its name without namespace; of several languages the default
-    comes first."""
+    """The strings of each preserved field, by name without namespace; the default language comes first."""
     found = {}
     for name, field in (each for each in _fields(_parsed(packet)) if _lasts(each[0])):
         parts = sorted(field.iter(), key=lambda part: part.attrib != _ANY_LANGUAGE)
@@ -231,14 +230,14 @@ def terms_in_xmp(packet: bytes) -> list[str]:
 
 
 def generated_in_xmp(packet: bytes) -> list[str]:
-    """The digital source type of IPTC, if it says that a program has made the picture or parts of it."""
+    """The IPTC digital source type, if it marks the image as fully or partly generated."""
     field = dict(_fields(_parsed(packet))).get(f"{{{_KEPT['Iptc4xmpExt']}}}DigitalSourceType")
     kinds = [] if field is None else [each.rpartition("/")[2] for each in (*_words(field), *field.attrib.values())]
     return [kind for kind in kinds if kind.casefold().endswith(("algorithmicmedia", "synthetic"))]
 
 
 def passing_fields(image: Any) -> list[str]:
-    """The names of fields that people fill in, and that `lasting_xmp` has no place for."""
+    """Names of user-entered fields that `lasting_xmp` drops."""
     try:
         given = IptcImagePlugin.getiptcinfo(image) or {}
     except Exception:
@@ -270,7 +269,7 @@ def _has_clipping_path(image: Any) -> bool:
 
 
 def overruled_fields(image: Image.Image) -> Iterator[tuple[str, str]]:
-    """Kind and text of captions and keywords of IPTC that those of XMP lack, as after an edit by an older program."""
+    """Kind and text of IPTC captions and keywords missing from XMP, as after an edit in older software."""
     fields = dict(_fields(_descriptions(image)))
     for older in _from_iptc(image) if fields.keys() & _TOLD else ():
         if older.tag in _TOLD and older.tag in fields:
@@ -312,7 +311,7 @@ def _packet(made: ElementTree.Element) -> bytes:
 
 
 def dates_in_xmp(image: Image.Image) -> list[str]:
-    """Texts of XMP and IPTC that tell when a photo was taken, the surest first."""
+    """Capture date strings from XMP and IPTC, most reliable first."""
     descriptions = _descriptions(image)
     found = [text for name in _DATES for each in descriptions if (text := each.get(name) or each.findtext(name))]
     return found + [part.text or "" for part in _from_iptc(image) if part.tag in _DATES]

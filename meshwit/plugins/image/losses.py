@@ -1,4 +1,4 @@
-"""Notes on what an opened picture loses when it is changed. They name no file: a whole folder gets the same ones."""
+"""Warnings about what an image loses when edited. They omit the file name, since a whole folder gets the same ones."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ if TYPE_CHECKING:
 
 
 def tell_of_bits(image: Image.Image) -> None:
-    """Prints that it has more than 8 bits per channel."""
+    """Warn if the image has more than 8 bits per channel."""
     if has_deep_colors(image) or image.mode.startswith("I;16"):
         print("an image of 16 bits per channel keeps 8 of them")
 
 
 def tell_of_colors(image: Image.Image) -> None:
-    """Prints that it is in the colours of a press, or has more than sRGB on purpose."""
+    """Warn if the image uses print colours or an intentionally wider gamut than sRGB."""
     if image.mode == "CMYK":
         print("an image in CMYK is converted to sRGB")
     elif name := print_space_of(image):
@@ -27,7 +27,7 @@ def tell_of_colors(image: Image.Image) -> None:
 
 
 def tell_of_fields(image: Image.Image, kept: str = "") -> None:
-    """Prints metadata that people have entered, and that is not kept."""
+    """Warn about user-entered metadata that is dropped."""
     if has_open_edits(image):
         print("an image has edits from Lightroom or Camera Raw, which are neither applied nor kept: export it there")
     passing = [name for name in passing_fields(image) if name != kept]

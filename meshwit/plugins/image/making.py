@@ -1,4 +1,4 @@
-"""Pictures made of numbers, and of other pictures as tiles."""
+"""Build images from numbers or from other images."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ else:
 
 
 def picture_of(values: Any, colors: Sequence[Color], low: float | None, high: float | None) -> Picture:
-    """A pixel for each number in rows: the first colour for `low`, the last for `high`, and mixtures between them.
+    """Map rows of numbers to pixels, interpolating from the first colour at `low` to the last at `high`.
 
-    Without `low` and `high` the smallest and the largest number count. Raises ValueError.
+    `low` and `high` default to the minimum and maximum. Raises ValueError.
     """
     numbers = _rows(values)
     checked_size(numbers.shape[1], numbers.shape[0])
@@ -52,7 +52,7 @@ def _rows(values: Any) -> Any:
 
 
 def padded(picture: Picture, size: tuple[int, int], background: Color) -> Picture:
-    """The picture in the middle of a ground; it is made smaller in its place if it does not fit."""
+    """Centre an image on a background, shrinking it in place if it does not fit."""
     picture.thumbnail(size, Image.Resampling.LANCZOS)
     whole = Image.new("RGBA", size, (background.r, background.g, background.b, background.a))
     whole.alpha_composite(picture.convert("RGBA"), ((size[0] - picture.width) // 2, (size[1] - picture.height) // 2))
@@ -90,7 +90,7 @@ def joined(tiles: Sequence[Picture], columns: int) -> Picture:
 def overlaid(
     image: Picture, picture: Picture, x: int, y: int, width: int | None, opacity: float, corner: str
 ) -> Picture:
-    """The image with a picture on it; negative distances are those from the opposite edges. Raises ValueError."""
+    """Overlay one image on another; negative offsets are from the opposite edges. Raises ValueError."""
     if not 0 <= opacity <= 1:
         raise ValueError(f"opacity must be from 0 to 1, got {opacity}")
     if width is not None:

@@ -1,7 +1,7 @@
-"""The metadata of a photo that stays true when its pixels change: date, place, camera, author, copyright and keywords.
+"""Photo metadata that remains valid after a pixel edit: date, location, camera, author, copyright and keywords.
 
-Orientation, sizes, the preview and the notes of the camera's maker are left out: pixels are upright, and the others
-describe the original file.
+Orientation, dimensions, preview and maker notes are dropped: pixels are upright, and the rest describe the original
+file.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ _SRGB, _UNCALIBRATED, _INDEX, _ADOBE_RGB = 1, 0xFFFF, 1, "R03"
 _ACROSS, _DOWN, _UNIT, _INCH = 0x011A, 0x011B, 0x0128, 2
 _UNITS_PER_INCH = {_INCH: 1.0, 3: 2.54}
 _USUAL_DOTS = (0, 1, 72, 96)
-"""What programs write that know no resolution."""
+"""Defaults that software writes when the resolution is unknown."""
 _TAKEN, _DIGITIZED, _CHANGED, _OFFSET = 0x9003, 0x9004, 0x0132, 0x9011
 _FRACTIONS = {_TAKEN: 0x9291, _DIGITIZED: 0x9292}
 """Tags with the fractions of a second, by which the photos of a burst differ."""
@@ -51,13 +51,13 @@ _KIND, _REDUCED, _PARTS, _DNG_VERSION = 254, 1, 330, 50706
 
 
 def lasting_info(image: Image.Image) -> dict[Any, bytes]:
-    """The `info` for an image of the same photo: `exif` and `xmp`, as far as it has them."""
+    """The `info` to preserve in an edited photo: `exif` and `xmp`, if present."""
     found = {"exif": lasting_exif(image), "xmp": lasting_xmp(image)}
     return {name: data for name, data in found.items() if data}
 
 
 def lasting_exif(image: Image.Image) -> bytes:
-    """The metadata for an image of the same photo; empty if there is none, or if it is damaged."""
+    """The EXIF to preserve in an edited photo; empty if missing or corrupt."""
     try:
         found = image.getexif()
         lasting = Image.Exif()
@@ -84,7 +84,7 @@ def lasting_exif(image: Image.Image) -> bytes:
 
 
 def common_info(infos: Sequence[Mapping[Any, Any]]) -> dict[Any, bytes]:
-    """The `info` for an image that is made of several: what all of them say alike."""
+    """The `info` for a combined image: the fields common to all its parts."""
     found: list[Image.Exif] = []
     for data in {info.get("exif", b"") for info in infos}:
         found.append(Image.Exif())
@@ -107,7 +107,7 @@ def credits_in_exif(exif: bytes) -> dict[str, str]:
 
 
 def with_credit(exif: bytes, kind: str, text: str) -> bytes:
-    """The result of `lasting_exif` with one of these."""
+    """The result of `lasting_exif` with the copyright or author set."""
     return _with_tags(exif, {_PNG_TEXTS[kind]: text.encode()}, parts=(_EXIF, _GPS))
 
 
@@ -120,7 +120,7 @@ def with_texts(exif: bytes, texts: Mapping[int, str]) -> bytes:
 
 
 def text_of_tag(value: object) -> str:
-    """The value of a tag that holds a text."""
+    """The value of a string tag."""
     text = _text(value)
     with suppress(UnicodeError):  # Pillow reads all as Latin-1, and most programs write UTF-8
         text = text.encode("latin-1").decode()
@@ -132,7 +132,7 @@ def _alike(maps: Sequence[Mapping[Any, Any]]) -> dict[Any, Any]:
 
 
 def new_exif(taken: datetime | None, artist: str, copyright: str, place: tuple[float, float] | None = None) -> bytes:
-    """The metadata of a picture that had none; empty if nothing is known. `place` is degrees north and east."""
+    """Create metadata for an image without any; empty if nothing is known. `place` is degrees north and east."""
     made = Image.Exif()
     texts = {_PNG_TEXTS["Author"]: artist, _PNG_TEXTS["Copyright"]: copyright}
     made.update({tag: text.encode() for tag, text in texts.items() if text})
@@ -151,26 +151,26 @@ def without_gps(exif: bytes) -> bytes:
 
 
 def printed_dots(exif: bytes) -> tuple[float, float] | None:
-    """As `dots_per_inch`, but None also for those of any screen."""
+    """Like `dots_per_inch`, but also None for screen defaults."""
     dots = dots_per_inch(exif)
     return None if dots is None or round(dots[0]) in _USUAL_DOTS else dots
 
 
 def only_dots(exif: bytes) -> bytes:
-    """The result of `lasting_exif` with nothing but its dots per inch; empty if they are those of any screen."""
+    """Reduce the result of `lasting_exif` to its DPI; empty for screen defaults."""
     dots = printed_dots(exif)
     return b"" if dots is None else _with_tags(b"", {_ACROSS: dots[0], _DOWN: dots[1], _UNIT: _INCH}, ())
 
 
 def has_only_dots(exif: bytes) -> bool:
-    """True if the result of `lasting_exif` tells nothing but dots per inch."""
+    """True if the result of `lasting_exif` holds only the DPI."""
     found = Image.Exif()
     found.load(exif)
     return set(found) <= {_ACROSS, _DOWN, _UNIT, _PROCESSED_BY}
 
 
 def with_dots(exif: bytes, dots: float) -> bytes:
-    """The result of `lasting_exif` with so many dots per inch."""
+    """The result of `lasting_exif` with the given DPI."""
     return _with_tags(exif, {_ACROSS: dots, _DOWN: dots, _UNIT: _INCH}, parts=(_EXIF, _GPS))
 
 
@@ -203,7 +203,7 @@ def _sexagesimal(degrees: float) -> tuple[float, float, float]:
 
 
 def _encoded(exif: Image.Exif) -> bytes:
-    """With the mark of a picture that was made here; empty for metadata without tags, or too long for a JPEG."""
+    """Encode EXIF with meshwit's marker; empty if it has no tags or is too large for a JPEG."""
     if not len(exif):
         return b""
     exif[_PROCESSED_BY] = _OWN_NAME
@@ -212,13 +212,14 @@ def _encoded(exif: Image.Exif) -> bytes:
 
 
 def _writable(tags: Mapping[int, Any]) -> dict[int, Any]:
-    """Tags with the bytes of their texts: Pillow reads those as Latin-1, and would write a `?` for all beyond ASCII."""
+    """Tags with their strings' original bytes: Pillow reads them as Latin-1, and would write `?` for non-ASCII
+    characters."""
     return {tag: _ReadText(value) if isinstance(value, str) else value for tag, value in tags.items()}
 
 
 class _ReadText(str):
-    """A text that is written with the bytes that were read. Plain bytes would become numbers in a tag that Pillow does
-    not know, such as that of a lens."""
+    """A string written back with its original bytes. Plain bytes would become numbers in tags unknown to Pillow,
+    such as the lens."""
 
     __slots__ = ()
 
@@ -241,7 +242,7 @@ def tiff_tags(info: Mapping[Any, bytes]) -> TiffImagePlugin.ImageFileDirectory_v
 
 
 def dots_per_inch(exif: bytes) -> tuple[float, float] | None:
-    """The resolution in which a photo is to be printed; None if its metadata does not tell."""
+    """A photo's print resolution; None if not recorded."""
     try:
         found = Image.Exif()
         found.load(exif)
@@ -253,7 +254,7 @@ def dots_per_inch(exif: bytes) -> tuple[float, float] | None:
 
 
 def taken_at(image: Image.Image, *, or_edited: bool = True) -> datetime | None:
-    """When a photo was taken, by the clock of its camera; None if its metadata does not tell."""
+    """When a photo was taken, by its camera's clock; None if not recorded."""
     try:
         found = image.getexif()
         details = found.get_ifd(_EXIF)
@@ -275,7 +276,7 @@ def taken_at(image: Image.Image, *, or_edited: bool = True) -> datetime | None:
 
 
 def _created_by_png(image: Image.Image) -> str:
-    """The `Creation Time` of a PNG as EXIF writes it; empty if there is none. Its standard has the dates of e-mails."""
+    """A PNG's `Creation Time` in EXIF format; empty if missing. The PNG standard uses email date format."""
     text = _text(image.info.get("Creation Time", ""))
     if written := _DATE.match(text):
         return "{}:{:0>2}:{:0>2} {:0>2}:{:0>2}:{:0>2}".format(*written.groups("0"))

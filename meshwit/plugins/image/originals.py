@@ -1,4 +1,4 @@
-"""Keeps a picture that is saved from destroying another photo: `IMG_1.heic` and `IMG_1.jpg` may be two."""
+"""Prevent a saved image from overwriting a different photo: `IMG_1.heic` and `IMG_1.jpg` may be unrelated."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ else:
 
 _COMPARED_SIDE: Final = 24
 _ALIKE_FROM: Final = 0.8
-"""Correlation of the brightness of two small copies. Other sizes, colours and watermarks leave it above."""
+"""Threshold for the brightness correlation of two thumbnails. Resizing, recolouring and watermarks stay above it."""
 
 
 def spare_photo(file: Path, path: str, image: Blob, was: Replaced, *, keeps: bool = True) -> bool:
-    """Deals with a picture that an image is about to replace; see `owned_files.Spare`.
+    """Handle a photo that is about to be replaced; see `owned_files.Spare`.
 
     Args:
-        keeps: False only tells that an original is replaced.
+        keeps: if False, only warn that an original is replaced.
 
     Raises:
         OSError: it cannot be renamed.
@@ -52,7 +52,7 @@ def spare_photo(file: Path, path: str, image: Blob, was: Replaced, *, keeps: boo
 
 
 def _look_alike(one: Picture, other: Picture) -> bool:
-    """False also if it cannot be told: one of the opened images is broken, or of one colour."""
+    """True if two opened images look alike; False if either is corrupt or a solid colour."""
     try:
         return statistics.correlation(_small(one), _small(other)) >= _ALIKE_FROM
     except Exception:

@@ -1,4 +1,4 @@
-"""The facts by which people sort and pick photos: camera, exposure, rating, keywords."""
+"""Metadata for sorting and selecting photos: camera, exposure, rating, keywords."""
 
 from __future__ import annotations
 
@@ -33,9 +33,9 @@ _OF_PEOPLE: Final = {
     "Copyright": ("rights", 0x8298),
     **{name: (name, None) for name in OF_PRESS},
 }
-"""The field of XMP, and the tag of EXIF that counts without it."""
+"""The XMP field and its fallback EXIF tag."""
 LEVELS: Final = {"hierarchicalSubject": "|", "TagsList": "/", "LastKeywordXMP": "/"}
-"""Keywords of Lightroom, digiKam and Windows, with the mark between their levels."""
+"""Hierarchical keyword fields of Lightroom, digiKam and Windows, with their separators."""
 
 
 def photo_facts(image: Image.Image) -> dict[str, Any]:
@@ -62,7 +62,8 @@ def photo_facts(image: Image.Image) -> dict[str, Any]:
 
 
 def _keywords(fields: dict[str, list[str]], of_windows: str) -> list[str]:
-    """The plain keywords; without them, the parts of those with levels, as `Dogs|Terrier`, and those of Windows."""
+    """The plain keywords; if there are none, the parts of hierarchical ones such as `Dogs|Terrier`, and Windows
+    keywords."""
     levels = [part for name, mark in LEVELS.items() for each in fields.get(name, ()) for part in each.split(mark)]
     words = fields.get("subject") or [*levels, *of_windows.split(";")]
     return [*dict.fromkeys(composed(each.strip()) for each in words if each.strip())]

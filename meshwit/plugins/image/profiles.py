@@ -1,4 +1,4 @@
-"""Colour profiles of photos: which one holds, and the conversion to sRGB."""
+"""Determine a photo's colour profile and convert to sRGB."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ def srgb_profile() -> bytes:
 
 @cache
 def _adobe_rgb() -> bytes:
-    """A matrix profile of version 2; Pillow can make none but sRGB."""
+    """A version 2 matrix profile; Pillow can only create sRGB."""
     tags = {b"wtpt": b"XYZ " + bytes(4) + _fixed(_D50)}
     for color, primary in _ADOBE_RGB.items():
         tags[color + b"XYZ"] = b"XYZ " + bytes(4) + _fixed(primary)

@@ -1,4 +1,4 @@
-"""Changes the metadata of a picture, and none of its pixels."""
+"""Change an image's metadata without changing its pixels."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ def relabelled(
     is_bare: bool = False,
     **changes: Callable[[bytes], bytes],
 ) -> Blob | Picture | DeepImage:
-    """The picture with other dots per inch, or changes of its `exif` and `xmp`. A JPEG stays one. Raises ValueError.
+    """Update an image's DPI, `exif` or `xmp`. A JPEG stays a JPEG. Raises ValueError.
 
     Args:
-        is_bare: its fields are removed on purpose, so no note tells of those that a JPEG loses.
+        is_bare: fields are removed on purpose, so do not warn about those a JPEG loses.
     """
     if dots is not None:
         changes["exif"] = partial(with_dots, dots=dots)

@@ -78,7 +78,7 @@ def contact_sheet(
 
 
 def _shortened(captions: Sequence[str | None], width: int, font: Font) -> list[str]:
-    """The captions as they fit into their cells. Prints that some are cut, or even look alike then."""
+    """Truncate captions to fit their cells. Warn if any are truncated or become identical."""
     whole = [" ".join((each or "").split()) for each in captions]
     short = {text: _fitted(text, width, font) for text in whole}
     firsts: dict[str, str] = {}
@@ -96,7 +96,7 @@ def _fitted(text: str, width: int, font: Font) -> str:
     shown, length = text, len(text)
     while length > 1 and font.getlength(shown) > width:
         length -= 1
-        shown = f"{text[: length // 2].rstrip()}…{text[length // 2 - length :].lstrip()}"  # numbers stand at the end
+        shown = f"{text[: length // 2].rstrip()}…{text[length // 2 - length :].lstrip()}"  # numbers come at the end
     return shown
 
 
@@ -114,7 +114,7 @@ def write_text(
     """
     if not 4 <= size <= 2048:
         raise ValueError(f"size must be from 4 to 2048 pixels, got {size}")
-    text = "\n".join(f"{text}\n".splitlines()).expandtabs(4)  # fonts have no signs for other breaks, or for a tab
+    text = "\n".join(f"{text}\n".splitlines()).expandtabs(4)  # fonts have no glyphs for tabs or other line breaks
     letters = font_for(text, size, font)
     wide = ImageDraw.Draw(image).multiline_textbbox((0, 0), text, letters)[2]
     high = ImageDraw.Draw(image).multiline_textbbox((0, 0), f"{text}gjpqy,", letters)[3]  # one baseline for all names

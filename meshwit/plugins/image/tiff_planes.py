@@ -1,6 +1,6 @@
-"""Opens a TIFF that has one channel after the other, as Photoshop's "per channel" writes it.
+"""Open planar TIFFs, as written by Photoshop's "per channel" option.
 
-Pillow's own reader garbles such planes of 16 bits, and refuses a fourth one. A switch leaves them to libtiff.
+Pillow's reader garbles 16-bit planes and rejects a fourth plane, so they are delegated to libtiff.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _SWITCH: Final = threading.Lock()
 
 
 def with_its_planes(opened: Callable[[], Image.Image]) -> Image.Image:
-    """The image that a function opens; such a TIFF is opened once more, for libtiff. Raises Pillow's errors."""
+    """Open an image with the given function, reopening a planar TIFF with libtiff. Raises Pillow's errors."""
     with suppress(PIL.UnidentifiedImageError):
         image = opened()
         if getattr(image, "tag_v2", {}).get(_PLANES) != 2:

@@ -1,6 +1,6 @@
-"""Brings HDR and wide colours into those of an ordinary screen, by a table of colours.
+"""Map HDR and wide-gamut colours to a standard display with a lookup table.
 
-Transfer functions and primaries have their numbers of ITU-T H.273. FFmpeg's own table takes seconds to be made.
+Transfer functions and primaries use ITU-T H.273 codes. FFmpeg's own table takes seconds to build.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ _TO_BT709: Final = {
     _DISPLAY_P3: ((1.2249, -0.2249, 0.0), (-0.0421, 1.0421, 0.0), (-0.0196, -0.0786, 1.0983)),
 }
 _WHITE_NITS: Final = 203
-"""White paper in HDR."""
+"""HDR reference white."""
 _KNEE: Final = 0.6
-"""Light up to this share of white stays as it is; all above it shares the rest."""
+"""Light up to this fraction of white is unchanged; anything brighter is compressed into the rest."""
 _GAMMA: Final = 2.4
 _SRGB_TOE: Final = 0.04045
-"""Up to this signal the curve of sRGB is straight."""
+"""The sRGB curve is linear up to this value."""
 _POINTS: Final = 52
 
 
@@ -57,7 +57,7 @@ def color_table(transfer: int, primaries: int) -> ImageFilter.Color3DLUT | None:
 
 
 def _nits(signal: Any, transfer: int) -> Any:
-    """The light of a screen of 1,000 nits, as ITU-R BT.2100 defines it."""
+    """Luminance on a 1,000-nit display, per ITU-R BT.2100."""
     if transfer == _PQ:
         power = signal ** (1 / 78.84375)
         return 10_000 * ((power - 0.8359375).clip(0) / (18.8515625 - 18.6875 * power)) ** (1 / 0.1593017578125)

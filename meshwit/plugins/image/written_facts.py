@@ -14,7 +14,7 @@ from meshwit.plugins.owned_files import composed
 
 
 class _FactPlaces(NamedTuple):
-    """The field of XMP, the tag of EXIF that gets the text too, and tags with another form of it, which are removed."""
+    """The XMP field, the EXIF tag that mirrors it, and alternative tags to remove."""
 
     field: str
     tag: int = 0
@@ -45,12 +45,13 @@ class WrittenFacts:
         self._texts = {_PLACES[name.capitalize()]: _texts_of(name.capitalize(), fact) for name, fact in facts.items()}
 
     def in_exif(self, exif: bytes) -> bytes:
-        """The result of `lasting_exif` with them."""
+        """Apply the fields to the result of `lasting_exif`."""
         written = {places.tag: "; ".join(texts) for places, texts in self._texts.items() if places.tag}
         return with_texts(exif, written | {tag: "" for places in self._texts for tag in places.others})
 
     def in_xmp(self, packet: bytes) -> bytes:
-        """The result of `lasting_xmp` with them. A keyword that stays keeps its levels, as `Dogs|Terrier`."""
+        """Apply the fields to the result of `lasting_xmp`. Retained keywords keep their hierarchy, as in
+        `Dogs|Terrier`."""
         fields = {places.field: texts for places, texts in self._texts.items()}
         if "subject" in fields:
             before, words = texts_in_xmp(packet), set(map(composed, fields["subject"]))

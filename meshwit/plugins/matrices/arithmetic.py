@@ -27,7 +27,7 @@ AnyMatrix: TypeAlias = "Floats | SparseMatrix"
 AnyVector: TypeAlias = "Floats | SparseVector"
 _PROBES = 3
 _ERROR_MAX = 1e-3
-"""Relative error of a solution from which it gets a note."""
+"""Relative error at which a solution triggers a warning."""
 
 
 def shape_of(value: Value) -> tuple[int, ...]:
@@ -96,12 +96,12 @@ def _summed(left: Value, right: Value, sign: int) -> Value:
 
 
 def added(left: Value, right: Value) -> Value:
-    """The sum, value by value; sparse if both are. Raises ValueError if the shapes differ."""
+    """The elementwise sum; sparse if both are. Raises ValueError if the shapes differ."""
     return _summed(left, right, 1)
 
 
 def subtracted(left: Value, right: Value) -> Value:
-    """The difference, value by value; sparse if both are. Raises ValueError if the shapes differ."""
+    """The elementwise difference; sparse if both are. Raises ValueError if the shapes differ."""
     return _summed(left, right, -1)
 
 
@@ -130,7 +130,7 @@ def divided(value: Value, divisor: float) -> Value:
 
 
 def multiplied_values(left: Floats, right: Floats) -> Floats:
-    """The products value by value. Raises ValueError if the shapes differ."""
+    """The elementwise product. Raises ValueError if the shapes differ."""
     if left.shape != right.shape:
         raise ValueError(f"{named(left)} and {named(right)} have no element-wise product: their shapes differ")
     with np.errstate(all="ignore"):
@@ -172,7 +172,7 @@ def fit(matrix: Floats, right: Floats) -> Floats:
 
 
 def _units(matrix: Floats) -> Floats:
-    """The largest amount in each column, or 1: columns in euros and in millions count alike."""
+    """The largest magnitude in each column, or 1, so that columns in euros and in millions weigh the same."""
     largest = np.abs(matrix).max(axis=0, initial=0)
     return np.where(largest > np.finfo(float).tiny, largest, 1.0)
 
@@ -190,7 +190,7 @@ def inverse_work(matrix: Any, *_: Any) -> float:
 
 
 def dot(left: AnyVector, right: AnyVector) -> float:
-    """The sum of the products of values at the same place. Raises ValueError if the lengths differ."""
+    """The dot product. Raises ValueError if the lengths differ."""
     if shape_of(left) != shape_of(right):
         raise ValueError(f"{named(left)} and {named(right)} have no dot product: both must have the same length")
     with np.errstate(all="ignore"):
@@ -205,7 +205,7 @@ def dot(left: AnyVector, right: AnyVector) -> float:
 
 
 def numbers_of(value: Value) -> Floats:
-    """All numbers that may be other than zero."""
+    """All potentially nonzero values."""
     if isinstance(value, SparseVector):
         return value.values
     return value.data if isinstance(value, SparseMatrix) else value

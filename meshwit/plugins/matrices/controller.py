@@ -107,7 +107,7 @@ class Matrices(Controller):
 
     @activity(name="Vector", inline=True)
     def vector_of_orientation(self, values: Vector, orientation: String = "Column") -> Vector:
-        """A vector from its values. It is "Row" or "Column" by its use, so the word changes nothing."""
+        """A vector from its values. "Row" or "Column" has no effect: usage determines the orientation."""
         making.check_orientation(orientation)
         return values
 
@@ -151,7 +151,7 @@ class Matrices(Controller):
 
     @activity(name="VectorSparse", inline=True)
     def sparse_vector_of_orientation(self, vector: VectorSparse, orientation: String = "Column") -> VectorSparse:
-        """The vector itself. It is "Row" or "Column" by its use, so the word changes nothing."""
+        """The vector itself. "Row" or "Column" has no effect: usage determines the orientation."""
         making.check_orientation(orientation)
         return vector
 
@@ -168,12 +168,12 @@ class Matrices(Controller):
 
     @activity
     def Random(self, rows: Int, cols: Int, seed: Long, density: Double = 1.0) -> Matrix:
-        """Random numbers above 0 up to 1, the same for the same seed; a share `1 - density` of them is zero."""
+        """Random numbers in (0, 1], determined by the seed; a fraction `1 - density` of them is zero."""
         return making.random_dense(rows, cols, seed, density)
 
     @activity(name="MatrixSparse.Random")
     def random_sparse(self, rows: Int, cols: Int, seed: Long, density: Double = 0.1) -> MatrixSparse:
-        """A sparse matrix; a share `density` of it is random numbers above 0 up to 1, the same for the same seed."""
+        """A sparse matrix with a fraction `density` of random numbers in (0, 1], determined by the seed."""
         return making.random_sparse(rows, cols, seed, density)
 
     @activity
@@ -295,12 +295,12 @@ class Matrices(Controller):
     @activity(light=True)
     @forms("Matrix, Matrix -> Matrix", "Vector, Vector -> Vector")
     def MultiplyValues(self, left: Floats, right: Floats) -> Floats:
-        """The products of the values at the same place, of two matrices or vectors of the same shape."""
+        """The elementwise product of two matrices or vectors of the same shape."""
         return arithmetic.multiplied_values(left, right)
 
     @activity(work=arithmetic.inverse_work)
     def Inverse(self, matrix: Matrix) -> Matrix:
-        """The matrix that gives the identity if it is multiplied with this one."""
+        """The inverse of a matrix."""
         return arithmetic.inverse(matrix)
 
     @activity(work=arithmetic.inverse_work)
@@ -326,7 +326,7 @@ class Matrices(Controller):
         "MatrixSparse, Matrix -> Matrix",
     )
     def Add(self, left: AnyMatrix, right: AnyMatrix) -> Value:
-        """The sum of two matrices of the same shape, value by value; also written `a + b`."""
+        """The elementwise sum of two matrices of the same shape; also written `a + b`."""
         return arithmetic.added(left, right)
 
     @activity(operator="-", light=True)
@@ -337,7 +337,7 @@ class Matrices(Controller):
         "MatrixSparse, Matrix -> Matrix",
     )
     def Subtract(self, left: AnyMatrix, right: AnyMatrix) -> Value:
-        """The difference of two matrices of the same shape, value by value; also written `a - b`."""
+        """The elementwise difference of two matrices of the same shape; also written `a - b`."""
         return arithmetic.subtracted(left, right)
 
     @activity
@@ -359,7 +359,7 @@ class Matrices(Controller):
         "VectorSparse, Vector -> Vector",
     )
     def add_vectors(self, left: AnyVector, right: AnyVector) -> Value:
-        """The sum of two vectors of the same length, value by value; also written `a + b`."""
+        """The elementwise sum of two vectors of the same length; also written `a + b`."""
         return arithmetic.added(left, right)
 
     @activity(name="Vector.Subtract", operator="-", light=True)
@@ -370,7 +370,7 @@ class Matrices(Controller):
         "VectorSparse, Vector -> Vector",
     )
     def subtract_vectors(self, left: AnyVector, right: AnyVector) -> Value:
-        """The difference of two vectors of the same length, value by value; also written `a - b`."""
+        """The elementwise difference of two vectors of the same length; also written `a - b`."""
         return arithmetic.subtracted(left, right)
 
     @activity(name="Vector.Dot", light=True)
@@ -381,7 +381,7 @@ class Matrices(Controller):
         "VectorSparse, Vector -> Double",
     )
     def dot(self, left: AnyVector, right: AnyVector) -> float:
-        """The sum of the products of the values at the same place of two vectors of the same length."""
+        """The dot product of two vectors of the same length."""
         return arithmetic.dot(left, right)
 
     @activity(name="Vector.Norm", light=True)

@@ -1,6 +1,6 @@
-"""Converts Python values to the four types: lists, numpy arrays of any number type, scipy matrices of any format.
+"""Convert lists, numeric numpy arrays and scipy matrices of any format to the four matrix and vector types.
 
-Nothing is guessed: ragged rows, texts, truth values and complex numbers are refused, with their place.
+Nothing is guessed: ragged rows, strings, booleans and complex numbers are rejected, with their position.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ def is_array(value: object) -> bool:
 
 
 def is_floats(value: Any, dimensions: int) -> bool:
-    """True if `value` is an array of float64 in native byte order with so many dimensions."""
+    """True if `value` is a native-byte-order float64 array with the given number of dimensions."""
     return (
         type(value).__name__ == "ndarray"
         and is_array(value)

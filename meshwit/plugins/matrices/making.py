@@ -140,7 +140,7 @@ def _generator(rows: int, columns: int, seed: int, density: float) -> np.random.
 
 
 def random_dense(rows: int, columns: int, seed: int, density: float) -> Floats:
-    """Numbers above 0 up to 1, and zeros with the probability `1 - density`; the same for the same seed."""
+    """Random numbers in (0, 1], or zero with probability `1 - density`; determined by the seed."""
     chance = _generator(rows, columns, seed, density)
     check_dense_size(rows, columns)
     values = 1.0 - chance.random((rows, columns))

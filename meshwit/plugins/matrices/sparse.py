@@ -27,7 +27,7 @@ else:
     sp = lazy_module("scipy.sparse")
 
 DENSE_VALUES_MAX = 2**30
-"""Most values of a dense matrix made from a smaller input: 8 GiB."""
+"""Maximum number of values in a dense matrix built from a smaller input: 8 GiB."""
 
 
 def check_dense_size(rows: int, columns: int) -> None:
@@ -97,7 +97,7 @@ class SparseVector:
         return float(self.values[at]) if at < len(self.indices) and self.indices[at] == index else 0.0
 
     def nonzeros_by_place(self) -> dict[str, Any]:
-        """The vector as JSON has it."""
+        """The vector's JSON representation."""
         return {"shape": [self.length], "indices": self.indices, "values": self.values}
 
     def as_row(self) -> Any:
@@ -228,7 +228,7 @@ class SparseMatrix:
         return SparseVector(self.rows, row_of.astype(index_type(self.rows)), self.data[at])
 
     def nonzeros_by_place(self) -> dict[str, Any]:
-        """The matrix as JSON has it."""
+        """The matrix's JSON representation."""
         rows = np.repeat(np.arange(self.rows), np.diff(self.indptr))
         return {"shape": list(self.shape), "rows": rows, "columns": self.indices, "values": self.data}
 

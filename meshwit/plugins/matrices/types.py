@@ -1,7 +1,7 @@
-"""The script types of matrices and vectors: literals, members, items, text, encoding.
+"""Script types for matrices and vectors: literals, members, items, formatting and encoding.
 
-Dense values are numpy arrays, which the codec supports itself. Conversion between sparse and dense loses nothing. So
-each accepts the other if only the value tells its type; where types are declared, scripts write `Matrix.ToDense`.
+Dense values are numpy arrays, which the codec supports natively. Sparse and dense convert losslessly, so each
+accepts the other when the type is known only at run time; with declared types, scripts use `Matrix.ToDense`.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Programs of this device, such as Blender: found where they are installed, started, kept open and asked."""
+"""Find, start and communicate with local programs such as Blender."""

@@ -1,4 +1,4 @@
-"""A program that runs once and ends by itself: `ffmpeg`, `pdftotext`."""
+"""Run a program to completion, such as `ffmpeg` or `pdftotext`."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ _COMPLAINT_CHARS: Final = 2_000
 
 
 def run_program(command: Sequence[str | Path], folder: Path, given: str | bytes = b"") -> str:
-    """What a program printed on its standard output.
+    """Run a program and return its standard output.
 
     Args:
-        command: name of the program, or its file, and its arguments.
-        folder: where it runs; names of files begin there.
+        command: the program's name or path, and its arguments.
+        folder: the working directory.
         given: its standard input.
 
     Raises:
-        ProgramEndedError: it is not installed, or ended with a code other than 0; with the end of what it complained.
+        ProgramEndedError: it is not installed, or exited with a nonzero code; includes the tail of its error output.
     """
     name, *arguments = map(str, command)
     found = command_of(name)

@@ -1,11 +1,11 @@
-"""A program that stays open and answers questions, one after another.
+"""A long-running program that serves requests one at a time.
 
-The program runs a script of ours, which reads questions from its standard input: a line each, in JSON. Answers come on
-its standard output, as JSON text sequences (RFC 7464): a line each behind the control character RS. All other lines are
-what the program itself prints.
+The program runs a script of ours, which reads one JSON request per line from stdin. Responses go to stdout as JSON
+text sequences (RFC 7464): one line each, prefixed with the RS control character. All other lines are the program's
+own output.
 
-It ends with the process that asks: the script ends with its input, and a worker process takes what it started along.
-Limits of time and memory are those of the task, which count for all that its process started.
+It exits with the calling process: the script stops at end of input, and a worker process takes its children with it.
+The task's time and memory limits cover all child processes.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _END_S: Final = 5.0
 
 
 class ProgramEndedError(RuntimeError):
-    """A program ended before it answered."""
+    """A program exited before responding."""
 
 
 class OpenProgram:
@@ -56,7 +56,8 @@ class OpenProgram:
             raise ProgramEndedError(f"{name} failed to start: {command[0]}: {reason.strerror or reason}") from None
 
     def ask(self, question: object, timeout_s: float | None = None) -> Any:
-        """The answer to a question. Raises ProgramEndedError if the program ends before, or is ended by the timeout."""
+        """Send a request and return the response. Raises ProgramEndedError if the program exits first or is stopped
+        by the timeout."""
         with contextlib.suppress(OSError):
             self._printed.truncate(0)
         alarm = None if timeout_s is None else threading.Timer(timeout_s, self._process.kill)
@@ -69,7 +70,7 @@ class OpenProgram:
                 alarm.cancel()
 
     def close(self) -> None:
-        """End the program; it has `_END_S` seconds for that."""
+        """Stop the program, giving it `_END_S` seconds to exit."""
         assert self._process.stdin is not None and self._process.stdout is not None
         with contextlib.suppress(OSError):
             self._process.stdin.close()
@@ -98,7 +99,7 @@ class OpenProgram:
 
 
 def how_it_ended(code: int) -> str:
-    """An exit code for people."""
+    """Describe an exit code."""
     if code >= 0:
         return f"with code {code}"
     try:

@@ -27,12 +27,12 @@ class ProgramPlaces(NamedTuple):
     """Where a program may be installed.
 
     Attributes:
-        name: of its command.
-        variable: environment variable in which owners name their own, several as in PATH. If it is set, nothing else is
-            looked for: set to nothing, it keeps the program from being used.
-        folders: by `sys.platform`, patterns of its file: `~` and `%VARIABLES%` are replaced.
-        steam: patterns within Steam's folder of games, likewise.
-        flatpak: its id there.
+        name: its command name.
+        variable: environment variable listing custom installations, like PATH. If set, nothing else is searched;
+            an empty value disables the program.
+        folders: file patterns by `sys.platform`; `~` and `%VARIABLES%` are expanded.
+        steam: the same, within Steam's games folder.
+        flatpak: its Flatpak id.
     """
 
     name: str
@@ -43,7 +43,7 @@ class ProgramPlaces(NamedTuple):
 
 
 def installed_commands(places: ProgramPlaces) -> list[Command]:
-    """The commands that start the installed versions of a program, each file once. Looks, and starts nothing."""
+    """Commands for a program's installed versions, without duplicate files. Does not run them."""
     named = os.environ.get(places.variable)
     if named is not None:
         return [(each,) for each in named.split(os.pathsep) if each]
@@ -67,7 +67,7 @@ def installed_commands(places: ProgramPlaces) -> list[Command]:
 
 
 def command_of(name: str) -> Command | None:
-    """The command that starts a program, if this device has it. Owners name their own in `MESHWIT_FFMPEG`."""
+    """The command for a program, if installed. A variable such as `MESHWIT_FFMPEG` overrides it."""
     variable = f"MESHWIT_{re.sub(r'[^A-Za-z0-9]', '_', name).upper()}"
     return next(iter(installed_commands(ProgramPlaces(name, variable))), None)
 

@@ -1,4 +1,4 @@
-"""What installed programs said of themselves: asked once, and again when the answer is out of date."""
+"""Cache what installed programs report about themselves, and query again when it is stale."""
 
 from __future__ import annotations
 

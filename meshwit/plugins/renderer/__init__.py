@@ -1,1 +1,1 @@
-"""Rendering on the processor with Mitsuba: an animated scene, frame by frame or tile by tile."""
+"""CPU rendering of animated scenes with Mitsuba, by frame or by tile."""

@@ -1,4 +1,4 @@
-"""The controller Renderer: renders animated scenes with Mitsuba, by frame or by tile."""
+"""The Renderer controller: renders animated scenes with Mitsuba, by frame or by tile."""
 
 from __future__ import annotations
 

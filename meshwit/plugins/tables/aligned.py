@@ -1,4 +1,4 @@
-"""Finds the columns of a text that is aligned with blanks, as a till or a measuring device prints it."""
+"""Find the columns in space-aligned text, as printed by a till or an instrument."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from meshwit.plugins.tables.headings import has_values
 _GAP, _BLANKS = re.compile(r" {2,}"), re.compile(r" +")
 _NUMBER = re.compile(r"-?\d+(\.\d+)?([eE][+-]?\d+)?")
 _RULE = re.compile(r"^ *+[-=]{3,}+(?: ++[-=]{2,}+)*+ *+\r?$", re.MULTILINE)
-"""A line below the names, or above the totals."""
+"""A rule below the header or above the totals."""
 _BETWEEN_WORDS = re.compile(r"(?<=\S) +(?=\S)")
 _BETWEEN_CELLS = re.compile(r"[^\s,] {2,}+[^\s,]")
 _TITLE = re.compile(r"(?:(?!.*\S  +\S).*\n){1,12} *\r?\n(?=.*\S  +\S)")
@@ -23,8 +23,8 @@ _EXAMINED_CHARS = 20_000
 
 
 def is_aligned(text: str) -> bool:
-    """True if commas belong to the values: most lines have wide gaps, the first of these has no comma, or
-    only `Debit, EUR` above amounts, and no names with commas between them follow it."""
+    """True if commas are part of the values: most lines have wide gaps, the first such line has no comma (or only
+    `Debit, EUR` above amounts), and no comma-separated header follows."""
     sample = _RULE.sub("", text[:_EXAMINED_CHARS])
     lines = [line for line in sample.split("\n") if line.strip()]
     wide = [*filter(_BETWEEN_CELLS.search, lines)]
@@ -38,7 +38,7 @@ def is_aligned(text: str) -> bool:
 
 
 def with_tabs(text: str, what: str) -> str:
-    """A text whose columns are aligned with blanks, with tabs between them; any other one unchanged."""
+    """Convert space-aligned columns to tab-separated ones; return other text unchanged."""
     text = _without_mark(text)
     if (title := _TITLE.match(text, 0, _EXAMINED_CHARS)) and is_aligned(text):
         count = title[0].count("\n")
@@ -79,7 +79,7 @@ def _with_tabs(text: str, what: str) -> str:
 
 
 def _split_at_common_gaps(lines: Sequence[str]) -> str | None:
-    """The lines with tabs where all of them have a blank between two names of the first; None if they have none."""
+    """Insert tabs where all lines have a space between two header names; None if there is no such position."""
     filled = [line.rstrip() for line in lines if line.strip()]
     cuts: list[int] = []
     for gap in _BETWEEN_WORDS.finditer(filled[0]) if len(filled) > 2 else ():
@@ -94,14 +94,14 @@ def _split_at_common_gaps(lines: Sequence[str]) -> str | None:
 
 
 def _widest_blank(lines: Sequence[str], places: range) -> int | None:
-    """Where the most places in a row begin at which all lines are blank: the words of titles may line up by chance."""
+    """The start of the widest run of positions blank in all lines; words in titles may line up by chance."""
     by_kind = groupby(places, lambda at: not any(line[at : at + 1].strip() for line in lines))
     runs = [list(run) for is_blank, run in by_kind if is_blank]
     return max(reversed(runs), key=len)[0] if runs else None
 
 
 def _stand_apart(lines: Sequence[str], start: int, at: int) -> bool:
-    """True if values lie on both sides of a single blank between two names, and never as near as words do."""
+    """True if values occur on both sides of a single space in the header, and never as close together as words."""
     near = [line[at - 1 : at + 2] for line in lines]
     has_both = any(line[start:at].strip() and line[at + 1 : at + 2].strip() for line in lines)
     return has_both and not any(map(_BETWEEN_WORDS.search, near))

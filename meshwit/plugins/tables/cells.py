@@ -1,8 +1,7 @@
-"""Reads the texts in the columns of a table as numbers, dates and truth values.
+"""Parse table columns as numbers, dates and booleans.
 
-A column is read as a whole, so that a number never changes its meaning from row to row. Where two readings are
-possible, other cells of the column decide, then those of the table. If they leave it open, that is an error that names
-the cell and the option that settles it.
+Each column is parsed as a whole, so that a number means the same in every row. Ambiguities are resolved by the
+column's other cells, then the table's. If one remains, the error names the cell and the option that resolves it.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ _NEGATIVE_SPAN = re.compile(r"-(\d{1,5}\.)?([01]\d|2[0-3]):[0-5]\d:[0-5]\d")
 
 
 def spelling_of(decimal: str, dates: str, texts: Iterable[str] = ()) -> Spelling:
-    """The spelling that the arguments of an activity name. Raises ValueError."""
+    """The number and date format given by an activity's arguments. Raises ValueError."""
     if decimal not in ("", ".", ","):
         raise ValueError(f'a decimal point is "." or ",", not "{decimal}"')
     if dates and dates not in (*ORDERS, YEAR_FIRST):
@@ -46,7 +45,7 @@ def spelling_of(decimal: str, dates: str, texts: Iterable[str] = ()) -> Spelling
 
 
 def read_columns(columns: Sequence[Column], given: Spelling) -> list[Sequence[object]]:
-    """The values of all columns. Raises ValueError where a spelling has two meanings."""
+    """Parse all columns. Raises ValueError if a format is ambiguous."""
     points = {given.decimal} - {""} or {column.points[0] for column in columns if len(column.points) == 1}
     shown = {} if given.dates else {order: text for each in columns for order, text in orders_of(each).items()}
     read = [_read(column, given, points, set(shown) or {given.dates} - {""}) for column in columns]
@@ -92,8 +91,8 @@ def _has_few_texts(column: Column) -> bool:
 
 
 def _as_spans(column: Column) -> list[object] | None:
-    """A spreadsheet's column of times, of which those from 24:00 on look like its first days, and negative ones are
-    texts; None for any other column."""
+    """Parse a spreadsheet duration column, where values from 24:00 look like its earliest dates and negative ones
+    are strings; None for other columns."""
     if datetime.timedelta not in column.kinds or not (datetime.datetime in column.kinds or column.texts):
         return None
     cells: list[object] = []
@@ -110,14 +109,14 @@ def _as_spans(column: Column) -> list[object] | None:
 
 
 def _among_values(column: Column, given: Spelling, points: set[str], orders: set[str]) -> Sequence[object]:
-    """A spreadsheet's column of numbers or dates in which some were typed as texts. Prints what became of these."""
+    """Parse a spreadsheet column of numbers or dates with some entered as text, and report how those were read."""
     if not column.written:
         if not column.kinds <= {int, float, datetime.datetime, datetime.timedelta}:
             return column.cells
         tell_of_errors(column)
         return [None if isinstance(cell, str) else cell for cell in column.cells]
     read: dict[str, Any] | None = None
-    with suppress(ValueError):  # they have two meanings
+    with suppress(ValueError):  # ambiguous
         if column.kinds <= {int, float}:
             read = numbers_of(column, given, points)
         elif column.kinds == {datetime.datetime}:

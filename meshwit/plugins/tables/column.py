@@ -1,4 +1,4 @@
-"""A column of a table as it was read, and how its table spells numbers and dates."""
+"""A raw table column, and its table's number and date formats."""
 
 from __future__ import annotations
 
@@ -21,27 +21,27 @@ def _number_pattern(point: str, group: str) -> re.Pattern[str]:
 
 NUMBERS: Final = {".": _number_pattern(".", ","), ",": _number_pattern(",", ".")}
 _MEASURED = re.compile(r"[-\u2212]\d|\+?\d+[.,eE][+-]?\d")
-"""Negative numbers and fractions: beside them a plus is a sign, not the beginning of a telephone number."""
+"""Negative numbers and decimals: alongside them, a plus is a sign rather than a phone prefix."""
 _SIGNED_FRACTION = re.compile(r"[-+]\d+[.,]\d")
-"""Beside `-02.5` leading zeros fill a width; else they belong to a key."""
+"""Alongside `-02.5`, leading zeros are padding; otherwise they are part of a key."""
 _ZEROS = re.compile(r"^([-+]?)0+(?=\d)")
 _BARE_POINT = re.compile(r"^([-+]?)(?=[.,]\d)")
 _NO_CENTS = re.compile(r"(?<=\d[.,])[-\u2013\u2014]{1,2}$")
 """The dash of a round price: `60,-`."""
 _PLUS = re.compile(r"^\+(?=\d)")
 NOTHING = re.compile(r"-{1,4}|[\u2013\u2014]|n/a|na|nan|null|none|#n/[a-z]!?|#nv|#[¡¿]?\w+(?:/0)?[!?]", re.IGNORECASE)
-"""Texts that say, among numbers or dates, that there is none; also errors of spreadsheets, in their languages."""
+"""Missing-value markers among numbers or dates, including localized spreadsheet errors."""
 
 
 class Column:
-    """A column as it was read.
+    """A raw column.
 
     Attributes:
-        name: above it.
-        cells: texts, None for empty ones, and other values where a spreadsheet has them.
-        lines: the line of each.
-        what: name of its file, for messages.
-        texts: all different texts.
+        name: its header.
+        cells: strings, None if empty, or typed spreadsheet values.
+        lines: each cell's line number.
+        what: the file name, for messages.
+        texts: its distinct strings.
         kinds: the types of its other values.
     """
 
@@ -56,7 +56,7 @@ class Column:
 
     @cached_property
     def written(self) -> dict[str, str]:
-        """The texts as numbers are written, with a minus in front and nothing else; without those that say "none"."""
+        """The strings normalized to bare numbers with any minus in front, excluding missing-value markers."""
         behind = "% \u00a0" if self.is_percent else ""
         found = {text: _without_dress(text.rstrip(behind)) for text in self.texts if not NOTHING.fullmatch(text)}
         if any(map(_SIGNED_FRACTION.match, self.texts)):
@@ -67,37 +67,37 @@ class Column:
 
     @cached_property
     def is_percent(self) -> bool:
-        """True if all texts end with a percent sign; a zero needs none beside them."""
+        """True if all strings end with a percent sign; a zero may omit it."""
         others = {text for text in self.texts if not (text.endswith("%") or NOTHING.fullmatch(text))}
         return not others or (others == {"0"} and any(text.endswith("%") for text in self.texts))
 
     @cached_property
     def currencies(self) -> dict[str, str]:
-        """The currencies before or behind the numbers, each with a text that has it."""
+        """The currencies before or after the numbers, each with an example."""
         return {sign[0]: text for text in self.written if (sign := _CURRENCY.search(text))}
 
     @cached_property
     def points(self) -> list[str]:
-        """The decimal points with which all texts are numbers; none for numbers of several currencies."""
+        """The decimal separators under which all strings parse as numbers; empty for mixed currencies."""
         written = self.written.values()
         if len(self.currencies) > 1:
             return []
         return [point for point, pattern in NUMBERS.items() if written and all(map(pattern.fullmatch, written))]
 
     def place(self, cell: object) -> str:
-        """Where a cell stands, for messages."""
+        """A cell's location, for messages."""
         return f'{self.what}, line {self.lines[self.cells.index(cell)]}, column "{self.name}"'
 
 
 class Spelling(NamedTuple):
-    """How a table spells numbers and dates, as far as somebody said so.
+    """A table's number and date formats, where specified.
 
     Attributes:
-        decimal: the decimal point, `.` or `,`; empty if unknown.
+        decimal: the decimal separator, `.` or `,`; empty if unknown.
         dates: `d/m/y` or `m/d/y`; empty if unknown.
-        plain: a lone point is certainly a decimal point: so it is where commas separate the columns.
-        texts: columns that stay as they are written.
-        typed: the file tells texts from numbers, as a spreadsheet does.
+        plain: a lone point is always a decimal point, as in comma-separated files.
+        texts: columns to keep verbatim.
+        typed: the file distinguishes strings from numbers, as a spreadsheet does.
     """
 
     decimal: str = ""
@@ -113,11 +113,12 @@ def has_currency(text: str) -> bool:
 
 
 def _without_dress(text: str) -> str:
-    """A number without currency, with plain digits, one before its point, and a minus for brackets or one behind."""
+    """Normalize a number: no currency, plain digits, a digit before the point, and a leading minus for brackets or a
+    trailing one."""
     if not text.isascii():
         text = unicodedata.normalize("NFKC", text).replace("\u2212", "-")
     text, whole = text.strip(_MONEY), text
-    if text == "-" and has_currency(whole):  # `$ -`, the zero of accountants
+    if text == "-" and has_currency(whole):  # `$ -` is zero in accounting format
         return "0"
     if not text[-1:].isdecimal():
         text = _NO_CENTS.sub("00", text)

@@ -1,4 +1,4 @@
-"""Reads the texts of a column as dates."""
+"""Parse a column's strings as dates."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ _CODE = re.compile(r"(?:\d\.\d{1,2}\.|\d\d\.\d\.|\d{1,2}-\d{1,2}-)\d\d|\d{4}\.(?
 _END_OF_DAY = re.compile(r"(?<![^ T])24:00(?::00)?(?![:.\d])")
 """Meters write it for the beginning of the next day."""
 _CENTURY: Final = 70
-"""Years of two digits below it are of this century."""
+"""Two-digit years below this are in the current century."""
 ORDERS: Final = ("d/m/y", "m/d/y")
 YEAR_FIRST: Final = "y/m/d"
-"""For years of two digits, and only if somebody says so."""
+"""For two-digit years, and only if specified."""
 
 
 def orders_of(column: Column) -> dict[str, str]:
-    """The orders of day and month that some date of a column must have, each with that date."""
+    """The day/month orders that some date in the column requires, each with that date."""
     orders = {}
     for text in column.texts:
         found = _YEAR_LAST.fullmatch(text)
@@ -52,7 +52,7 @@ def orders_of(column: Column) -> dict[str, str]:
 
 
 def dates_of(column: Column, orders: set[str], *, is_told: bool) -> dict[str, Any] | None:
-    """The moments that the texts stand for; None if one stands for none."""
+    """Parse the strings as dates; None if any is not a date."""
     texts = {text for text in column.texts if not NOTHING.fullmatch(text)}
     if not texts:
         return None
@@ -91,7 +91,7 @@ def dates_of(column: Column, orders: set[str], *, is_told: bool) -> dict[str, An
 
 
 def tell_of_borrowed_orders(columns: Sequence[Column], read: Sequence[Sequence[object]], clear: Iterable[str]) -> None:
-    """Prints that dates which may begin with the day or the month follow `clear` ones with other marks."""
+    """Warn that ambiguous dates took their order from `clear` ones with different separators."""
     marks = {text.lstrip("0123456789")[:1] for text in clear}
     for column, values in zip(columns, read, strict=True) if marks else ():
         text, date = next(((one, other) for one, other in zip(column.cells, values, strict=True) if one), ("", None))
@@ -101,7 +101,7 @@ def tell_of_borrowed_orders(columns: Sequence[Column], read: Sequence[Sequence[o
 
 
 def _check_order(column: Column, own: str, told: str) -> None:
-    """Raises ValueError if a date has day and month the other way than somebody said; dots may go either way."""
+    """Raise ValueError if a date contradicts the specified day/month order; dotted dates may use either."""
     text = orders_of(column)[own]
     if "." in text[:3] or told == YEAR_FIRST:
         print(f'{column.place(text)}: "{text}" and its column are read as {own}, although `dates` is "{told}"')
@@ -113,7 +113,7 @@ def _check_order(column: Column, own: str, told: str) -> None:
 
 
 def _tell_of_years(column: Column, dates: Sequence[re.Match[str]], read: Iterable[datetime.datetime]) -> None:
-    """Prints that `26/11/01`, `26/11/15` and `26/11/30` are more likely days of one year than one day of many."""
+    """Warn that `26/11/01`, `26/11/15` and `26/11/30` are more likely days in one year than one day in several."""
     if all(each.day == monthrange(each.year, each.month)[1] for each in read):  # ends of months
         return
     firsts, lasts = {each[1] for each in dates}, {int(each[4]) for each in dates}
@@ -124,12 +124,12 @@ def _tell_of_years(column: Column, dates: Sequence[re.Match[str]], read: Iterabl
 
 
 def may_be_code(text: str) -> bool:
-    """True for a date in a form that spreadsheets hardly write, and numbers of articles and versions have."""
+    """True for a date format that is rare in spreadsheets but common for part numbers and versions."""
     return _CODE.fullmatch(text) is not None
 
 
 def stray_date(column: Column) -> tuple[str, str] | None:
-    """A text that keeps a column from being one of dates, and why; None if most of its texts are no dates."""
+    """A string that prevents parsing the column as dates, and why; None if most strings are not dates."""
     texts = sorted(text for text in column.texts if not NOTHING.fullmatch(text))
     first = [text for text in texts if _YEAR_FIRST.fullmatch(text) or _MONTH_NAME.fullmatch(text)]
     last = [text for text in texts if _YEAR_LAST.fullmatch(text)]
@@ -187,7 +187,7 @@ def _year_last(found: re.Match[str], order: str) -> datetime.datetime:
 
 
 def _at(day: datetime.date, clock: str | None, half: str | None) -> datetime.datetime:
-    """A moment of a day; `half` is the first letter of AM or PM. Raises ValueError."""
+    """Combine a day and a time; `half` is the first letter of AM or PM. Raises ValueError."""
     clock, days = _END_OF_DAY.subn("00:00", clock or "00:00")
     time = datetime.time.fromisoformat(clock if clock[2] == ":" else f"0{clock}")
     moment = _later(datetime.datetime.combine(day, time), days)

@@ -1,4 +1,4 @@
-"""Reads the texts of a column as numbers."""
+"""Parse a column's strings as numbers."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from meshwit.plugins.tables.column import GROUPS, Column, Spelling
 
 _UNGROUPED: Final = {".": str.maketrans("", "", f",{GROUPS}"), ",": str.maketrans(",", ".", f".{GROUPS}")}
 _OPEN = re.compile(r"-?[1-9]\d{0,2}[.,]\d{3}")
-"""`1.234`: a thousand and more, or one and a bit."""
+"""Ambiguous numbers: `1.234` may use a thousands or a decimal separator."""
 
 
 def numbers_of(column: Column, given: Spelling, points: set[str]) -> dict[str, Any] | None:
-    """The numbers that the texts stand for; None if one stands for none."""
+    """Parse the strings as numbers; None if any is not a number."""
     fitting = [point for point in column.points if given.decimal in ("", point)]
     if not fitting:
         return None
@@ -54,7 +54,7 @@ def numbers_of(column: Column, given: Spelling, points: set[str]) -> dict[str, A
 
 
 def _tell_of_thousands(column: Column, numbers: dict[str, Any], given: Spelling, point: str) -> None:
-    """Prints that `24.998` is read as thousands: beside `25,01`, or by a `decimal` that is unusual for its file."""
+    """Warn that `24.998` is read as thousands, because of a `25,01` or a `decimal` unusual for the file."""
     grouped = {text for text, each in column.written.items() if point not in each and _OPEN.fullmatch(each)}
     if not grouped:
         return
@@ -66,12 +66,12 @@ def _tell_of_thousands(column: Column, numbers: dict[str, Any], given: Spelling,
 
 
 def _as_double(number: int | float) -> int | float:
-    """A long key stays whole: as a Double it would lose its last digits."""
+    """Convert to Double, but keep long keys as integers, since they would lose their last digits."""
     return float(number) if float(number) == number else number
 
 
 def _are_thousands(column: Column, point: str) -> bool:
-    """True for `1.250` beside `980`: no program writes fractions so, neither with three digits nor with the fewest."""
+    """True for `1.250` alongside `980`: neither three-digit nor shortest formatting writes decimals that way."""
     written = column.written.values()
     return any(point not in each for each in written) and any(point in each and each[-1] == "0" for each in written)
 
@@ -84,7 +84,7 @@ def _may_be_thousands(column: Column) -> bool:
 
 
 def _number(text: str, point: str) -> int | float | None:
-    """The number; None if it has more digits than a number holds, as keys of other systems do."""
+    """Parse a number; None if it has too many digits, as external keys may."""
     plain = text.translate(_UNGROUPED[point])
     if plain.lstrip("-").isdecimal():
         return int(plain) if len(plain) <= 18 else None

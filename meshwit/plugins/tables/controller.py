@@ -1,4 +1,4 @@
-"""The controller Table: reads and writes tables as collections of maps, one for each row."""
+"""The Table controller: reads and writes tables as collections of maps, one per row."""
 
 from __future__ import annotations
 
@@ -36,9 +36,9 @@ _SEPARATORS = {".csv": ",", ".tsv": "\t", ".tab": "\t", ".txt": "\t"}
 
 
 class Tables(Controller):
-    """Tables: collections with a Map for each row, by the names of the columns.
+    """Tables: collections with one Map per row, keyed by column name.
 
-    `Transform` filters, sorts and groups them as any other collection.
+    `Transform` filters, sorts and groups them like any other collection.
     """
 
     prefix = "Table"
@@ -56,20 +56,20 @@ class Tables(Controller):
         texts: StringCollection | None = None,
         skip: Int = 0,
     ) -> Rows:
-        """The rows of a table in a file: `.csv`, `.tsv`, `.txt`, `.jsonl`, `.json`, `.xlsx`, `.xls` or `.ods`.
+        """The rows of a table file: `.csv`, `.tsv`, `.txt`, `.jsonl`, `.json`, `.xlsx`, `.xls` or `.ods`.
 
-        Separator or aligned columns, decimal point and order of dates are found out; where that is not possible, the
-        error says which option settles it: `decimal: ","`, `dates: "d/m/y"`. Empty rows, titles above the names of the
-        columns and units in brackets below them are left out. `texts: ["Version"]` names columns that stay as they are
-        written; a number that a spreadsheet only shows as `0042` is 42. Without names (`header: false`) columns are
-        called `Column1` and so on. Years of two digits are those from 1970 to 2069. `5%` is 0.05, and `€10` is 10:
-        `texts` keeps the sign in a text file, to tell currencies apart. Hidden rows and rows of totals count as any
-        other, and texts of a spreadsheet that look like numbers are numbers. A column with words among its numbers is
-        one of texts, as are times such as `37:30` in a text file, and dates in JSON. Among numbers or dates, `-`, `--`,
-        `n/a`, `NA`, `NaN`, `null` and `none` are empty cells. Numbers with a fraction are Doubles: `Decimal(row.Net)`
-        is exact. `skip: 3` leaves out the first three lines, where a title is not found out. Dates are written as
-        `2025-12-31`, `31.12.2025`, `12/31/2025`, `31 Dec 2025` or `Dec 31, 2025`, with a time or without.
-        Quotation marks around a cell are removed, with any separator. A second column `Rating` is `Rating 2`.
+        The separator or column alignment, decimal point and date order are detected; if ambiguous, the error names
+        the option to set: `decimal: ","`, `dates: "d/m/y"`. Empty rows, titles above the header and bracketed units
+        below it are skipped. `texts: ["Version"]` keeps columns verbatim; a number that a spreadsheet only displays
+        as `0042` is 42. With `header: false`, columns are named `Column1` and so on. Two-digit years mean 1970 to
+        2069. `5%` is 0.05 and `€10` is 10; in a text file, `texts` keeps the symbol, to tell currencies apart.
+        Hidden rows and total rows are read like any other, and spreadsheet text that looks like a number becomes
+        one. Columns that mix words and numbers are read as strings, as are times such as `37:30` in a text file, and
+        dates in JSON. Among numbers or dates, `-`, `--`, `n/a`, `NA`, `NaN`, `null` and `none` are empty cells.
+        Fractional numbers are Doubles; `Decimal(row.Net)` is exact. `skip: 3` skips the first three lines, for a
+        title that is not detected. Dates may be written as `2025-12-31`, `31.12.2025`, `12/31/2025`, `31 Dec 2025`
+        or `Dec 31, 2025`, with an optional time. Quotes around a cell are removed, whatever the separator. A second
+        `Rating` column becomes `Rating 2`.
         """
         file = existing_file(context, path)
         kind = file.suffix.lower()
@@ -99,7 +99,7 @@ class Tables(Controller):
         dates: String = "",
         texts: StringCollection | None = None,
     ) -> Rows:
-        """The rows of a table in a text with separators, see `Table.Read`."""
+        """The rows of a table in a delimited string; see `Table.Read`."""
         return text_tables.read_text(text, "the text", cells.spelling_of(decimal, dates, texts or ()), header=header)
 
     @activity(local=True, effect=True)
@@ -115,11 +115,11 @@ class Tables(Controller):
     ) -> String:
         """Writes a table to a `.csv`, `.tsv`, `.jsonl`, `.json` or `.xlsx` file and returns its path.
 
-        Texts stay texts in spreadsheets, also those that look like formulas: in a `.csv` file an apostrophe stands
-        before them (`'+49 171`). With `plain: true` it does not, as databases need it. Where a comma stands before
-        fractions, write `separator: ";", decimal: ","`. A workbook with several sheets is not replaced; one
-        that another program has saved gets the name `NAME.own1.xlsx` first. A workbook has one sheet, which keeps
-        its name unless `sheet` gives another. NaN is written as an empty cell.
+        Strings stay text in spreadsheets even if they look like formulas: a `.csv` file prefixes those with an
+        apostrophe (`'+49 171`). `plain: true` omits it, as databases require. For decimal commas, use `separator:
+        ";", decimal: ","`. A workbook with several sheets is never replaced; one saved by another program is first
+        renamed to `NAME.own1.xlsx`. The workbook has one sheet, which keeps its name unless `sheet` is given. NaN is
+        written as an empty cell.
         """
         kind = Path(path).suffix.lower()
         given = columns_of(rows)
@@ -145,7 +145,7 @@ class Tables(Controller):
         if decimal == (separator or _SEPARATORS[kind]):
             raise ValueError('a comma cannot be both the decimal point and the separator: add `separator: ";"`')
         text = table_text(names, cells_of(names, rows), separator or _SEPARATORS[kind], decimal, plain=plain)
-        return save(context, path, text.encode("utf-8" if plain else "utf-8-sig"))  # spreadsheets need the mark
+        return save(context, path, text.encode("utf-8" if plain else "utf-8-sig"))  # spreadsheets need the BOM
 
     @activity(inline=True, gives=Gives.COLLECTION)
     def Select(self, rows: Rows, columns: StringCollection) -> Rows:
@@ -158,12 +158,12 @@ class Tables(Controller):
 
     @activity(inline=True)
     def Join(self, left: Rows, right: Rows, column: String, all: Bool = False) -> Rows:
-        """The rows of both tables that have the same value in a column, or in several, with the columns of both.
+        """Joins two tables on equal values in one or more columns, keeping the columns of both.
 
-        Keys stay as the left table has them. Where both have another column of one name, the value of the right one
-        counts. A row with several partners comes once for each. With `all: true`, rows of the left table stay without a
-        partner too; a warning tells of their loss, unless `all: false` is written out.
-        An empty cell has no partner.
+        Keys come from the left table. For other columns with the same name, the right table wins. A row with several
+        matches appears once per match. `all: true` also keeps unmatched left rows; otherwise they are dropped with a
+        warning, unless you pass `all: false` explicitly.
+        Empty cells never match.
         """
         return joined_rows(left, right, [column], keeps_all=all)
 

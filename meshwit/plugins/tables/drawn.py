@@ -1,4 +1,4 @@
-"""Reads tables as databases and Markdown draw them: with bars, rules, and a count of their rows."""
+"""Parse tables as printed by databases and Markdown: with bars, rules and a row count."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def _head(text: str) -> list[str]:
 
 
 def without_count(text: str) -> str:
-    """A drawn table without the `(2 rows)` below it; any other text unchanged."""
+    """Strip the `(2 rows)` footer from a printed table; return other text unchanged."""
     return _COUNT.sub("", text) if _head(text) else text
 
 

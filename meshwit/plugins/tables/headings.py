@@ -1,4 +1,4 @@
-"""Finds the names of the columns among the rows of a table, below titles and above units, and names the values."""
+"""Find a table's header row, below titles and above units, and key the values by it."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _LIMIT = re.compile(r"[<>]=? ?\d[\d.,]*")
 _VALUE = re.compile(r"[-+(]?[$€£¥]? ?\d")
 _YEAR = re.compile(r"(19|20)\d\d")
 _UNIT = re.compile(r"\[[^\]]*\]|\((?![\d.,]+\))[^)]*\)|-")
-"""What stands below a name: `[s]`, `(m/s)`. A number in parentheses is negative."""
+"""A unit below a column name: `[s]`, `(m/s)`. A number in parentheses is negative."""
 _ADDRESS = re.compile(r"[^\s@]+@[\w-]+\.[\w.-]+|https?://\S+")
 _DIGITS = re.compile(r"\d+")
 _NUMBER = re.compile(r"-?\d+(?:[.,]\d{3}(?!\d))*(?:[.,]\d+)?")
@@ -36,8 +36,8 @@ class Row(NamedTuple):
 def named_rows(
     rows: Sequence[Row], what: str, spelling: Spelling, *, header: bool, gaps: Sequence[int] = ()
 ) -> list[dict[str, Any]]:
-    """Rows by the names of their columns. Empty rows and titles above the names are passed over, but for the lines
-    in `gaps`. Raises ValueError."""
+    """Key rows by column name. Skips empty rows, except the lines in `gaps`, and titles above the header. Raises
+    ValueError."""
     filled = [Row(line, _trimmed(cells)) for line, cells in rows if any(cell is not None for cell in cells)]
     if not filled:
         print(f"{what} is empty: it has neither column names nor rows")
@@ -90,7 +90,7 @@ def named_rows(
 
 
 def _without_repeated_names(names: Row, body: list[Row], what: str) -> list[Row]:
-    """The rows without those that repeat the names of the columns, as tables do that were pasted together."""
+    """Drop repeated header rows, as found in concatenated tables."""
     repeated = next((row for row in body if row.cells == names.cells), None) if len(names.cells) > 1 else None
     if repeated is None:
         return body
@@ -99,7 +99,7 @@ def _without_repeated_names(names: Row, body: list[Row], what: str) -> list[Row]
 
 
 def _tell_of_odd_rows(names: Row, body: Sequence[Row], what: str, *, has_title: bool) -> None:
-    """Prints that the names look like values, or like a title."""
+    """Warn if the header looks like data or a title."""
     if _look_like_values(names.cells, body[:EXAMINED_ROWS], has_title=has_title):
         print(f"{what}, line {names.line}: these values are treated as column names: `header: false` keeps them")
     named = sum(cell is not None for cell in names.cells)
@@ -110,8 +110,9 @@ def _tell_of_odd_rows(names: Row, body: Sequence[Row], what: str, *, has_title: 
 
 
 def _look_like_values(names: Sequence[Any], body: Sequence[Row], *, has_title: bool) -> bool:
-    """True if a name is written as most cells below it are, but for its digits: `10` above `20`, `IMG_1.jpg` above
-    `IMG_22.jpg`. Years are names; so are weeks or sizes, which rise or fall, in a row that begins with a name."""
+    """True if a name differs from most cells below it only in digits: `10` above `20`, `IMG_1.jpg` above
+    `IMG_22.jpg`. Years count as names, as do ascending or descending weeks or sizes in a row that starts with a
+    name."""
     columns = list(zip_longest(names, zip_longest(*(row.cells for row in body)), fillvalue=()))
     alike = [str(name) for name, below in columns if _is_written_as(name, below)]
     corner, first_cells = columns[0]
@@ -133,9 +134,9 @@ def _is_written_as(name: object, below: Sequence[Any]) -> bool:
 
 
 def _row_of_names(rows: Sequence[Row], first: int, what: str) -> int:
-    """Which row has the names of the columns; those before `first` have one cell. Prints what is doubtful."""
+    """Find the header row; rows before `first` have one cell. Warns if uncertain."""
     if first == 1 and has_values(rows[1].cells) and rows[1].cells[0] is not None:  # else the corner of a grid
-        first = 0  # the names, of which all but one are missing
+        first = 0  # a header with only one name
     while _is_title(rows, first):
         if len(rows[first].cells) >= len(rows[first + 1].cells):
             print(f"{what}, line {rows[first].line} is treated as a title, since an empty line follows, and left out")
@@ -166,12 +167,12 @@ def _row_of_names(rows: Sequence[Row], first: int, what: str) -> int:
 
 
 def _may_be_title(rows: Sequence[Row]) -> bool:
-    """False if they may be a table: below the first one stand values without a label, as `Year:` is one."""
+    """False if the rows may be a table: values below the first have no label such as `Year:`."""
     return all(str(cells[0]).endswith(":") or not has_values(cells) for _, cells in rows[1:])
 
 
 def _are_names(rows: Sequence[Row], at: int) -> bool:
-    """True for a row of nothing but texts, of which one stands above numbers or dates only."""
+    """True for a row of strings, one of which has only numbers or dates below it."""
     if at + 1 >= len(rows) or has_values(rows[at].cells) or _are_units(rows[at].cells):
         return False
     return heads_values(rows[at : at + EXAMINED_ROWS])
@@ -193,7 +194,7 @@ def _periods(row: Row) -> list[Any]:
 
 
 def heads_values(rows: Sequence[Row]) -> bool:
-    """True if the first row has a text above numbers or dates only."""
+    """True if a string in the first row has only numbers or dates below it."""
     columns = zip_longest(*(row.cells for row in rows))
     return any(
         _are_values(below) and not _are_values([name, *below]) and not all(map(_says_nothing, below))
@@ -207,7 +208,7 @@ def _says_nothing(cell: object) -> bool:
 
 
 def _is_title(rows: Sequence[Row], at: int) -> bool:
-    """True for a row with an empty one behind it, if the next row has the names: a text above numbers or dates only."""
+    """True for a row followed by an empty row and a header (a string with only numbers or dates below it)."""
     lines = [row.line for row in rows[at : at + 3]]
     if len(lines) < 3 or lines[1] == lines[0] + 1 or lines[2] > lines[1] + 1 or _are_units(rows[at + 1].cells):
         return False
@@ -215,7 +216,7 @@ def _is_title(rows: Sequence[Row], at: int) -> bool:
 
 
 def _are_values(cells: Sequence[Any]) -> bool:
-    """True for cells that are numbers or dates, or empty, but not all of them."""
+    """True if all cells are numbers, dates or empty, and at least one is not empty."""
     filled = [cell for cell in cells if cell is not None]
     return bool(filled) and all(
         not isinstance(cell, str) or _VALUE.match(cell) or NOTHING.fullmatch(cell) for cell in filled
@@ -223,7 +224,7 @@ def _are_values(cells: Sequence[Any]) -> bool:
 
 
 def has_values(cells: Sequence[Any]) -> bool:
-    """True for cells of which one is a number or a date, and no year: those are names of columns, too."""
+    """True if any cell is a number or date, excluding years, which can be column names."""
     return any(_are_values([cell]) and not _YEAR.fullmatch(str(cell)) for cell in cells if cell is not None)
 
 

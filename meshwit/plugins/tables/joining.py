@@ -16,7 +16,7 @@ _Rows: TypeAlias = list[dict[str, Any]]
 
 
 def joined_rows(left: _Rows, right: _Rows, columns: Sequence[str], *, keeps_all: bool) -> _Rows:
-    """The result of `Table.Join`. An empty cell is joined with none. Raises ValueError."""
+    """Implement `Table.Join`. Empty cells never match. Raises ValueError."""
     if not columns:
         raise ValueError("tables are joined on at least one column")
     left, right = named_alike(left, columns), named_alike(right, columns)
@@ -36,7 +36,7 @@ def joined_rows(left: _Rows, right: _Rows, columns: Sequence[str], *, keeps_all:
             partners.setdefault(key, []).append(row)
     for row, key in zip(left, keys, strict=False):
         found = partners.get(key, ())
-        own = {column: row[column] for column in columns} if found else {}  # "8010" stays a text beside "0101"
+        own = {column: row[column] for column in columns} if found else {}  # "8010" stays a string alongside "0101"
         joined += [row | partner | own for partner in found] or ([row | _nothing(names, row)] if keeps_all else [])
     return joined
 
@@ -47,7 +47,7 @@ def _nothing(names: Iterable[str], row: dict[str, Any]) -> dict[str, None]:
 
 
 def _keys(cells: Sequence[object]) -> list[object]:
-    """The keys of a column of both tables. "8010" in a column with "0101" is a text, in another table a number."""
+    """Join keys for a column of both tables. "8010" is a string alongside "0101", but a number in another table."""
     has_texts = any(isinstance(cell, str) for cell in cells)
     others = (cell for cell in cells if cell is not None and not isinstance(cell, str))
     of_texts = {text_of(cell): cell for cell in others} if has_texts else {}
@@ -55,10 +55,10 @@ def _keys(cells: Sequence[object]) -> list[object]:
 
 
 def _key(value: object, of_texts: dict[str, object]) -> object:
-    """Equal for values that stand for the same, also for umlauts in the two ways in which systems store them.
+    """A key that is equal for equivalent values, including composed and decomposed umlauts.
 
     Args:
-        of_texts: the values of both tables that are no texts, by their texts.
+        of_texts: both tables' non-string values, by their string form.
     """
     if isinstance(value, str) and value not in of_texts:
         return unicodedata.normalize("NFC", value)

@@ -30,7 +30,7 @@ _ROWS_MAX: Final = 1_048_576
 _COLUMNS_MAX: Final = 16_384
 _CHARACTERS_MAX: Final = 32_767
 _DIGITS_MAX = 15
-"""Of numbers in spreadsheets."""
+"""Precision of spreadsheet numbers."""
 _EXACT_MAX: Final = 2**53
 _NUMBER_MAX: Final = 1e308
 """Excel accepts only smaller numbers."""
@@ -53,10 +53,10 @@ def _need(module: str) -> None:
 def read_sheet(
     file: Path, sheet: str, what: str, spelling: Spelling, *, header: bool, skip: int = 0
 ) -> list[dict[str, Any]]:
-    """The rows of a sheet by the names of its columns; of the first visible one with values if none is named.
+    """A sheet's rows, keyed by column name. Defaults to the first visible sheet with values.
 
     Raises:
-        ValueError: there is no such sheet, or the file is no spreadsheet.
+        ValueError: there is no such sheet, or the file is not a spreadsheet.
     """
     _need("python_calamine")
     if file.name.startswith("~$") and file.stat().st_size < _LOCK_BYTES_MAX:
@@ -103,7 +103,7 @@ def _filled_rows(sheet: calamine.CalamineSheet) -> list[Row]:
 
 
 def _cell(value: Any) -> Any:
-    """A cell as a value of a script; a number that is whole is one of whole numbers."""
+    """Convert a cell to a script value; whole numbers become integers."""
     match value:
         case str():
             return value.strip() or None
@@ -121,12 +121,12 @@ def _cell(value: Any) -> Any:
 
 
 def spare_workbook(file: Path, what: str, title: str) -> bool:
-    """Give a workbook another name if another program has saved it: a table has no titles, formulas or comments.
+    """Rename a workbook saved by another program, since a table cannot keep its titles, formulas or comments.
 
-    Prints that its sheet is lost if the new one has another `title`.
+    Warns that its sheet is lost if the new one has a different `title`.
 
     Returns:
-        True if it has another name now.
+        True if it was renamed.
 
     Raises:
         ValueError: it has several sheets.
@@ -159,10 +159,10 @@ def _shown_length(value: Any, *, clock: bool) -> int:
 
 
 def write_sheet(file: BinaryIO, names: Sequence[str], rows: Sequence[Sequence[Any]], title: str, old: Path) -> None:
-    """Writes a spreadsheet with the names in its first row. Texts stay texts. Raises ValueError.
+    """Write a spreadsheet with a header row. Strings stay text. Raises ValueError.
 
     Args:
-        title: of the sheet; empty for that in the `old` workbook, by which other workbooks refer to it.
+        title: the sheet name; empty keeps the `old` workbook's, which other workbooks may refer to.
     """
     _need("xlsxwriter")
     if len(rows) >= _ROWS_MAX or len(names) > _COLUMNS_MAX:

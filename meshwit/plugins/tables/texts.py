@@ -1,4 +1,4 @@
-"""Reads tables from texts: values between separators, with the names of the columns above them."""
+"""Parse delimited text with a header row."""
 
 from __future__ import annotations
 
@@ -20,28 +20,28 @@ from meshwit.plugins.tables.headings import EXAMINED_ROWS, TITLE_ROWS_MAX, Row, 
 
 SEPARATORS: Final = ",;\t|"
 _HINT = re.compile(r"sep=(.)\s*", re.IGNORECASE)
-"""The first line by which spreadsheets tell each other the separator."""
+"""The first line that spreadsheets use to declare the separator."""
 _COMMA_OF_TEXTS = re.compile(r"(?<!\d),|,(?!\d)")
 _PADDING = re.compile(r"(?<!\0)\0{1,64}(?=[,;\t|\"\r\n])")
-"""Exports of fixed width fill up their texts with it."""
+"""Padding in fixed-width exports."""
 _COMMENTS = re.compile(r"# .*\n(?:#.*\n|\r?\n)*")
 _GUARDED = re.compile(r"'+[=+\-@\t\r]")
-"""A text that spreadsheets would compute, with the quote that keeps them from it, see `writing`."""
+"""A formula-like string escaped with a leading quote; see `writing`."""
 
 
 def read_text(text: str, what: str, spelling: Spelling, *, header: bool = True, skip: int = 0) -> list[dict[str, Any]]:
-    """The rows of a text with separators, each by the names of its columns.
+    """Parse delimited text into rows keyed by column name.
 
     Args:
-        what: name of the file, for errors.
-        spelling: how numbers and dates are spelled; what it leaves open is found out.
-        header: the first row has the names of the columns; else they are `Column1` and so on.
-        skip: lines at the top that are left out.
+        what: the file name, for errors.
+        spelling: number and date formats; unspecified ones are detected.
+        header: the first row holds the column names; otherwise they are `Column1` and so on.
+        skip: number of leading lines to skip.
 
     Raises:
         ValueError: names the line and the cause.
     """
-    text = text.removeprefix("\ufeff").removesuffix("\x1a")  # programs of DOS mark the end
+    text = text.removeprefix("\ufeff").removesuffix("\x1a")  # DOS end-of-file marker
     if skip:
         below = io.StringIO(text, newline="")
         text = "".join("\n" for _ in islice(below, skip)) + below.read()
@@ -71,7 +71,8 @@ def read_text(text: str, what: str, spelling: Spelling, *, header: bool = True, 
 
 
 def _written_gaps(rows: Sequence[Row], text: str, skipped: int) -> list[int]:
-    """The lines with `""` in a table of one column: so writers of CSV tell a missing value from an empty line."""
+    """Lines with `""` in a one-column table, which CSV writers use to distinguish a missing value from an empty
+    line."""
     if '""' not in text or any(len(row.cells) > 1 for row in rows):
         return []
     lines = io.StringIO(text, newline="").readlines()
@@ -79,8 +80,7 @@ def _written_gaps(rows: Sequence[Row], text: str, skipped: int) -> list[int]:
 
 
 def _without_zeros(text: str, what: str) -> str:
-    """The text without the NUL characters that a power cut leaves in a log, and the unfinished lines before them;
-    prints where they were."""
+    """Remove the NULs that a power cut leaves in a log, and the partial lines before them; report their location."""
     text = _PADDING.sub("", text) if "\0" in text else text
     if (at := text.find("\0")) < 0:
         return text
@@ -90,7 +90,7 @@ def _without_zeros(text: str, what: str) -> str:
 
 
 def _without_comments(text: str, what: str) -> str:
-    """The text with empty lines for those at its top that begin with `# `, unless the last has the names of columns."""
+    """Blank out leading lines that start with `# `, unless the last one holds the column names."""
     comments = _COMMENTS.match(text)
     if comments is None:
         return text
@@ -104,7 +104,8 @@ def _without_comments(text: str, what: str) -> str:
 
 
 def _are_phrases(text: str) -> bool:
-    """True for one name above texts such as `Graz, Austria`: each comma has a blank, and no number stands alone."""
+    """True for a single column of phrases such as `Graz, Austria`: a space follows each comma, and no number stands
+    alone."""
     name, *lines = (line.strip() for line in islice(io.StringIO(text, newline=None), EXAMINED_ROWS)) if text else [""]
     below = "\n".join(lines)
     if not name or "," in name or not lines or not lines[0] or re.search(r"[;\t|\"]|,(?! )", f"{name}\n{below}"):
@@ -130,7 +131,7 @@ def _rows(text: str, separator: str, what: str, skipped: int = 0) -> Iterator[Ro
 
 
 def _tell_of_quoted_rows(rows: Sequence[Row], separator: str, what: str) -> None:
-    """Prints that a cell seems to hold rows, as between two inch marks."""
+    """Warn if a cell seems to contain rows, as between two inch marks."""
     for row, later in zip_longest(rows, rows[1:]):
         if len(row.cells) > 1 and (later is None or later.line > row.line + 1):
             lines = (cell for cell in row.cells if cell and "\n" in cell)
@@ -140,8 +141,8 @@ def _tell_of_quoted_rows(rows: Sequence[Row], separator: str, what: str) -> None
 
 
 def _tell_of_uneven_rows(rows: Sequence[Row], what: str, *, is_open: bool) -> None:
-    """Prints that a row with values has more or fewer separators than the one above and most others: its values may
-    have slipped. If the text `is_open`, without the end of its last line, it may have been cut off there."""
+    """Warn if a row's separator count differs from the previous row's and most others': its values may be shifted.
+    If the text `is_open` (has no final newline), it may be truncated."""
     widths = Counter(len(cells) for _, cells in rows if cells)
     width = max(widths, key=lambda each: (widths[each], each), default=0)
     for above, row in pairwise(rows) if len(widths) > 1 else ():
@@ -163,8 +164,8 @@ def _cell(text: str) -> str | None:
 
 
 def _separator(text: str, decimal: str, *, header: bool) -> str:
-    """The character that divides most rows into equally many cells. A comma that stands in numbers only, where another
-    one divides the rows or none the names, is their decimal point."""
+    """The character that splits the most rows into equal cell counts. A comma found only in numbers is a decimal
+    separator if another character splits the rows or none splits the header."""
 
     def evenness(separator: str) -> tuple[float, int]:
         widths: list[int] = []

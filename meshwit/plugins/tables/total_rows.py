@@ -1,4 +1,4 @@
-"""Finds rows of totals, which double a sum."""
+"""Detect total rows, which would double a sum."""
 
 from __future__ import annotations
 
@@ -14,18 +14,18 @@ _WORD: Final = r"(?:(?:grand |sub-? ?)?totals?|sum|(?:gesamt|zwischen)?summe|ges
 _TOTAL: Final = re.compile(rf"{_WORD}:?", re.IGNORECASE)
 _WITH_TOTAL: Final = re.compile(rf"\b{_WORD}\b|^(?:alle?|overall|insgesamt)\b", re.IGNORECASE)
 _ROWS_MAX: Final = 1000
-"""Of the last rows, so many are searched for labels."""
+"""Number of trailing rows searched for labels."""
 _LABELS_MAX: Final = 5
-"""Of the labels found, so many are compared with the sums above them."""
+"""Maximum number of labelled rows compared with the sums above them."""
 _CHANCE_BELOW: Final = 100
 _ADDED_MIN: Final = 4
 
 
 def tell_of_totals(columns: Sequence[Column], values: Sequence[Sequence[object]]) -> None:
-    """Prints that a row looks like a total: the last one by its label alone, others if they add up the rows above.
+    """Warn about rows that look like totals: the last by its label alone, others if they sum the rows above.
 
     Args:
-        values: those of each column, as they are read.
+        values: the parsed values of each column.
     """
     if not columns:
         return
@@ -45,13 +45,14 @@ def _label(columns: Sequence[Column], at: int) -> str:
 
 
 def _adds_up(values: Sequence[Sequence[object]], at: int) -> bool:
-    """True if the last number of a row is a sum, or most are: a single one may be so by chance, as a key is."""
+    """True if a row's last number, or most of its numbers, are sums; a single one, such as a key, may match by
+    chance."""
     sums = [_is_sum(total, cells[:at]) for cells in values if isinstance(total := cells[at], int | float) and total]
     return any(sums[-1:]) or 2 * sum(sums) > len(sums)
 
 
 def _adds_all(values: Sequence[Sequence[object]]) -> bool:
-    """True if the last row has the sums of all others, of so many numbers that it is hardly chance."""
+    """True if the last row sums all others, over enough numbers to rule out coincidence."""
     count = 0
     for *above, total in values:
         if isinstance(total, int | float) and total >= _CHANCE_BELOW:

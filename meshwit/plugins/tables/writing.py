@@ -1,4 +1,4 @@
-"""Writes tables as texts, so that spreadsheets show them as they are."""
+"""Write tables as text that spreadsheets display unchanged."""
 
 from __future__ import annotations
 
@@ -19,18 +19,18 @@ from meshwit.lang.value_text import text_of
 from meshwit.lang.whole_arrays import data_or_text, is_dense_or_sparse
 
 _COMPUTED = re.compile(r"'*[=+\-@\t\r]")
-"""Spreadsheets compute texts that begin so. A quotation mark before them keeps them as they are."""
+"""Prefixes that spreadsheets treat as formulas; a leading quote escapes them."""
 _NEGATIVE = re.compile(r"-[0-9]+(?:[.,][0-9]+)?")
 
 
 def columns_of(rows: Sequence[dict[str, Any] | None]) -> list[str]:
-    """The names of all columns, in the order in which they first come."""
+    """All column names, in order of first appearance."""
     return list(dict.fromkeys(name for row in rows for name in row or ()))
 
 
 def named_alike(rows: list[Any], wanted: Sequence[str] = ()) -> list[Any]:
-    """The rows with one spelling for each column, as `row.Name` finds it: tables that were put together may have `SKU`
-    and `Sku`. It is the wanted one, else the first. Names that stand in one row stay apart."""
+    """Unify column spellings that `row.Name` treats as equal, such as `SKU` and `Sku` in concatenated tables. Uses
+    the wanted spelling, or else the first. Names in the same row stay distinct."""
     names = columns_of(rows)
     usual = {bare_name(name): name for name in reversed([*wanted, *names])}
     renamed = {name: usual[bare_name(name)] for name in names if usual[bare_name(name)] != name}
@@ -43,7 +43,7 @@ def named_alike(rows: list[Any], wanted: Sequence[str] = ()) -> list[Any]:
 
 
 def without_nan(rows: list[Any]) -> list[Any]:
-    """The rows with NULL for NaN, as `Table.Read` gives it: JSON and spreadsheets have no such number."""
+    """Replace NaN with NULL, as `Table.Read` does: JSON and spreadsheets have no NaN."""
     return [
         {name: None if _is_nan(value) else value for name, value in row.items()}
         if row and any(map(_is_nan, row.values()))
@@ -71,12 +71,12 @@ def cells_of(names: Sequence[str], rows: Sequence[dict[str, Any] | None]) -> lis
 
 
 def is_day(value: Any) -> bool:
-    """True for a moment that says no more than its day."""
+    """True for a date without a time of day."""
     return isinstance(value, datetime.datetime) and value.time() == datetime.time() and value.tzinfo is None
 
 
 def clocked(rows: Sequence[Sequence[Any]]) -> list[bool]:
-    """For each column whether one of its moments has a time of day: then each is written with one, midnight too."""
+    """For each column, whether any date has a time of day; if so, all are written with one, even midnight."""
     return [
         any(isinstance(value, datetime.datetime) and not is_day(value) for value in column)
         for column in zip(*rows, strict=True)
@@ -84,7 +84,7 @@ def clocked(rows: Sequence[Sequence[Any]]) -> list[bool]:
 
 
 def cell_text(value: Any, *, clock: bool = False) -> str:
-    """The text of a value in a cell; a day has its midnight with `clock` only. Raises ValueError for a file."""
+    """Format a cell; midnight is written only with `clock`. Raises ValueError for a file."""
     if isinstance(value, Blob):
         raise ValueError("a file cannot be stored in a table: write its path, its hash or its text")
     if isinstance(value, list | tuple | dict) or is_dense_or_sparse(value):
@@ -97,8 +97,7 @@ def cell_text(value: Any, *, clock: bool = False) -> str:
 def table_text(
     names: Sequence[str], rows: Sequence[Sequence[Any]], separator: str, point: str, *, plain: bool = False
 ) -> str:
-    """The table with separators between its values; `point` stands before the fraction of numbers. Texts that look like
-    formulas are guarded, unless it is to be `plain`."""
+    """Format a delimited table with `point` as decimal separator. Formula-like strings are escaped unless `plain`."""
     guarded = str if plain else _guarded
     text = io.StringIO()
     writer = csv.writer(text, delimiter=separator)
@@ -126,7 +125,7 @@ def _cell(value: Any, point: str, *, clock: bool) -> str:
 
 
 def _in_hours(span: datetime.timedelta) -> str:
-    """`37:30:00`: spreadsheets know no days in a time span."""
+    """Format as `37:30:00`: spreadsheet durations have no days."""
     hours, rest = divmod(abs(span), datetime.timedelta(hours=1))
     return f"{'-' if span.days < 0 else ''}{hours:02}{text_of(rest)[2:]}"
 

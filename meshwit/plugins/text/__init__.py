@@ -1,4 +1,4 @@
-"""The controller Text: words and their counts, search by pattern, joining and splitting."""
+"""The Text controller: word counts, pattern search, joining and splitting."""
 
 from meshwit.files.encoding import decode_text
 from meshwit.plugins.text.controller import TEXT_BYTES_MAX, Text

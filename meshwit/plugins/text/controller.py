@@ -1,8 +1,8 @@
-"""The controller Text: words and their counts, search by pattern, joining and splitting.
+"""The Text controller: word counts, pattern search, joining and splitting.
 
-Patterns are Python's regular expressions. The time that one takes is not predictable (`(a+)+b` doubles its time with
-each `a`), so activities with patterns have a time limit and never run in the leader's own process. `(?>...)` and `a++`
-keep a pattern from backtracking.
+Patterns are Python regular expressions. Their run time is unpredictable (`(a+)+b` doubles with each `a`), so
+activities with patterns have a time limit and never run in the leader's process. `(?>...)` and `a++` prevent
+backtracking.
 """
 
 from __future__ import annotations
@@ -43,17 +43,17 @@ class Text(Controller):
 
     @activity
     def WordFrequencies(self, text: String, top: Int | None = None) -> TupleCollection:
-        """Tuples (word, count), the most frequent first, equally frequent ones by word. Case is ignored.
+        """Tuples (word, count), most frequent first, with ties sorted by word. Case is ignored.
 
-        With `top` only so many.
+        `top` limits the number of results.
         """
         return ranked(Counter(words(text)), top)
 
     @activity
     def MergeFrequencies(self, collections: Array, top: Int | None = None) -> TupleCollection:
-        """The sum of several results of Text.WordFrequencies, in the same order; NULL among them is ignored.
+        """The sum of several Text.WordFrequencies results, in the same order; NULL is ignored.
 
-        With `top` only so many.
+        `top` limits the number of results.
         """
         return ranked(merged(collections), top)
 
@@ -89,7 +89,7 @@ class Text(Controller):
 
     @activity(inline=True)
     def Join(self, separator: String, values: Array) -> String:
-        """The texts of the values in order, with the separator between them."""
+        """The values as strings, joined by the separator."""
         texts, size = [], -len(separator)
         for value in values:
             texts.append(value if type(value) is str else whole_text(value))
@@ -99,7 +99,7 @@ class Text(Controller):
 
     @activity(inline=True)
     def Split(self, text: String, separator: String) -> StringCollection:
-        """The parts of a text between the separators; a text without separators is one part."""
+        """Splits a string at each separator; a string without one is a single part."""
         if not separator:
             raise ValueError("the separator is empty: use Text.Lines or Text.Matches to divide a string differently")
         if len(text) >= COLLECTION_ITEMS_MAX and text.count(separator) >= COLLECTION_ITEMS_MAX:
@@ -121,11 +121,11 @@ class Text(Controller):
 
     @activity(inline=True)
     def Format(self, template: String, *values: Object) -> String:
-        """The template with `{0}`, `{1}` replaced by the values' texts.
+        """The template with `{0}`, `{1}` replaced by the values.
 
-        `{0:8}` makes a column of 8 characters, `{0:-8}` one whose texts begin at the left, `{0:04}` fills with zeros,
-        `{0:.2}` and `{0:0.00}` round to two digits, halves up or down (2.675 is 2.67): for money write
-        `Math.Round(x, 2)` as the value. `{0:N2}` puts commas between thousands too. `{{` and `}}` stand for braces.
+        `{0:8}` pads to 8 characters, `{0:-8}` left-aligns, and `{0:04}` pads with zeros. `{0:.2}` and `{0:0.00}`
+        round to two decimals, and halves may go either way (2.675 is 2.67): for money, pass `Math.Round(x, 2)`.
+        `{0:N2}` also separates thousands with commas. `{{` and `}}` are literal braces.
         """
         return _assembled(_filled(template, values))
 
@@ -133,7 +133,7 @@ class Text(Controller):
     def Decode(self, blob: Blob, encoding: String = "utf-8") -> String:
         """The text in a blob of at most 256 MB, for files read by Files.Read and processed on other devices.
 
-        `encoding` is that of Files.ReadText.
+        `encoding` works as in Files.ReadText.
         """
         if blob.size > TEXT_BYTES_MAX:
             raise ValueError(f"{blob.label} has {size_text(blob.size)}: a string may have {size_text(TEXT_BYTES_MAX)}")
@@ -143,7 +143,7 @@ class Text(Controller):
 
     @activity(inline=True)
     def Length(self, text: String) -> Int:
-        """The number of characters in a text."""
+        """The number of characters in a string."""
         return len(text)
 
     @activity(inline=True)
@@ -158,7 +158,8 @@ class Text(Controller):
 
     @activity(inline=True)
     def Normalize(self, text: String) -> String:
-        """The text with letters such as `é` in one piece, as they are typed. Macs write accents of file names apart."""
+        """The string with characters such as `é` composed, as when typed. Macs store accents in file names
+        separately."""
         return unicodedata.normalize("NFC", text)
 
     @activity(inline=True)
@@ -168,7 +169,7 @@ class Text(Controller):
 
     @activity(inline=True)
     def Part(self, text: String, start: Int, length: Int | None = None) -> String:
-        """The part of a text from a place on, counted from 0, to its end or of a length."""
+        """The substring from `start`, counted from 0, to the end or of the given length."""
         if start < 0 or (length is not None and length < 0):
             what, wrong = ("start", start) if start < 0 else ("length", length)
             raise ValueError(f"the {what} of a part may not be negative, it is {wrong}")
@@ -176,22 +177,22 @@ class Text(Controller):
 
     @activity(inline=True)
     def IndexOf(self, text: String, part: String) -> Int:
-        """The place where a text first contains another one, from 0; -1 if it does not."""
+        """The index of the first occurrence of a substring, from 0; -1 if there is none."""
         return text.find(part)
 
     @activity(inline=True)
     def Contains(self, text: String, part: String) -> Bool:
-        """True if a text contains another, letter for letter."""
+        """True if a string contains another, matching exactly."""
         return part in text
 
     @activity(inline=True)
     def StartsWith(self, text: String, part: String) -> Bool:
-        """True if a text begins with another, letter for letter."""
+        """True if a string starts with another, matching exactly."""
         return text.startswith(part)
 
     @activity(inline=True)
     def EndsWith(self, text: String, part: String) -> Bool:
-        """True if a text ends with another, letter for letter."""
+        """True if a string ends with another, matching exactly."""
         return text.endswith(part)
 
 
@@ -206,7 +207,7 @@ def _bounded(text: str) -> str:
 
 
 def _assembled(parts: Iterable[str]) -> str:
-    """The parts as one text. Refuses a text that would be too long before it fills the memory."""
+    """Join the parts, rejecting an oversized result before it fills the memory."""
     taken: list[str] = []
     size = 0
     for part in parts:
@@ -234,7 +235,7 @@ def _filled(template: str, values: tuple[Any, ...]) -> Iterator[str]:
 
 
 def _zeros(digits: str) -> int:
-    """The number that `00` stands for: as many digits as there are zeros; 0 for other digits."""
+    """The number of zeros in a pattern such as `00`; 0 if it has other digits."""
     return len(digits) if len(digits) > 1 and not digits.strip("0") else 0
 
 

@@ -13,14 +13,14 @@ from meshwit.lang.types import describe
 PATTERN_CHARS_MAX = 1000
 _REFERENCE = re.compile(r"\\(?:(\d{1,2})|g<(\w+)>|([\\nt])|)")
 _LITERAL = re.compile(r"\\.|\[(?:\\.|[^\]])*\]")
-"""Parts of a pattern in which `$` is a character."""
+"""Parts of a pattern in which `$` is literal."""
 _SEES_RETURN = re.compile(r"\\r|\\s[?*]\$")
 _ESCAPED = {"\\": "\\", "n": "\n", "t": "\t"}
 
 
 @lru_cache(maxsize=64)
 def compiled(pattern: str, ignore_case: bool) -> re.Pattern[str]:
-    """The compiled pattern. Raises ValueError with the position of the fault."""
+    """Compile a pattern. Raises ValueError with the error's position."""
     if len(pattern) > PATTERN_CHARS_MAX:
         raise ValueError(f"a pattern of {len(pattern):,} characters; at most {PATTERN_CHARS_MAX:,} are allowed")
     try:
@@ -35,16 +35,16 @@ def compiled(pattern: str, ignore_case: bool) -> re.Pattern[str]:
 
 
 def tell_of_line_ends(text: str, pattern: re.Pattern[str]) -> None:
-    """Print a note if `$` is meant for the ends of lines, and misses those of a text from Windows."""
+    """Warn if `$` is meant to match line ends but misses Windows ones."""
     is_at_ends = pattern.flags & re.MULTILINE and "$" in _LITERAL.sub("", pattern.pattern)
     if is_at_ends and not _SEES_RETURN.search(pattern.pattern) and "\r\n" in text:
         print(f'the text has Windows line endings: in "{pattern.pattern}" write \\r?$ for $', file=sys.stderr)
 
 
 def replacement_parts(replacement: str, pattern: re.Pattern[str]) -> list[str | int]:
-    """The parts of a replacement: texts, and numbers of groups. Raises ValueError with the position of a fault.
+    """Parse a replacement into literals and group numbers. Raises ValueError with the error's position.
 
-    Up to version 3.11 Python itself would parse the replacement again for each match.
+    Up to 3.11, Python would reparse the replacement for each match.
     """
     parts: list[str | int] = []
     end = 0

@@ -19,7 +19,7 @@ _BLOCK = 256
 _BLANK = re.compile(r"[ \t\n]")
 _OTHER_THAN_ASCII = re.compile(r"[^\x00-\x7f]+")
 _LIGATURES = "\ufb00\ufb01\ufb02\ufb03\ufb04\ufb05\ufb06"
-"""Letters that printers join, as in `ﬁn`."""
+"""Typographic ligatures, as in `ﬁn`."""
 
 
 def words(text: str) -> Iterable[str]:
@@ -28,7 +28,7 @@ def words(text: str) -> Iterable[str]:
 
 
 def _parts(text: str) -> Iterator[str]:
-    """The text, cut at blanks. In between, a worker process can report the tasks that it has done before."""
+    """Split text into chunks at spaces, so that a worker process can report finished tasks between them."""
     start = 0
     while blank := _BLANK.search(text, start + PART_CHARS):
         yield text[start : blank.start()]
@@ -39,7 +39,7 @@ def _parts(text: str) -> Iterator[str]:
 def _words_of_part(text: str) -> list[str]:
     if text.isascii():
         return _PLAIN_WORD.findall(text.lower())
-    folded = unicodedata.normalize("NFC", text).lower()  # `casefold` would make `strasse` of `Straße`
+    folded = unicodedata.normalize("NFC", text).lower()  # `casefold` would turn `Straße` into `strasse`
     for ligature in _LIGATURES:
         folded = folded.replace(ligature, ligature.casefold())
     others = set("".join(_OTHER_THAN_ASCII.findall(folded)))

@@ -69,7 +69,7 @@ class Variables(Controller):
 
     @activity(inline=True, name="Bool")
     def truth(self, value: Object) -> Bool:
-        """A truth value, from a Bool or the texts "true" and "false"."""
+        """A boolean, from a Bool or the strings "true" and "false"."""
         if isinstance(value, str) and value.lower() in ("true", "false"):
             return value.lower() == "true"
         if isinstance(value, bool):
@@ -83,7 +83,7 @@ class Variables(Controller):
 
     @activity(inline=True, name="String")
     def text(self, value: Object) -> String:
-        """The text of any value."""
+        """Any value as a string."""
         return text_argument(value)
 
     @activity(inline=True, name="Object")
@@ -112,12 +112,12 @@ class Variables(Controller):
 
     @activity(local=True, name="Blob")
     def text_blob(self, context: Context, text: String, mediaType: String = "text/plain") -> Blob:
-        """A blob with a text, as UTF-8."""
+        """A blob containing a string as UTF-8."""
         return context.blobs.put(text.encode(), mediaType)
 
     @activity(inline=True, name="Guid")
     def guid(self, text: String) -> Guid:
-        """An identifier from its text, with or without braces."""
+        """An identifier parsed from a string, with or without braces."""
         return GuidType().literal(text)  # type: ignore[return-value]
 
     @activity(inline=True, volatile=True)
@@ -150,7 +150,7 @@ class Variables(Controller):
 
     @activity(inline=True, name="DateTime")
     def date_from_text(self, text: String) -> DateTime:
-        """A date from its text."""
+        """A date parsed from a string."""
         return parse_date(text, offset=False)
 
     @activity(inline=True, name="DateTimeOffset")
@@ -176,7 +176,7 @@ class Variables(Controller):
 
     @activity(inline=True, name="DateTimeOffset")
     def date_offset_from_text(self, text: String) -> DateTimeOffset:
-        """A date from its text, with its offset from UTC."""
+        """A date with its UTC offset, parsed from a string."""
         return parse_date(text, offset=True)
 
     @activity(inline=True, volatile=True, name="DateTime.Now", aliases=("DateTimeNow",))
@@ -197,19 +197,19 @@ class Variables(Controller):
 
     @activity(inline=True, name="DateTime.Format")
     def formatted_date(self, moment: DateTime, pattern: String) -> String:
-        """A date in a form such as `"dd.MM.yyyy HH:mm"`.
+        """Formats a date with a pattern such as `"dd.MM.yyyy HH:mm"`.
 
-        `yyyy` and `yy` are the year, `MMMM` January, `MMM` Jan, `MM` 01, `M` 1, `dddd` Monday, `ddd` Mon, `dd` and `d`
-        the day, `HH` and `H` the hour to 23, `hh` and `h` to 12 with `tt` for AM or PM, `mm` the minute, `ss` the
-        second, `fff` the millisecond. Other letters stand between `'…'`.
+        `yyyy` and `yy` are the year, `MMMM` January, `MMM` Jan, `MM` 01, `M` 1, `dddd` Monday, `ddd` Mon, `dd` and
+        `d` the day, `HH` and `H` the hour up to 23, `hh` and `h` up to 12 with `tt` for AM or PM, `mm` the minute,
+        `ss` the second, `fff` the millisecond. Quote other letters with `'…'`.
         """
         return formatted(moment, pattern)
 
     @activity(inline=True, name="DateTime.Parse")
     def parsed_date(self, text: Object, pattern: String) -> DateTime:
-        """The date that a text in this form stands for; without a year in the form it is of 2000.
+        """Parses a date with a pattern; the year defaults to 2000.
 
-        A date with the name of its month, which `Table.Read` has read already, stays as it is.
+        A date with a month name that `Table.Read` has already parsed is returned unchanged.
         """
         if isinstance(text, datetime.datetime) and text.tzinfo is None and "MMM" in pattern:
             return text
@@ -219,27 +219,27 @@ class Variables(Controller):
 
     @activity(inline=True, name="DateTime.AddMonths")
     def months_later(self, moment: DateTime, months: Int) -> DateTime:
-        """The same day some months later, or earlier if negative; the last of a month that is too short."""
+        """The same day some months later, or earlier if negative; the last day if that month is too short."""
         return months_later(moment, months)
 
     @activity(inline=True, name="TimeSpan")
     def span(self, hours: Int, minutes: Int, seconds: Int) -> TimeSpan:
-        """A length of time; no part may be negative."""
+        """A duration; no part may be negative."""
         return _span(hours=hours, minutes=minutes, seconds=seconds)
 
     @activity(inline=True, name="TimeSpan")
     def span_days(self, days: Int, hours: Int, minutes: Int, seconds: Int) -> TimeSpan:
-        """A length of time with days."""
+        """A duration with days."""
         return _span(days=days, hours=hours, minutes=minutes, seconds=seconds)
 
     @activity(inline=True, name="TimeSpan")
     def span_millis(self, days: Int, hours: Int, minutes: Int, seconds: Int, milliseconds: Int) -> TimeSpan:
-        """A length of time with days and milliseconds."""
+        """A duration with days and milliseconds."""
         return _span(days=days, hours=hours, minutes=minutes, seconds=seconds, milliseconds=milliseconds)
 
     @activity(inline=True, name="TimeSpan")
     def span_from_text(self, text: String) -> TimeSpan:
-        """A length of time from its text."""
+        """A duration parsed from a string."""
         return parse_span(text)
 
     @activity(inline=True, name="ProcessingOptions", aliases=("ProcessingOptions.Create",))

@@ -1,4 +1,4 @@
-"""Dates in a given form: `dd.MM.yyyy`. Names of days and months are English."""
+"""Format and parse dates with patterns such as `dd.MM.yyyy`. Day and month names are English."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _DAYS: Final = ("Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturda
 
 
 class _Part(NamedTuple):
-    """A part of a pattern: its text in a date, and the characters that may stand for it."""
+    """A pattern field: how it is formatted and which characters it matches."""
 
     text: Callable[[datetime.datetime], str]
     characters: str
@@ -51,16 +51,16 @@ _MEANT: Final = {
     "Y": "yyyy", "y": "yy", "m": "MM", "d": "dd", "H": "HH", "I": "hh", "M": "mm", "S": "ss", "p": "tt", "B": "MMMM",
     "b": "MMM", "A": "dddd", "a": "ddd",
 }  # fmt: skip
-"""The directives of `strftime` as parts of a pattern."""
+"""Pattern equivalents of `strftime` directives."""
 
 
 def formatted(moment: datetime.datetime, pattern: str) -> str:
-    """The moment in the form of a pattern. Raises ValueError."""
+    """Format a date with a pattern. Raises ValueError."""
     return "".join(part if isinstance(part, str) else part.text(moment) for part in _read(pattern))
 
 
 def parsed(text: str, pattern: str) -> datetime.datetime:
-    """The moment that a text in the form of a pattern stands for. Raises ValueError."""
+    """Parse a date with a pattern. Raises ValueError."""
     parts = _read(pattern)
     form = "".join(_between(part) if isinstance(part, str) else f"({part.characters})" for part in parts)
     found = re.fullmatch(form, text.strip(), re.IGNORECASE)
@@ -90,13 +90,13 @@ def _between(text: str) -> str:
 
 
 def _small(pattern: str) -> str:
-    """The pattern with days and years in small letters, unless it is one of `strftime`."""
+    """Lowercase the day and year fields, unless it is a `strftime` pattern."""
     return pattern if "%" in pattern else pattern.replace("D", "d").replace("Y", "y")
 
 
 @cache
 def _read(pattern: str) -> tuple[str | _Part, ...]:
-    """The parts of a pattern, and the texts between them."""
+    """Split a pattern into fields and literals."""
     parts: list[str | _Part] = []
     end = 0
     for found in _LETTERS.finditer(pattern):
@@ -122,7 +122,7 @@ def _read(pattern: str) -> tuple[str | _Part, ...]:
 
 
 def _in_place(pattern: str) -> str:
-    """The pattern with months beside days and years, and minutes behind hours, which are easily mixed up."""
+    """Correct the easily confused month and minute fields: months go next to days and years, minutes after hours."""
     found = [each for each in _LETTERS.finditer(pattern) if each[0] in _PARTS]
     fields = [_PARTS[each[0]].field for each in found]
     for each, before, after in zip(found, ["", *fields], [*fields[1:], ""], strict=False):

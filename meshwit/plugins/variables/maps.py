@@ -1,4 +1,4 @@
-"""The script type Map: values by name, as records, JSON objects and rows of tables have them."""
+"""The Map script type: named values, as in records, JSON objects and table rows."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def named_value(value: object, name: str) -> object:
 
 
 def merged(left: dict[str, Any], right: dict[str, Any]) -> dict[str, Any]:
-    """The values of both maps; where both have a name, that of the right one."""
+    """Merge two maps; the right one wins on duplicate names."""
     if len(left) + len(right) > COLLECTION_ITEMS_MAX:
         raise ValueError(f"a map holds at most {COLLECTION_ITEMS_MAX:,} values")
     return left | right

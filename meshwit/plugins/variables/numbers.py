@@ -31,7 +31,7 @@ def plain_number(value: object) -> object:
 
 
 def _digits(value: Any) -> Any:
-    """A number unchanged, a text without white space around it. Raises ValueError for `_`, which Python accepts."""
+    """Strip whitespace from a string; numbers pass through. Raises ValueError for `_`, which Python accepts."""
     if isinstance(value, str):
         if "_" in value:
             raise ValueError(f"{describe(value)} is not a number")
@@ -43,7 +43,7 @@ def _digits(value: Any) -> Any:
 
 
 class IntegerType(ScriptType):
-    """Whole numbers in a range, both ends included."""
+    """Integers in an inclusive range."""
 
     def __init__(self, name: str, low: int, high: int, widens_from: str = "") -> None:
         self.name = name
@@ -341,7 +341,7 @@ def _arithmetic(kind: ScriptType, symbol: str) -> Callable[[Any, Any], Any]:
 
 
 RANGE_PART: Final = 20_000
-"""Numbers of a range that are made at a time, in some milliseconds."""
+"""Range values generated per chunk, which takes a few milliseconds."""
 
 
 def number_functions(kind: ScriptType) -> Iterator[tuple[str, str, str, Callable[[Any, Any], Any]]]:
@@ -382,7 +382,7 @@ def comparisons(name: str) -> Iterator[Operator]:
 
 
 def range_parts(kind: ScriptType, start: Any, stop: Any, step: Any, items_max: int) -> Iterator[list[Any]]:
-    """The result of `<Numeric>.Range` in parts: start, start + step, ... before stop. Raises ValueError at once."""
+    """The result of `<Numeric>.Range` in chunks: start, start + step, ... before stop. Raises ValueError eagerly."""
     if step == 0:
         raise ValueError("the step of a range must not be zero")
     if isinstance(kind, IntegerType):
@@ -392,7 +392,7 @@ def range_parts(kind: ScriptType, start: Any, stop: Any, step: Any, items_max: i
         if isinstance(exact, float) and not math.isfinite(exact):
             raise ValueError(f"a range from {start} to {stop} by {step} is too large: at most {items_max:,} items")
         count = max(0, math.ceil(exact))
-        if isinstance(exact, float) and count > 1:  # (1.3 - 1) / 0.1 is a trace above 3
+        if isinstance(exact, float) and count > 1:  # (1.3 - 1) / 0.1 is slightly above 3
             trace = max(abs(start), abs(stop)) * 2.0 ** (-22 if kind.name == "Float" else -51)
             count -= abs(start + step * (count - 1) - stop) <= min(trace, abs(step) / 100)
     if count > items_max:

@@ -18,20 +18,20 @@ ON_ERROR = ("Fail", "Skip")
 
 
 class ProcessingOptions(msgspec.Struct, frozen=True, rename="pascal"):
-    """Options for the distribution of a Grid step.
+    """Options for distributing a Grid step.
 
     Attributes:
         strategy: `Adaptive`, `Queued` or `Balanced`.
-        max_clients: the most peers to use; 0 for all.
-        can_run_in_parallel_on_client: true if one peer may run several tasks at a time.
-        retries: how often a failed task is tried again, on another peer if possible.
+        max_clients: maximum number of peers; 0 for all.
+        can_run_in_parallel_on_client: true if a peer may run several tasks at once.
+        retries: retries per failed task, on another peer if possible.
         requires: requirement expression that a peer must meet; empty for any peer.
-        on_error: `Fail` ends the step, `Skip` gives NULL for the item.
-        priority: jobs and steps of higher priority get slots first; 0 is normal.
-        time_limit: seconds for one task; 0 for no limit.
-        memory_limit: bytes for the worker process of a task; 0 for the device's own limit.
-        cores: that each task uses; 0 for one, or as its activity says.
-        memory: bytes that each task needs; 0 for what it happens to need.
+        on_error: `Fail` ends the step; `Skip` returns NULL for the item.
+        priority: higher-priority jobs and steps get slots first; 0 is normal.
+        time_limit: seconds per task; 0 for no limit.
+        memory_limit: bytes for a task's worker process; 0 for the device's limit.
+        cores: cores per task; 0 for one, or the activity's setting.
+        memory: bytes needed per task; 0 if unspecified.
     """
 
     strategy: str = "Adaptive"
@@ -83,7 +83,7 @@ def _unknown(what: str, value: object, allowed: tuple[str, ...]) -> str:
 
 
 class ProcessingOptionsType(ScriptType):
-    """Options of a Grid step. A plain text is the name of the strategy."""
+    """Options of a Grid step. A plain string names the strategy."""
 
     name = "ProcessingOptions"
     collection = False

@@ -243,7 +243,7 @@ SIMPLE: tuple[ScriptType, ...] = (
 
 
 def check_length(characters: int) -> None:
-    """Raises ValueError if a String cannot be so long."""
+    """Raise ValueError if the length exceeds the String limit."""
     if characters > STRING_CHARS_MAX:
         raise ValueError(f"a string of {characters:,} characters is too long: at most {STRING_CHARS_MAX:,} are allowed")
 
@@ -260,7 +260,7 @@ def _joined_items(left: list[Any], right: list[Any]) -> list[Any]:
 
 
 def simple_operators() -> Iterator[Operator]:
-    """Order and joining of texts, joining of collections, and `!`."""
+    """String ordering and concatenation, collection concatenation, and `!`."""
     yield from comparisons("String")
     yield Operator("+", "String", "String", "String", _joined)
     yield Operator("+", "String", "Object", "String", lambda left, right: _joined(left, text_of(right)))

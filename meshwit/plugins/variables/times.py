@@ -86,7 +86,7 @@ class DateTimeType(ScriptType):
         return super().coerce(value)
 
     def literal(self, value: object) -> object:
-        if type(value) is datetime.date:  # a day is its beginning, as in a text
+        if type(value) is datetime.date:  # a bare date means midnight, as in a string
             value = value.isoformat()
         return parse_date(value, offset=self.offset) if isinstance(value, str) else self.coerce(value)
 

@@ -33,7 +33,7 @@ def compose(
 
 @contextlib.contextmanager
 def new_film(context: Context) -> Iterator[Path]:
-    """A temporary path for a new video: the MP4 writer returns to the beginning, so it cannot write to memory."""
+    """A temporary path for a new video: the MP4 writer seeks back to the start, so it cannot write to memory."""
     with tempfile.TemporaryDirectory(dir=context.scratch) as folder:
         yield Path(folder) / "film.mp4"
 

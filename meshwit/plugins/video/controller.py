@@ -1,4 +1,4 @@
-"""The controller Video: composes, reads and joins videos."""
+"""The Video controller: composes, reads and joins videos."""
 
 from __future__ import annotations
 
@@ -52,16 +52,15 @@ def _bytes_of(video: Any, *_: Any) -> float:
 
 
 class Videos(Controller):
-    """Videos: composed from images, split into images, trimmed, joined, converted.
+    """Videos: compose from images, split into frames, trim, join and convert.
 
-    Joined and converted videos keep their sound; `Video.AddSound` gives it to one that is composed from images. Of
-    several sound tracks the first is used that is not silent. Images are read as an ordinary screen shows them: HDR is
-    tone-mapped, and pixels are square. Videos that are encoded again keep their date and place, and are deinterlaced
-    if they say that they need it; transparent parts become black. Images of a film that names no colour space are read
-    as BT.601. Images are encoded with 8 bits, sound as stereo AAC of 48 kHz. New videos also keep title, description,
-    keywords, author and copyright, and no other metadata or tracks; a note tells of a lost timecode,
-    camera, rating, subtitles or chapters. Surround sound loses the channel of its subwoofer; more than two channels
-    that name no speakers are added up.
+    Joined and converted videos keep their audio; `Video.AddSound` adds audio to a composed one. The first non-silent
+    audio track is used. Frames are read as a standard screen shows them: HDR is tone-mapped and pixels are square.
+    Re-encoded videos keep their date and location, and are deinterlaced if marked as interlaced; transparent areas
+    become black. Video without a declared colour space is read as BT.601. Output is 8-bit, with 48 kHz stereo AAC.
+    New videos also keep title, description, keywords, author and copyright, but no other metadata or tracks; a note
+    reports a lost timecode, camera, rating, subtitles or chapters. Surround sound loses its subwoofer channel; more
+    than two channels without a speaker layout are summed.
     """
 
     prefix = "Video"
@@ -80,12 +79,12 @@ class Videos(Controller):
         height: Int | None = None,
         missing: String = "Fail",
     ) -> Video:
-        """A video of the images in their order, H.264 in MP4 of 8 bits in sRGB; `Image.Pad` gives them one size.
+        """A video of the images in order, as 8-bit sRGB H.264 in MP4; use `Image.Pad` to make them the same size.
 
-        `crf` is the quality, from 0 (best) to 51 (smallest file). `width` and `height` scale the video; one alone keeps
-        the proportions. `missing` decides about images that are NULL because their task was skipped: "Fail" names them,
-        "Hold" shows the image before for longer, so that the video keeps its length, "Skip" leaves them out.
-        Transparent parts become black: `Image.Pad` gives them another ground.
+        `crf` is the quality, from 0 (best) to 51 (smallest file). `width` and `height` scale the video; giving only
+        one keeps the aspect ratio. `missing` handles NULL images from skipped tasks: "Fail" lists them, "Hold"
+        repeats the previous image to keep the video's length, and "Skip" omits them. Transparent areas become black;
+        `Image.Pad` sets another background.
         """
         return composing.compose(context, images, fps, crf, width, height, missing)
 
@@ -96,14 +95,14 @@ class Videos(Controller):
 
     @activity(work=_bytes_of)
     def ExtractFrame(self, video: Video, index: Int) -> Image:
-        """One image of the video; the first has the index 0. It keeps date, place, author and copyright."""
+        """One frame of the video, indexed from 0. It keeps the date, location, author and copyright."""
         return next(decoding.frames(video, range(index, index + 1)))
 
     @activity(work=_bytes_of)
     def ExtractFrames(
         self, context: Context, video: Video, start: Int = 0, stop: Int | None = None, step: Int = 1
     ) -> ImageCollection:
-        """The images of the video from `start` (the first is 0), by `step`, up to but without `stop` if given."""
+        """The frames from `start` (counted from 0), in steps of `step`, up to but excluding `stop` if given."""
         if step < 1:
             raise ValueError(f"step must be at least 1, got {step}")
         times = decoding.frame_times(video)
@@ -112,9 +111,8 @@ class Videos(Controller):
 
     @activity(work=_count)
     def Concatenate(self, context: Context, videos: VideoCollection) -> Video:
-        """The videos one after the other. Those from `Video.Compose` with the same settings are joined without loss.
-        Others are encoded again: images keep their times and sound, and must have the same size.
-        """
+        """The videos joined in order. Those from `Video.Compose` with the same settings are joined losslessly.
+        Others are re-encoded, keeping their timing and audio, and must have the same size."""
         if not videos or None in videos:
             what = f"videos[{videos.index(None)}] is NULL" if videos else "there are none"
             raise ValueError(f"these videos cannot be joined: {what}")
@@ -135,10 +133,10 @@ class Videos(Controller):
         height: Int | None = None,
         bars: Bool = False,
     ) -> Video:
-        """The video with its sound as an MP4 that all players open; the numbers are those of Video.Compose.
+        """The video with its audio as an MP4 that all players open; the numeric options work as in Video.Compose.
 
-        With `bars` it keeps its proportions within `width` and `height`, and the rest is black: so an upright clip can
-        be joined with wide ones.
+        `bars` keeps the aspect ratio within `width` and `height` and fills the rest with black, so that a portrait
+        clip can be joined with landscape ones.
         """
         with composing.new_film(context) as path:
             transcoding.encode_again([video], path, crf, width, height, bars=bars)
@@ -146,9 +144,9 @@ class Videos(Controller):
 
     @activity(work=_bytes_of)
     def Trim(self, context: Context, video: Video, start: Double, stop: Double | None = None, crf: Int = 18) -> Video:
-        """The part of the video from `start` to `stop`, in seconds, or to its end; with its sound, encoded again.
+        """The video from `start` to `stop` in seconds, or to the end; re-encoded, with its audio.
 
-        A cut within 25 ms of the beginning of an image is moved there.
+        A cut within 25 ms of the start of a frame snaps to it.
         """
         if not 0 <= start < (math.inf if stop is None else stop) or stop == math.inf:
             raise ValueError(f"a part begins at 0 s or later and ends after that, not from {start} to {stop}")
@@ -159,9 +157,9 @@ class Videos(Controller):
 
     @activity(work=_bytes_of)
     def WithoutGps(self, context: Context, video: Video, crf: Int = 18) -> Video:
-        """The video without the position at which it was taken; with its sound, encoded again.
+        """The video without its GPS position; re-encoded, with its audio.
 
-        Names of places in its title, description and keywords stay.
+        Place names in the title, description and keywords are kept.
         """
         with composing.new_film(context) as path:
             transcoding.encode_again([video], path, crf, has_place=False)
@@ -169,10 +167,11 @@ class Videos(Controller):
 
     @activity(work=_bytes_of)
     def AddSound(self, context: Context, video: Video, sound: Blob) -> Video:
-        """The video with the sound of another video from its first image on, or of a sound file; as long as the images.
+        """The video with audio from a sound file, or from another video's first frame onward; its length is
+        unchanged.
 
-        It replaces the video's own sound. The images of an MP4 are copied without loss, unless it is trimmed; others
-        are encoded again. A longer sound is cut, a shorter one is not repeated.
+        Existing audio is replaced. An untrimmed MP4's frames are copied losslessly; others are re-encoded. Longer
+        audio is cut, and shorter audio is not repeated.
         """
         with composing.new_film(context) as path:
             images = video.path
@@ -190,15 +189,15 @@ class Videos(Controller):
 
     @activity(work=_bytes_of, aliases=("Video",))
     def FromBlob(self, blob: Blob) -> Video:
-        """The video in a blob, for example from `Files.Read`; fails if it is no video, or broken."""
+        """The video in a blob, for example from `Files.Read`; fails if it is corrupt or not a video."""
         return blob.retyped(decoding.identify(blob))
 
     @activity(local=True, effect=True)
     def Save(self, context: Context, video: Video, path: String) -> None:
-        """Writes the video to a file on the leading device; its name must end as its format does.
+        """Writes the video to a file on the leading device; the extension must match its format.
 
-        A file of that name is replaced. Another film, as a camera wrote it, gets the name `NAME.own1.mp4` first; so
-        does a result that was changed since. The video's own original is kept as `NAME.mp4_original`.
+        An existing file is replaced. A different camera original is first renamed to `NAME.own1.mp4`, as is a result
+        that was edited since. The video's own original is kept as `NAME.mp4_original`.
         """
         endings = _SUFFIXES.get(video.media_type, (video.suffix,))
         if PurePath(path).suffix.lower() not in endings:

@@ -30,7 +30,7 @@ else:
     av = lazy_module("av")
 
 _PACKET_BYTES = (188, 192, 204)
-"""Of transport streams, which state no length."""
+"""Packet sizes of transport streams, which declare no length."""
 _MEDIA_TYPES = {
     "mov": "video/mp4",
     "avi": "video/x-msvideo",
@@ -43,11 +43,11 @@ _MEDIA_TYPES = {
     "asf": "video/x-ms-wmv",
 }
 _INDEXED = ("mov", "matroska")
-"""Formats with an index, where a search arrives exactly."""
+"""Indexed formats, where seeking is exact."""
 _WEBM_CODECS = frozenset({"vp8", "vp9", "av1"})
 _MP4_CODECS = frozenset({"h264", "hevc", "mpeg4", "mpeg2video", "mjpeg", "vp9", "av1"})
 _LENGTH_OFF_S = 0.5
-"""Whole files end up to this much before the time that their headers give."""
+"""Intact files may end this much before the time in their headers."""
 _HEAD, _SECTOR = 16, bytes(512)
 
 
@@ -100,7 +100,7 @@ def first_frame(source: Blob | Path, container: Any, stream: Any) -> Any:
 
 
 def frame_rate(container: Any, stream: Any) -> Fraction | None:
-    """Frames in a second. The header of an AVI counts empty places between frames too; DV has none."""
+    """Frames per second. An AVI header also counts empty slots between frames; DV has no header."""
     guessed = stream.guessed_rate if container.format.name in ("avi", "dv") else None
     rate = guessed or stream.average_rate or stream.base_rate
     return Fraction(rate.numerator, rate.denominator) if rate else None
@@ -122,12 +122,12 @@ def probe(source: Blob) -> VideoInfo:
 
 
 class FrameTimes(msgspec.Struct, frozen=True):
-    """The frames of a video as its packets tell of them, without decoding.
+    """Frame timing read from a video's packets, without decoding.
 
     Attributes:
-        shown: time stamp (None if the file has none) and duration of every frame, in the order of display.
-        exact: the time stamps are those of display, each once, so that they tell which frame is which.
-        starts: time stamps of display and of decoding of the frames that a decoder can begin with.
+        shown: timestamp (None if missing) and duration of each frame, in display order.
+        exact: the timestamps are unique presentation times, so they identify frames.
+        starts: presentation and decoding timestamps of the keyframes.
     """
 
     shown: list[tuple[Any, int]]
@@ -138,7 +138,7 @@ class FrameTimes(msgspec.Struct, frozen=True):
         return len(self.shown)
 
     def are_even(self, wanted: range) -> bool:
-        """True if these frames would be shown at about their times at one rate."""
+        """True if a constant frame rate approximates these frames' timing."""
         if not self.exact or len(wanted) < 3:
             return True
         first = self.shown[wanted[0]][0]
@@ -146,23 +146,23 @@ class FrameTimes(msgspec.Struct, frozen=True):
         return all(abs(self.shown[each][0] - first - at * step) <= 3 * step for at, each in enumerate(wanted))
 
     def start_before(self, time: int) -> int | None:
-        """The time of decoding to seek, for the frame shown at `time`; None to decode from the beginning.
+        """The decoding time to seek to for the frame at `time`; None to decode from the beginning.
 
-        Frames that are shown before the one at the start but follow it in the file need frames before both, and would
-        be broken or missing. So the start is one that is not shown later than the frame.
+        Frames displayed before a keyframe but stored after it depend on earlier frames, and would be corrupt or
+        missing. The chosen keyframe is therefore displayed no later than the frame.
         """
         before = [start for start in self.starts[1:] if start[0] <= time] if self.exact else []
         return max(before)[1] if before else None
 
 
 def _is_blank(packet: Any) -> bool:
-    """True for a frame of nothing but zeros, as a copy that broke off leaves them."""
+    """True for an all-zero frame, as left by an interrupted copy."""
     data = memoryview(packet)
     return len(data) >= _HEAD and not any(data[:_HEAD]) and not bytes(data).strip(b"\0")
 
 
 def _has_hole(packet: Any, codec: str) -> bool:
-    """True for a frame with zeros that no encoder writes; some cameras fill up its end with them."""
+    """True for a frame with zeros that no encoder writes, other than the trailing padding of some cameras."""
     if codec not in ("h264", "hevc"):
         return _is_blank(packet)
     data = bytes(packet)
@@ -170,7 +170,7 @@ def _has_hole(packet: Any, codec: str) -> bool:
 
 
 def frame_times(source: Blob) -> FrameTimes:
-    """Times of all frames; tells of a file that was copied in part. Raises ValueError for a video without frames."""
+    """Read all frame times, warning about a partly copied file. Raises ValueError if there are no frames."""
     shown: list[tuple[Any, int]] = []
     starts: list[tuple[int, int]] = []
     with opened_film(source) as (container, stream):
@@ -194,7 +194,7 @@ def frame_times(source: Blob) -> FrameTimes:
     if not shown:
         raise ValueError(f"{label_of(source)} has no frames")
     stamps = {time for time, _ in shown}
-    exact = None not in stamps and len(stamps) == len(shown) and kind != "avi"  # AVI has times of decoding only
+    exact = None not in stamps and len(stamps) == len(shown) and kind != "avi"  # AVI has only decoding timestamps
     if None not in stamps:
         shown.sort()
     return FrameTimes(shown, exact, starts if kind.startswith(_INDEXED) else [])
@@ -252,7 +252,7 @@ def frames(source: Blob, wanted: range, times: FrameTimes | None = None) -> Iter
 
 
 def filmed_at(file: Path) -> datetime | None:
-    """When a film was taken, as its camera wrote it; None if it does not tell. Raises ValueError for other files."""
+    """The recording time written by the camera; None if missing. Raises ValueError for non-video files."""
     with opened_film(file) as (container, _):
         metadata = FilmMetadata(container)
     metadata.tell_of_utc()
@@ -260,7 +260,7 @@ def filmed_at(file: Path) -> datetime | None:
 
 
 def can_be_copied(source: Blob) -> bool:
-    """True if the packets of a video show the same in a new MP4: none is missing, damaged or trimmed off."""
+    """True if a video can be remuxed to MP4 unchanged: no packet is missing, corrupt or trimmed off."""
     with opened_film(source) as (container, stream):
         if not str(container.format.name).startswith("mov") or _codec_name(stream) not in _MP4_CODECS:
             return False

@@ -53,8 +53,8 @@ class Display:
         return picture.rotate(rotation, expand=True) if rotation % 360 else picture
 
     def for_film(self, frame: Any, size: tuple[int, int], *, bars: bool) -> Any:
-        """As `film_frame` of its image. A frame that needs no change is copied: the way through RGB takes longer than
-        the encoder, and blurs the edges of colours. Raises ValueError."""
+        """Like `film_frame` on the frame's image, but copies a frame that needs no change: an RGB round trip is
+        slower than encoding and blurs colour edges. Raises ValueError."""
         is_upright = not (frame.rotation % 360 or is_mirrored(frame))
         if not (is_upright and self._pixel_aspect == 1 and is_film_frame(frame, size)):
             return film_frame(self.picture(frame), size, bars=bars)
@@ -72,7 +72,7 @@ class Display:
         self._is_first = False
 
     def deinterlaced(self, frame: Any) -> Iterator[Any]:
-        """Take the next frame, or None after the last. An interlaced one comes back when the next is known."""
+        """Feed the next frame, or None at the end. An interlaced frame is returned once the next is known."""
         if self._fields is None and frame is not None and frame.interlaced_frame:
             self._fields = _deinterlacer(frame)
         if self._fields is None:
@@ -90,7 +90,7 @@ class Display:
 
 
 def is_mirrored(frame: Any) -> bool:
-    """True if a player shows the frame upside down before it turns it, as phones ask for after "flip"."""
+    """True if players flip the frame vertically before rotating it, as phones request after "flip"."""
     matrix = frame.side_data.get("DISPLAYMATRIX")
     if matrix is None:
         return False

@@ -43,7 +43,7 @@ With AVX-512 the result even depends on earlier contents of the memory, so one p
 MUXING = {"movflags": "+faststart", "fflags": "+bitexact", "strict": "unofficial"}  # a copied panorama stays one
 _BT709, _LIMITED, _FULL = 1, 1, 2
 _CREDITED_MAX = 1000
-"""Images whose credits are looked at: more than a slide show has."""
+"""Maximum images checked for credits; more than a slide show has."""
 _ENCODERS = ("libx264", "libopenh264", "mpeg4")
 _MPEG4_QUANTISER_MAX = 31
 
@@ -195,14 +195,14 @@ def film_frame(picture: Picture, size: tuple[int, int], *, bars: bool = False) -
 
 
 def is_film_frame(frame: Any, size: tuple[int, int]) -> bool:
-    """True for a decoded frame that is coded as the results of `film_frame` are."""
+    """True if a decoded frame already has the format that `film_frame` produces."""
     colors = {int(frame.colorspace), int(frame.color_primaries), int(frame.color_trc)}
     has_size = (frame.width, frame.height) == size and not (size[0] % 2 or size[1] % 2)
     return has_size and frame.format.name == "yuv420p" and colors == {_BT709} and int(frame.color_range) == _LIMITED
 
 
 def join_films(sources: list[Path], path: Path, metadata: dict[str, str]) -> None:
-    """Writes videos one after the other without encoding them again; they must be alike (`decoding.alike`)."""
+    """Concatenate videos without re-encoding; they must be compatible (`decoding.alike`)."""
     with av.open(str(path), "w", format="mp4", container_options=MUXING) as target:
         target.metadata.update(metadata)
         out: Any = None

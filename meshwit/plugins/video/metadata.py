@@ -1,4 +1,4 @@
-"""The metadata of a film that stays true when it is written anew: date, place, title, keywords and credits."""
+"""Video metadata preserved when rewriting: date, location, title, keywords and credits."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _LASTING: Final = {
     "description": (("description", f"{_APPLE}description"), ("description",)),
     "keywords": (("keywords", f"{_APPLE}keywords"), ("subject",)),
 }
-"""By its name in a new film, the names of a text in the old one, and then its fields in XMP; the first counts."""
+"""For each output tag, its source tags and then its XMP fields; the first match wins."""
 _PASSING: Final = {
     "timecode": ("timecode",),
     "camera": ("make", "model", f"{_APPLE}make", f"{_APPLE}model", "com.android.model"),
@@ -31,10 +31,10 @@ _PASSING: Final = {
     "terms of use": ("UsageTerms", "Instructions"),
 }
 WITH_XMP: Final = {"export_xmp": "1"}
-"""The option by which FFmpeg gives the XMP of an MP4 or QuickTime file."""
+"""The FFmpeg option that exposes the XMP of an MP4 or QuickTime file."""
 _OWN_NAME: Final = "meshwit"
 _DEGREES: Final = re.compile(r"([+-]\d\d?(?:\.\d+)?)([+-]\d{1,3}(?:\.\d+)?)(?![\d.])")
-"""A place by ISO 6709, as phones write it."""
+"""An ISO 6709 location, as phones write it."""
 _COORDINATE: Final = re.compile(r"(\d{1,3}),(\d\d?(?:\.\d+)?)(?:,(\d\d?(?:\.\d+)?))?([NSEW])")
 """Degrees, minutes and perhaps seconds, as XMP has them."""
 _AVCHD: Final = re.compile(rb"\x0c\x9a\x66MDPM.(?:[\0-\x17].{4})*\x18.(..)(.)\x19(.)(.)(.)(.)", re.DOTALL)
@@ -43,12 +43,12 @@ _HEAD_BYTES: Final = 1 << 20
 
 
 class FilmMetadata:
-    """The metadata of a film that was opened with `WITH_XMP`.
+    """Metadata of a video opened with `WITH_XMP`.
 
     Attributes:
-        is_made_here: it has the mark of `lasting`.
-        started_at: when it was taken, as its camera wrote it; None if it does not tell.
-        is_in_utc: that is no time of the place, but UTC, or the time of a camera that knows no time zone.
+        is_made_here: it has the marker that `lasting` adds.
+        started_at: the recording time written by the camera; None if missing.
+        is_in_utc: that time is UTC rather than local, or comes from a camera without a time zone.
     """
 
     def __init__(self, container: Any) -> None:
@@ -72,17 +72,17 @@ class FilmMetadata:
         self._passing = _passing_parts(container, {*told, *fields})
 
     def tell_of_losses(self) -> None:
-        """Print the parts that a new film lacks. It names no file: a whole folder gets one note."""
+        """Warn about what a new video loses. Omits the file name, so that a whole folder gets one warning."""
         if self._passing:
             print(f"a changed video lacks this metadata of its original: {', '.join(self._passing)}")
 
     def tell_of_utc(self) -> None:
-        """Print that `started_at` may not be the time of the place."""
+        """Warn that `started_at` may not be local time."""
         if self.is_in_utc:
             print("a video records its time in UTC, or by a camera without time zones: photos may differ by hours")
 
     def lasting(self) -> dict[str, str]:
-        """The metadata for a new film; if there is any, with the mark of a film that was made here."""
+        """The metadata for a new video, with meshwit's marker unless empty."""
         return self._texts and {**self._texts, "encoding_tool": _OWN_NAME}
 
     def of_still(self, seconds: float) -> bytes:
@@ -94,14 +94,14 @@ class FilmMetadata:
 
 
 def _passing_parts(container: Any, names: set[str]) -> list[str]:
-    """The parts of a film that a new one has no place for; `names` are those of its texts and its fields of XMP."""
+    """The parts of a video that a new one drops; `names` lists its tags and XMP fields."""
     names = names | {name.lower() for stream in container.streams for name in stream.metadata}
     parts = [part for part, keys in _PASSING.items() if not names.isdisjoint(keys)]
     return parts + ["subtitles"] * bool(container.streams.subtitles) + ["chapters"] * bool(container.chapters())
 
 
 def _place_in(fields: dict[str, list[str]]) -> str:
-    """The position in fields of XMP by ISO 6709; empty without one."""
+    """The position from XMP fields, in ISO 6709; empty if missing."""
     degrees = [
         (int(found[1]) + float(found[2]) / 60 + float(found[3] or 0) / 3600) * (-1 if found[4] in "SW" else 1)
         for name in ("GPSLatitude", "GPSLongitude")
@@ -111,9 +111,9 @@ def _place_in(fields: dict[str, list[str]]) -> str:
 
 
 def _avchd_date(path: str) -> str:
-    """The time by the clock of a camcorder, which writes it before each image; empty if there is none."""
+    """The timestamp that a camcorder writes before each frame; empty if missing."""
     with open(path, "rb") as file:
-        found = _AVCHD.search(file.read(_HEAD_BYTES).replace(b"\0\0\3", b"\0\0"))  # H.264 puts a 3 behind two zeros
+        found = _AVCHD.search(file.read(_HEAD_BYTES).replace(b"\0\0\3", b"\0\0"))  # H.264 inserts a 3 after two zeros
     if found is None:
         return ""
     year, month, day, *clock = (each.hex() for each in found.groups())
@@ -121,7 +121,7 @@ def _avchd_date(path: str) -> str:
 
 
 def _moment(text: str) -> datetime | None:
-    """The time by the clock; None for a year or a day alone."""
+    """Parse a wall-clock time; None for a bare year or date."""
     with suppress(ValueError):
         return datetime.fromisoformat(text).replace(tzinfo=None) if ":" in text else None
     return None

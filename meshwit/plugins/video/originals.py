@@ -1,4 +1,4 @@
-"""Keeps a film that is saved from destroying another one that a camera wrote."""
+"""Prevent a saved video from overwriting a camera original."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from meshwit.plugins.video.metadata import FilmMetadata
 
 
 def spare_film(file: Path, path: str, video: Blob, was: Replaced, *, keeps: bool = True) -> bool:
-    """Give a film from a camera another name before a video replaces it; False for a file that is no original.
+    """Rename a camera original before a video replaces it; False if the file is not an original.
 
     Args:
-        keeps: False only tells that it is replaced.
+        keeps: if False, only warn that it is replaced.
 
     Raises:
         OSError: it cannot be renamed.

@@ -1,4 +1,4 @@
-"""Reads the sound of films and of sound files, and writes it beside the images of a new film: AAC in stereo."""
+"""Read audio from video and sound files, and write it to a new video as stereo AAC."""
 
 from __future__ import annotations
 
@@ -35,18 +35,18 @@ RATE = 48_000
 """Samples per second, in both channels."""
 _CODED_SAMPLES = 1024
 _TOLERANCE = RATE // 20
-"""Smaller differences between the times of neighbouring parts are roundings, and closing them would click."""
+"""Smaller gaps between adjacent parts are rounding errors, and correcting them would click."""
 _SILENT = 0.001
-"""60 dB below the loudest."""
+"""60 dB below full scale."""
 _PEAK_MAX = 1.01
 _CUT_S_MIN = 0.15
-"""The tracks of most films differ by less."""
+"""In most videos, the track lengths differ by less."""
 _SHORT_S_MIN = 1.0
 _SOUND_FILES = f"{READABLE},wav,w64,aiff,caf,mp3,aac,flac"
 
 
 class SoundTrack:
-    """The sound of a film that is being written. Parts are added by their times; what lies between them is silent."""
+    """The audio track of a video being written. Parts are placed by time, and gaps are silent."""
 
     def __init__(self, container: Any) -> None:
         self._container = container
@@ -55,12 +55,12 @@ class SoundTrack:
         self._waiting: list[Samples] = []
         self._coded = 0
         self._has_begun = False
-        """The first samples of a part take their exact place; further ones follow them unless they are far off."""
+        """A part's first samples are placed exactly; later ones follow contiguously unless far off."""
         self.end = 0
         """Number of samples so far."""
 
     def add(self, samples: Samples, time: Fraction) -> None:
-        """Add samples, of shape (2, n), that begin `time` seconds after the film. Earlier ones keep their place."""
+        """Add samples of shape (2, n), starting `time` seconds into the video. Earlier samples are not moved."""
         gap = round(time * RATE) - self.end
         tolerance = _TOLERANCE if self._has_begun else 0
         if gap > tolerance:
@@ -79,7 +79,7 @@ class SoundTrack:
             self._waiting = [samples[:, count * _CODED_SAMPLES :]]
 
     def finish_part(self, time: Fraction) -> None:
-        """Let the sound end at that time: cut off what is later, fill what is missing with silence."""
+        """End the audio at that time, truncating it or padding it with silence."""
         end, self._has_begun = round(time * RATE), False
         self._append(np.zeros((2, max(0, end - self.end)), np.float32))
         samples = np.concatenate(self._waiting, axis=1)
@@ -105,7 +105,7 @@ class SoundTrack:
 
 
 class HeardTime:
-    """The time in which a film has sound that can be heard, in seconds since its first image."""
+    """The span in which a video has audible sound, in seconds from its first frame."""
 
     def __init__(self) -> None:
         self._first = self._last = Fraction(0)
@@ -116,7 +116,7 @@ class HeardTime:
             self._first, self._last = min(self._first, time), max(self._last, time)
 
     def tell_of_cuts(self, source: Blob, length: Fraction) -> None:
-        """Print how much of it lies before or behind images that last so long."""
+        """Report how much audio falls before or after a video of this length."""
         for seconds, where in ((-self._first, "before its first"), (self._last - length, "after its last")):
             if seconds > _CUT_S_MIN:
                 what = f"{float(seconds):.1f} s of sound {where} image"
@@ -133,11 +133,11 @@ class Resampler:
         self._as_floats = av.AudioResampler("flt")
 
     def samples(self, frame: Any) -> Iterator[tuple[Fraction, Samples]]:
-        """The samples of a frame; those that are left for None."""
+        """Resample a frame; None flushes the remaining samples."""
         time = self._end if frame is None or frame.pts is None else frame.pts * frame.time_base
         if frame is not None and frame.layout.nb_channels > 2 and frame.layout.name.endswith(" channels"):
             frame = self._mixed(frame)
-        if frame is not None:  # players give one channel to both sides as it is; FFmpeg lowers it by 3 dB
+        if frame is not None:  # players send mono to both sides unchanged; FFmpeg lowers it by 3 dB
             self._gain = math.sqrt(2) if frame.layout.name in ("mono", "1 channels") else 1.0
         for part in self._resampler.resample(frame):
             samples: Any = part.to_ndarray() * self._gain
@@ -146,7 +146,7 @@ class Resampler:
         self._end = time
 
     def _mixed(self, frame: Any) -> Any:
-        """The sum of channels that name no speakers, as those of a recorder: FFmpeg would drop one as a subwoofer's."""
+        """Sum channels without a speaker layout, as from a recorder: FFmpeg would drop one as the subwoofer."""
         samples = np.concatenate([part.to_ndarray() for part in self._as_floats.resample(frame)], axis=1)
         mixed = av.AudioFrame.from_ndarray(samples.reshape(1, -1, frame.layout.nb_channels).sum(axis=2), "fltp", "mono")
         mixed.sample_rate = frame.sample_rate
@@ -154,7 +154,7 @@ class Resampler:
 
 
 def add_sound(film: Path, sound: Blob, path: Path) -> None:
-    """Writes an MP4 with other sound, as long as its images; these are copied as they are. Raises ValueError."""
+    """Write an MP4 with new audio fitted to its length, copying the frames unchanged. Raises ValueError."""
     try:
         with (
             open_container(film) as images,
@@ -192,7 +192,7 @@ def add_sound(film: Path, sound: Blob, path: Path) -> None:
 
 
 def heard_track(source: Blob) -> int | None:
-    """The number of the track whose sound is used; None if there is none. Tells of others. Raises ValueError."""
+    """The number of the audio track to use, or None. Warns about other tracks. Raises ValueError."""
     with _opened(source) as container:
         channels = {int(each.index): getattr(each.codec_context, "channels", 0) for each in container.streams.audio}
     if not channels:
@@ -238,8 +238,8 @@ def _is_audible(samples: Samples) -> bool:
 
 
 def _sound_of(source: Blob, used: Fraction | None) -> Generator[tuple[Fraction, Samples]]:
-    """The sound of a film from its first image on, or of a sound file, by time; so many seconds are `used`.
-    Raises ValueError."""
+    """Timed audio from a sound file, or from a video's first frame onward; `used` is the seconds needed. Raises
+    ValueError."""
     track = heard_track(source)
     if track is None:
         raise ValueError(f"{label_of(source)} has no sound")
@@ -251,7 +251,7 @@ def _sound_of(source: Blob, used: Fraction | None) -> Generator[tuple[Fraction, 
 def _samples(container: Any, track: int) -> Iterator[tuple[Fraction, Samples]]:
     resampler, begin = Resampler(), Fraction(container.start_time or 0, av.time_base)
     if (images := next(iter(container.streams.video), None)) is not None and images.start_time and images.average_rate:
-        begin = images.start_time * images.time_base  # of a film, not of a cover
+        begin = images.start_time * images.time_base  # a video, not cover art
     frames = (frame for packet in packets(container, container.streams[track]) for frame in packet.decode())
     for frame in itertools.chain(frames, [None]):
         for time, samples in resampler.samples(frame):

@@ -1,4 +1,4 @@
-"""Packets of MPEG streams with times that go on, where recordings were put behind each other and each has its own."""
+"""Make timestamps continuous in MPEG streams concatenated from separate recordings."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any, Final
 
 _SPLICED: Final = ("mpeg", "mpegts")
 _BACK_S, _AHEAD_S = 0.1, 10.0
-"""Jumps of a track's time from which on another recording begins."""
+"""Timestamp jumps that indicate a new recording."""
 
 
 def packets(container: Any, *streams: Any) -> Iterator[Any]:
@@ -21,7 +21,7 @@ def packets(container: Any, *streams: Any) -> Iterator[Any]:
 
 
 def _spliced(container: Any) -> Iterator[Any]:
-    """All tracks of a recording are shifted alike, so that sound and images stay together."""
+    """Shift all tracks of a recording equally, to keep audio and video in sync."""
     shifts = [Fraction(0)]
     recording: Counter[int] = Counter()
     latest: dict[int, Fraction] = {}

@@ -1,4 +1,4 @@
-"""Encodes films again as one MP4: each image keeps its time, and the sound stays with the images."""
+"""Re-encode videos as one MP4, preserving frame timing and audio sync."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ else:
 TimeRange: TypeAlias = tuple[Fraction, Fraction | None]
 """Start and stop in seconds; None for the end."""
 _APART_S = 2
-"""Images and their sound lie at most so far apart in a file."""
+"""Maximum interleaving distance between frames and their audio."""
 TICKS = 60_000
-"""Per second: images at 24, 25, 30, 48, 50, 60 and 29.97 per second begin with one. MPEG-4 counts to 65,535."""
+"""Ticks per second; frames at 24, 25, 30, 48, 50, 60 and 29.97 fps start on a tick. MPEG-4 allows up to 65,535."""
 _PACE_OFF_S = 0.01
 _PART_OFF_S = 0.1
 _SLIVER_S = 0.025
 _SHAPE_OFF = 0.02
-"""Of width over height. A recording of a stream changes its size, and is scaled to that of its beginning."""
+"""Aspect ratio tolerance. A recorded stream may change size, and is scaled to its initial size."""
 
 
 def encode_again(
@@ -48,23 +48,23 @@ def encode_again(
     part: TimeRange | None = None,
     has_place: bool = True,
 ) -> None:
-    """Writes films one after the other, encoded again.
+    """Concatenate and re-encode videos.
 
     Args:
-        sources: the films; all must have the same size.
-        path: of the MP4 to write.
+        sources: the videos, all of the same size.
+        path: the MP4 to write.
         crf: as for `encode_film`.
-        width: of the new film; None for that of the first, or to keep the proportions.
+        width: output width; None for the first video's, or to keep the aspect ratio.
         height: likewise.
-        bars: other proportions are reached by black bars, not by stretching.
-        part: of each film, the only one that is written.
-        has_place: False leaves out the position at which they were taken.
+        bars: change the aspect ratio with black bars instead of stretching.
+        part: the range to write from each video.
+        has_place: False omits the recording location.
 
     Raises:
-        ValueError: films of different sizes, a number out of range, or a film that is broken.
+        ValueError: different sizes, a number out of range, or a corrupt video.
     """
     sizes, rates = zip(*map(_format_of, sources), strict=True)
-    first, rate = sizes[0], max(rates)  # by it the film tells players how much they must be able to do
+    first, rate = sizes[0], max(rates)  # the rate tells players what they must support
     metadata = {name: text for name, text in joined_metadata(sources).items() if has_place or name != "location"}
     tracks = [heard_track(source) for source in sources]
     size = film_size(first, width, height)
@@ -81,7 +81,7 @@ def encode_again(
         durations: dict[int, int] = {}
 
         def write(coded: list[Any]) -> None:
-            for packet in coded:  # the encoder takes all images for equally long, which is wrong for the last one
+            for packet in coded:  # the encoder assumes equal frame durations, which is wrong for the last
                 packet.duration = durations.pop(packet.pts, packet.duration)
                 target.mux(packet)
 
@@ -129,7 +129,7 @@ def encode_again(
 
 
 def joined_metadata(sources: Sequence[Blob]) -> dict[str, str]:
-    """The metadata of the first film that has any: a title card has none. Prints losses and doubts."""
+    """The metadata of the first video that has any (a title card has none). Warns about losses and ambiguities."""
     found = []
     for source in sources:
         with opened_film(source) as (container, _):
@@ -145,7 +145,7 @@ def joined_metadata(sources: Sequence[Blob]) -> dict[str, str]:
 
 
 def _format_of(source: Blob) -> tuple[tuple[int, int], Fraction]:
-    """The size of the upright images, and how many there are in a second."""
+    """The upright frame size and the frame rate."""
     with opened_film(source) as (container, stream):
         rate = frame_rate(container, stream) or Fraction(25)
         size = Display(stream).size(first_frame(source, container, stream))
@@ -153,7 +153,7 @@ def _format_of(source: Blob) -> tuple[tuple[int, int], Fraction]:
 
 
 def _has_one_pace(sources: Sequence[Blob]) -> bool:
-    """True if all images of the films last about equally long."""
+    """True if all frames of the videos have about the same duration."""
     seconds: set[Fraction] = set()
     for source in sources:
         with opened_film(source) as (_, stream):
@@ -164,7 +164,7 @@ def _has_one_pace(sources: Sequence[Blob]) -> bool:
 
 
 def _pieces(source: Blob, track: int | None, part: TimeRange | None) -> Iterator[tuple[Fraction, Fraction | None, Any]]:
-    """As `_parts`, but only within a part of the film, from whose start times count then."""
+    """Like `_parts`, but limited to a range, with times relative to its start."""
     if part is None:
         yield from _parts(source, track)
         return
@@ -180,7 +180,7 @@ def _pieces(source: Blob, track: int | None, part: TimeRange | None) -> Iterator
 
 
 def _at_images(source: Blob, times: FrameTimes, part: TimeRange) -> TimeRange:
-    """The part with its ends where images begin, if that is near: a sliver of an image would change the frame rate."""
+    """Snap a range to nearby frame boundaries: a sliver of a frame would change the frame rate."""
     with opened_film(source) as (_, stream):
         begin, unit = stream.start_time or 0, stream.time_base
     if not times.exact:
@@ -206,7 +206,7 @@ def _parts(
     with opened_film(source) as (container, stream):
         rate = Fraction(frame_rate(container, stream) or 25)
         begin = (stream.start_time or 0) * stream.time_base
-        stamped = container.format.name != "avi"  # it has times of decoding only
+        stamped = container.format.name != "avi"  # AVI has only decoding timestamps
         places: deque[int] = deque()  # those times, which frames take in turn
         resampler, display, shown = Resampler(), Display(stream), 0
         times: deque[tuple[Fraction, Fraction]] = deque()

@@ -21,7 +21,7 @@ TEXT_CHARS_MAX: Final = 4 * 1024 * 1024
 LASTING_BYTES_MAX: Final = 128 * 1024
 """For events that outlive the leader."""
 PASSING: Final = (events.Progressed, events.StatementReached, events.FilesMade)
-"""Events that say nothing more once the job has ended."""
+"""Events that are irrelevant once the job has finished."""
 
 
 class EventLog:
@@ -52,7 +52,7 @@ class EventLog:
             self._kept.popitem()
 
     def shorten(self) -> None:
-        """Keep only the lasting events."""
+        """Keep only persistent events."""
         lasting = [event for event, _ in self._lasting()]
         self._kept, self._chars = {}, 0
         self.resume(lasting)
@@ -72,7 +72,7 @@ class EventLog:
         return [event for event in self._kept.values() if event.number > number]
 
     def lasting(self) -> list[bytes]:
-        """The latest events that say what befell the job, encoded, as they are kept with its end."""
+        """The latest events of the job's history, encoded for storage with its outcome."""
         return [encoded for _, encoded in self._lasting()]
 
     def _lasting(self) -> list[tuple[events.JobEvent, bytes]]:

@@ -1,4 +1,4 @@
-"""Outcome of a job, and explanations for people of where its items ran and why."""
+"""Build a job's outcome, and explain where its items ran and why."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def outcome_of(
 
 
 def explain(leader: JobLeader | StreamLeader, item: int | None) -> list[str]:
-    """Explain where the latest Grid steps of a job, or one item of them, ran and why: sentences for people."""
+    """Human-readable sentences on where a job's latest Grid steps, or one item, ran and why."""
     lines: list[str] = []
     names = leader.names
     for place, step in leader.explanations.items():

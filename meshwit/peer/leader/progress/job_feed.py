@@ -57,10 +57,10 @@ class JobFeed:
             self._watchers.remove(on_event)
 
     def tell(self, event: events.JobEvent, epoch: int = 0) -> None:
-        """Hand an event to the watchers. One that raises is removed: its fault is not the job's."""
+        """Send an event to the watchers. One that raises is removed, without failing the job."""
         if self.recorded.repeats(event):
             return
-        if isinstance(event, events.FilesRead):  # the leader has no clock of the day
+        if isinstance(event, events.FilesRead):  # the leader has no wall clock
             event = msgspec.structs.replace(event, began=time.time() - event.at)
         event = self.log.add(event, epoch)
         if epoch:  # else the job has no records

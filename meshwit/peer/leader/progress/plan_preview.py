@@ -1,4 +1,4 @@
-"""Planned shares: the part of a Grid step that each peer gets if all run as fast as is known before. Pure."""
+"""Each peer's planned share of a Grid step, based on known speeds. Pure."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def planned_shares(workers: Iterable[WorkerPeer], activity: str) -> list[tuple[s
 def plan_lines(
     line: int, activities: Sequence[Activity], shares: Sequence[tuple[str, float]], left_out: Mapping[str, str]
 ) -> list[str]:
-    """Write a plan for people: `line 4, Renderer.RenderFrame: den 42 %, attic 31 %`."""
+    """Format a plan: `line 4, Renderer.RenderFrame: den 42 %, attic 31 %`."""
     step = activities[0].name if activities else "Grid.ForEach"
     parts = ", ".join(f"{name} {share:.0%}".replace("%", " %") for name, share in shares) or "no peer can run it"
     return [f"line {line}, {step}: {parts}", *(f"  without {name}: {reason}" for name, reason in left_out.items())]

@@ -18,7 +18,7 @@ from meshwit.peer.leader.steps.step_run import StepRun
 from meshwit.peer.protocol.job_account import JobAccount
 
 REPORT_INTERVAL_S: Final = 0.1
-"""Between two reports of progress, at least."""
+"""Minimum interval between progress reports."""
 EXPLAINED_MAX: Final = 16
 """Grid steps that are kept to explain where their items ran; their ledgers take some ten bytes an item."""
 FILES_MAX: Final = 1_000
@@ -67,7 +67,7 @@ class ProgressReporter:
         self._over: list[StepRun] = []
 
     def reached(self, span: Span, now: float) -> None:
-        """Report the statement at a place of the script, if it is another one than before."""
+        """Report the statement at a span, if it differs from the last."""
         line = self._program.line_of(span)
         if line != self._line:
             self._line = line

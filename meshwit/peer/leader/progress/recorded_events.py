@@ -1,4 +1,4 @@
-"""Events that outlast a takeover: what was printed and traced, and what befell items, as the records carry it. Core."""
+"""Events recorded to survive a takeover: output, traces and item incidents. Core."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class RecordedEvents:
         self._traced: Counter[tuple[int, str]] = Counter()
 
     def add(self, event: events.JobEvent) -> None:
-        """Keep a numbered event for the next record, if later leaders would not tell it themselves."""
+        """Queue a numbered event for the next record, unless later leaders would emit it themselves."""
         if self._recorded_bytes < RECORDED_BYTES_MAX and _is_for_successors(event):
             self._news.append(event)
             self._news_chars += text_chars(event)

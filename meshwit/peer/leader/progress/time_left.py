@@ -1,8 +1,8 @@
-"""Time that the rest of a step takes: an estimate with a range that holds nine times in ten. Core.
+"""Estimate a step's remaining time, with a 90% interval. Core.
 
-Two things are uncertain: the mean duration of a task, known from those that ended, and the sum of those still to run.
-Both shrink with the number of tasks (ours, from the variance of a sum and of a sample mean). At the end, while slots
-run out of work, up to the longest task adds to that (Graham 1969), likely half of one.
+Two things are uncertain: the mean task duration, estimated from finished tasks, and the sum of those remaining. Both
+shrink with the task count (our derivation, from the variance of a sum and a sample mean). As slots drain at the end,
+up to the longest task is added (Graham 1969), typically half of one.
 """
 
 from __future__ import annotations

@@ -32,7 +32,7 @@ NEWS_S: Final = 5.0
 SHORT_S: Final = 0.02
 """Items that took less on average share a bar, as they were reported together."""
 ROWS_MAX: Final = 1_000_000
-"""Bars of one job in memory, 21 bytes each; with more, neighbours become one."""
+"""Bars in memory per job, 21 bytes each; beyond this, neighbours are merged."""
 KEPT_ROWS_MAX: Final = 20_000
 """Bars that are kept with the end of a job."""
 LANES_MAX: Final = 10_000
@@ -46,7 +46,7 @@ _Bars: TypeAlias = Any
 
 
 class Timeline:
-    """See the module. Times are seconds since the job started."""
+    """Records attempts at items. Times are seconds since the job started."""
 
     def __init__(self) -> None:
         self._lanes: dict[tuple[str, int], int] = {}
@@ -56,10 +56,10 @@ class Timeline:
         self._rows = bytearray()
         self._news_at = 0.0
         self._told = 0, 0
-        """Marks, and bytes of the bars, that `news` has given."""
+        """Marks and bar bytes already returned by `news`."""
 
     def mark(self, at: float, text: str) -> None:
-        """Note something that befell the job."""
+        """Mark a job event."""
         if len(self._marks) < MARKS_MAX:
             self._marks.append((at, text))
 
@@ -95,7 +95,7 @@ class Timeline:
             begin = min(at, max(self._ends[place], at - total))  # an earlier leader may have been ahead
             self._add(begin, at - begin, numbers[0], len(numbers), place, activity, DONE)
         else:
-            took = [each if 0 <= each <= at else 0.0 for each in seconds]  # another peer says so
+            took = [each if 0 <= each <= at else 0.0 for each in seconds]  # reported by another peer
             begin = min(at, max(self._ends[place], at - sum(took)))
             for item, length in zip(numbers, took, strict=True):
                 kind = FAILED if item in failed else DONE if item in useful else SURPLUS
@@ -112,9 +112,9 @@ class Timeline:
             self._told = self._told[0], len(self._rows)
 
     def news(self) -> bytes:
-        """What was noted since the last call, for the records of the job: another leader goes on with it.
+        """Entries since the last call, recorded so another leader can continue the timeline.
 
-        Of longer jobs it is empty for `NEWS_S` after the last news, since many bars take less room together.
+        For longer jobs, empty for `NEWS_S` after each update, since bars compress better in bulk.
         """
         marks, rows = self._told
         at = max(self._ends, default=0.0)
@@ -158,7 +158,7 @@ class Timeline:
         return TimelineRecord(length_s, lanes, list(self._activities), list(self._marks), rows)
 
     def view(self, length_s: float, window: TimelineWindow) -> TimelineView:
-        """A part, of a job that has run for `length_s`."""
+        """A window of the timeline of a job that has run for `length_s`."""
         return timeline_view(self._about(length_s), self._bars(), window)
 
     def record(self) -> TimelineRecord:
@@ -169,7 +169,7 @@ class Timeline:
 
 
 def _packed(bars: _Bars) -> bytes:
-    """The bars by lane and time, in little room: each begins about where the one before it ended."""
+    """Pack bars compactly by lane and time: each starts about where the previous ended."""
     bars = bars[np.lexsort((bars["begin"], bars["lane"]))]
     bars["begin"][1:] -= bars["begin"][:-1] + bars["length"][:-1]
     bars["item"][1:] -= bars["item"][:-1].copy()
@@ -187,7 +187,7 @@ def _unpacked(data: bytes) -> _Bars:
 
 
 def _coarser(rows: _Bars, rows_max: int) -> _Bars:
-    """At most so many bars: neighbours of one lane and kind become one."""
+    """Reduce to `rows_max` bars by merging neighbours of the same lane and kind."""
     while len(rows) > rows_max:
         rows = rows[np.lexsort((rows["begin"], rows["lane"]))]
         first, second = rows[0::2].copy(), rows[1::2]

@@ -1,7 +1,7 @@
-"""Steps of a job from the script's wish to its answer: opened, recorded, ended. Core.
+"""A job's steps, from the script's command to its result: open, record, finish. Core.
 
-The dispatcher spreads a step that is open over the workers. A step fails at once, whatever `OnError` says, if no worker
-can run it, since then no item ever could.
+The dispatcher distributes open steps over the workers. A step that no worker can run fails immediately, regardless
+of `OnError`, since no item could succeed.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from meshwit.peer.leader.steps.step_settings import StepSettings
 
 
 class StepAnswer(msgspec.Struct, frozen=True):
-    """The answer to the wish at a path; with `concludes` that of a Grid step whose results are recorded."""
+    """The result of the command at a path; with `concludes`, of a Grid step whose item results are recorded."""
 
     path: Path
     answer: Answer
@@ -72,11 +72,11 @@ class JobSteps:
         self._given_up: list[tuple[StepRun, dict[int, TaskFault]]] = []
 
     def at(self, path: Path) -> StepRun | None:
-        """The running step of a wish."""
+        """A command's running step."""
         return self._dispatcher.steps.get(self._by_path.get(path, 0))
 
     def slots_of(self, path: Path) -> int:
-        """Slots of all peers that may run the step of a wish; 0 if it does not run."""
+        """Total slots of the peers eligible for a command's step; 0 if it is not running."""
         step = self.at(path)
         if step is None:
             return 0
@@ -85,7 +85,7 @@ class JobSteps:
     # --- opening -----------------------------------------------------------------------------------------------
 
     def open(self, wish: CallWish | StepWish, now: float) -> StepAnswer | None:
-        """Open the step of a wish; return its answer if it has ended already."""
+        """Open a command's step; return its result if already finished."""
         step = self._made(wish)
         step.since = self._journal_effects.since(wish.path)
         activities = activities_of(wish)
@@ -120,7 +120,7 @@ class JobSteps:
                 self._reporter.item_failed(step, item, SKIPPED, "", now, retried=False)
 
     def _tell_given_up(self, step: StepRun, now: float) -> None:
-        """Report the items that earlier leaders gave up, for those who follow the job since."""
+        """Report items abandoned by earlier leaders, for newer followers."""
         for item, reason in self._answers.journal.given_up(step.path).items():
             if 0 <= item < step.total and step.settled(item) and step.values[item] is None:
                 step.failed += 1
@@ -162,7 +162,7 @@ class JobSteps:
     # --- ending ------------------------------------------------------------------------------------------------
 
     def take_ended(self, now: float) -> Iterator[StepAnswer]:
-        """Close the steps that have ended, and yield their answers."""
+        """Close finished steps and yield their results."""
         while self._given_up:
             step, faults = self._given_up.pop()
             if step.number in self._dispatcher.steps:
@@ -209,7 +209,7 @@ class JobSteps:
             self.close(step, cancel=True)
 
     def forget_all(self) -> None:
-        """Drop all steps without telling anybody: another peer leads them now."""
+        """Drop all steps silently: another peer leads them now."""
         self._dispatcher.steps.clear()
         self._by_path.clear()
 

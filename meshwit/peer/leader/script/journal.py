@@ -1,7 +1,7 @@
-"""Journal of a job, in memory: answers to its wishes, results of items, waits, and intents. Core.
+"""A job's in-memory journal: command results, item results, waits and intents. Core.
 
-Answers lie under the path of their wish, results of a Grid step under path and item. A replay of the script asks the
-journal first. `replication.replay` fills it from records on disk.
+Command results are stored by path, Grid item results by path and item. A replay checks the journal first.
+`replication.replay` fills it from records on disk.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from meshwit.lang.runtime.wishes import Path, StepWish, Wish
 
 
 class Answer(msgspec.Struct, frozen=True):
-    """The answer to a wish: a value, or a failure."""
+    """A command's result: a value or a failure."""
 
     value: Any = None
     failure: Failure | None = None
@@ -29,7 +29,7 @@ class Journal:
     def __init__(self) -> None:
         self._used: list[Path] = []
         self._spent: set[Path] = set()
-        """Wishes whose answers were used and have been taken out."""
+        """Commands whose results were consumed and removed."""
         self._answers: dict[Path, Answer] = {}
         self._items: dict[Path, dict[int, Any]] = {}
         self._latest: dict[Path, tuple[array[int], list[Any]]] = {}
@@ -43,11 +43,11 @@ class Journal:
     # --- answers and results -----------------------------------------------------------------------------------
 
     def answer(self, path: Path) -> Answer | None:
-        """Answer to a wish; for a Grid step that was only concluded, see `conclusion`."""
+        """A command's result; for a Grid step that was only concluded, see `conclusion`."""
         return self._answers.get(path)
 
     def answer_to(self, wish: Wish) -> Answer | None:
-        """Answer to a wish of any kind; a Grid step without items needs no record."""
+        """The result of any kind of command; an empty Grid step needs no record."""
         assert wish.path not in self._spent, "a command was issued twice"
         answer = self._answers.get(wish.path)
         if answer is None and isinstance(wish, StepWish):
@@ -55,12 +55,12 @@ class Journal:
         return answer
 
     def record(self, path: Path, answer: Answer) -> None:
-        """Record the answer to a wish; the first one stands. The single results of an answered step are dropped."""
+        """Record a command's result; the first wins. Drops the completed step's item results."""
         if path not in self._spent and self._answers.setdefault(path, answer).failure is None:
             self._drop_items(path)
 
     def drop_unfinished(self) -> None:
-        """Drop the results of all Grid steps that have not ended well."""
+        """Drop the results of all Grid steps that have not succeeded."""
         for path in list(self._items):
             self._drop_items(path)
 
@@ -69,7 +69,7 @@ class Journal:
         self._latest.pop(path, None)
 
     def used(self, path: Path) -> None:
-        """Note that the script has got an answer. It makes no wish twice."""
+        """Mark a result as consumed. The script never repeats a command."""
         self._used.append(path)
 
     def drop_spent(self) -> None:
@@ -113,11 +113,11 @@ class Journal:
         return self._given_up.get(path, {})
 
     def conclude(self, path: Path, failure: Failure | None = None) -> None:
-        """Record the end of a Grid step, whose answer is the list of its results, or the failure."""
+        """Record the end of a Grid step, whose result is its item list or the failure."""
         self._concluded.setdefault(path, failure)
 
     def conclusion(self, path: Path, count: int) -> Answer | None:
-        """Answer to a concluded Grid step of `count` items; items without a result are None in it."""
+        """The result of a concluded Grid step of `count` items, with None for missing ones."""
         if path not in self._concluded:
             return None
         failure = self._concluded[path]
@@ -127,7 +127,7 @@ class Journal:
         return Answer([items.get(number) for number in range(count)])
 
     def settled(self, path: Path) -> bool:
-        """True if a wish has its answer."""
+        """True if a command has a result."""
         return path in self._answers or path in self._concluded or path in self._spent
 
     def unfinished(self) -> dict[Path, dict[int, Any]]:

@@ -1,7 +1,7 @@
-"""Recording of a replicated job: hands out answers, results and intents as they become known. Core.
+"""Emit a replicated job's command results, item results and intents for recording. Core.
 
-Only what this leader found out is handed out; answers from the journal are recorded already. Each record says how many
-answers this leader had recorded when the wish was made, so that its reader knows which answers the wish rests on.
+Only what this leader learned is emitted; journal results are already recorded. Each record says how many results
+this leader had recorded when the command was issued, so readers know what it depends on.
 """
 
 from __future__ import annotations
@@ -35,25 +35,25 @@ class JournalEffects:
     # --- open wishes -------------------------------------------------------------------------------------------
 
     def wished(self, path: Path, since: int) -> None:
-        """Add a wish that the journal does not answer, made after `since` answers."""
+        """Add a command with no journal result, issued after `since` results."""
         self._since[path] = since
 
     def since(self, path: Path) -> int:
-        """Count of answers before a wish was made."""
+        """Number of results recorded before a command was issued."""
         return self._since.get(path, 0)
 
     def waits(self, path: Path) -> bool:
-        """True if a wish is open."""
+        """True if a command is pending."""
         return path in self._since
 
     def withdrawn(self, path: Path) -> None:
-        """Drop a wish."""
+        """Drop a command."""
         self._since.pop(path, None)
 
     # --- records -----------------------------------------------------------------------------------------------
 
     def answered(self, path: Path, answer: Answer, *, concludes: bool = False) -> None:
-        """Record the answer to a wish; with `concludes`, the end of a Grid step whose results are recorded."""
+        """Record a command's result; with `concludes`, the end of a Grid step whose item results are recorded."""
         since = self._since.pop(path, None)
         if self.on and since is not None:
             self.answers += 1

@@ -1,7 +1,6 @@
-"""Wishes that a script has made and that have not begun: decides which of them begin now. Core.
+"""Queue a script's pending commands and decide which to start. Core.
 
-Waits, calls that this process answers itself, and steps that a worker has already begin at once. Other steps go through
-the step queue.
+Waits, inline calls and steps that a worker already holds start immediately. Other steps go through the step queue.
 """
 
 from __future__ import annotations
@@ -14,15 +13,15 @@ from meshwit.peer.leader.script.recovered_work import RecoveredWork
 from meshwit.peer.leader.steps.step_queue import StepQueue
 
 CountedWish: TypeAlias = tuple[Wish, int]
-"""A wish, and the count of answers that were recorded when the script made it."""
+"""A command, and the number of results recorded when it was issued."""
 
 
 class MadeWishes:
-    """Wishes of one job; its length counts the new ones.
+    """One job's pending commands; its length counts the new ones.
 
     Args:
-        slots_of: slots of all peers that may run the open step of a wish.
-        recovered: work of the leader before, which goes on at once.
+        slots_of: total slots of the peers eligible for a command's open step.
+        recovered: the previous leader's work, which continues immediately.
     """
 
     def __init__(self, slots_of: Callable[[Path], int], recovered: RecoveredWork) -> None:
@@ -34,21 +33,21 @@ class MadeWishes:
         return len(self._new)
 
     def add(self, wish: Wish, since: int) -> None:
-        """Add a wish that was made after `since` answers."""
+        """Add a command issued after `since` results."""
         self._new[wish.path] = wish, since
 
     @property
     def new(self) -> list[Wish]:
-        """Wishes that the script has made since the last `take`."""
+        """Commands issued since the last `take`."""
         return [wish for wish, _ in self._new.values()]
 
     @property
     def due(self) -> bool:
-        """True if there are new wishes, or a step that waits may begin."""
+        """True if there are new commands, or a waiting step may start."""
         return bool(self._new) or self._queue.due
 
     def take(self) -> Iterator[CountedWish]:
-        """Yield the wishes that begin now; each must be open or over before the next one is taken."""
+        """Yield the commands to start now; each must be open or finished before the next is taken."""
         made = list(self._new.values())
         self._new.clear()
         for wish, since in made:
@@ -60,16 +59,16 @@ class MadeWishes:
         yield from self._queue.take_due()
 
     def over(self, path: Path) -> None:
-        """Remove a wish that was answered or withdrawn."""
+        """Remove a completed or withdrawn command."""
         self._new.pop(path, None)
         self._queue.over(path)
 
     def clear(self) -> None:
-        """Remove all wishes."""
+        """Remove all commands."""
         self._new.clear()
         self._queue.clear()
 
 
 def is_inline(wish: Wish) -> bool:
-    """True for a call that this process answers itself, such as one for the time."""
+    """True for a call handled in this process, such as reading the time."""
     return isinstance(wish, CallWish) and wish.call.activity.inline

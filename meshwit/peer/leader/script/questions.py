@@ -1,6 +1,6 @@
-"""Questions for a person: decides when a job that was taken over cannot go on by itself. Core.
+"""Decide when a taken-over job needs a user's decision. Core.
 
-That is so if items that must not run twice may have run, or if the next activity works on files of another device.
+It does if run-once items may have run, or if the next activity uses another device's files.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ SKIPPED: Final = TaskFault(
 def doubtful_wishes(
     wishes: Iterable[Wish], journal: Journal, dispatcher: Dispatcher, defaults: StepSettings
 ) -> list[tuple[CallWish | StepWish, Question]]:
-    """Find the wishes with items that must not run twice and may have run, each with its question.
+    """Find commands whose run-once items may have run, each with its question.
 
-    Items are not asked about if a result was recovered, or if a worker still holds them.
+    Skips items that have a recovered result or are still held by a worker.
     """
     doubtful: list[tuple[CallWish | StepWish, Question]] = []
     for wish in wishes:
@@ -52,9 +52,9 @@ def _by_peer(path: Path, doubtful: Mapping[int, str]) -> list[Question]:
 
 
 def files_elsewhere(wishes: Iterable[Wish], submitter: str, job: str) -> Failure | None:
-    """Say that a job must go on at `submitter`, the device with its files; None if no wish needs them.
+    """Report that a job must resume at `submitter`, which has its files; None if no command needs them.
 
-    An empty `submitter` means that the files are here.
+    An empty `submitter` means the files are local.
     """
     for wish in wishes if submitter else ():
         if not isinstance(wish, SleepWish):

@@ -1,7 +1,8 @@
-"""Work recovered after a takeover: results, answers and held batches that the script has not wished for yet. Core.
+"""Work recovered after a takeover: item results, command results and held batches not yet requested by the script.
+Core.
 
-Each waits under the path of its wish until the new leader's script makes that wish. The amount of each kind is limited;
-what is dropped is computed again.
+Each is stored by path until the new leader's script issues that command. Each kind is bounded; dropped work is
+recomputed.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ class ItemNumbers(Protocol):
 
     @property
     def sane(self) -> bool:
-        """True if the numbers are possible ones."""
+        """True if the numbers are valid."""
 
 
 class RecoveredBatch(Protocol):
@@ -46,14 +47,14 @@ class RecoveredBatch(Protocol):
 
 
 class KeptWork(msgspec.Struct, frozen=True):
-    """Work that stays when a job is resumed, by the path of its wish.
+    """Work preserved when a job resumes, by command path.
 
     Attributes:
-        answers: of calls and waits, and failures of Grid steps.
-        results: of Grid steps, by item.
+        answers: results of calls and waits, and Grid step failures.
+        results: Grid results, by item.
         given_up: why some of those results are None.
-        warnings: about files that have changed since that work read them.
-        failed: wishes that are made again since they failed: they have done nothing yet.
+        warnings: about files changed since that work read them.
+        failed: failed commands to reissue; they have done nothing yet.
     """
 
     answers: dict[Path, Answer] = {}
@@ -67,7 +68,7 @@ class KeptWork(msgspec.Struct, frozen=True):
 
 
 class RecoveredWork:
-    """Recovered work of one job, by the path of the wish."""
+    """One job's recovered work, by command path."""
 
     def __init__(self) -> None:
         self._results: dict[Path, dict[int, Any]] = {}
@@ -105,16 +106,16 @@ class RecoveredWork:
         return results
 
     def answered(self, path: Path, answer: Answer) -> None:
-        """Add the answer to a call or a wait."""
+        """Add the result of a call or wait."""
         if len(self._answers) < ANSWERS_MAX:
             self._answers.setdefault(path, answer)
 
     def answers(self, path: Path) -> bool:
-        """True if there is an answer to a call or a wait."""
+        """True if a call or wait has a result."""
         return path in self._answers
 
     def take_answer(self, path: Path) -> Answer | None:
-        """Remove and return the answer to a call or a wait; the result of a call's only item is its answer too."""
+        """Remove and return the result of a call or wait; that of a call's only item counts too."""
         answer, results = self._answers.pop(path, None), self.take_results(path)
         return Answer(results[0]) if answer is None and 0 in results else answer
 
@@ -158,7 +159,7 @@ class RecoveredWork:
             self.take_batches(path, peer)
 
     def forget(self, path: Path) -> None:
-        """Drop all of a wish that is answered or withdrawn."""
+        """Drop everything for a completed or withdrawn command."""
         self.take_results(path)
         self._answers.pop(path, None)
         for peer in list(self._held.get(path, ())):

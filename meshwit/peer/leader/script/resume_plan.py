@@ -1,7 +1,7 @@
-"""Plan for resuming a job that has ended: which work is done again, and which stays. Core.
+"""Plan which work to redo and which to keep when resuming a finished job. Core.
 
-The script is retraced twice over its journal. The first time shows what failed. The second time those answers are
-withheld: the wishes that it still makes do not rest on them, and keep their answers. All others are made again.
+The script is replayed over its journal twice. The first pass finds what failed. The second withholds those results:
+commands still issued do not depend on them and keep their results. All others rerun.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ _READING: Final = (FileAccess.LOOK, FileAccess.READ)
 
 
 class ResumePlan(msgspec.Struct, frozen=True):
-    """See the module.
+    """The work to redo on resume.
 
     Attributes:
-        failed: wishes that run again.
-        stale: calls of failed items that run again, since they read a file which has changed.
-        skipped: items of Grid steps that run again.
-        begun: items of failed wishes that must not run twice, and may have run.
-        repeated: files that would be changed a second time, and activities that must not run twice and would.
+        failed: commands to rerun.
+        stale: calls of failed items to rerun because a file they read has changed.
+        skipped: Grid items to rerun.
+        begun: run-once items of failed commands that may have run.
+        repeated: files that would be changed twice, and run-once activities that would rerun.
     """
 
     failed: set[Path]
@@ -44,13 +44,13 @@ class ResumePlan(msgspec.Struct, frozen=True):
 
 
 class JobFiles(NamedTuple):
-    """The files of a job.
+    """A job's files.
 
     Attributes:
-        folder: where its paths begin.
-        changed_at: when a file was last changed, in seconds since 1970; 0 if there is none.
-        began_at, ended_at: the same of the job.
-        matching: the files that a pattern matches now.
+        folder: the base of its paths.
+        changed_at: a file's modification time, in Unix time; 0 if missing.
+        began_at, ended_at: the job's start and end, in Unix time.
+        matching: the files a pattern matches now.
     """
 
     folder: str
@@ -64,9 +64,9 @@ class _EndedRun:
     """The job as it ran.
 
     Attributes:
-        failures: the message of each wish that failed.
+        failures: each failed command's message.
         given_up: the skipped items of Grid steps that ran on workers.
-        answered: all wishes with an answer.
+        answered: all commands with a result.
     """
 
     def __init__(self, script: Retracer, journal: Journal, files: JobFiles) -> None:
@@ -81,7 +81,7 @@ class _EndedRun:
         self._lists: list[tuple[CallWish, list[str]]] = []
         self._once: dict[Path, list[str]] = {}
         for wish in script.requests():
-            if isinstance(wish, CallWish):  # also without an answer: it may have been under way
+            if isinstance(wish, CallWish):  # even without a result: it may have been in flight
                 written = (file for how, file in file_uses(wish, files.folder) if how not in _READING)
                 self._targets.update(written, targets_of(wish))
             if isinstance(wish, Wish) and (answer := journal.answer_to(wish)) is not None:
@@ -120,11 +120,11 @@ class _EndedRun:
         return changed_at(file) > (ended_at if file in self._own else began_at)
 
     def _changed_reads(self, path: Path) -> list[str]:
-        """The files that a wish read and somebody else than the job has changed."""
+        """The files a command read that were changed outside the job."""
         return [file for access, file in self._uses[path] if access in _READING and self._is_changed(file)]
 
     def causes(self, trails: Sequence[Trail]) -> Iterator[Path]:
-        """The failed wishes that failures came from: all attempts, but none that the script has coped with."""
+        """The failed commands behind the failures: all attempts, except those the script handled."""
         for failure, wishes in trails:
             for path in filter(self.failures.__contains__, wishes):
                 if path == wishes[-1] or self.failures[path] == failure.message:
@@ -210,7 +210,7 @@ def plan_resume(
 
 
 def _keep(script: Retracer, journal: Journal, plan: ResumePlan) -> None:
-    """Put the work that stays into the plan."""
+    """Add the preserved work to the plan."""
     kept = plan.kept
     for wish in script.requests():
         if not isinstance(wish, Wish):

@@ -1,4 +1,4 @@
-"""Events about what a script does and hardly means: doubtful values, and its uses of files. Core."""
+"""Warning events for likely script mistakes: suspicious values and file use. Core."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _SEARCHED_CHARS_MAX: Final = 20_000
 
 
 class ScriptRemarks:
-    """The remarks on one job."""
+    """The warnings for one job."""
 
     def __init__(self, program: Program, job: str) -> None:
         self._program, self._job = program, job
@@ -46,7 +46,7 @@ class ScriptRemarks:
             self._inputs.called(wish, uses, at)
 
     def at_end(self, at: float) -> Iterator[events.JobEvent]:
-        """The events that only all calls together show."""
+        """The events that can be determined only after all calls."""
         yield from (self.warning(each, at) for each in (*self._edits.found(), *self._outputs.found(self._edits.edited)))
         if self._inputs.read:
             yield events.FilesRead(at=at, files=self._inputs.read)

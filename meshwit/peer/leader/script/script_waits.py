@@ -1,4 +1,4 @@
-"""Waits of a script that have begun, by the time at which they end. Core."""
+"""A script's active waits, ordered by end time. Core."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from meshwit.lang.runtime.wishes import Path
 
 
 class ScriptWaits:
-    """Waits by the path of their wish."""
+    """Waits by command path."""
 
     def __init__(self) -> None:
         self._ends: list[tuple[float, int, Path]] = []

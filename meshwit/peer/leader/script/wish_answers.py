@@ -1,8 +1,7 @@
-"""Answers to the wishes of a job's script: found in the journal, or recorded there as they become known. Core.
+"""Look up command results in the journal, and record new ones. Core.
 
-A wish has its answer from the journal if an earlier run of the script got it; else from `script.recovered_work`, if the
-leader before or a worker had it; else a step computes it. Each new answer and result enters the journal and goes out
-for recording.
+A result comes from the journal if an earlier run had it, else from `script.recovered_work` if the previous leader or
+a worker did, else from running a step. Each new command or item result is journaled and emitted for recording.
 """
 
 from __future__ import annotations
@@ -20,14 +19,14 @@ from meshwit.peer.leader.script.recovered_work import KeptWork, RecoveredWork
 from meshwit.peer.leader.steps.step_run import StepRun
 
 REASON_CHARS_MAX: Final = 1_000
-"""Of the failure of an item that a step goes on without."""
+"""Length limit for a skipped item's failure reason."""
 
 
 class WishAnswers:
-    """Answers of one job.
+    """One job's command results.
 
     Attributes:
-        journal: answers and results known so far.
+        journal: command and item results known so far.
     """
 
     def __init__(self, journal: Journal, effects: JournalEffects, recovered: RecoveredWork) -> None:
@@ -37,32 +36,32 @@ class WishAnswers:
         self._withdrawn: set[Path] = set()
 
     def record(self, path: Path, answer: Answer, *, concludes: bool = False) -> None:
-        """Record the answer to a wish; with `concludes` it is that of a Grid step whose results are recorded."""
+        """Record a command's result; with `concludes`, that of a Grid step whose item results are recorded."""
         self.journal.record(path, answer)
         self.journal.used(path)
         self._recovered.forget(path)
         self._effects.answered(path, answer, concludes=concludes)
 
     def keep(self, work: KeptWork) -> None:
-        """Take the work that stays of a job that is resumed, as far as the journal lacks it."""
+        """Adopt a resumed job's preserved work where the journal lacks it."""
         for path, reasons in work.given_up.items():
             for item, reason in reasons.items():
                 self.journal.give_up(path, [item], reason)
         self._recovered.keep(work, self.journal.settled)
 
     def withdraw(self, path: Path) -> None:
-        """Drop a wish that the script withdrew."""
+        """Drop a withdrawn command."""
         self._withdrawn.add(path)
         self._recovered.forget(path)
         self._effects.withdrawn(path)
 
     def may_be_wished(self, path: Path) -> bool:
-        """True if the script may still make the wish: it is neither withdrawn, nor open, nor answered."""
+        """True if the script may still issue the command: it is not withdrawn, pending or completed."""
         return not (path in self._withdrawn or self._effects.waits(path) or self.journal.settled(path))
 
     def end_of_wait(self, wish: SleepWish, at: float) -> float:
-        """The end of a wait, in seconds after the start of the job; it is recorded. It counts from the end of the wait
-        before, not from when that was noticed, so that every leader reckons the same end."""
+        """Record and return a wait's end, in seconds since job start. It counts from the previous wait's scheduled
+        end, not when that was noticed, so all leaders agree."""
         since = None if wish.since is None else self.journal.until(wish.since)
         latest = max(at, (at if since is None else since) + wish.duration_ms / 1000)
         until = self.journal.until(wish.path)
@@ -105,7 +104,7 @@ class WishAnswers:
         self._record_reasons(step, skipped, PeerId(""))
 
     def record_given_up(self, step: StepRun, faults: Mapping[int, TaskFault], peer: PeerId) -> None:
-        """Record failed items that a Grid step goes on without, so that the next leader does not run them either."""
+        """Record a Grid step's skipped failures, so the next leader does not run them either."""
         if step.settings.skip_failed and not step.single:
             reasons = {item: fault.message[:REASON_CHARS_MAX] or fault.kind for item, fault in faults.items()}
             self._record_reasons(step, reasons, peer)

@@ -19,9 +19,9 @@ from meshwit.peer.sched.data_locality import DataLocality
 from meshwit.plugins.registry import Registry
 
 NEAR_ITEMS_MAX: Final = 5_000
-"""The data of steps with more items are not located, since that costs the leader time for each item."""
+"""Larger steps skip data locality, which costs the leader time per item."""
 NEAR_BYTES_MIN: Final = 1024 * 1024
-"""The place of smaller data does not matter: they are moved in no time."""
+"""Smaller data transfers too fast for locality to matter."""
 _PARTS_SEEN: Final = 16
 HASHED_BYTES_MAX: Final = 4 * 1024 * 1024
 """For the items of a step together."""
@@ -56,7 +56,7 @@ class ActivityEstimates(ItemEstimates):
         try:
             return float(work(item))
         except Exception:
-            return None  # a failed estimate costs a good order, never the job
+            return None  # a failed estimate only worsens the order; it never fails the job
 
     def item_bytes(self, items: Sequence[Any]) -> float:
         sample = [items[0], items[len(items) // 2], items[-1]] if len(items) > 3 else items

@@ -1,4 +1,4 @@
-"""Barred peers: those that failed items of a step which others could do, until they get another chance. Core."""
+"""Temporarily bar peers that failed items which others could run. Core."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from typing import Final
 from meshwit.ids import PeerId
 
 BARRED_S: Final = 30.0
-"""First bar; each further one of the same peer and step is twice as long. A shorter one costs an item more often, a
-longer one the work of a device that was mended."""
+"""Initial bar, doubled on each repeat for the same peer and step. Shorter fails more items; longer idles a device
+that was fixed."""
 
 
 class BarredPeers:

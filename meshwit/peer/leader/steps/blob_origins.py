@@ -1,4 +1,4 @@
-"""Peers that made the blobs of results, as far as a leader remembers. Core."""
+"""Track which peer produced each result blob. Core."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ is used."""
 
 
 class BlobOrigins:
-    """Makers by the hash of the blob."""
+    """Producers by blob hash."""
 
     def __init__(self) -> None:
         self._makers: dict[str, PeerId] = {}
 
     def made(self, blobs: Iterable[BlobRef], peer: PeerId) -> None:
-        """Note the maker of blobs; the oldest notes beyond the limit are dropped."""
+        """Record the producer of blobs, evicting the oldest entries over the limit."""
         for name, _ in blobs:
             self._makers.pop(name, None)
             self._makers[name] = peer
@@ -28,7 +28,7 @@ class BlobOrigins:
             del self._makers[next(iter(self._makers))]
 
     def of(self, name: str) -> PeerId | None:
-        """Maker of a blob."""
+        """A blob's producer."""
         return self._makers.get(name)
 
     def holders(self, leader: PeerId, name: str) -> frozenset[PeerId]:
@@ -36,5 +36,5 @@ class BlobOrigins:
         return frozenset((leader, self.of(name) or leader))
 
     def of_all(self, blobs: Iterable[BlobRef]) -> list[PeerId]:
-        """Makers of any of these blobs, in their order."""
+        """The producers of these blobs, in order."""
         return list(dict.fromkeys(self._makers[name] for name, _ in blobs if name in self._makers))

@@ -1,9 +1,9 @@
-"""Dispatcher: spreads the running steps of one job over its workers. Core.
+"""Distribute a job's running steps over its workers. Core.
 
-Each step's scheduler decides which items go where; the dispatcher turns that into effects. It offers a worker that
-joins to every step that it can run, and takes one that leaves, freezes, rests or refuses away from them. While the job
-is paused all workers count as having no slots: items that have not begun come back, running ones end. A worker that
-holds batches for the leader before keeps them.
+Each step's scheduler assigns items; the dispatcher turns its decisions into effects. A joining worker is offered to
+every step it can run, and is removed when it leaves, freezes, rests or refuses. While the job is paused, all workers
+count as having no slots: unstarted items are returned and running ones finish. Workers keep the batches they hold
+for the previous leader.
 """
 
 from __future__ import annotations
@@ -35,25 +35,25 @@ from meshwit.peer.sched import effects as sched
 
 
 class GiveUpItems(Protocol):
-    """Handles items that are given up because peers were lost while they ran, with the fault of each."""
+    """Callback for items abandoned because their peers were lost mid-run, each with its error."""
 
     def __call__(self, step: StepRun, faults: dict[int, TaskFault]) -> None: ...
 
 
 class Dispatcher:
-    """Spreads the steps of one job.
+    """Distributes the steps of one job.
 
     Args:
         effects: the leader's list, to which effects are appended.
-        owners: the controller of each activity here.
+        owners: the local controller of each activity.
         journal_effects: records intents for items that must not run twice.
-        give_up: called with items that are given up with a lost peer.
+        give_up: called with items abandoned when a peer is lost.
 
     Attributes:
-        steps: those that run, by number.
-        workers: the peers, by id.
-        names: of all peers that ever joined.
-        recovered: batches that peers hold for the leader before.
+        steps: running steps by number.
+        workers: peers by id.
+        names: names of all peers that ever joined.
+        recovered: batches held for the previous leader.
     """
 
     def __init__(
@@ -81,10 +81,10 @@ class Dispatcher:
     # --- steps -------------------------------------------------------------------------------------------------
 
     def eligible(self, step: StepRun, activities: Sequence[Activity]) -> list[WorkerPeer]:
-        """Workers that can run a step, the best first, and note in the step why the others cannot.
+        """Return the workers that can run a step, best first, and record in the step why the others cannot.
 
-        A single call stays with the peer that has it. A new one goes to the leader's own device while that has a slot
-        for it, else to the peer where it waits least.
+        A single call stays with its current peer. A new one goes to the leader's device if it has a free slot,
+        otherwise to the peer with the shortest wait.
         """
         willing = (each for each in self.workers.values() if each.id not in step.refused)
         eligible, step.left_out = eligible_workers(willing, activities, step.settings, self._owners)
@@ -99,7 +99,8 @@ class Dispatcher:
         ) or self._least_busy(eligible, step.activity)
 
     def _least_busy(self, eligible: Sequence[WorkerPeer], activity: str) -> list[WorkerPeer]:
-        """The peer for one more call; all of them if the leader's own device is none: the scheduler chooses then."""
+        """Pick the peer for the next call. If the leader's device is not eligible, return all and let the scheduler
+        choose."""
         if not any(each.home for each in eligible):
             return list(eligible)
 
@@ -112,7 +113,8 @@ class Dispatcher:
         return [min(eligible, key=wait)]
 
     def add_other(self, step: StepRun, peer: PeerId, now: float) -> None:
-        """Let one more peer try a call whose peer fails or rests: the leader's own, whose failure counts, or any."""
+        """Add a fallback for a call whose peer fails or rests: the leader's device, whose failure is final, or any
+        peer."""
         failed_at = self.workers.get(peer)
         if failed_at is not None and failed_at.home:
             return
@@ -247,7 +249,7 @@ class Dispatcher:
         return news
 
     def _keep_one(self, step: StepRun, now: float) -> None:
-        """Give barred peers another chance where only such are left."""
+        """Give barred peers another chance if no others remain."""
         if step.workers and all((step.number, peer) in self._barred for peer in step.workers):
             for peer in list(step.workers):
                 self._lift(step, peer, now)
@@ -309,7 +311,7 @@ class Dispatcher:
                 self._adopt(step, peer, held, now)
 
     def _adopt(self, step: StepRun, peer: PeerId, held: Sequence[RecoveredBatch], now: float) -> None:
-        """Leave a worker those items that no other peer has; it drops the rest."""
+        """Let a worker keep the items that no other peer has; it drops the rest."""
         adopted: list[tuple[int, int]] = []
         unwanted: list[int] = []
         for batch in held:
@@ -348,7 +350,7 @@ class Dispatcher:
             self.replace_resting(step, now)
 
     def tick(self, now: float) -> None:
-        """Run the schedulers that are due, and end the bars of peers that are over."""
+        """Run the schedulers that are due, and lift expired bars on peers."""
         for number, peer in self._barred.over(now):
             self._lift(self.steps[number], peer, now)
         for step in list(self.steps.values()):
@@ -401,7 +403,7 @@ class Dispatcher:
             self.carry_out(step, further, now)
 
     def _assign(self, step: StepRun, decided: sched.Assign) -> None:
-        """Send a batch to a worker; one of items that must not run twice, when that is recorded."""
+        """Send a batch to a worker. If its items must not run twice, record the intent first."""
         if decided.peer not in step.opened:
             self._prepare(step, decided.peer, [])
         items = _picked(step.items, decided.numbers)

@@ -1,8 +1,7 @@
-"""Eligibility: decides which peers can run a step. Core.
+"""Decide which peers can run a step. Core.
 
-A peer must meet the requirements of the activities and of the script, and have the same versions of the controllers;
-activities that are `local` run on the leader's device only. `steps.ineligibility_messages` puts into words why no peer
-can.
+A peer must meet the requirements of the activities and the script, and have matching controller versions; `local`
+activities run only on the leader's device. `steps.ineligibility_messages` explains why no peer qualifies.
 """
 
 from __future__ import annotations

@@ -1,12 +1,12 @@
-"""Fault attribution: decides whether a failure is the item's own or its device's. Core.
+"""Decide whether a failure is caused by the item or by its device. Core.
 
-A device where a package is missing, broken or without a licence fails every item at once, and so takes the most. Hence
-an item that failed on one device is tried on another before it counts. An error that two devices give alike is the
-item's own, if one of them has finished others. A device that fails what another device then finishes is barred from the
-step for a while.
+A device with a missing, broken or unlicensed package fails every item immediately, and so consumes the most items. A
+failed item is therefore retried on another device before the failure counts. If two devices report the same error
+and one of them has finished other items, the item is the cause. A device that fails an item another device then
+finishes is temporarily barred from the step.
 
-Calls of a Python program have a **judge**, the device on which the program runs. It has the program's files and
-packages, so its failures count at once, and it tries what failed elsewhere.
+Python calls have a **judge**: the caller's device. It has the caller's files and packages, so its failures count
+immediately, and it retries items that failed elsewhere.
 """
 
 from __future__ import annotations
@@ -19,21 +19,21 @@ from meshwit.ids import PeerId
 from meshwit.outcome import TaskFault
 
 DEVICES_MAX: Final = 3
-"""An item that failed on so many devices has failed. More would cost time for items that no device can do."""
+"""An item fails permanently after failing on this many devices. More would waste time on items no device can run."""
 ELSEWHERE_KINDS: Final = frozenset({"raised", "killed", "memory", "unloadable", "unstartable"})
-"""Kinds of faults that another device may not have. A time limit is the script's, and what cannot be encoded here
-cannot be encoded there."""
+"""Error kinds that may be device-specific. Time limits come from the script, and encoding fails the same way
+everywhere."""
 TEXTS_MAX: Final = 256
-"""Different errors of one step that are remembered."""
+"""Maximum number of distinct errors remembered per step."""
 _DIFFERENT: Final = re.compile(r"0x[0-9a-fA-F]+|\d+|(?:[A-Za-z]:)?(?:[\\/][^\s'\"\\/]+)+")
 """Parts of an error that differ from device to device: numbers, addresses, paths."""
 
 
 class FaultAttribution:
-    """Failures of the items of one step, by device.
+    """Item failures of one step, by device.
 
     Attributes:
-        judge: see the module; None without one.
+        judge: the caller's device, whose failures are final; None if there is none.
     """
 
     def __init__(self) -> None:
@@ -47,7 +47,7 @@ class FaultAttribution:
         self._failed_on.setdefault(item, {})[peer] = fault.message.split("\n", 1)[0][:200]
 
     def unfit(self, item: int, peers: Set[PeerId]) -> Set[PeerId]:
-        """Those of the peers that shall not try an item again which has failed."""
+        """Return the peers that should not retry a failed item."""
         tried = self._failed_on.get(item, {}).keys()
         return tried if self.judge is None or self.judge in tried else peers - {self.judge}
 
@@ -69,7 +69,7 @@ class FaultAttribution:
         return len(alike) < 2 or not any(done_by.get(peer) for peer in alike)
 
     def finished(self, peer: PeerId, items: Iterable[int], done_by: Mapping[PeerId, int]) -> dict[PeerId, str]:
-        """Note that a peer finished items; returns peers to be barred, each with the error that it had alone."""
+        """Record that a peer finished items; return the peers to bar, each with the error only it had."""
         barred: dict[PeerId, str] = {}
         for item in items if self._failed_on else ():
             for other, text in self._failed_on.pop(item, {}).items():
@@ -90,5 +90,5 @@ class FaultAttribution:
 
 
 def _common(error: str) -> str:
-    """The error without what differs from device to device."""
+    """Strip the device-specific parts from an error."""
     return _DIFFERENT.sub("…", error)

@@ -1,4 +1,4 @@
-"""Messages that tell people why no peer can run a step; `steps.eligibility` decides that. Pure."""
+"""Messages explaining why no peer can run a step, as decided by `steps.eligibility`. Pure."""
 
 from __future__ import annotations
 
@@ -70,8 +70,8 @@ def no_capable_peer(
 
 
 def _culprit(activities: Sequence[Activity], peers: Mapping[str, Mapping[str, object]]) -> str:
-    """The first activity that no peer can run; the outermost if only their sum, or the script's own wish, is at
-    fault."""
+    """The first activity no peer can run; the outermost if the cause is their combination or the script's
+    requirement."""
     for one in activities:
         own = parse_requirement(one.requires)
         if not any(own.met_by(capabilities) for capabilities in peers.values()):
@@ -84,6 +84,6 @@ def _joined(lacks: Sequence[str]) -> str:
 
 
 def _shown(text: str, chars_max: int) -> str:
-    """A text that another peer sent, without control characters and cut to a length."""
+    """Strip control characters from a remote peer's string and truncate it."""
     shown = "".join(one if one.isprintable() else "?" for one in text[:chars_max])
     return shown if len(text) <= chars_max else f"{shown}…"

@@ -1,4 +1,4 @@
-"""Results of tasks as a worker reports them, read and checked. Core."""
+"""Parse and validate the task results that a worker reports. Core."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def read_results(
     *,
     measured: bool = False,
 ) -> ReportedResults:
-    """Read a report whose item numbers are checked; `faults` replace its own, for results that are of no use here."""
+    """Parse a report with validated item numbers; `faults` overrides its errors, for results that are unusable here."""
     numbers = report.items.numbers
     seconds = array.array("f")
     try:

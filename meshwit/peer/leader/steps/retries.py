@@ -1,4 +1,4 @@
-"""Retries: decides whether an item that failed, or was lost with its peer, is tried again or given up. Core."""
+"""Decide whether to retry or abandon an item that failed or was lost with its peer. Core."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from meshwit.outcome import TaskFault
 from meshwit.peer.leader.steps.step_settings import StepSettings
 
 LOSSES_MAX: Final = 3
-"""An item that was running on so many peers when they were lost is taken for the cause, and given up."""
+"""An item that was running on this many lost peers is assumed to be the cause and is abandoned."""
 FINAL_KINDS: Final = frozenset({"killed", "unloadable", "unencodable"})
-"""Kinds of faults that another attempt would only repeat."""
+"""Error kinds that a retry would only repeat."""
 
 
 class Retries:
@@ -28,10 +28,10 @@ class Retries:
         return attempts <= self._settings.retries and not self._settings.once and fault.kind not in FINAL_KINDS
 
     def lost(self, item: int, peer: PeerId, name: str, *, final: bool) -> TaskFault | None:
-        """Count a peer that was lost while it ran an item; return the fault if the item is given up.
+        """Count a peer lost while running an item; return the error if the item is abandoned.
 
         Args:
-            name: of the peer, for the message.
+            name: the peer's name, for the message.
             final: the item must not run twice, and may have run.
         """
         losses = self._losses.setdefault(item, set())

@@ -1,4 +1,4 @@
-"""Makes the steps of a script's wishes: one item for a call, many for a Grid step. Core."""
+"""Create steps from a script's commands: one item for a call, many for a Grid step. Core."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from meshwit.peer.leader.steps.step_settings import StepSettings, call_settings,
 
 
 def activities_of(wish: CallWish | StepWish) -> list[Activity]:
-    """Activities that a wish calls, the outermost first."""
+    """Activities that a command calls, outermost first."""
     if isinstance(wish, CallWish):
         return [wish.call.activity]
     return [call.activity for call in activities_in(wish.task)]
 
 
 def settings_of(wish: CallWish | StepWish, defaults: StepSettings) -> StepSettings:
-    """Settings of a wish's step."""
+    """Settings of a command's step."""
     if isinstance(wish, CallWish):
         return call_settings(wish.call.activity, defaults)
     return grid_settings(activities_in(wish.task), wish.options, defaults)

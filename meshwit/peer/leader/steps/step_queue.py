@@ -1,8 +1,8 @@
-"""Step queue: holds back steps of parallel branches while more of their kind are open than workers can use. Core.
+"""Queue steps of parallel branches while more of their kind are open than workers can use. Core.
 
-Reports of workers concern all open steps, and workers accept a limited number of them. So of each kind only so many are
-open as keep the slots busy; the others wait, in the order of their wishes. Kinds do not wait for each other, since
-their steps may run on other peers.
+Worker reports cover all open steps, and workers accept a limited number. Each kind therefore opens only enough steps
+to keep the slots busy; the rest wait in command order. Kinds do not block each other, since they may run on
+different peers.
 """
 
 from __future__ import annotations
@@ -14,21 +14,21 @@ from meshwit.lang.runtime.wishes import CallWish, Path, StepWish
 from meshwit.peer.leader.steps.step_factory import activities_of
 
 OPEN_MIN: Final = 16
-"""Open steps of a kind, however few slots there are. Lower, and worker processes wait for calls that take a moment."""
+"""Minimum limit on open steps per kind. A lower value starves worker processes when calls are short."""
 OPEN_PER_SLOT: Final = 4
 """Open steps of a kind for each slot: one runs, one is at the worker process, and two are on their way."""
 
 MadeWish: TypeAlias = tuple[CallWish | StepWish, int]
-"""A wish, and the count of answers that were recorded when the script made it."""
+"""A command, and the number of results recorded when the script issued it."""
 StepKind: TypeAlias = tuple[str, str, int]
 """Outermost activity, requirement and priority of a step."""
 
 
 class StepQueue:
-    """The steps of one job, open and waiting.
+    """The open and waiting steps of one job.
 
     Args:
-        slots_of: slots of all peers that may run the open step of a wish.
+        slots_of: total slots of the peers that may run a command's open step.
     """
 
     def __init__(self, slots_of: Callable[[Path], int]) -> None:
@@ -38,17 +38,17 @@ class StepQueue:
         self._waiting: dict[StepKind, dict[Path, MadeWish]] = {}
 
     def add(self, wish: CallWish | StepWish, since: int) -> None:
-        """Add a step that the script wishes for."""
+        """Add a step requested by the script."""
         kind = self._kinds[wish.path] = _kind_of(wish)
         self._waiting.setdefault(kind, {})[wish.path] = wish, since
 
     @property
     def due(self) -> bool:
-        """True if a step that waits may begin."""
+        """True if a waiting step may start."""
         return any(self._has_room(kind) for kind in self._waiting)
 
     def take_due(self) -> Iterator[MadeWish]:
-        """Yield the steps that may begin now; each must be open or over before the next one is taken."""
+        """Yield the steps that may start now; each must be open or finished before the next is taken."""
         for kind in list(self._waiting):
             while kind in self._waiting and self._has_room(kind):
                 path, made = next(iter(self._waiting[kind].items()))
@@ -57,7 +57,7 @@ class StepQueue:
                 yield made
 
     def over(self, path: Path) -> None:
-        """Remove a step whose wish was answered or withdrawn."""
+        """Remove a step whose command was completed or withdrawn."""
         kind = self._kinds.pop(path, None)
         if kind is not None:
             self._drop(self._open, kind, path)

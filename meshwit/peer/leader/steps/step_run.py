@@ -1,8 +1,8 @@
-"""One step of a job while it runs: takes its outcomes, and knows when it has ended. Core.
+"""Track a running step: record its outcomes and detect when it finishes. Core.
 
-A Grid step has many items; a call of an activity is a step of one. The step's scheduler decides where items run,
-`steps.retries` and `steps.fault_attribution` whether a failed item is tried again. The first outcome of an item counts,
-whichever peer sends it.
+A Grid step has many items; an activity call has one. The step's scheduler decides where items run; `steps.retries`
+and `steps.fault_attribution` decide whether to retry a failed item. An item's first outcome wins, whichever peer
+sends it.
 """
 
 from __future__ import annotations
@@ -36,31 +36,31 @@ from meshwit.peer.sched.ledger import ItemState
 
 SAMPLES_PER_BATCH: Final = 64
 LENGTHS_ITEMS_MAX: Final = 5_000
-"""Steps with more items, or with estimates, do not note how long each item took; the others do, for the next run."""
+"""Item durations are recorded for the next run, unless the step has estimates or more items than this."""
 SCHEDULING: Final = SchedulerConfig(beats=True, silence_min_s=1.0)
 """Peers send heartbeats four times a second; a hiccup of a second costs less than a peer wrongly taken for frozen."""
 _BLOB: Final = lazy_pattern(r"<blob [^<>]*>")
 _NAMED_AMONG: Final = 10_000
-"""Values of a task among which the blobs of a message are looked for."""
+"""Maximum number of task values searched for the blobs in a message."""
 
 
 class StepRun:
-    """A step that runs.
+    """A running step.
 
     Attributes:
-        number: of the step within its peer; its batches carry it.
-        since: number of answers that the leader had recorded when the script wished for the step.
-        single: the step is a call: its answer is the one value, not a list.
+        number: unique within its peer; carried by its batches.
+        since: number of results the leader had recorded when the script requested the step.
+        single: the step is a call, so its result is one value, not a list.
         scheduler: decides who runs what.
-        values: results by item, None if there is none yet; it ends with the last item that is settled.
-        done: count of items with an outcome, `failed` of them without a value.
+        values: results by item, None if pending; ends at the last settled item.
+        done: number of items with an outcome; `failed` counts those without a value.
         fault: the item that ended the step, and why.
-        workers: peers that may run it, with the slots that they grant; `away`, those of them that were lost.
-        opened: peers that know of the step; `given_to`, those that ever got items.
-        done_by: count of items by the peer whose outcome counted.
-        left_out: peers that may not run it, by name, and why.
-        refused: those of them that refused it themselves, by id.
-        judge: the device of the Python program whose calls these are, see `steps.fault_attribution`; empty without one.
+        workers: eligible peers and the slots they grant; `away` holds the lost ones.
+        opened: peers that know of the step; `given_to` holds those that ever got items.
+        done_by: number of accepted outcomes per peer.
+        left_out: excluded peers by name, with the reason.
+        refused: excluded peers that refused the step, by id.
+        judge: the Python caller's device (see `steps.fault_attribution`); empty if none.
     """
 
     def __init__(
@@ -81,7 +81,7 @@ class StepRun:
         near: DataLocality | None = None,
         complete: bool = True,
     ) -> None:
-        """`results` are those from before, by item; a step that is not `complete` gets more items by `append`."""
+        """`results` holds earlier results by item; a step that is not `complete` gets more items through `append`."""
         self.number = number
         self.since = 0
         self.path = path
@@ -149,7 +149,7 @@ class StepRun:
         return taken
 
     def release(self) -> None:
-        """Drop them, and the notes on each item."""
+        """Drop the step's items, values and per-item records."""
         self.take_values()
         self._took = []
         self._retries.clear()
@@ -227,7 +227,7 @@ class StepRun:
         self._settled[number] = 1
 
     def _make_room(self, count: int) -> None:
-        """Places for values are made as they are needed: millions at once would hold the loop."""
+        """Grow the value list on demand: allocating millions of entries at once would block the loop."""
         self.values += [None] * (count - len(self.values))
         self._settled += bytes(max(0, count - len(self._settled)))
 
@@ -271,7 +271,8 @@ class StepRun:
 
     def _tried_again(self, number: int, peer: PeerId, fault: TaskFault) -> bool:
         """Decide whether an item that failed on a peer is tried again, by the step's retries or on another device."""
-        self._attribution.failed(number, peer, fault)  # also beside a second run: else two peers pass it to and fro
+        # even during a duplicate run, or two peers would pass it back and forth
+        self._attribution.failed(number, peer, fault)
         if peer != self.judge and self.scheduler.runs_elsewhere(number, peer):
             return True
         if self._retries.again(number, fault):
@@ -309,7 +310,7 @@ class StepRun:
         return effects
 
     def lost(self, lost: Lost, name: str, now: float) -> tuple[dict[int, TaskFault], list[Effect]]:
-        """Handle items that ran on a lost peer of that name; return the faults of those given up, and the effects."""
+        """Handle items that ran on the named lost peer; return the errors of abandoned items, and the effects."""
         faults: dict[int, TaskFault] = {}
         effects: list[Effect] = []
         for item in lost.items:
@@ -335,7 +336,7 @@ class StepRun:
 
     @property
     def doers(self) -> list[PeerId | None]:
-        """Who did each item, as far as that is noted; empty for steps of very many items."""
+        """The peer that ran each item, where recorded; empty for very large steps."""
         return [each[0] if each is not None else None for each in self._took]
 
     def _measure(self, peer: PeerId, numbers: Sequence[int], seconds: Sequence[float]) -> None:
@@ -368,7 +369,7 @@ class StepRun:
         )
 
     def with_file_names(self, message: str, number: int) -> str:
-        """The message of a worker, which may be a device that does not know the names of the user's files."""
+        """Add the user's file names to a worker's message, since its device may not know them."""
         if "<blob " not in message:
             return message
         if self._captured_blobs is None:

@@ -1,4 +1,4 @@
-"""Settings of a step: from the script, else from its activities, else from the peer that leads. Pure."""
+"""Resolve step settings from the script, then its activities, then the leading peer. Pure."""
 
 from __future__ import annotations
 

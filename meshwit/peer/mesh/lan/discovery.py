@@ -35,11 +35,11 @@ TRY_AGAIN_S: Final = 30.0
 """Pause after mDNS failed to start, if nothing else has changed."""
 ASK_AFTER_S: Final = (0.2, 0.3)
 ASK_AGAIN_S: Final = 15.0
-"""Interval of questions while no peer was seen: answers may have been lost."""
+"""Query interval until a peer is seen: responses may have been lost."""
 TOLD_MAX: Final = 12
 """Addresses in an announcement, which has to fit into one datagram."""
 SLEPT_S: Final = 20.0
-"""A look this much later than planned means that the device slept."""
+"""A check delayed by this much means that the device slept."""
 
 FAMILIES: Final[tuple[Family, Family]] = (4, 6)
 Survey: TypeAlias = Callable[[], Sequence[Interface]]
@@ -161,7 +161,7 @@ class Discovery:
         await self._announce_again()
 
     async def _ask_again(self) -> None:
-        """Asks twice more if there is no answer: a question or its answer may have been lost."""
+        """Retry twice if there is no response: a query or its response may have been lost."""
         for pause_s in ASK_AFTER_S:
             await asyncio.sleep(pause_s)
             if not len(self._sightings):
@@ -211,8 +211,8 @@ class Discovery:
 
 
 def announced_hosts(interfaces: Sequence[Interface]) -> list[str]:
-    """The addresses to announce. All go out on each interface, and a link-local one has a meaning on its own only: with
-    several interfaces it is left out if that one has another."""
+    """The addresses to announce. All are sent on every interface, but a link-local address is valid only on its own,
+    so with several interfaces it is omitted if its interface has another address."""
     found: list[str] = []
     for each in interfaces:
         others = [host for host in each.hosts if not ip_address(host).is_link_local]

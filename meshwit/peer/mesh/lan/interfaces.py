@@ -175,7 +175,7 @@ def current_interfaces() -> list[Interface]:
 
 
 def inner_bridges(names: Iterable[str]) -> frozenset[str]:
-    """Those of these interfaces that are bridges without a real interface; none on systems that do not tell."""
+    """The given interfaces that are bridges without a real interface; empty if the system does not report this."""
     found = set()
     for name in names:
         ports = SYSTEM.bridge_ports(name)
@@ -185,7 +185,7 @@ def inner_bridges(names: Iterable[str]) -> frozenset[str]:
 
 
 def own_hosts() -> frozenset[str]:
-    """All addresses of this device now, of any interface that is up or down; empty if the system does not tell."""
+    """All current addresses of this device, on interfaces up or down; empty if unavailable."""
     try:
         found = psutil.net_if_addrs()
     except (OSError, psutil.Error):

@@ -79,11 +79,11 @@ class Responder:
         self.ask()
 
     def ask(self, direct: bool = False) -> None:
-        """Asks all peers to answer.
+        """Query all peers.
 
         Args:
-            direct: asks for answers to this socket alone, which come at once. If several programs share the port
-                another one may get them, so this must not be the only question.
+            direct: request unicast responses, which arrive immediately. Another program sharing the port may
+                receive them, so this must not be the only query.
         """
         if self._zeroconf is not None:
             question = DNSQuestion(SERVICE, TYPE_PTR, CLASS_IN)

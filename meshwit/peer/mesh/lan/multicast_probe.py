@@ -81,7 +81,7 @@ def _listener(host: str) -> socket.socket:
 
 
 def _question() -> bytes:
-    """A DNS question for the text of a random name (RFC 1035, section 4)."""
+    """A DNS TXT query for a random name (RFC 1035, section 4)."""
     label = f"meshwit-{secrets.token_hex(8)}".encode()
     header = bytes(5) + b"\x01" + bytes(6)
     return header + bytes([len(label)]) + label + b"\x05local\x00" + b"\x00\x10\x00\x01"

@@ -107,7 +107,7 @@ class Sightings:
         return after if after != before and self._may_tell(now) else None
 
     def remove(self, instance: str, via: str) -> Sighting | None:
-        """Removes a withdrawn or expired record; returns the sighting if the peer is gone on all ways."""
+        """Remove a withdrawn or expired record; return the sighting if the peer is gone on both IP versions."""
         by_version = self._seen.get(instance)
         if by_version is None or via not in by_version:
             return None

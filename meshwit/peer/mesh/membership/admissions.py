@@ -1,4 +1,4 @@
-"""Admission of new devices by this member: requests that wait, codes shown, tokens written. Shell."""
+"""Admit new devices: pending requests, codes and tokens. Shell."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ _HOW: Final = {
     JoinMethod.TOKEN: "with an invite",
 }
 PER_HOST_MAX: Final = 4
-"""Devices of one host that may wait; one more replaces the one that has waited longest, so no host takes all places."""
+"""Maximum waiting devices per host. A new one evicts the oldest, so no host can fill the queue."""
 REPORT_BURST: Final = 20
 """Events about admissions that are reported at once; after that one every two seconds, since strangers cause them."""
 ARRIVAL_S: Final = 10.0
@@ -64,13 +64,13 @@ class _Waiting:
 
 
 class Admissions:
-    """All devices that ask this member for admission.
+    """Devices requesting admission from this member.
 
     Args:
-        taken: returns the names in use in the mesh by devices other than the given one.
-        addresses: returns the addresses of this peer, which an admitted device is told.
-        on_change: called when the list of waiting devices changes, with a kind and a sentence.
-        on_own: called with a device that was let in, and the member that invited it as one of its own person.
+        taken: returns the names used by mesh devices other than the given one.
+        addresses: returns this peer's addresses, which are sent to an admitted device.
+        on_change: called with a kind and a message when the waiting list changes.
+        on_own: called with an admitted device and the member that invited it as a same-owner device.
     """
 
     def __init__(
@@ -93,7 +93,7 @@ class Admissions:
         self._reports = TokenBuckets(0.5, REPORT_BURST)
 
     def new_code(self, *, own: bool = False) -> tuple[str, float]:
-        """Makes a code for one device, `own` if it is of this one's person. Returns it and its lifetime in seconds.
+        """Create a code for one device (`own`: same owner). Return it and its lifetime in seconds.
 
         Raises:
             ValueError: too many codes are open.
@@ -101,7 +101,7 @@ class Admissions:
         return self._codes.new(time.time(), os.urandom, own=own), CODE_LIFETIME_S
 
     def new_token(self, hours: float, addresses: Sequence[Address], *, own: bool = False) -> str:
-        """Makes a token for many devices, `own` if they are of this one's person. Raises ValueError."""
+        """Create a token for many devices (`own`: same owner). Raises ValueError."""
         membership = self._keeper.membership
         return make_token(membership, self._keeper.signer, time.time(), hours, addresses, os.urandom, own=own)
 
@@ -114,7 +114,7 @@ class Admissions:
         ]
 
     def approve(self, waiting_id: str, *, own: bool = False) -> None:
-        """Admits a waiting device, `own` if it is of this one's person. Raises PeerError if it no longer waits."""
+        """Admit a waiting device (`own`: same owner). Raises PeerError if it is no longer waiting."""
         found = self._waiting.get(waiting_id)
         try:
             if found is None or found.conversation.ended:

@@ -1,4 +1,4 @@
-"""Runs one joining over one connection: carries messages between a state machine of `trust.joining` and its stream."""
+"""Run one join exchange: relay messages between a `trust.joining` state machine and its stream."""
 
 from __future__ import annotations
 
@@ -42,8 +42,7 @@ class JoinConversation:
         return self._stream.ended
 
     def perform(self, effects: list[Effect]) -> None:
-        """Performs effects, also those that follow from answers of people, and closes the stream when the joining is
-        over."""
+        """Perform effects, including those from user input, and close the stream when the join finishes."""
         for effect in effects:
             if isinstance(effect, SendMessage):
                 self._stream.send(effect.raw)

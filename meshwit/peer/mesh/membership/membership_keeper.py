@@ -1,8 +1,8 @@
-"""The membership of this running peer: it is read, changed and saved in this one place.
+"""Read, update and save the running peer's membership in one place.
 
-Other parts ask it whether the holder of a key is a member, which secrets seal datagrams, and which peers are expelled.
-An expulsion or a new secret changes it, from this peer or another. Each change is saved before anything acts on it, if
-the disk allows.
+Other components ask it whether a key belongs to a member, which secrets seal datagrams, and which peers are
+expelled. Expulsions and new secrets, local or remote, update it. Each change is saved before it takes effect, if the
+disk allows.
 """
 
 from __future__ import annotations
@@ -91,13 +91,13 @@ class MembershipKeeper:
         return hash_of_mesh(self._membership.mesh, nonce)
 
     def admits(self, chain: bytes, key: bytes) -> str:
-        """The reason why the holder of `key` is no member by that chain; empty if it is one."""
+        """Why the chain does not prove that `key` belongs to a member; empty if it does."""
         if self._membership is None:
             return "this device is not in a mesh"
         return admits(self._membership, chain, key, time.time())
 
     def admits_profile(self, peer: PeerId, payload: bytes) -> str:
-        """The reason why the peer with that `member` record is no member; empty if it is one."""
+        """Why the peer with this `member` record is not a member; empty if it is."""
         profile = decode(payload, MemberProfile)
         if profile is None:
             return "its profile is malformed"
@@ -132,11 +132,11 @@ class MembershipKeeper:
         return self._profile.is_copied
 
     def note_refusal(self) -> None:
-        """Have this device come back with another key once it has left the mesh: a member refuses the present one."""
+        """Use a new key after leaving the mesh, because a member refuses the current one."""
         self._profile.mark_refused()
 
     def renew_key_when_leaving(self) -> None:
-        """Have this device come back with another key once it has left the mesh: another device has the present one."""
+        """Use a new key after leaving the mesh, because another device has the current one."""
         self._profile.mark_copied()
 
     # --- changes -----------------------------------------------------------------------------------------------

@@ -121,8 +121,8 @@ class MembershipNews:
             self._renewing = asyncio.get_running_loop().call_later(delay, self._renew)
 
     def _is_member(self, link: Link) -> bool:
-        """True if the peer of a link is still a member by all that is known now. It is judged by the chain from its
-        handshake: a peer that publishes no record has a chain too, and it may lead through an expelled peer."""
+        """True if a link's peer is still a member. Uses the chain from the handshake: even a peer that publishes no
+        record has one, and it may pass through an expelled peer."""
         return not self._keeper.admits(link.info.chain, link.info.key)
 
     def _renew(self) -> None:
@@ -132,7 +132,7 @@ class MembershipNews:
 
 
 def _messages(secrets: bytes, expulsions: Sequence[Record]) -> list[bytes]:
-    """All of it in pieces that fit into frames. The secret is in the last piece, after all expulsions."""
+    """Split the data into frame-sized chunks. The secret goes in the last, after all expulsions."""
     pieces: list[list[Record]] = [[]]
     room = PIECE_BYTES
     for record in expulsions:

@@ -16,7 +16,7 @@ MESHES_MAX: Final = 64
 NEW_S: Final = 60.0
 """Age up to which more than one peer may give up a mesh, by the clocks of its founder and of this device."""
 GATHER_S: Final = 0.25
-"""Wait after the first sighting of a mesh, for more of them: each change of mesh is a new start of the peer."""
+"""Time to wait for more meshes after the first sighting: each mesh change restarts the peer."""
 GIVE_WAY_S: Final = 3.0
 """Time for which a peer that is alone waits for a mesh with a higher hash to give way."""
 PAUSES_S: Final = (2.0, 120.0)

@@ -18,7 +18,7 @@ from meshwit.peer.wire.links import Links
 LOOK_EVERY_S: Final = 2.0
 """Interval at which other open meshes are considered."""
 LOOK_NEW_EVERY_S: Final = 0.5
-"""The same while the own mesh is new and another one is near."""
+"""The interval while this mesh is new and another is nearby."""
 
 
 class MeshMerger:
@@ -71,14 +71,14 @@ class MeshMerger:
         return [address_text(each.addresses[0]) for each in self._nearby.sightings if each.addresses]
 
     async def run(self) -> None:
-        """Considers the other meshes again and again."""
+        """Periodically evaluate the other meshes."""
         while True:
             self._consider()
             new = bool(self._nearby.sightings) and self._is_new()
             await asyncio.sleep(LOOK_NEW_EVERY_S if new else LOOK_EVERY_S)
 
     def close(self) -> None:
-        """Merges no more."""
+        """Stop merging."""
         self._closed = True
 
     def _consider(self) -> None:

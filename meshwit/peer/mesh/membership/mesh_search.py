@@ -1,7 +1,7 @@
-"""Finds a mesh for a device that starts: one that it is a member of or can join, else it founds its own. Shell.
+"""Find a mesh for a starting device to rejoin or join, or create one. Shell.
 
-The order is: a membership on disk; an invite; a member among the other peers of the same user on this device; a mesh
-nearby, which it asks for admission while its owner may type a code; at last a new mesh.
+Tries in order: a saved membership; an invite; a member among the user's other peers on this device; a nearby mesh,
+requesting admission while the owner may type a code; a new mesh.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ BROWSE_OPEN_S: Final = 0.7
 INVITE_TRIES_S: Final = 60.0
 """Time for which a device with an invite looks for a member."""
 WHOSE_S: Final = 60.0
-"""Time for the answer to whose this device is. Without one it starts as nobody's."""
+"""Timeout of the ownership prompt. Without an answer, the device starts unowned."""
 ASK_AGAIN_S: Final = 2.0
 ASK_OPEN_AGAIN_S: Final = 60.0
 """Pause before an open mesh that the owner did not ask for is asked again: it issues a certificate each time."""
@@ -68,14 +68,14 @@ OpenJoin = Callable[[Address], Awaitable[JoinStream]]
 
 
 class MeshPlace(msgspec.Struct, frozen=True):
-    """A membership, and how this device got it.
+    """A membership and how this device obtained it.
 
     Attributes:
-        contacts: addresses of members, as far as joining told them.
-        told: a sentence for the owner; empty if nothing was done.
-        host: certificate of the member that let this device in, or made its token; None if it has not proved itself.
-        way: of joining.
-        own: the host says that this device is of its person.
+        contacts: member addresses learned while joining.
+        told: a message for the owner; empty if nothing was done.
+        host: certificate of the member that admitted this device or issued its token; None if unverified.
+        way: the join method.
+        own: the host claims to have the same owner as this device.
     """
 
     membership: Membership
@@ -176,7 +176,7 @@ class MeshSearch:
             await discovery.close()
 
     def _found_mesh(self) -> MeshPlace:
-        """Founds a mesh, named after user and host, and makes the person that this device belongs to."""
+        """Create a mesh named after the user and host, and an owner identity for this device."""
         user = account_name()
         mesh = clean_name(f"{user}@{clean_name(SYSTEM.host_name().split('.')[0])}")
         membership = found_mesh(
@@ -263,7 +263,7 @@ class MeshSearch:
     async def _ask(
         self, addresses: Sequence[Address], *, code: str = "", token: Token | None = None, accept_open: bool = False
     ) -> Joined | JoinRefused:
-        """Runs one joining with one member; a member that cannot be reached counts as GIVEN_UP."""
+        """Try to join through one member; an unreachable member counts as GIVEN_UP."""
         problem = "it has no address"
         for address in addresses:
             try:
@@ -298,7 +298,7 @@ class MeshSearch:
             case Joined() | JoinRefused():
                 ending.append(effect)
             case AskCode():
-                pass  # the code is asked for all the time, for all members at once
+                pass  # one code prompt stays open for all members
             case Confirm():
                 asked.append(effect)
                 stream.close()  # the member has sent everything; the person takes time to answer
@@ -320,10 +320,10 @@ class MeshSearch:
         return MeshPlace(membership, joined.addresses, told, host, joined.way, joined.own)
 
     async def ask_whose(self, place: MeshPlace) -> None:
-        """Let the owner say that this device and the member that let it in are one person's, if that one says so.
+        """Ask the user to confirm the admitting member's claim that both devices have the same owner.
 
-        That lets the member run any code here. So `--mine` does not count for an approval, which false members can
-        give where no person compares the words.
+        Confirming lets that member run any code here. `--mine` therefore does not apply to approvals, which an
+        impostor can give if nobody compares the words.
         """
         if place.host is None:
             return

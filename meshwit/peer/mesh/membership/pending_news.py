@@ -1,4 +1,4 @@
-"""Devices that wait to be admitted, as news for all members: any of them may approve one. Shell."""
+"""Announce devices awaiting admission, so that any member can approve them. Shell."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ PUBLISH_AFTER_S: Final = 0.3
 
 
 class PendingNews:
-    """See the module.
+    """Publishes and displays pending admission requests.
 
     Args:
-        waiting: gives the devices that wait at this peer.
+        waiting: returns the devices waiting at this peer.
         publish: publishes a record of this peer: topic and payload.
         tell: shows an event: kind, text and peer.
     """
@@ -33,22 +33,22 @@ class PendingNews:
         self._publish = publish
         self._tell = tell
         self._shown: dict[PeerId, frozenset[str]] = {}
-        """Devices that wait, by the member at which they do."""
+        """Waiting devices, by the member they contacted."""
         self._published = b""
         self._publishing = DelayedCall(PUBLISH_AFTER_S, self._publish_own)
 
     def close(self) -> None:
-        """Publish nothing more."""
+        """Stop publishing."""
         self._publishing.close()
 
     def changed(self, kind: str, text: str) -> None:
-        """Publish the devices that wait here, soon, and show the event if it has a text."""
+        """Schedule publishing the waiting devices, and show the event if it has a message."""
         self._publishing.request()
         if text:
             self._tell(kind, text, "")
 
     def waiting_at(self, holder: PeerId, waiting: list[PendingView]) -> None:
-        """Show the new ones of the devices that wait at another member."""
+        """Show devices newly waiting at another member."""
         before, self._shown[holder] = self._shown.get(holder, frozenset()), frozenset(each.id for each in waiting)
         for each in waiting:
             if each.id not in before:

@@ -1,6 +1,6 @@
-"""The persons of this running peer: whose device it and each member is, published, judged and saved. Shell.
+"""Publish, verify and save who owns this device and each member. Shell.
 
-Claims travel by gossip, which passes on records of any topic; peers of older releases do so too, and ignore them.
+Claims spread by gossip, which relays records of any topic; older releases relay but ignore them.
 """
 
 from __future__ import annotations
@@ -29,14 +29,14 @@ SAVE_AFTER_S: Final = 1.0
 
 
 class PersonKeeper:
-    """See the module.
+    """Tracks device ownership.
 
     Args:
         publish: announces a record of this peer: topic and payload.
-        tell: shows an event to people: kind and text.
+        tell: shows an event to the user: kind and text.
         misbehaved: called with a member that broke the rules, and how.
         name_of: returns the name of a member.
-        changed: called with a member that has become one of this device's person, or is one no more.
+        changed: called when a member starts or stops sharing this device's owner.
     """
 
     def __init__(
@@ -60,7 +60,7 @@ class PersonKeeper:
         )  # fmt: skip
         self._published = b""
         self._own: dict[PeerId, bool] = {}
-        """Other devices of this one's person, with whether they know it."""
+        """The owner's other devices, and whether each knows it."""
         self._offers: frozenset[PeerId] = frozenset()
         self._saving: asyncio.TimerHandle | None = None
         self._closed = False
@@ -75,7 +75,7 @@ class PersonKeeper:
         self._changed()
 
     def close(self) -> None:
-        """Save what has changed, and change no more."""
+        """Save pending changes and stop updating."""
         self._closed = True
         if self._saving is not None:
             self._save()
@@ -97,18 +97,18 @@ class PersonKeeper:
 
     @property
     def undecided(self) -> bool:
-        """True if this device is nobody's, and has not said whose it wants to be."""
+        """True if this device has no owner and has not requested one."""
         return self._book.own == NOBODY
 
     # --- the owner ---------------------------------------------------------------------------------------------------
 
     def offers(self) -> list[OfferView]:
-        """Devices that say that this one and they are one person's."""
+        """Devices that claim the same owner as this one."""
         found = self._book.offers()
         return [OfferView(id=peer, name=self._name_of(peer), person=claim.name) for peer, claim in found.items()]
 
     def take(self, device: PeerId | None) -> str:
-        """Say that a member and this device are one person's; None for this device alone. Raises PeerError."""
+        """Declare that a member has the same owner as this device; None claims only this device. Raises PeerError."""
         book = self._book
         if not book.own.person and (device is None or not book.stated_by(device).person):
             book.found(account_name(), os.urandom, time.time())
@@ -126,13 +126,13 @@ class PersonKeeper:
         return f"{name} must confirm: run `meshwit mine` there"
 
     def admitted(self, device: PeerId, by: PeerId) -> None:
-        """Say so of a device that this one has let in, if one of this person's devices, `by`, invited it as its own."""
+        """Claim a device admitted here, if `by`, one of the owner's devices, invited it as its own."""
         if self.is_own(by):
             with suppress(PeerError):  # this device cannot vouch: an older one may
                 self.take(device)
 
     def release(self, device: PeerId | None) -> str:
-        """Make a device of this one's person nobody's; None for this device. Raises PeerError."""
+        """Release ownership of one of the owner's devices; None means this device. Raises PeerError."""
         if device is None:
             self._book.release(time.time())
         elif self._book.is_own(device):
@@ -146,8 +146,8 @@ class PersonKeeper:
     # --- inside ------------------------------------------------------------------------------------------------------
 
     def _follow_home(self) -> None:
-        """Belong to the person of the other peers of this user and device: to the latest, if their owner changed it."""
-        with suppress(TrustError, OSError, ValueError):  # a fault of another profile is shown when that one starts
+        """Adopt the owner of this user's other peers on this device; the latest, if it was changed."""
+        with suppress(TrustError, OSError, ValueError):  # another profile's error is shown when that profile starts
             beside = list(persons_beside(self._keeper.folder, self._keeper.mesh))
             if not beside:
                 return
@@ -161,7 +161,7 @@ class PersonKeeper:
         self._changed()
 
     def _changed(self) -> None:
-        """Agree where both sides have said so, and pass on what is new."""
+        """Confirm mutual claims and propagate changes."""
         if self._closed:
             return
         self._book.agree(time.time())

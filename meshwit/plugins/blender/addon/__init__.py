@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""An add-on for Blender 3.4 and newer: renders the open scene on the devices of its artist, while they go on working.
+"""Add-on for Blender 3.4 and newer that renders the open scene on the user's devices in the background.
 
-It starts the command `meshwit render` and reads what that prints. The command goes on when Blender is closed.
+It runs `meshwit render` and reads its output. The command keeps running after Blender closes.
 """
 
 from __future__ import annotations
@@ -30,12 +30,12 @@ LOOK_EVERY_S = 1.0
 
 
 class Running:
-    """The command that renders, and what it has said.
+    """The running render command and its output.
 
     Attributes:
-        frames: files that are finished.
+        frames: finished files.
         told: its last message.
-        devices: those that render, as it says.
+        devices: the devices it reports as rendering.
     """
 
     def __init__(self) -> None:
@@ -71,7 +71,7 @@ class Running:
         self.frames, self.told = [], "starting"
 
     def look(self) -> bool:
-        """Read what the command has said since; False once it has ended."""
+        """Read the command's new output; False once it has exited."""
         if self.process is None:
             return False
         ended = self.process.poll() is not None
@@ -97,7 +97,7 @@ _pictures: Any = None
 
 
 class RENDER_OT_meshwit(bpy.types.Operator):  # type: ignore[misc] # noqa: N801 - Blender's rule
-    """Render all frames of the scene on your devices. You can go on working."""
+    """Render all frames of the scene on your devices while you keep working."""
 
     bl_idname = "render.meshwit"
     bl_label = "Render on My Devices"
@@ -121,7 +121,7 @@ class RENDER_OT_meshwit(bpy.types.Operator):  # type: ignore[misc] # noqa: N801 
 
 
 class RENDER_OT_meshwit_cancel(bpy.types.Operator):  # type: ignore[misc] # noqa: N801
-    """End rendering on your devices. Finished frames stay."""
+    """Stop rendering on your devices. Finished frames are kept."""
 
     bl_idname = "render.meshwit_cancel"
     bl_label = "Cancel"
@@ -156,7 +156,7 @@ class RENDER_PT_meshwit(bpy.types.Panel):  # type: ignore[misc] # noqa: N801
 
 
 def _command() -> list[str]:
-    """The command of meshwit on this device, which it wrote beside this file."""
+    """The local meshwit command, which meshwit recorded next to this file."""
     try:
         with open(os.path.join(os.path.dirname(__file__), "command.json"), encoding="utf-8") as file:
             return list(json.load(file))
@@ -203,7 +203,7 @@ CLASSES = (RENDER_OT_meshwit, RENDER_OT_meshwit_cancel, RENDER_PT_meshwit)
 
 
 def register() -> None:
-    """Called by Blender when the add-on is switched on."""
+    """Called by Blender when the add-on is enabled."""
     global _pictures
     _pictures = bpy.utils.previews.new()
     for each in CLASSES:
@@ -212,7 +212,7 @@ def register() -> None:
 
 
 def unregister() -> None:
-    """Called by Blender when it is switched off. What renders goes on."""
+    """Called by Blender when the add-on is disabled. Running renders continue."""
     bpy.types.TOPBAR_MT_render.remove(_menu)
     for each in reversed(CLASSES):
         bpy.utils.unregister_class(each)

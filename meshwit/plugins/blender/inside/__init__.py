@@ -1,4 +1,5 @@
-"""Runs inside Blender, or beside the `bpy` package: `host` starts it, `blenders` outside asks it.
+"""Code that runs inside Blender or with the `bpy` package: `host` starts it, and `blenders` calls it from outside.
 
-Blender brings its own Python, from 3.10 on, without packages: these modules import `bpy` and the standard library only.
+Blender bundles its own Python (3.10 or newer) without packages, so these modules import only `bpy` and the standard
+library.
 """

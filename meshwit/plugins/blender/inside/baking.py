@@ -30,7 +30,7 @@ _IN_FILES = (_PAINT, "cloth", "soft body", "particles")
 
 
 def unbaked(scene: Any) -> list[str]:
-    """The simulations that are not baked of all that a scene shows, for people: `cloth of Flag`."""
+    """Readable names of the unbaked simulations in everything a scene shows: `cloth of Flag`."""
     found: list[str] = []
     for each in shown_scenes(scene):
         found += [name for name, _ in _caches(each)]
@@ -41,7 +41,7 @@ def unbaked(scene: Any) -> list[str]:
 
 
 def bake(blend: str, scene: str) -> None:
-    """Bake all simulations of a scene, and save it in place. It lies in a folder of its own with all its files."""
+    """Bake all simulations and save the scene in place. It has its own folder, with all its files."""
     folder = caches_of(Path(blend))
     _cut_links(folder)
     shown = shown_scenes(chosen_scene(opened(blend), scene))
@@ -56,7 +56,7 @@ def bake(blend: str, scene: str) -> None:
 
 
 def shown_scenes(scene: Any) -> list[Any]:
-    """The scenes that are drawn, and those behind them."""
+    """The rendered scenes and their background scenes."""
     found = drawn_scenes(scene)
     for each in found:
         if each.background_set is not None and each.background_set not in found:
@@ -106,7 +106,7 @@ def _bake_zones(scene: Any, folder: str) -> None:
 
 
 def _cut_links(folder: Path) -> None:
-    """Give files a content of their own, which may be a second name of others."""
+    """Replace files that may be hard links with independent copies."""
     for file in folder.rglob("*"):
         if file.is_file() and file.stat().st_nlink > 1:
             copy = shutil.copy2(file, file.with_name(f"{file.name}.copy"))
@@ -143,6 +143,6 @@ def _has_gaps(owner: str, cache: Any, last: int) -> bool:
         return False
     prefix = cache.name or owner.encode().hex().upper()
     files = caches_of(Path(bpy.data.filepath)).glob(f"{glob.escape(prefix)}_*_*.bphys")
-    there = {int(file.stem.rsplit("_", 2)[1]) for file in files} - {0}  # 0 is a picture of the whole
+    there = {int(file.stem.rsplit("_", 2)[1]) for file in files} - {0}  # 0 is an overview of the whole cache
     wanted = range(cache.frame_start, min(cache.frame_end, last) + 1, cache.frame_step)
     return not there.issuperset(wanted)

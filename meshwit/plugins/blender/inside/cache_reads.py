@@ -1,4 +1,4 @@
-"""Tells which of the numbered files of its caches a frame reads, so that devices need only those."""
+"""Determine which numbered cache files a frame reads, so that devices need only those."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from .file_names import cache_number
 
 
 def cache_reads(scene: Any) -> list[dict[str, int]]:
-    """The fields of each `CacheReadValue`; none if the number of a frame does not tell."""
+    """The fields of each `CacheReadValue`; empty if the frame number does not determine them."""
     shown = shown_scenes(scene)
     if shows_edit(scene) or any(map(_changes_times, shown)) or any(map(_jumps, bpy.data.volumes)):
         return []
@@ -37,18 +37,18 @@ def _jumps(volume: Any) -> bool:
 
 
 def _blurs(scene: Any) -> list[Any]:
-    """The settings that may blur what moves: Eevee had its own until 4.2."""
+    """The motion blur settings; Eevee had its own until 4.2."""
     return [each for each in (scene.render, scene.eevee) if hasattr(each, "use_motion_blur")]
 
 
 def _around(scene: Any) -> int:
-    """How many frames before and after one are looked at."""
+    """How many neighbouring frames are read before and after a frame."""
     shutters = [math.ceil(each.motion_blur_shutter) for each in _blurs(scene) if each.use_motion_blur]
     return max([*shutters, int(any(layer.use_pass_vector for layer in scene.view_layers))])
 
 
 def _simulations() -> Iterator[tuple[int, int, int, int]]:
-    """For each simulation the distances of the first and the last number from that of the frame, and their limits."""
+    """For each simulation, the first and last file numbers as offsets from the frame, and their limits."""
     caches = [each.rigidbody_world.point_cache for each in bpy.data.scenes if each.rigidbody_world is not None]
     for owner in bpy.data.objects:
         caches += [each.point_cache for each in owner.particle_systems]

@@ -1,8 +1,7 @@
-"""Renders a frame in parts, on several devices, and makes the whole frame of them.
+"""Render a frame in parts on several devices, and merge them.
 
-A part is a strip of the picture, or a range of the samples of all pixels. It has the plain colours and all passes, as
-Cycles computes them. Whatever looks at the whole picture comes after the parts are together: denoiser, compositor and
-colour management work there as for a frame that was never cut.
+A part is an image strip, or a range of samples for all pixels. It holds the raw colours and all passes from Cycles.
+Whole-image operations (denoiser, compositor, colour management) run after merging, as for an unsplit frame.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from .scene_frames import chosen_scene, draw, frame_files, prepare
 
 
 class PixelFile(NamedTuple):
-    """A file with pixels, and its place in the picture: its lowest row, width and height."""
+    """A pixel file and its position in the image: bottom row, width and height."""
 
     path: str
     low: int
@@ -30,7 +29,7 @@ class PixelFile(NamedTuple):
 
 
 def whole_only(scene: Any) -> str:
-    """Why the frames of a scene cannot be cut; empty if they can."""
+    """Why a scene's frames cannot be split; empty if they can."""
     render = scene.render
     reasons = {
         "it is a sequencer edit": shows_edit(scene),
@@ -61,7 +60,7 @@ def part(
 def whole(
     blend: str, folder: str, frame: int, parts: list[str], by_samples: bool, threads: int, settings: dict[str, Any]
 ) -> list[list[str]]:
-    """Make a frame of its parts in an empty folder. Returns its files and raises as `frame_files`."""
+    """Merge a frame's parts in an empty folder. Returns and raises as `frame_files`."""
     scene = _open(blend, frame, number=0, count=1, by_samples=by_samples, threads=threads, **settings)
     width, height = _size(scene)
     beside = os.path.dirname(parts[0])
@@ -121,7 +120,7 @@ def _prepare(active: Any, number: int, count: int, by_samples: bool, **settings:
 
 
 def _take_samples(cycles: Any, number: int, count: int) -> None:
-    """Have a part of the samples computed. The noise of all parts together is the scene's."""
+    """Select a subset of the samples. All parts together reproduce the scene's noise."""
     first, end = _strip(cycles.samples, number, count)
     cycles.adaptive_threshold *= count**0.5
     cycles.sample_offset = first
@@ -132,7 +131,7 @@ def _take_samples(cycles: Any, number: int, count: int) -> None:
 
 
 def _strip(whole: int, number: int, count: int) -> tuple[int, int]:
-    """Begin and end of one of `count` parts of a length."""
+    """Start and end of one of `count` parts of a length."""
     if not 0 <= number < count <= whole:
         raise ValueError(f"there is no part {number} of {count}: {whole} rows or samples give at most as many parts")
     return whole * number // count, whole * (number + 1) // count

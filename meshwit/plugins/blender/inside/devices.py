@@ -1,4 +1,4 @@
-"""Chooses the device on which Cycles computes: the scene says if it may be a graphics device, Blender what is there."""
+"""Choose the Cycles device from what the scene allows and the GPUs that Blender detects."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _failed: set[str] = set()
 
 
 def use_best_device(scene: Any) -> None:
-    """Give a scene that wants a graphics device all of the best kind; without any it computes on the processor."""
+    """If the scene requests a GPU, enable all GPUs of the best kind; otherwise, or if there are none, use the CPU."""
     if scene.cycles.device != "GPU":
         return
     preferences = bpy.context.preferences.addons["cycles"].preferences
@@ -29,7 +29,7 @@ def use_best_device(scene: Any) -> None:
 
 
 def use_next_device(scenes: Iterable[Any]) -> bool:
-    """Have scenes computed on another kind of device, after one failed; False if none is left."""
+    """Switch scenes to another kind of device after a failure; False if none is left."""
     found = [scene for scene in scenes if scene.cycles.device == "GPU"]
     if found:
         _failed.add(bpy.context.preferences.addons["cycles"].preferences.compute_device_type)

@@ -1,4 +1,4 @@
-"""Finds the scenes that an engine draws when one is rendered: it may show an edit of others, or composite them."""
+"""Find all scenes drawn when one is rendered: it may sequence or composite others."""
 
 from __future__ import annotations
 

@@ -51,7 +51,7 @@ def opengl() -> tuple[str, str]:
 
 
 def probe() -> tuple[str, str]:
-    """The same, in this process. In one without a window OpenGL can be asked only after something was drawn."""
+    """Query the OpenGL renderer in this process. Without a window, something must be drawn first."""
     bpy.ops.wm.read_factory_settings(use_empty=True)
     scene = bpy.context.scene
     scene.camera = bpy.data.objects.new("camera", bpy.data.cameras.new("camera"))

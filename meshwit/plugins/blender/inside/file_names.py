@@ -1,4 +1,4 @@
-"""Names of files that stand for several, and places of files in an archive. Also used outside of Blender."""
+"""File name patterns and archive paths. Also used outside Blender."""
 
 from __future__ import annotations
 
@@ -8,22 +8,22 @@ from collections.abc import Iterator
 from pathlib import Path, PurePath
 
 BLEND_NAME = "@blend_name@"
-"""Stands in names of frames for that of the scene's file, which has another one on other devices."""
+"""Placeholder in frame names for the scene's file name, which differs on other devices."""
 PROJECT_ROOT = "{project_root}"
 _NUMBER = re.compile(r"\d+(?=\D*$)")
 _SEVERAL = re.compile(r"<(?:UDIM|UVTILE)>|<#>")
-"""Tiles of a texture as Blender writes them, and our sign for the number in a sequence."""
+"""Blender's texture tile markers, and our placeholder for a sequence number."""
 _OF_CACHE = re.compile(r"(?<![-\d])\d+(?=(?:_\d\d\.bphys|\.(?:vdb|uni|raw|bobj\.gz))$)")
-"""The number in the name of a file of a simulation or volume. No frame is told by a negative one."""
+"""The number in a simulation or volume file name. Negative numbers do not identify a frame."""
 
 
 def sequence(path: Path) -> Path:
-    """The name of all pictures of a sequence, from that of one."""
+    """The name pattern of an image sequence, derived from one file."""
     return path.with_name(_NUMBER.sub("<#>", path.stem, count=1) + path.suffix)
 
 
 def cache_number(name: str) -> tuple[str, int]:
-    """The name of a cache file without the number by which frames read it, and that; 0 if any frame may read it."""
+    """Split a cache file name into the name without its frame number, and that number; 0 if any frame may read it."""
     found = _OF_CACHE.search(name)
     return (name[: found.start()] + name[found.end() :], int(found[0])) if found else (name, 0)
 
@@ -61,12 +61,12 @@ def caches_of(blend: Path) -> Path:
 
 
 def place(path: PurePath) -> str:
-    """The place of a file in an archive: its absolute path, with the drive as a folder."""
+    """A file's path in an archive: its absolute path, with the drive as a folder."""
     drive = path.drive.strip(":\\/").replace("\\", "/").replace(":", "")
     return "/".join(["files", *filter(None, [drive]), *path.parts[1:]])
 
 
 def path_at_home(file: Path, root: Path) -> str:
-    """The path that a file had before it was packed, if it lies in an unpacked archive; else its own."""
+    """The original path of a file in an unpacked archive; other paths are returned unchanged."""
     packed = root / "files"
     return os.sep + str(file.relative_to(packed)) if packed in file.parents else str(file)

@@ -1,4 +1,4 @@
-"""Makes the film of a scene from its finished frames, with Blender's encoder, the scene's settings and its sound."""
+"""Encode a scene's rendered frames as a video, using Blender's encoder and the scene's settings and sound."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from .used_paths import strips_of
 
 
 def film(blend: str, folder: str, scene: str, first: int, step: int, pictures: list[str]) -> str:
-    """Write the film of a scene into an empty folder; returns its path.
+    """Write a scene's video to an empty folder and return its path.
 
     Args:
         scene: its name; empty for the active one.
         first: number of the first frame.
-        step: distance from one to the next.
-        pictures: the frames in their order, files of one folder.
+        step: frame increment.
+        pictures: the frame files in order, all in one folder.
 
     Raises:
         RuntimeError: Blender failed.
@@ -48,7 +48,7 @@ def film(blend: str, folder: str, scene: str, first: int, step: int, pictures: l
 
 
 def _cover(scene: Any, pictures: list[str]) -> None:
-    """Put pictures before all that the sequencer shows; what it plays stays."""
+    """Put images on top of all sequencer strips, keeping the audio."""
     editor = scene.sequence_editor_create()
     strips = editor.strips if hasattr(editor, "strips") else editor.sequences  # until 4.3
     top = max((each.channel for each in strips_of(scene)), default=0) + 1

@@ -1,8 +1,8 @@
-"""The script that Blender runs to answer questions, as `meshwit.plugins.programs.open_program` asks them.
+"""The script that Blender runs to serve requests from `meshwit.plugins.programs.open_program`.
 
-A question is a function of a module beside this file, as `module.function`, with its arguments, the folder to which a
-scene from another device is kept, and whether its Python code runs. The answer is its value, or the kind and text of
-its error. What Blender prints goes to standard error.
+A request holds a function in a sibling module, as `module.function`, its arguments, the folder that confines a
+remote scene, and whether the scene's Python code runs. The response is the return value, or the error's type and
+message. Blender's output goes to stderr.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ PACKAGE = "meshwit_inside_blender"
 
 
 def main() -> None:
-    """Answer until the input ends."""
+    """Serve requests until end of input."""
     answers = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)
     _load_package()
@@ -42,7 +42,7 @@ def main() -> None:
 
 
 def end() -> None:
-    """End Blender at once, without the folder for temporary files that it made."""
+    """Remove Blender's temporary folder and exit immediately."""
     folder = importlib.import_module("bpy").app.tempdir
     if os.path.basename(os.path.normpath(folder)).startswith("blender_"):
         shutil.rmtree(folder, ignore_errors=True)
@@ -50,7 +50,8 @@ def end() -> None:
 
 
 def _load_package() -> None:
-    """Make this folder a package. The folders above are not searched: they have modules named as Python's."""
+    """Load this folder as a package. Parent folders are not searched: their modules would shadow the standard
+    library."""
     folder = os.path.dirname(os.path.abspath(__file__))
     spec = importlib.util.spec_from_file_location(
         PACKAGE, os.path.join(folder, "__init__.py"), submodule_search_locations=[folder]

@@ -1,9 +1,10 @@
-"""The open `.blend` file of this Blender: it stays open from one question to the next.
+"""Keep Blender's `.blend` file open between requests.
 
-- A Blender has one file; opening another closes the first.
-- Opening a file takes longer than rendering a small frame. Settings that a job changes are made once, after that; for
-  other settings the file is read again, so that whatever they do not name is as the file says.
-- Files may contain Python (text blocks that register themselves, drivers, handlers), which runs only if it is wanted.
+- Blender has one open file; opening another closes the first.
+- Opening a file takes longer than rendering a small frame. A job's settings are applied once after opening;
+  different
+  settings reload the file, so that anything they leave unset keeps the file's value.
+- Python in a file (self-registering text blocks, drivers, handlers) runs only on request.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ _open: object = None
 confined_to = ""
 """The folder with the files that were sent with the scene, if it comes from another device; `host` sets it."""
 runs_scripts = False
-"""Python code of the scene runs; `host` sets it."""
+"""Whether the scene's Python code runs; set by `host`."""
 missing: list[str] = []
 """Files that the open scene lacks, see `sent_files.keep_to`."""
 
@@ -52,7 +53,7 @@ def opened(blend: str, prepare: Callable[..., None] | None = None, **settings: A
 
 
 def forget() -> None:
-    """Have the file read again for the next question: it was changed here."""
+    """Reload the file on the next request, because it was modified here."""
     global _open
     _open = None
 
@@ -79,6 +80,6 @@ def scene_info(blend: str) -> list[Any]:
 
 
 def scene_output(blend: str) -> list[Any]:
-    """Output path, image format, and whether frames that are there are replaced."""
+    """Output path, image format, and whether existing frames are overwritten."""
     render = opened(blend).render
     return [str(render.filepath), str(render.image_settings.file_format), bool(render.use_overwrite)]

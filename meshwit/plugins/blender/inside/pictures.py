@@ -1,12 +1,12 @@
-"""Renders frames and tiles as plain pictures: 8 bits, of the scene's active camera, without files of the compositor.
+"""Render frames and tiles as plain 8-bit images from the active camera, without compositor file outputs.
 
-A whole frame is sampled as its scene says: noise threshold, time limit, denoiser, seed, dithering. Cycles on the
-processor gives the same bytes for the same inputs on one kind of device, unless a time limit ends it.
+Whole frames use the scene's noise threshold, time limit, denoiser, seed and dithering. Cycles on the CPU produces
+identical bytes for the same inputs on one kind of device, unless a time limit stops it.
 
-Tiles have neither noise threshold nor denoiser, which would read across their edges. Cycles chooses the samples of a
-pixel by its place in the whole frame, so assembled tiles equal the whole frame of a scene without these, pixel for
-pixel. Two limits: a simulation must be baked into the file, since a peer jumps to a frame without playing the earlier
-ones; and compositing reads across tile edges, so files that use it cannot be rendered in tiles.
+Tiles skip the noise threshold and denoiser, which would read across their edges. Cycles samples a pixel by its
+position in the full frame, so assembled tiles exactly match a frame rendered without those two. Two limits:
+simulations must be baked into the file, since a peer jumps to a frame without playing earlier ones; and files that
+use compositing, which reads across tile edges, cannot be tiled.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ def picture(
 
 
 def set_threads(render: Any, threads: int) -> None:
-    """Limit the threads; 0 for what the scene says."""
+    """Limit the thread count; 0 uses the scene's setting."""
     if threads:
         render.threads_mode, render.threads = "FIXED", threads
 

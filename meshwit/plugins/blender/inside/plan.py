@@ -1,4 +1,4 @@
-"""What rendering a scene means: its frames, where they go, and what a device needs for it."""
+"""Plan a scene's render: its frames, output paths and device requirements."""
 
 from __future__ import annotations
 

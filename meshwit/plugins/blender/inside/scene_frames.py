@@ -1,7 +1,7 @@
-"""Renders frames as their scene says: all files that Blender writes at home, in their formats and by their names.
+"""Render frames with the scene's settings, producing the same files, formats and names as a local render.
 
-Each frame is rendered as an animation of one frame. So formats, views, region, sequencer and compositor are Blender's
-own business. Only folders change: whatever a scene writes goes into the folder of the task.
+Each frame is rendered as a one-frame animation, so Blender handles formats, views, region, sequencer and compositor.
+Only folders change: all output goes to the task's folder.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ from .pictures import set_threads
 
 
 class Output(NamedTuple):
-    """Something that writes files: the render settings of a scene, or a node.
+    """A source of output files: a scene's render settings, or a node.
 
     Attributes:
-        folder: where the scene wants them; `//` is the folder of the scene.
-        name: how their names begin, with folders that facts of the scene name; empty where only the folder is set.
+        folder: the configured folder; `//` is the scene's folder.
+        name: the file name prefix, including folders named by scene variables; empty if only the folder is set.
     """
 
     writer: Any
@@ -36,7 +36,7 @@ class Output(NamedTuple):
 
 _BLEND_NAME = "{blend_name}"
 _outputs: list[Output] = []
-"""Those of the open file, as it says."""
+"""The outputs configured in the open file."""
 
 
 def frame_files(blend: str, folder: str, frame: int, threads: int, settings: dict[str, Any]) -> list[list[str]]:
@@ -73,7 +73,7 @@ def frame_files(blend: str, folder: str, frame: int, threads: int, settings: dic
 
 
 def draw(scene: Any, **how: bool) -> set[str]:
-    """Render, on the next kind of device where one fails. Returns what Blender says of it. Raises RuntimeError."""
+    """Render, falling back to the next kind of device on failure. Return Blender's status. Raises RuntimeError."""
     while True:
         try:
             return set(bpy.ops.render.render(scene=scene.name, **how))
@@ -83,7 +83,7 @@ def draw(scene: Any, **how: bool) -> set[str]:
 
 
 def chosen_scene(active: Any, name: str) -> Any:
-    """The scene of a name; the active one for none. Raises ValueError."""
+    """The named scene, or the active one if the name is empty. Raises ValueError."""
     if not name:
         return active
     if name not in bpy.data.scenes:
@@ -92,7 +92,7 @@ def chosen_scene(active: Any, name: str) -> Any:
 
 
 def chosen_camera(scene: Any, name: str) -> Any:
-    """The camera of a name. Raises ValueError."""
+    """The named camera. Raises ValueError."""
     cameras = {each.name: each for each in scene.objects if each.type == "CAMERA"}
     if name not in cameras:
         raise ValueError(f"there is no camera {name!r} in {scene.name!r}: choose from {', '.join(cameras)}")
@@ -105,7 +105,7 @@ def has_view(scene: Any) -> bool:
 
 
 def write_pictures(render: Any) -> None:
-    """Have the frames of a film written as pictures, without loss. Others stay as they are."""
+    """Switch video output to lossless images; other formats are unchanged."""
     if render.is_movie_format:
         settings = render.image_settings
         mode, depth = settings.color_mode, settings.color_depth
@@ -116,7 +116,7 @@ def write_pictures(render: Any) -> None:
 
 
 def prepare(active: Any, scene: str, camera: str, percent: int, samples: int, threads: int) -> None:
-    """Give a scene the settings that replace its own, once after it was opened."""
+    """Apply setting overrides, once after the scene is opened."""
     chosen = chosen_scene(active, scene)
     render = chosen.render
     for each in drawn_scenes(chosen):
@@ -136,7 +136,7 @@ def prepare(active: Any, scene: str, camera: str, percent: int, samples: int, th
 
 
 def outputs(scene: Any) -> list[Output]:
-    """All that write files when a scene is rendered; first the scene itself."""
+    """All file outputs of a render, starting with the scene itself."""
     return [_output(writer) for writer in (scene.render, *file_output_nodes())]
 
 
@@ -145,7 +145,7 @@ def _output(writer: Any) -> Output:
     is_layered = hasattr(writer, "format") and writer.format.file_format == "OPEN_EXR_MULTILAYER"
     is_folder = hasattr(writer, "directory") or (hasattr(writer, "base_path") and not is_layered)
     plain, template = place, ""
-    if bpy.app.version >= (4, 5):  # paths may name facts of the scene
+    if bpy.app.version >= (4, 5):  # paths may contain scene variables
         place = resolve_folders(place)
         plain, template, _ = place.partition("{")
         if hasattr(writer, "file_name"):
@@ -162,7 +162,7 @@ def _attribute(writer: Any) -> str:
 
 
 def _into(folder: str) -> dict[str, str]:
-    """Have everything written below a folder. Returns the folders there, each with the one that the scene wants."""
+    """Redirect all output below a folder. Return each new folder with the scene's original one."""
     wanted: dict[str, str] = {}
     for number, output in enumerate(_outputs):
         here = os.path.join(folder, str(number))

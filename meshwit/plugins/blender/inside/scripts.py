@@ -1,4 +1,4 @@
-"""Names the Python code of a scene, which does not run where the scene is rendered."""
+"""List a scene's Python code, which is blocked during rendering."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Keeps a scene from another device to the files that were sent with it, whatever paths it has."""
+"""Confine a remote scene to the files sent with it, whatever paths it contains."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from .used_paths import UsedPath, used_paths
 
 
 def keep_to(root: str) -> list[str]:
-    """Have the open scene use its files below a folder, and no others of this device.
+    """Restrict the open scene to files below a folder.
 
     Returns:
-        The paths at home of what was not sent. The scene is without them.
+        The original paths of files that were not sent. The scene renders without them.
 
     Raises:
-        ValueError: it uses another file of this device in a way that cannot be changed.
+        ValueError: it uses another local file that cannot be redirected.
     """
     folder = Path(root)
     colours = getattr(bpy.data, "colorspace", None)

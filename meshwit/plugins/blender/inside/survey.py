@@ -1,4 +1,4 @@
-"""What this Blender is: its version, and what it was built with."""
+"""Report this Blender's version and build features."""
 
 from __future__ import annotations
 

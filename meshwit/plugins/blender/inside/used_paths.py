@@ -1,4 +1,4 @@
-"""The paths of the open scene to other files, and what holds each of them."""
+"""The open scene's external file paths, and the object that holds each."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from .fluids import loose_domain
 from .zones import zones_of
 
 _FILES = ("libraries", "images", "movieclips", "sounds", "fonts", "volumes", "cache_files")
-"""Kinds of data-blocks that are files. Libraries come first: others may lie in them."""
+"""Data-block types that are files. Libraries come first, since they may contain others."""
 _WITH_NODES = ("materials", "worlds", "lights", "node_groups")
 _BLEND_FILE = re.compile(r"\.blend\d*$", re.IGNORECASE)
 """Besides libraries, Blender lists the files that appended and packed assets came from. It does not read those."""
@@ -35,7 +35,7 @@ class UsedPath(NamedTuple):
 
     @property
     def shown(self) -> str:
-        """The path with its holder, for people."""
+        """The path and its holder, for display."""
         kind = type(self.holder).__name__.lower()
         return str(self.path) if self.holder is None else f"{self.path} ({kind} {self.holder.name})"
 
@@ -55,7 +55,7 @@ def used_paths() -> list[UsedPath]:
             found.append(UsedPath(Path(path), None, given.startswith("//")))
     for scene in bpy.data.scenes:
         for strip in strips_of(scene):
-            if strip.type == "IMAGE":  # Blender tells the first picture of a strip
+            if strip.type == "IMAGE":  # Blender reports only a strip's first image
                 folder = Path(os.path.normpath(bpy.path.abspath(strip.directory, library=scene.library)))
                 names = {each.filename for each in strip.elements}
                 found += [UsedPath(folder / name, None, strip.directory.startswith("//")) for name in sorted(names)]
@@ -96,7 +96,7 @@ def _held(holder: Any) -> UsedPath:
 
 
 def _library(holder: Any) -> Any:
-    """The library that a data-block, or the owner of a node, lies in."""
+    """The library that contains a data-block or a node's owner."""
     return getattr(holder, "library", None) or getattr(holder.id_data, "library", None)
 
 
