@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Literal
 
 from meshwit.client import session, submitted_jobs
-from meshwit.client.mesh import MeshJob, attach, job_meant, running_peer
+from meshwit.client.mesh import MeshJob, attach, resolve_job, running_peer
 from meshwit.lang.offer import Activity
 from meshwit.lang.program import Program
 from meshwit.lang.syntax.formatter import format_source
@@ -119,7 +119,7 @@ def resume(job: str, *, again: bool | None = None) -> MeshJob:
         again: rerun items that may already have run; if False, count them as failed.
     """
     peer = running_peer()
-    return attach(peer.resume_job(job_meant(job, peer).id, again))
+    return attach(peer.resume_job(resolve_job(job, peer).id, again))
 
 
 def install(package: str | Path) -> str:

@@ -85,7 +85,7 @@ class JobIncidents:
                 self.retried[failure.peer] = count + 1, failure.message
                 if count < RETRIED_MAX:
                     self.retried_items.setdefault(failure.peer, []).append(failure)
-            case events.ItemFailed() if self._was_told(event):
+            case events.ItemFailed() if self._was_reported(event):
                 pass
             case events.ItemFailed(failure=failure):
                 self.skipped_count += 1
@@ -113,7 +113,7 @@ class JobIncidents:
             case events.PeersLeftOut(activity=activity, peers=peers):
                 self.left_out |= {(name, activity): reason for name, reason in peers.items()}
 
-    def _was_told(self, event: events.ItemFailed) -> bool:
+    def _was_reported(self, event: events.ItemFailed) -> bool:
         """Count a skipped item; True if an earlier leader reported it. Each new leader replays the script."""
         failure = event.failure
         key = failure.span, failure.item, failure.item_text, failure.message

@@ -56,10 +56,10 @@ def read_items(texts: list[str], kind: ScriptType) -> list[object]:
     """Parse the strings into items, in order. Raises ValueError."""
     element = element_of(kind)
     items: list[object] = []
-    doubtful = next(filter(_WITH_COMMA.fullmatch, texts), "") if len(texts) > 1 else ""
-    if doubtful and element is not None and element.name in ("Float", "Double", "Decimal"):
+    uncertain = next(filter(_WITH_COMMA.fullmatch, texts), "") if len(texts) > 1 else ""
+    if uncertain and element is not None and element.name in ("Float", "Double", "Decimal"):
         logging.getLogger("meshwit").warning(
-            "%s counts as two numbers: one is %s", doubtful, doubtful.replace(",", ".")
+            "%s counts as two numbers: one is %s", uncertain, uncertain.replace(",", ".")
         )
     for text in texts:
         if text.lstrip().startswith("["):

@@ -67,7 +67,7 @@ def signed_record(signer: Signer, topic: str, version: int, payload: bytes, expi
     return Record(owner, topic, version, payload, expires_at, signer.public_key, signer.sign(message))
 
 
-def record_fault(record: Record, verify: Verifier) -> str:
+def record_error(record: Record, verify: Verifier) -> str:
     """The reason why a record is invalid; empty if it is valid. Expiry and membership are not checked."""
     if not is_id(record.owner) or len(record.key) != 32 or peer_id(record.key) != record.owner:
         return "the key is not the owner's"

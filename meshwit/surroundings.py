@@ -18,7 +18,7 @@ _OF_THE_PROCESS: Final = frozenset({"TZ", "TMPDIR", "TEMP", "TMP", "PWD", "OLDPW
 """Not passed on: a job uses its leader's clock, Python caches its temporary folder, and the rest describe a shell."""
 
 
-class Surroundings(msgspec.Struct, frozen=True):
+class CallerEnvironment(msgspec.Struct, frozen=True):
     """A command's environment. Kept only in the local peer's memory, never recorded or sent to other devices.
 
     Attributes:
@@ -29,14 +29,14 @@ class Surroundings(msgspec.Struct, frozen=True):
     variables: dict[str, str] = {}
     umask: int | None = None
 
-    def within(self, bytes_max: int) -> Surroundings:
+    def within(self, bytes_max: int) -> CallerEnvironment:
         """Drop the longest variables until the rest fit in `bytes_max` of JSON."""
         kept: dict[str, str] = {}
         for name, text in sorted(self.variables.items(), key=lambda each: len(each[1])):
             bytes_max -= len(json.dumps({name: text}))
             if bytes_max >= 0:
                 kept[name] = text
-        return Surroundings(kept, self.umask)
+        return CallerEnvironment(kept, self.umask)
 
     def over(self, own: Mapping[str, str]) -> dict[str, str]:
         """Overlay these variables on a process's, keeping the programs on its path reachable."""
@@ -51,9 +51,11 @@ class Surroundings(msgspec.Struct, frozen=True):
         return {**own, **{name: text for name, text in given.items() if _can_be_set(name, text)}}
 
 
-def own_surroundings() -> Surroundings:
+def current_environment() -> CallerEnvironment:
     """The environment of this process."""
-    return Surroundings({name: text for name, text in os.environ.items() if _can_be_set(name, text)}, SYSTEM.umask())
+    return CallerEnvironment(
+        {name: text for name, text in os.environ.items() if _can_be_set(name, text)}, SYSTEM.umask()
+    )
 
 
 def _can_be_set(name: str, text: str) -> bool:

@@ -55,10 +55,10 @@ class FakeJob:
     def detach(self) -> None:
         self.left.set()
 
-    def _do(self, deed: str) -> None:
+    def _do(self, action: str) -> None:
         if self.forbids:
-            raise PeerError(f"only otter may {deed} this job", "ask there")
-        self.asked.append(deed)
+            raise PeerError(f"only otter may {action} this job", "ask there")
+        self.asked.append(action)
 
     def end(self, outcome: Outcome) -> None:
         if not self.ending.done():
@@ -115,7 +115,7 @@ class FakeJobs:
         self.attached.append(found)
         return found
 
-    def surround(self, job: str, surroundings: object) -> None:
+    def set_environment(self, job: str, surroundings: object) -> None:
         pass
 
     async def resume(self, job: str, again: bool | None, items: Collection[int] | None = None) -> str:

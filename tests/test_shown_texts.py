@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from meshwit.cli.job_names import ways_back
+from meshwit.cli.job_names import reattach_hints
 from meshwit.cli.result_options import ResultOptions, result_flags
 from meshwit.shown_texts import one_line
 
@@ -12,7 +12,7 @@ def test_a_line_keeps_the_blanks_of_names():
 
 
 def test_commands_for_a_job_that_goes_on_name_its_folder():
-    assert ways_back("12", result_flags(ResultOptions(out=Path("small"))))[1].endswith(
+    assert reattach_hints("12", result_flags(ResultOptions(out=Path("small"))))[1].endswith(
         "meshwit result 12 --wait --out small"
     )
-    assert ways_back("12", result_flags(ResultOptions()))[1].endswith("meshwit result 12 --wait")
+    assert reattach_hints("12", result_flags(ResultOptions()))[1].endswith("meshwit result 12 --wait")

@@ -29,7 +29,7 @@ _ONE_THREAD = dict.fromkeys(
 """One thread per process, since each measures one core; hundreds of them must not start hundreds of threads each."""
 
 
-class ProbeCrew:
+class ProbePool:
     """A context manager for a group of measuring processes, which end with it.
 
     Args:
@@ -49,7 +49,7 @@ class ProbeCrew:
         self._watchdog = threading.Timer(limit_s, self._kill)
         self._watchdog.daemon = True
 
-    def __enter__(self) -> ProbeCrew:
+    def __enter__(self) -> ProbePool:
         self._watchdog.start()
         try:
             for _ in range(self.size):

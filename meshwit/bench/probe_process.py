@@ -35,7 +35,7 @@ class Copy(msgspec.Struct, frozen=True, tag=True):
 Order = Compute | Copy
 
 
-def carry_out(order: Order, mix: Mix) -> list[float]:
+def run_probe(order: Order, mix: Mix) -> list[float]:
     """Run a command and return the rate of each round."""
     match order:
         case Compute(count=count, round_s=round_s, limit_s=limit_s):
@@ -51,7 +51,7 @@ def main() -> None:
     _send(READY)
     decoder: Any = msgspec.json.Decoder(Order)
     for line in sys.stdin.buffer:
-        _send(carry_out(decoder.decode(line), mix))
+        _send(run_probe(decoder.decode(line), mix))
 
 
 def _send(what: object) -> None:

@@ -17,7 +17,7 @@ from meshwit.bench.disk_probe import probe_disk
 from meshwit.bench.load import busy_share, cpu_seconds, visible_cores
 from meshwit.bench.memory import usable_memory_bytes
 from meshwit.bench.nvml import known_gpus
-from meshwit.bench.probe_crew import ProbeCrew, sum_rounds
+from meshwit.bench.probe_crew import ProbePool, sum_rounds
 from meshwit.bench.probe_process import Compute, Copy
 from meshwit.bench.probe_workload import Mix, unit_rounds
 from meshwit.bench.scores import Measured, corrected_rates, median_of_maxima
@@ -48,7 +48,7 @@ def measure(folder: Path, on_probe: OnProbe | None = None) -> Measured:
     began = time.perf_counter()
     cores = usable_cores()
     tell("single", None)
-    single, everything, memory, others = _processors(cores, tell)
+    single, everything, memory, others = _measure_processors(cores, tell)
     tell("disk", None)
     disk = probe_disk(folder)
     tell("disk", disk)
@@ -69,14 +69,14 @@ def measure(folder: Path, on_probe: OnProbe | None = None) -> Measured:
     )
 
 
-def _processors(cores: int, tell: OnProbe) -> tuple[float, float, float, float]:
+def _measure_processors(cores: int, tell: OnProbe) -> tuple[float, float, float, float]:
     """Units/s of one core and of all, GB/s, and others' share.
 
     Without child processes this process measures one core.
     """
     single = everything = memory = others = 0.0
     try:
-        with ProbeCrew(cores, CREW_LIMIT_S) as crew:
+        with ProbePool(cores, CREW_LIMIT_S) as crew:
             single = median_of_maxima(crew.run(SINGLE, 1)[0])
             tell("single", single)
             tell("all", None)

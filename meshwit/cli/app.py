@@ -16,7 +16,7 @@ import click
 from click.shell_completion import CompletionItem
 
 from meshwit.cli.exit_codes import CommandError, ExitCode
-from meshwit.cli.output.terminal import painted
+from meshwit.cli.output.terminal import colorize
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
 
@@ -197,7 +197,7 @@ def main() -> None:
             sys.exit(ExitCode.FAILED)
         if os.environ.get("MESHWIT_DEBUG"):
             raise
-        print(f"{painted('bug in meshwit', 'red', sys.stderr)}: {type(bug).__name__}: {bug}", file=sys.stderr)
+        print(f"{colorize('bug in meshwit', 'red', sys.stderr)}: {type(bug).__name__}: {bug}", file=sys.stderr)
         hint = "run it again with MESHWIT_DEBUG=1 for the traceback, and report that together with the command"
         print(f"  {hint}", file=sys.stderr)
         sys.exit(ExitCode.BUG)
@@ -230,6 +230,6 @@ def _buffer_output() -> None:
 
 def report(error: CommandError) -> None:
     """Print the error that ended the command to stderr."""
-    print(f"{painted('error', 'red', sys.stderr)}: {error.message}", file=sys.stderr)
+    print(f"{colorize('error', 'red', sys.stderr)}: {error.message}", file=sys.stderr)
     for line in error.hint.splitlines():
         print(f"  {line}", file=sys.stderr)

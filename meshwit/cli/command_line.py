@@ -49,7 +49,7 @@ class Option:
         self.settings = settings
 
 
-class Described(click.Command):
+class DescribedCommand(click.Command):
     """A command whose help has a section for its arguments."""
 
     def format_arguments(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
@@ -64,7 +64,7 @@ class Described(click.Command):
         super().format_options(ctx, formatter)
 
 
-class InOrder(click.Group):
+class OrderedGroup(click.Group):
     """A group that lists its commands in the order of their definition."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
@@ -127,7 +127,7 @@ class CommandLine:
         if self._group is None:
             (only,) = commands.values()
             return only
-        return _command(self._group.__name__, self._group, {"cls": InOrder, "commands": commands} | self._settings)
+        return _command(self._group.__name__, self._group, {"cls": OrderedGroup, "commands": commands} | self._settings)
 
 
 def _command(name: str, function: Callable[..., None], settings: Mapping[str, Any]) -> click.Command:
@@ -143,7 +143,7 @@ def _command(name: str, function: Callable[..., None], settings: Mapping[str, An
             given[each] = list(given[each]) or signature[each].default
         function(**given)
 
-    made: type[click.Command] = settings.get("cls", Described)
+    made: type[click.Command] = settings.get("cls", DescribedCommand)
     more = {key: value for key, value in settings.items() if key != "cls"}
     parameters = [_parameter(each, hints[each], signature[each].default) for each in signature if each not in context]
     return made(name, callback=call, params=parameters, help=inspect.getdoc(function), **more)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.sources import ScriptSource
-from meshwit.lang.check.checker import compile_script, find_faults
+from meshwit.lang.check.checker import compile_script, find_diagnostics
 from meshwit.lang.diagnostics import Diagnostic
 from meshwit.lang.program import Program
 from meshwit.plugins.discovery import BrokenController, installed
@@ -30,4 +30,4 @@ def compiled(source: ScriptSource) -> Program:
 
 def diagnose(source: ScriptSource) -> list[Diagnostic]:
     """All errors and warnings, in source order."""
-    return find_faults(source.text, installed_registry().offer, source.name)
+    return find_diagnostics(source.text, installed_registry().offer, source.name)

@@ -14,12 +14,12 @@ from meshwit.cli.compiling import installed_registry
 from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.hosting.in_process_peer import in_process_peer
 from meshwit.cli.interrupts import Interrupts, watch
-from meshwit.cli.job_names import find_job, ways_back
+from meshwit.cli.job_names import find_job, reattach_hints
 from meshwit.cli.output.incidents import Incidents
 from meshwit.cli.output.results import collect
 from meshwit.cli.output.run_report import print_report
 from meshwit.cli.output.terminal import harmless
-from meshwit.cli.output.watching import SinceThen, watcher
+from meshwit.cli.output.watching import RecentEventFilter, watcher
 from meshwit.cli.result_options import ResultOptions, result_flags
 from meshwit.cli.run_by_peer import attach_by_peer, peer_errors_reported
 from meshwit.cli.run_job import FinishedJob, check_names
@@ -75,7 +75,7 @@ def _followed(
     began = time.monotonic()
     with ExitStack() as stack:
         with watcher(options) as shown, Interrupts() as interrupts, peer_errors_reported():
-            watching = Incidents(SinceThen(shown, view.elapsed_s))
+            watching = Incidents(RecentEventFilter(shown, view.elapsed_s))
             watching.doubt = doubt
             check_kept(view)
             handle = attach_by_peer(client, view.id, options, watching, home)
@@ -130,12 +130,12 @@ def _unread(name: str, outcome: Outcome) -> CheckedJob:
 def _left(view: JobView, options: ResultOptions) -> ExitCode:
     if options.as_json:
         print(json.dumps({"state": "no longer following", "id": view.id}))
-    lines = [f"{view.name} continues", *ways_back(view.id, result_flags(options))]
+    lines = [f"{view.name} continues", *reattach_hints(view.id, result_flags(options))]
     print("\n  ".join(lines), file=sys.stderr)
     return ExitCode.CANCELLED
 
 
-def once_led(client: ControlClient, view: JobView) -> JobView:
+def wait_for_leader(client: ControlClient, view: JobView) -> JobView:
     """Return the job, first waiting if reconnected devices are about to resume it."""
     until = time.monotonic() + (LED_WITHIN_S if view.state == "held" else RESUMED_WITHIN_S)
     if view.state == "interrupted" and _goes_on_soon(client, view):
@@ -153,7 +153,7 @@ def _goes_on_soon(client: ControlClient, view: JobView) -> bool:
     return bool(here) and 2 * sum(here) >= len(here)
 
 
-def of_no_leader(view: JobView) -> CommandError:
+def no_leader_error(view: JobView) -> CommandError:
     """The error for a job that is interrupted or held: there is nothing to follow."""
     if view.state == "held":
         hint = decide_hint(view) if view.to_decide else until_back(view)

@@ -14,28 +14,28 @@ from meshwit.cli.output.terminal import one_line
 from meshwit.cli.peer_names import shown
 from meshwit.lang.hints.suggestions import did_you_mean
 from meshwit.peer.control.api import JobView
-from meshwit.peer.control.job_names import Lists, doubt_of, is_later, jobs_for, jobs_meant, out_of_reach
+from meshwit.peer.control.job_names import JobLister, is_later, jobs_for, matching_jobs, out_of_reach, staleness_warning
 
 JobName = Annotated[str, Argument(metavar="JOB", help="Id of the job, the start of its id, or its name.")]
 
 TEXT_CHARS = 400
 
 
-def find_job(name: str, client: Lists) -> JobView:
+def find_job(name: str, client: JobLister) -> JobView:
     """The job of that name among all that the mesh knows. Raises as `pick_job` does, and PeerError."""
-    return find_doubted_job(name, client)[0]
+    return find_job_with_warning(name, client)[0]
 
 
-def find_doubted_job(name: str, client: Lists) -> tuple[JobView, str]:
+def find_job_with_warning(name: str, client: JobLister) -> tuple[JobView, str]:
     """Find a job; also print and return why it may not be the latest."""
     jobs, me = jobs_for(name, client)
     try:
         meant = pick_job(name, jobs, me)
     except CommandError as error:
-        if not jobs_meant(name, jobs, me) and (away := out_of_reach(client)):
+        if not matching_jobs(name, jobs, me) and (away := out_of_reach(client)):
             error.hint += f"\n{away}, with the jobs that no other device has"
         raise
-    if doubt := doubt_of(meant, name, jobs, client):
+    if doubt := staleness_warning(meant, name, jobs, client):
         print(one_line(doubt, TEXT_CHARS), file=sys.stderr)
     return meant, doubt
 
@@ -46,7 +46,7 @@ def pick_job(name: str, jobs: Sequence[JobView], me: str = "") -> JobView:
     Raises:
         CommandError: no job matches, or several do.
     """
-    found = jobs_meant(name, jobs, me)
+    found = matching_jobs(name, jobs, me)
     if len(found) == 1:
         meant = _fit(found[0])
         later = [one for one in jobs if one.name.casefold() == name.strip().casefold() and is_later(one, meant)]
@@ -76,7 +76,7 @@ def _fit(job: JobView) -> JobView:
     )
 
 
-def ways_back(job: str, flags: str) -> list[str]:
+def reattach_hints(job: str, flags: str) -> list[str]:
     """The commands for returning to a detached job; see `result_flags`."""
     return [
         f"follow it:        meshwit attach {job}{flags}",

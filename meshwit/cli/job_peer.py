@@ -33,7 +33,7 @@ def peer_for_jobs(home: Path | None, on: str) -> Iterator[ControlClient]:
         yield client if client is not None else reach(home, on).client
 
 
-def tell_if_cut_off(client: ControlClient, job: JobView) -> None:
+def warn_if_isolated(client: ControlClient, job: JobView) -> None:
     """Warn that a command reached no other device, though one may have taken over the job."""
     others = [each for each in client.peers() if not each.me and each.state != "left"]
     if others and not job.program and all(each.state != "alive" for each in others):

@@ -68,7 +68,7 @@ def write_result(name: str, value: Any, out: Path) -> Written | None:
     digits = digits_of(found)
     files = {f"{file_stem(place.at, digits)}{place.blob.suffix}": place.blob for place in found}
     folder = out / name
-    if _is_own(folder):
+    if _is_user_folder(folder):
         folder = out / f"{name}-results"
     return _write(folder, {folder / file: blob for file, blob in files.items()})
 
@@ -85,7 +85,7 @@ def _files_in(folder: Path) -> list[Path]:
         return []
 
 
-def _is_own(folder: Path) -> bool:
+def _is_user_folder(folder: Path) -> bool:
     """True for a user folder: it has files, none written by a command."""
     return bool(found := _files_in(folder)) and not any(WrittenFiles().among(found))
 
@@ -100,10 +100,10 @@ def _write(folder: Path | None, named: dict[Path, Blob]) -> Written:
         for path, blob in named.items():
             try:
                 path.parent.mkdir(parents=True, exist_ok=True)
-                if not record.is_own_copy(path, blob):
+                if not record.is_user_copy(path, blob):
                     if (own := record.make_room(path, blob)) is not None:
                         moved[path] = own
-                    if blob not in fresh or not _linked(fresh[blob], path):
+                    if blob not in fresh or not _try_hardlink(fresh[blob], path):
                         write_blob(blob, path)
                     record.wrote(path)
                     fresh.setdefault(blob, path)
@@ -115,7 +115,7 @@ def _write(folder: Path | None, named: dict[Path, Blob]) -> Written:
     return Written(files, folder, count, list(_errors(failed, len(named))), _older(folder, named), moved)
 
 
-def _linked(file: Path, path: Path) -> bool:
+def _try_hardlink(file: Path, path: Path) -> bool:
     """Hard-link a newly written file so duplicates share disk space; False if unsupported."""
     fresh = path.with_name(f".{path.name}.part")
     try:

@@ -106,7 +106,7 @@ def _started(client: ControlClient, asked: Submit, codec: Codec, watching: Watch
     return job
 
 
-class CodecAsNeeded(Codec):
+class LazyCodec(Codec):
     """Codec for all installed controller types; imports controllers only for non-plain values."""
 
     def tagged(self, tag: str) -> WireType:
@@ -128,7 +128,7 @@ def start_unchecked(
     client = control_client.first_alive()
     if client is None:
         return None
-    codec = CodecAsNeeded()
+    codec = LazyCodec()
     asked = job_client.asked_of(
         job_messages.Submit, text=source.text, filename=source.name, job=options.job, arguments=(), codec=codec,
         roots=options.roots, time_limit_s=options.time_limit_s, memory_max_bytes=options.memory_limit_bytes,

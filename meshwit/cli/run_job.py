@@ -56,7 +56,7 @@ class FinishedJob(NamedTuple):
     incidents: Incidents | None = None
 
 
-class TypesAsNeeded(Mapping[str, ScriptType]):
+class LazyResultTypes(Mapping[str, ScriptType]):
     """Result types by name, omitting those that do not affect display, to avoid loading controllers."""
 
     PLAIN: Final = frozenset(("Bool", "Int", "Long", "Double", "String", "Object", "Array", "Tuple"))
@@ -121,7 +121,7 @@ def run_unchecked(source: ScriptSource, options: RunOptions) -> tuple[FinishedJo
                 watching.say(f"{printed(warning, source, wants_color(sys.stderr))}\n")
             outcome = follow(handle, interrupts, watching.say, watching.lost)
     elapsed_s = time.monotonic() - began
-    results = collect(outcome, job, TypesAsNeeded(), options.out)
+    results = collect(outcome, job, LazyResultTypes(), options.out)
     return FinishedJob(outcome, results, elapsed_s, handle.id, watching), program, job
 
 
@@ -133,7 +133,7 @@ def _watched(options: RunOptions) -> Iterator[tuple[Incidents, Interrupts]]:
         yield Incidents(shown, names_left_out=watches, names_earlier_runs=reads), interrupts
 
 
-def leave_job(program: Program, job: CheckedJob, options: RunOptions) -> str:
+def submit_detached(program: Program, job: CheckedJob, options: RunOptions) -> str:
     """Have a peer lead the job without following it, and return its id. Raises what `run_job` raises."""
     if options.alone:
         raise CommandError("--detach needs a peer that runs the job", "use it without --here and --workers")

@@ -28,14 +28,14 @@ from meshwit.client.function_calls import PackedFunction, pack_call, pack_functi
 from meshwit.client.import_names import import_name
 from meshwit.client.module_settings import SETTINGS
 from meshwit.client.packed_functions import PackedFunctions
-from meshwit.client.pickling_errors import explained
+from meshwit.client.pickling_errors import annotate_pickling_error
 from meshwit.client.program_modules import MODULES
 from meshwit.client.program_state import code_version, current_program, environment_version, in_task, settings_version
 from meshwit.client.shared_arrays import SharedArrays
 from meshwit.client.streams import Stream
 from meshwit.client.task_errors import exception_of, task_error
 from meshwit.client.task_limit import TaskLimit
-from meshwit.client.working_alone import tell_of_working_alone
+from meshwit.client.working_alone import warn_working_alone
 from meshwit.codec import CodecError
 from meshwit.outcome import TaskFault
 from meshwit.peer.blobs.store import BlobStore, user_folder
@@ -89,7 +89,7 @@ BY_VALUE: Final = CallForm("Python.CallPickled", 3, SAME_PYTHON, NO_PICKLE)
 
 
 @dataclass(slots=True)
-class ProgramMoment:
+class CallerSnapshot:
     """A snapshot of the caller.
 
     Attributes:
@@ -112,7 +112,7 @@ class CallSeries:
 
     function: Callable[..., Any] | str
     needs: StreamNeeds
-    moment: ProgramMoment = field(default_factory=ProgramMoment)
+    moment: CallerSnapshot = field(default_factory=CallerSnapshot)
     packed: PackedFunction | None = None
     copies: bool = False
 
@@ -144,12 +144,12 @@ class CallStreams:
         self.reuses_processes = False
         """True to share worker processes with the program's other executors that set this."""
         self._lock = threading.Lock()
-        self._streams: dict[tuple[CallForm, StreamNeeds], tuple[ProgramMoment, Stream]] = {}
+        self._streams: dict[tuple[CallForm, StreamNeeds], tuple[CallerSnapshot, Stream]] = {}
         """Each stream with the caller snapshot it was opened for."""
         self._former: list[Stream] = []
         self._peer = None if here or in_task() else first_peer()
         if self._peer is None and not (here or in_task()):
-            tell_of_working_alone()
+            warn_working_alone()
         self._blobs = BlobStore(user_folder())
         self._arrays = SharedArrays(self._blobs, here=self.here)
         self._functions = PackedFunctions(lambda function: pack_function(function, self._blobs))
@@ -157,7 +157,7 @@ class CallStreams:
         self._shared = SharedFunctions()
         self._broken = ""
         self._closed = False
-        SETTINGS.look_anew()
+        SETTINGS.invalidate_cache()
 
     @property
     def here(self) -> bool:
@@ -202,7 +202,7 @@ class CallStreams:
         try:
             packed = series.packed = series.packed or self._functions.packed(function)
         except Exception as reason:  # pickle can raise anything
-            explained(reason, function)
+            annotate_pickling_error(reason, function)
             return [_failed(reason) for _ in calls]
         form = self._form_for(packed)
         stream = self._stream(form, series.needs, series.moment)
@@ -305,13 +305,13 @@ class CallStreams:
         try:
             head, buffers, *code = pack_call(packed, *call)
         except Exception as reason:
-            return _failed(explained(reason, function, *call))
+            return _failed(annotate_pickling_error(reason, function, *call))
         if always_code and not code:
             code = [None]
         return head, buffers, *code
 
-    def _stream(self, form: CallForm, needs: StreamNeeds, moment: ProgramMoment | None = None) -> Stream:
-        moment = moment or ProgramMoment()
+    def _stream(self, form: CallForm, needs: StreamNeeds, moment: CallerSnapshot | None = None) -> Stream:
+        moment = moment or CallerSnapshot()
         with self._lock:
             self._check_open()
             opened_for, stream = self._streams.get((form, needs), (moment, None))
@@ -331,7 +331,7 @@ class CallStreams:
                 self._streams[form, needs] = moment, stream
             return stream
 
-    def _open_here(self, form: CallForm, needs: StreamNeeds, moment: ProgramMoment) -> Stream:
+    def _open_here(self, form: CallForm, needs: StreamNeeds, moment: CallerSnapshot) -> Stream:
         """Open the in-process fallback stream for when the local peer is gone."""
         with self._lock:
             if self._peer is not None:
@@ -339,13 +339,13 @@ class CallStreams:
                 _log.warning("the peer of this device has stopped: the program continues alone, on this device")
             return self._open(form, needs, moment)
 
-    def _open(self, form: CallForm, needs: StreamNeeds, moment: ProgramMoment) -> Stream:
+    def _open(self, form: CallForm, needs: StreamNeeds, moment: CallerSnapshot) -> Stream:
         stream = self._opened(form, needs, moment)
         stream.hint = form.hint
         stream.tasks_max, stream.limit = self._tasks_max or stream.tasks_max, self._limit
         if form.activity == PICKLED.activity:
             stream.convert = _unpickled
-            stream.fault = self._fault
+            stream.fault = self._task_exception
             if not (needs.retries or self._per_process):
                 stream.shortcut = DirectCalls(stream, partial(self._lend, needs, moment))
         elif form.activity == BY_NAME:
@@ -353,7 +353,7 @@ class CallStreams:
             stream.instead = RepeatedCalls(self._shared, partial(self._open_for_repeats, needs, moment)).again
         return stream
 
-    def _open_for_repeats(self, needs: StreamNeeds, moment: ProgramMoment) -> Stream:
+    def _open_for_repeats(self, needs: StreamNeeds, moment: CallerSnapshot) -> Stream:
         """A stream of pickled calls, also if the executor is shut down by now."""
         stream = self._open(PICKLED, needs, moment)
         with self._lock:
@@ -364,7 +364,7 @@ class CallStreams:
         """Keep a stream for `wait` and `cancel`, and drop those that have ended. The caller holds the lock."""
         self._former = [*(each for each in self._former if not each.wait(0)), stream]
 
-    def _lend(self, needs: StreamNeeds, moment: ProgramMoment) -> Stream:
+    def _lend(self, needs: StreamNeeds, moment: CallerSnapshot) -> Stream:
         """A stream to this device alone."""
         if self._peer is not None:
             name = next(each.name for each in self._peer.peers() if each.me)
@@ -374,7 +374,7 @@ class CallStreams:
             )
         return self._opened(PICKLED, needs, moment)
 
-    def _opened(self, form: CallForm, needs: StreamNeeds, moment: ProgramMoment) -> Stream:
+    def _opened(self, form: CallForm, needs: StreamNeeds, moment: CallerSnapshot) -> Stream:
         calling = moment.programs.get(form.activity)
         if calling is None and form.activity.casefold().startswith("python."):
             calling = moment.programs[form.activity] = self._program(form)
@@ -420,7 +420,7 @@ class CallStreams:
             _log.warning("other devices do not get the modules of this program: %s", reason)
             return self._blobs.handle(archive)
 
-    def _fault(self, fault: TaskFault) -> BaseException:
+    def _task_exception(self, fault: TaskFault) -> BaseException:
         """The exception of a task that failed; an initializer that fails breaks the executor."""
         if fault.pickled:
             return exception_of(*loaded(fault.pickled, ()))

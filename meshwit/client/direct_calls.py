@@ -20,7 +20,7 @@ from meshwit.blob import Blob
 from meshwit.client import task_output
 from meshwit.client.streams import Entry, Stream
 from meshwit.joined_output import split_streams
-from meshwit.peer.exec.local_line import Listener, LocalLine
+from meshwit.peer.exec.local_line import Listener, LocalConnection
 from meshwit.peer.exec.served_calls import serve
 from meshwit.plugins.python import pickled
 
@@ -58,7 +58,7 @@ class DirectCalls:
         self._last = 0.0
         self._is_closed = False
         self._has_thread = False
-        self._line: LocalLine | None = None
+        self._line: LocalConnection | None = None
         self._call: Entry | None = None
         """The call that runs."""
         self._served = 0
@@ -147,7 +147,7 @@ class DirectCalls:
             wait([task], LENT_S)
         self._has_thread = False
 
-    def _read(self, line: LocalLine) -> None:
+    def _read(self, line: LocalConnection) -> None:
         """Deliver results until the calls stop. Raises OSError."""
         ends = time.monotonic() + LENT_S
         while True:
@@ -173,7 +173,7 @@ class DirectCalls:
                 return
 
 
-def _accepted(listener: Listener, task: Future[Any]) -> LocalLine:
+def _accepted(listener: Listener, task: Future[Any]) -> LocalConnection:
     """Accept the connection from the task's worker process. Raises OSError on timeout."""
     ends = time.monotonic() + OPENING_MAX_S
     while time.monotonic() < ends and not task.done():

@@ -67,7 +67,7 @@ def pack_call(function: PackedFunction, arguments: tuple[Any, ...], named: dict[
         head, buffers = pickled(call, dumps_with_files)
     if holds_generator(head):
         _generators.packed((arguments, named))
-    return *_kept(*with_short_head(head, buffers)), *code
+    return *_snapshot_buffers(*with_short_head(head, buffers)), *code
 
 
 def pack_initializer(call: object) -> bytes:
@@ -75,7 +75,7 @@ def pack_initializer(call: object) -> bytes:
     return dumps_by_value(call, reducers=tuple((reducers() | tensor_reducers() | inherited_reducers()).items()))
 
 
-def _kept(head: bytes, buffers: list[memoryview]) -> tuple[bytes, list[memoryview]]:
+def _snapshot_buffers(head: bytes, buffers: list[memoryview]) -> tuple[bytes, list[memoryview]]:
     """Snapshot a pickle's buffers: the caller may reuse an array before the call is sent."""
     return head, [memoryview(bytes(each)) if each.nbytes <= KEPT_BYTES_MAX else each for each in buffers]
 

@@ -20,7 +20,7 @@ PRINTED_MAX: Final = 100
 _log = logging.getLogger("meshwit")
 
 
-def tell_of_warnings(program: Program) -> None:
+def log_warnings(program: Program) -> None:
     """Log checker warnings, once per script even if it runs repeatedly."""
     lines = LineIndex(program.text if program.warnings else "")
     for each in program.warnings[:PRINTED_MAX]:
@@ -57,9 +57,9 @@ class JobNotes:
             if self._printed > PRINTED_MAX:
                 _log.warning("%d more messages from activities are not shown", self._printed - PRINTED_MAX)
             if isinstance(event, events.Completed) and self._folder:
-                self.tell_of_files(self._folder)
+                self.log_stale_files(self._folder)
 
-    def tell_of_files(self, folder: JobFolder) -> None:
+    def log_stale_files(self, folder: JobFolder) -> None:
         """Log files from earlier runs among the completed job's output, and its edited inputs."""
         older, edited = older_files(folder, self._incidents.filled), edited_inputs(folder, self._incidents.read)
         for line in (*older_lines(older, more=""), *edited_lines(edited, more="")):

@@ -67,10 +67,10 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
         return SequentialBackend, ()
 
     def effective_n_jobs(self, n_jobs: int | None) -> int:
-        """As `_at_a_time`; with a requirement at least 2, since joblib makes the calls itself otherwise."""
-        return max(self._at_a_time(n_jobs), 2 if self._requires else 1)
+        """As `_concurrency`; with a requirement at least 2, since joblib makes the calls itself otherwise."""
+        return max(self._concurrency(n_jobs), 2 if self._requires else 1)
 
-    def _at_a_time(self, n_jobs: int | None) -> int:
+    def _concurrency(self, n_jobs: int | None) -> int:
         """Number of concurrent calls: as requested, all peers' slots for -1, or one fewer for -2."""
         if n_jobs == 0:
             raise ValueError("n_jobs == 0 in Parallel has no meaning")
@@ -83,7 +83,7 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
         if in_task():
             raise FallbackToBackend(self.get_nested_backend()[0])
         self.parallel = parallel
-        tasks_max = None if n_jobs == -1 else self._at_a_time(n_jobs)
+        tasks_max = None if n_jobs == -1 else self._concurrency(n_jobs)
         if tasks_max != self._tasks_max:
             self.terminate()
             self._tasks_max = tasks_max

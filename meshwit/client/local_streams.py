@@ -79,7 +79,7 @@ class LocalStream(Stream):
             leader_service.cancel(job)
             return
         self._launch(entries)
-        last = self._all_left() and not self._last_sent
+        last = self._all_sent() and not self._last_sent
         if entries or last:
             self._last_sent = self._last_sent or last
             leader_service.append(job, [entry.item for entry in entries], last=last)

@@ -32,7 +32,7 @@ from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control import job_submission
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.client import ControlClient, first_peer
-from meshwit.peer.control.job_names import doubt_of, jobs_for, jobs_meant
+from meshwit.peer.control.job_names import jobs_for, matching_jobs, staleness_warning
 from meshwit.peer.control.views import JobView, PeerView
 from meshwit.peer.control.watched_job import RunningPeers, WatchedJob
 from meshwit.peer.protocol.job_script import JobScript
@@ -71,7 +71,7 @@ class MeshJob:
         self._count = 0
         self._outcome: Outcome | PeerError | None = None
         self._notes = JobNotes(root) if is_told else None
-        self._job = follow(self._tell)
+        self._job = follow(self._notify)
         self._folder = find_folder(self._job.script)
         self.id: str = self._job.id
         threading.Thread(target=self._follow, name="meshwit job", daemon=True).start()
@@ -165,7 +165,7 @@ class MeshJob:
 
     # --- inside --------------------------------------------------------------------------------------------------
 
-    def _tell(self, event: JobEvent) -> None:
+    def _notify(self, event: JobEvent) -> None:
         if self._notes:
             self._notes(event)
         with self._changed:
@@ -179,7 +179,7 @@ class MeshJob:
         except PeerError as reason:
             outcome = reason
         if self._notes and self._folder and isinstance(outcome, Outcome) and outcome.state is JobState.COMPLETED:
-            self._notes.tell_of_files(self._folder)
+            self._notes.log_stale_files(self._folder)
         with self._changed:
             self._outcome = outcome
             self._changed.notify_all()
@@ -221,7 +221,7 @@ def submit(script: str | Path | Program, *args: object, job: str | None = None, 
 def attach(job: str) -> MeshJob:
     """Follow a job by id, id prefix or name. Raises PeerError unless exactly one matches."""
     peer = running_peer()
-    meant = job_meant(job, peer)
+    meant = resolve_job(job, peer)
     codec = installed().codec(BlobStore(user_folder()).wire_type())
 
     def follow(tell: Callable[[JobEvent], None]) -> WatchedJob:
@@ -232,14 +232,14 @@ def attach(job: str) -> MeshJob:
     return MeshJob(follow, is_told=is_told, find_folder=lambda script: folder_here(meant, script, peer))
 
 
-def job_meant(job: str, peer: ControlClient) -> JobView:
+def resolve_job(job: str, peer: ControlClient) -> JobView:
     """The unique job with this id, id prefix or name. Raises PeerError."""
     jobs, me = jobs_for(job, peer)
-    found = jobs_meant(job, jobs, me)
+    found = matching_jobs(job, jobs, me)
     if len(found) != 1:
         among = ", ".join(each.id for each in found[:10])
         raise PeerError(f"`{job}` may be any of these jobs: {among}" if found else f"there is no job `{job}`")
-    if doubt := doubt_of(found[0], job, jobs, peer):
+    if doubt := staleness_warning(found[0], job, jobs, peer):
         logging.getLogger("meshwit").warning("%s", harmless(doubt))
     return found[0]
 

@@ -115,7 +115,7 @@ class ModuleEdits:
         return kept
 
 
-def tell_of_old_names(loaded: Mapping[str, ModuleType]) -> None:
+def warn_stale_imports(loaded: Mapping[str, ModuleType]) -> None:
     """Warn if a module imported a function from one that was later reloaded: tasks import both afresh."""
     for name, module in loaded.items():
         for value in list(vars(module).values()):

@@ -39,7 +39,7 @@ class ModuleFiles:
         since = min(time.time(), SYSTEM.process_started_at() + _START_OFF_S) if is_new else float("inf")
         self._times[name] = {file: min(since, _changed_at(file)) for file in files}
 
-    def look_anew(self) -> None:
+    def invalidate_cache(self) -> None:
         """Look at all files before the next call."""
         self._due = 0.0
 

@@ -102,11 +102,11 @@ def changed_names(text: str | bytes, module: str = "") -> frozenset[str]:
             if path and path[0] not in instances and (runs_later or path[0] not in own):
                 names.update(path)
         for node in () if module else ast.walk(line):
-            names.update(name + INSIDE for handed in _handed_over(node) for name in _names_within(handed))
-    return frozenset(names if module else names | _behind_aliases(lines, names))
+            names.update(name + INSIDE for handed in _escaping_values(node) for name in _names_within(handed))
+    return frozenset(names if module else names | _mutated_via_alias(lines, names))
 
 
-def _behind_aliases(lines: list[ast.stmt], changed: set[str]) -> set[str]:
+def _mutated_via_alias(lines: list[ast.stmt], changed: set[str]) -> set[str]:
     """Names mutated through an alias: `rates = tools.RATES`, then `rates["a"] = 1`."""
     sources: defaultdict[str, set[str]] = defaultdict(set)
     for node in (each for line in lines for each in ast.walk(line)):
@@ -142,7 +142,7 @@ def _holder_of(value: ast.expr) -> ast.expr:
     return value
 
 
-def _handed_over(node: ast.AST) -> list[ast.expr]:
+def _escaping_values(node: ast.AST) -> list[ast.expr]:
     """Expressions whose values a statement may change under another name."""
     match node:
         case ast.For(target, items, body):

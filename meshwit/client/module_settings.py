@@ -65,7 +65,7 @@ class _ModuleText(NamedTuple):
     is_beside: bool
 
 
-class _Look(NamedTuple):
+class _ScanSnapshot(NamedTuple):
     """The inputs of the last scan. `mutable` holds `_sent_as` arguments with their results."""
 
     modules: Mapping[str, ModuleType]
@@ -87,15 +87,15 @@ class ModuleSettings:
         self._cells = 0
         self._found: tuple[object, object] = {}, {}
         self._packed = PackedSettings()
-        self._look: _Look | None = None
+        self._look: _ScanSnapshot | None = None
         self.sources: tuple[bytes, ...] = ()
         """Source of the caller's sibling modules read so far."""
 
-    def look_anew(self) -> None:
+    def invalidate_cache(self) -> None:
         """Pickle large values again at the next call: they may have been changed in place."""
         with self._lock:
             self._kept.clear()
-            self._files.look_anew()
+            self._files.invalidate_cache()
 
     def current(self, modules: Mapping[str, ModuleType]) -> PackedSettings:
         """The settings in the caller's modules, given by name in a mapping that is reused until they change."""
@@ -112,7 +112,7 @@ class ModuleSettings:
             self._files.tell_of_changes()
             return self._packed
 
-    def _holds(self, look: _Look, modules: Mapping[str, ModuleType]) -> bool:
+    def _holds(self, look: _ScanSnapshot, modules: Mapping[str, ModuleType]) -> bool:
         """True if a new scan would give the same result."""
         return (
             look.modules is modules
@@ -120,12 +120,12 @@ class ModuleSettings:
             and all(self._sent_as(*named, modules) == data for named, data in look.mutable)
         )
 
-    def _search(self, modules: Mapping[str, ModuleType]) -> tuple[tuple[_Pickles, _Pickles], _Look]:
+    def _search(self, modules: Mapping[str, ModuleType]) -> tuple[tuple[_Pickles, _Pickles], _ScanSnapshot]:
         """Scan all names for `settings`, `values`, and what to recheck before the next call."""
         texts = {name: self._text_of(name, module) for name, module in modules.items()}
         for name in [name for name, text in texts.items() if text.is_beside]:
             self._follow_functions(modules[name])
-        look = _Look(modules, WatchedNames(), [])
+        look = _ScanSnapshot(modules, WatchedNames(), [])
         settings: _Pickles = {}
         values: _Pickles = {name: {} for name, text in texts.items() if text.is_beside}
         sent: dict[int, bytes] = {}
@@ -305,7 +305,7 @@ def _differs(value: object, literal: object) -> bool:
         return True
 
 
-class _Limited(io.BytesIO):
+class _LimitedWriter(io.BytesIO):
     """Aborts a pickle that grows too large."""
 
     def write(self, data: Any) -> int:
@@ -315,7 +315,7 @@ class _Limited(io.BytesIO):
 
 
 def _dumps(value: object) -> bytes:
-    file = _Limited()
+    file = _LimitedWriter()
     try:
         pickle.dump(value, file, 5)
     except (pickle.PicklingError, AttributeError):  # it holds a lambda

@@ -37,7 +37,7 @@ class PackedFunctions(Generic[P]):
 
     def packed(self, function: Callable[..., Any]) -> P:
         """The packed function. Raises what `pack` raises."""
-        tell_of_shared_state(function)
+        warn_shared_state(function)
         parts = parts_of(function)
         if parts is None:
             return self._pack(function)
@@ -51,7 +51,7 @@ class PackedFunctions(Generic[P]):
         return packed
 
 
-def tell_of_shared_state(function: object) -> None:
+def warn_shared_state(function: object) -> None:
     """Warn once per function that relies on state shared between calls."""
     method, plain = unbound(function)
     if type(plain) is FunctionType and plain.__code__ not in _seen:

@@ -10,7 +10,7 @@ from typing import Any
 from meshwit.plugins.by_value import dumps_by_value
 
 
-def explained(
+def annotate_pickling_error(
     reason: Exception,
     function: Callable[..., Any],
     arguments: tuple[Any, ...] = (),

@@ -93,7 +93,7 @@ def _unzip(module: str, loader: zipimporter, loaded: dict[str, Path]) -> Iterato
 
 def _own_files() -> dict[str, Path]:
     """The files by their names in the archive."""
-    files = _beside_program()
+    files = _sibling_modules()
     for name, file in own_modules().items():
         place = name.replace(".", "/")
         if file.stem == "__init__":
@@ -104,7 +104,7 @@ def _own_files() -> dict[str, Path]:
     return files
 
 
-def _beside_program() -> dict[str, Path]:
+def _sibling_modules() -> dict[str, Path]:
     """The modules in the folder of the program's main file."""
     main = getattr(sys.modules["__main__"], "__file__", None)
     if not main or not is_own_file(main):

@@ -20,7 +20,7 @@ from types import ModuleType
 from typing import Final
 
 from meshwit.client.function_calls import pack_initializer
-from meshwit.client.module_edits import AUTORELOAD, GONE, ModuleEdits, file_state, tell_of_old_names
+from meshwit.client.module_edits import AUTORELOAD, GONE, ModuleEdits, file_state, warn_stale_imports
 from meshwit.client.module_settings import SETTINGS
 from meshwit.client.process_settings import PROCESS_SETTINGS
 from meshwit.client.watched_names import WatchedNames
@@ -65,7 +65,7 @@ class _LoadedCode:
                 if is_new or own != self._modules:
                     self._note(own)
                 if is_new and AUTORELOAD not in known:
-                    tell_of_old_names(own)
+                    warn_stale_imports(own)
             return self._version
 
     def modules(self) -> Mapping[str, ModuleType]:

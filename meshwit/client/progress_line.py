@@ -84,7 +84,7 @@ class ProgressLine:
 
 
 @contextlib.contextmanager
-def put_aside() -> Iterator[None]:
+def hide_progress() -> Iterator[None]:
     """Hide the line while something else is printed."""
     with _lock:
         shown = _lines[-1] if _lines else None

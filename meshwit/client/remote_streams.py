@@ -94,7 +94,7 @@ class RemoteStream(Stream):
                     if not entries:
                         break
                     self._send(entries)
-                is_over = self._all_left()
+                is_over = self._all_sent()
                 if self.direct:
                     self._send([])
                 if is_over:

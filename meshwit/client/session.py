@@ -21,7 +21,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from meshwit.bench.sizes import size_in_bytes
-from meshwit.client.job_notes import JobNotes, tell_of_warnings
+from meshwit.client.job_notes import JobNotes, log_warnings
 from meshwit.client.streams import Stream
 from meshwit.events import JobEvent
 from meshwit.lang.check.checker import compile_script
@@ -324,7 +324,7 @@ def load_program(script: str | Path | Program, registry: Registry | None = None)
     ScriptError and OSError. Its warnings are logged.
     """
     program = script if isinstance(script, Program) else _compiled(script, registry)
-    tell_of_warnings(program)
+    log_warnings(program)
     return program
 
 
@@ -357,7 +357,7 @@ def _shared_session() -> Session:
         return _shared
 
 
-def _begin_anew() -> None:
+def _reset_after_fork() -> None:
     """Forget the local peer in a forked process: its thread runs in the parent only."""
     global _shared, _shared_lock
     if _shared is not None:
@@ -366,7 +366,7 @@ def _begin_anew() -> None:
 
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_begin_anew)
+    os.register_at_fork(after_in_child=_reset_after_fork)
 
 
 def run(script: str | Path | Program, *args: object, job: str | None = None, **params: object) -> Outcome:

@@ -62,7 +62,7 @@ class SharedArrays:
                     places.setdefault(key, []).append((buffers, at))
         for key, found in places.items():
             buffers, at = found[0]
-            crossing = self._crossing(key, buffers[at], is_repeated=len(found) > 1)
+            crossing = self._wire_form(key, buffers[at], is_repeated=len(found) > 1)
             for buffers, at in found:
                 buffers[at] = crossing
 
@@ -71,7 +71,7 @@ class SharedArrays:
         with self._lock:
             self._known.clear()
 
-    def _crossing(self, key: tuple[int, int], buffer: memoryview, *, is_repeated: bool) -> memoryview | Blob:
+    def _wire_form(self, key: tuple[int, int], buffer: memoryview, *, is_repeated: bool) -> memoryview | Blob:
         """The wire form of the buffer at an address: itself or a blob."""
         data = np.frombuffer(buffer, np.uint8)
         with self._lock:

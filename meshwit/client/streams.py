@@ -343,7 +343,7 @@ class Stream(abc.ABC):
             self._taken -= 1
         entry.future.set_exception(reason)
 
-    def _all_left(self) -> bool:
+    def _all_sent(self) -> bool:
         """True if the last item was sent and no more will come."""
         with self._lock:
             return self._closed and not (self._waiting or self._taken or self._followed)

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from meshwit.client.program_state import in_task
-from meshwit.client.working_alone import tell_of_working_alone
+from meshwit.client.working_alone import warn_working_alone
 from meshwit.codec import Codec
 from meshwit.lang.check.job_analysis import names_used
 from meshwit.lang.diagnostics import ScriptError
@@ -53,7 +53,7 @@ def start(
         return None
     peer = first_peer()
     if peer is None:
-        tell_of_working_alone()
+        warn_working_alone()
         return None
     asked, codec = _submission(program, job, args, params)
     try:

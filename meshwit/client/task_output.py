@@ -83,6 +83,6 @@ def show(text: str, place: int | None, peer: str, *, stderr: bool = False) -> No
     stream = sys.stderr if stderr else sys.stdout
     if stream is None or not text:  # None in a program without a console
         return
-    with progress_line.put_aside():
+    with progress_line.hide_progress():
         stream.write("".join(f"{mark}{line}\n" for line in text.splitlines()))
         stream.flush()

@@ -7,14 +7,14 @@ import logging
 from functools import cache
 
 from meshwit.peer.control.runtime_file import home_folder, profile_folders
-from meshwit.peer.control.waiting_peers import tell_of_waiting
+from meshwit.peer.control.waiting_peers import warn_awaiting_admission
 from meshwit.peer.system.home import ADDRESS_BOOK_FILE
 
 
 @cache
-def tell_of_working_alone() -> None:
+def warn_working_alone() -> None:
     """Warn once per process, if the device has met others or is waiting to."""
-    tell_of_waiting()
+    warn_awaiting_admission()
     with contextlib.suppress(OSError, RuntimeError):  # RuntimeError: a user without a home
         if any((folder / ADDRESS_BOOK_FILE).exists() for folder in profile_folders(home_folder())):
             logging.getLogger("meshwit").warning(

@@ -19,7 +19,7 @@ from meshwit.dht.lookup import NodeLookup, ValueLookup
 from meshwit.dht.messages import encode_record
 from meshwit.dht.protocol import DirectoryProtocol
 from meshwit.dht.publishing import Publisher
-from meshwit.dht.record_validity import Validity
+from meshwit.dht.record_validity import RecordValidator
 from meshwit.dht.routing import Address, Contact
 from meshwit.dht.settings import RECORD_BYTES_MAX, TTL_S_MAX, TTL_S_MIN, DirectorySettings
 from meshwit.dht.storage import RecordStorage, StoredRecord
@@ -51,7 +51,7 @@ class Directory:
         settings: DirectorySettings | None = None,
     ) -> None:
         self.settings = settings or DirectorySettings()
-        self.validity = Validity(verify, admits, clock)
+        self.validity = RecordValidator(verify, admits, clock)
         self.storage = RecordStorage(id_bytes(me), self.validity, self.settings)
         self.protocol = DirectoryProtocol(me, self.storage, admits, send, rng, self.settings)
         self._me = me

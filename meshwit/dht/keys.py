@@ -39,7 +39,7 @@ def key_of(topic: str, prefix: str = "") -> Key:
     return Key(hashlib.sha256(_LABEL + text).digest()[:ID_BYTES])
 
 
-def topic_fault(topic: str, owner: PeerId, level: int) -> str:
+def topic_error(topic: str, owner: PeerId, level: int) -> str:
     """Why a record with this topic and owner is invalid in the directory; empty if valid."""
     kind, _, name = topic.partition(":")
     if kind not in KINDS or not name:

@@ -19,7 +19,7 @@ from kademlia.node import Node, NodeHeap
 from meshwit.dht.keys import Key
 from meshwit.dht.messages import FindNode, FindValue, NodeAddress, Value
 from meshwit.dht.protocol import DirectoryProtocol
-from meshwit.dht.record_validity import Validity
+from meshwit.dht.record_validity import RecordValidator
 from meshwit.dht.routing import Contact
 from meshwit.ids import PeerId
 from meshwit.records import Record
@@ -170,7 +170,7 @@ class ValueLookup(Lookup):
     """
 
     def __init__(
-        self, protocol: DirectoryProtocol, key: Key, topic: str, level: int, limit: int, validity: Validity
+        self, protocol: DirectoryProtocol, key: Key, topic: str, level: int, limit: int, validity: RecordValidator
     ) -> None:
         super().__init__(protocol, key)
         self.wide = 2 * self.alpha

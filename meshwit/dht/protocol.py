@@ -48,7 +48,7 @@ from meshwit.dht.settings import DATAGRAM_BYTES_MAX, DirectorySettings
 from meshwit.dht.storage import RecordStorage, StoreOutcome
 from meshwit.ids import PeerId, id_bytes
 
-TOLD_BYTES: Final = 46
+REPORTED_BYTES: Final = 46
 """Maximum size of a node address in a response."""
 TOLD_BESIDES_MIN: Final = 6
 """Node addresses for which a page of records leaves room."""
@@ -94,7 +94,7 @@ class DirectoryProtocol(RetryingProtocol, KademliaProtocol):  # type: ignore[mis
     def _received(self, sender: PeerId, address: Address, payload: bytes) -> None:
         node = Contact(node_id_of(sender), address, self.now())
         if payload[0] == ANSWER:
-            if self.take_answer(node.id, payload) is None:
+            if self.handle_response(node.id, payload) is None:
                 self.dropped["unasked"] += 1
             else:
                 self.heard(node)
@@ -184,7 +184,7 @@ class DirectoryProtocol(RetryingProtocol, KademliaProtocol):  # type: ignore[mis
         start = max(0, request.offset)
         page: list[msgspec.Raw] = []
         for entry in chosen[start:]:
-            if page and len(entry.raw) > room - TOLD_BESIDES_MIN * TOLD_BYTES:
+            if page and len(entry.raw) > room - TOLD_BESIDES_MIN * REPORTED_BYTES:
                 break
             page.append(msgspec.Raw(entry.raw))
             room -= len(entry.raw)
@@ -195,7 +195,7 @@ class DirectoryProtocol(RetryingProtocol, KademliaProtocol):  # type: ignore[mis
     def _nodes_near(self, key: bytes, sender: Contact, room: int) -> list[NodeAddress]:
         near = self.router.find_neighbors(Node(key), exclude=sender)
         addresses = [NodeAddress(each.id, host, each.port) for each in near if (host := packed_host(each.ip))]
-        return addresses[: max(0, room // TOLD_BYTES)]
+        return addresses[: max(0, room // REPORTED_BYTES)]
 
     def _key(self, raw: bytes) -> bytes:
         if not is_key(raw):

@@ -171,7 +171,7 @@ class Publisher:
             del self._publications[publication.topic]
         self._due.set()
         if self._task is None and not self._protocol.closed:
-            self._task = asyncio.get_running_loop().create_task(self._publish_for_ever())
+            self._task = asyncio.get_running_loop().create_task(self._publish_forever())
         return stored
 
     def _is_current(self, publication: Publication) -> bool:
@@ -223,7 +223,7 @@ class Publisher:
         await stores.ready
         return stores
 
-    async def _publish_for_ever(self) -> None:
+    async def _publish_forever(self) -> None:
         """Stores due records; sleeps until the next is due, or until a new one is published."""
         loop = asyncio.get_running_loop()
         while True:

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from meshwit.dht.keys import topic_fault
+from meshwit.dht.keys import topic_error
 from meshwit.dht.messages import encode_record
 from meshwit.dht.settings import RECORD_BYTES_MAX, SKEW_S, TTL_S_MAX
 from meshwit.ids import PeerId
-from meshwit.records import Record, Verifier, record_fault
+from meshwit.records import Record, Verifier, record_error
 
 
-class Validity:
+class RecordValidator:
     """Validates records; the clock returns Unix time."""
 
     def __init__(self, verify: Verifier, admits: Callable[[PeerId], bool], clock: Callable[[], float]) -> None:
@@ -22,14 +22,14 @@ class Validity:
     def fault(self, record: Record, level: int) -> str:
         """The reason why a record is invalid; empty if it is valid. The signature comes last, as it costs most."""
         return (
-            topic_fault(record.topic, record.owner, level)
+            topic_error(record.topic, record.owner, level)
             or ("too long" if len(encode_record(record)) > RECORD_BYTES_MAX else "")
-            or self.age_fault(record)
+            or self.lifetime_error(record)
             or ("" if self._admits(record.owner) else "its owner is not a member")
-            or record_fault(record, self._verify)
+            or record_error(record, self._verify)
         )
 
-    def age_fault(self, record: Record) -> str:
+    def lifetime_error(self, record: Record) -> str:
         """Why the lifetime is invalid (expired or too long); empty if valid."""
         now = self._clock()
         if record.expires_at < now - SKEW_S:

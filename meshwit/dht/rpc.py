@@ -103,7 +103,7 @@ class RetryingProtocol(RPCProtocol):  # type: ignore[misc]
         self.begin(node, request, answered)
         return future
 
-    def take_answer(self, sender: bytes, datagram: bytes) -> Contact | None:
+    def handle_response(self, sender: bytes, datagram: bytes) -> Contact | None:
         """Handle a response; return the queried node, or None if unsolicited. Raises MalformedError."""
         message_id = datagram[1:HEAD_BYTES]
         call = self._outstanding.get(message_id)

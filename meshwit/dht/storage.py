@@ -19,7 +19,7 @@ from kademlia.storage import IStorage
 
 from meshwit.dht.keys import Key
 from meshwit.dht.messages import Stored, StoreReply, encode_record
-from meshwit.dht.record_validity import Validity
+from meshwit.dht.record_validity import RecordValidator
 from meshwit.dht.settings import DirectorySettings
 from meshwit.ids import PeerId
 from meshwit.records import Record
@@ -50,7 +50,7 @@ class StoredRecord(NamedTuple):
 class RecordStorage(IStorage):  # type: ignore[misc]
     """Records by key and owner; it replaces `ForgetfulStorage`, which keeps anything for a week."""
 
-    def __init__(self, node_id: bytes, validity: Validity, settings: DirectorySettings) -> None:
+    def __init__(self, node_id: bytes, validity: RecordValidator, settings: DirectorySettings) -> None:
         self._node_id = node_id
         self._distance_from = int.from_bytes(node_id)
         self._validity = validity
@@ -94,7 +94,7 @@ class RecordStorage(IStorage):  # type: ignore[misc]
     def chosen(self, key: Key, salt: int) -> list[StoredRecord]:
         """The live records under a key, in an order that depends on the salt, which makes the choice fair."""
         mark = (salt & (2**64 - 1)).to_bytes(8)
-        entries = [each for each in self._keys.get(key, {}).values() if not self._validity.age_fault(each.record)]
+        entries = [each for each in self._keys.get(key, {}).values() if not self._validity.lifetime_error(each.record)]
         return sorted(entries, key=lambda each: _hash(mark, each.record.owner))
 
     def keys(self) -> list[Key]:
@@ -111,7 +111,7 @@ class RecordStorage(IStorage):  # type: ignore[misc]
             (key, owner)
             for key, owners in self._keys.items()
             for owner, entry in owners.items()
-            if self._validity.age_fault(entry.record)
+            if self._validity.lifetime_error(entry.record)
         ]
         for key, owner in old:
             self._drop(key, owner)

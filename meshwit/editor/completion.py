@@ -16,9 +16,9 @@ from lsprotocol.types import (
     TextEdit,
 )
 
-from meshwit.editor.cursor import CursorPlace, TextCursor, cursor_after
+from meshwit.editor.cursor import CursorContext, TextCursor, cursor_after
 from meshwit.editor.descriptions import job_form
-from meshwit.editor.positions import Places
+from meshwit.editor.positions import PositionMap
 from meshwit.editor.script_names import ScriptNames
 from meshwit.lang.check.argument_fitting import signature
 from meshwit.lang.offer import Activity, Form, Offer, Parameter, Role, Shape
@@ -28,11 +28,11 @@ from meshwit.lang.types import ScriptType
 _STAND_IN = "_"
 
 
-def completions(places: Places, offset: int, offer: Offer) -> list[CompletionItem]:
+def completions(places: PositionMap, offset: int, offer: Offer) -> list[CompletionItem]:
     """The names valid at an offset. The editor filters them by what is typed."""
     text = places.text
     cursor = cursor_after(text[:offset])
-    if cursor.place is CursorPlace.FREE:
+    if cursor.place is CursorContext.FREE:
         return []
     start = cursor.start
     names = _names_around(text, offset, cursor, offer)
@@ -94,19 +94,19 @@ def _members(owner: ScriptType | None) -> Iterator[CompletionItem]:
 def _words(cursor: TextCursor, names: ScriptNames, offset: int) -> Iterator[CompletionItem]:
     """The names that begin a statement or a value. Those of the script come first."""
     offer = names.offer
-    if cursor.place is CursorPlace.JOB:
+    if cursor.place is CursorContext.JOB:
         yield CompletionItem("Job", kind=CompletionItemKind.Keyword)
         return
-    for name, type in offer.types.items() if cursor.place in (CursorPlace.TYPE, CursorPlace.STATEMENT) else ():
+    for name, type in offer.types.items() if cursor.place in (CursorContext.TYPE, CursorContext.STATEMENT) else ():
         yield CompletionItem(name, kind=CompletionItemKind.Class, detail=type.literal_forms or None)
-    if cursor.place is CursorPlace.TYPE:
+    if cursor.place is CursorContext.TYPE:
         return
     for name, variable in names.visible_at(offset).items():
         yield CompletionItem(name, kind=CompletionItemKind.Variable, detail=variable.type, sort_text=f" {name}")
     for name, job in names.jobs.items():
         form = job_form(job, offer)
         yield CompletionItem(name, kind=CompletionItemKind.Function, detail=signature(name, form), sort_text=f" {name}")
-    in_value = cursor.place is CursorPlace.VALUE
+    in_value = cursor.place is CursorContext.VALUE
     for name, activity in offer.activities.items():
         if _gives_value(activity) if in_value else activity.effect or not _gives_value(activity):
             yield _of_activity(name, activity)

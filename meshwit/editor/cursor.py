@@ -10,7 +10,7 @@ from meshwit.lang.syntax.parser import DEFAULT_LIMITS
 from meshwit.lang.syntax.tokens import CONSTANT, END, NAME, tokenize
 
 
-class CursorPlace(enum.Enum):
+class CursorContext(enum.Enum):
     """What is valid at the cursor."""
 
     STATEMENT = enum.auto()
@@ -34,7 +34,7 @@ class TextCursor(NamedTuple):
         closers: the brackets that would complete the statement.
     """
 
-    place: CursorPlace
+    place: CursorContext
     start: int
     of_value: bool = False
     call: tuple[str, int] | None = None
@@ -50,7 +50,7 @@ def cursor_after(before: str) -> TextCursor:
     tokens = tokenize(before, DEFAULT_LIMITS)
     for fault in tokens.diagnostics:
         if fault.code == "WIT115" or (fault.code in ("WIT111", "WIT116") and "\n" not in before[fault.span[0] :]):
-            return TextCursor(CursorPlace.FREE, len(before))
+            return TextCursor(CursorContext.FREE, len(before))
     kinds = tokens.kinds[: tokens.kinds.index(END)]
     touches = bool(kinds) and tokens.ends[len(kinds) - 1] == len(before)
     first = _name_before(kinds, len(kinds)) if touches else len(kinds)
@@ -89,14 +89,16 @@ def _opened(kinds: list[str]) -> list[tuple[int, int]]:
     return opened
 
 
-def _place(kinds: list[str], opened: list[int]) -> CursorPlace:
+def _place(kinds: list[str], opened: list[int]) -> CursorContext:
     """What may follow these tokens."""
     previous = kinds[-1] if kinds else ""
     if not opened:
-        return CursorPlace.FREE if previous == ":" else CursorPlace.JOB
+        return CursorContext.FREE if previous == ":" else CursorContext.JOB
     if len(opened) == 1 and kinds[opened[0]] == "(":  # the head of a job
-        return {"(": CursorPlace.TYPE, ",": CursorPlace.TYPE, "=": CursorPlace.VALUE}.get(previous, CursorPlace.FREE)
+        return {"(": CursorContext.TYPE, ",": CursorContext.TYPE, "=": CursorContext.VALUE}.get(
+            previous, CursorContext.FREE
+        )
     if kinds[opened[-1]] == "{":
         statement = previous in (";", "{", "}")
-        return CursorPlace.STATEMENT if statement else CursorPlace.FREE if previous == ":" else CursorPlace.VALUE
-    return CursorPlace.VALUE
+        return CursorContext.STATEMENT if statement else CursorContext.FREE if previous == ":" else CursorContext.VALUE
+    return CursorContext.VALUE

@@ -21,7 +21,7 @@ _CODECS = {
 """Each encoding's Python name and bytes per code unit."""
 
 
-class Places:
+class PositionMap:
     """Position mapping for one document, in the negotiated encoding."""
 
     def __init__(self, text: str, encoding: PositionEncodingKind | str | None = None) -> None:

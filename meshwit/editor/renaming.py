@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 from meshwit.editor.script_names import ScriptNames
-from meshwit.lang.check.checker import find_faults
+from meshwit.lang.check.checker import find_diagnostics
 from meshwit.lang.check.scope import Variable
 from meshwit.lang.syntax import tree
 from meshwit.lang.syntax.parser import DEFAULT_LIMITS
@@ -24,8 +24,8 @@ def renamed(names: ScriptNames, offset: int, name: str) -> list[Span]:
     text = names.text
     for start, end in reversed(spans):
         text = f"{text[:start]}{name}{text[end:]}"
-    before = Counter(fault.code for fault in find_faults(names.text, names.offer))
-    for fault in find_faults(text, names.offer):
+    before = Counter(fault.code for fault in find_diagnostics(names.text, names.offer))
+    for fault in find_diagnostics(text, names.offer):
         if not before[fault.code]:
             raise ValueError(fault.message)
         before[fault.code] -= 1

@@ -54,9 +54,9 @@ class ScriptNames:
             self.jobs.setdefault(job.name.text, job)
         parameters: dict[str, dict[str, Variable]] = {}
         for job in file.jobs:
-            checker = _NotingJobChecker(offer, self.jobs, Findings(DEFAULT_LIMITS.diagnostics), sound=not faults)
+            checker = _RecordingJobChecker(offer, self.jobs, Findings(DEFAULT_LIMITS.diagnostics), sound=not faults)
             checker.job(job)
-            assert isinstance(checker.expressions, _NotingChecker)
+            assert isinstance(checker.expressions, _RecordingChecker)
             self.types |= checker.expressions.types
             self.meanings |= checker.expressions.uses
             self.meanings |= {one.span: one for one in checker.scopes.variables}
@@ -114,7 +114,7 @@ class ScriptNames:
         return found
 
 
-class _NotingChecker(ExpressionChecker):
+class _RecordingChecker(ExpressionChecker):
     """Checks expressions, recording their types and variables."""
 
     def __init__(self, offer: Offer, jobs: ScriptJobs, findings: Findings, *, sound: bool) -> None:
@@ -142,10 +142,10 @@ class _NotingChecker(ExpressionChecker):
         return found
 
 
-class _NotingJobChecker(JobChecker):
+class _RecordingJobChecker(JobChecker):
     """Checks a job with the recording checker."""
 
-    expression_checker = _NotingChecker
+    expression_checker = _RecordingChecker
 
 
 def _nodes(node: msgspec.Struct) -> Iterator[msgspec.Struct]:

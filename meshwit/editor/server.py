@@ -19,10 +19,10 @@ from pygls.lsp.server import LanguageServer
 
 from meshwit.editor.completion import completions, signatures
 from meshwit.editor.descriptions import described
-from meshwit.editor.positions import Places
+from meshwit.editor.positions import PositionMap
 from meshwit.editor.renaming import renamed
 from meshwit.editor.script_names import Meaning, ScriptNames
-from meshwit.lang.check.checker import find_faults
+from meshwit.lang.check.checker import find_diagnostics
 from meshwit.lang.check.scope import Variable
 from meshwit.lang.diagnostics import Diagnostic, ScriptError, Severity
 from meshwit.lang.offer import Activity
@@ -44,11 +44,11 @@ Explain: TypeAlias = Callable[[list[Diagnostic]], list[Diagnostic]]
 def serve(registry: Registry, requests: BinaryIO, answers: BinaryIO, explain: Explain = list) -> None:
     """Serve an editor until it exits. `explain` adds slower-to-compute details to errors."""
     server = LanguageServer("meshwit", __version__, text_document_sync_kind=lsp.TextDocumentSyncKind.Full)
-    _Answers(server, registry, explain)
+    _RequestHandlers(server, registry, explain)
     server.start_io(requests, answers)
 
 
-class _Answers:
+class _RequestHandlers:
     """One handler method per request type."""
 
     def __init__(self, server: LanguageServer, registry: Registry, explain: Explain) -> None:
@@ -64,11 +64,11 @@ class _Answers:
         self._answer(
             lsp.TEXT_DOCUMENT_SIGNATURE_HELP, self.signed, lsp.SignatureHelpOptions(trigger_characters=["(", ","])
         )
-        self._answer(lsp.TEXT_DOCUMENT_HOVER, self.hovered)
+        self._answer(lsp.TEXT_DOCUMENT_HOVER, self.handle_hover)
         self._answer(lsp.TEXT_DOCUMENT_DEFINITION, self.defined)
-        self._answer(lsp.TEXT_DOCUMENT_REFERENCES, self.referred)
+        self._answer(lsp.TEXT_DOCUMENT_REFERENCES, self.find_references)
         self._answer(lsp.TEXT_DOCUMENT_RENAME, self.renamed, lsp.RenameOptions(prepare_provider=True))
-        self._answer(lsp.TEXT_DOCUMENT_PREPARE_RENAME, self.renamable)
+        self._answer(lsp.TEXT_DOCUMENT_PREPARE_RENAME, self.prepare_rename)
         self._answer(lsp.TEXT_DOCUMENT_FORMATTING, self.formatted)
         self._answer(lsp.TEXT_DOCUMENT_DOCUMENT_SYMBOL, self.outlined)
 
@@ -77,12 +77,12 @@ class _Answers:
         # pygls sets attributes on it, which bound methods forbid
         self.server.feature(request, options)(functools.partial(method))
 
-    def places(self, uri: str) -> Places:
+    def places(self, uri: str) -> PositionMap:
         """A document's text and position mapping."""
         workspace = self.server.workspace
-        return Places(workspace.get_text_document(uri).source, workspace.position_encoding)
+        return PositionMap(workspace.get_text_document(uri).source, workspace.position_encoding)
 
-    def named(self, uri: str, position: lsp.Position) -> tuple[Places, tree.Span, Meaning] | None:
+    def named(self, uri: str, position: lsp.Position) -> tuple[PositionMap, tree.Span, Meaning] | None:
         """The name at a position, with its meaning."""
         places = self.places(uri)
         found = self.names(places.text).at(places.offset(position))
@@ -110,13 +110,13 @@ class _Answers:
 
     async def _tell_faults(self, uri: str, version: int | None) -> None:
         places = self.places(uri)
-        faults = find_faults(places.text, self.offer)
+        faults = find_diagnostics(places.text, self.offer)
         self._publish(uri, version, places, faults)
         explained = await asyncio.to_thread(self.explain, faults)
         if explained != faults and self._is_latest(uri, version):
             self._publish(uri, version, places, explained)
 
-    def _publish(self, uri: str, version: int | None, places: Places, faults: list[Diagnostic]) -> None:
+    def _publish(self, uri: str, version: int | None, places: PositionMap, faults: list[Diagnostic]) -> None:
         shown = [_shown(fault, places) for fault in faults]
         self.server.text_document_publish_diagnostics(lsp.PublishDiagnosticsParams(uri, shown, version))
 
@@ -132,7 +132,7 @@ class _Answers:
         places = self.places(params.text_document.uri)
         return signatures(places.text, places.offset(params.position), self.offer)
 
-    def hovered(self, params: lsp.HoverParams) -> lsp.Hover | None:
+    def handle_hover(self, params: lsp.HoverParams) -> lsp.Hover | None:
         """Hover text for a name."""
         if (found := self.named(params.text_document.uri, params.position)) is None:
             return None
@@ -166,7 +166,7 @@ class _Answers:
         start = lsp.Position(line, 0)
         return lsp.Location(Path(file).as_uri(), lsp.Range(start, start)) if file else None
 
-    def referred(self, params: lsp.ReferenceParams) -> list[lsp.Location]:
+    def find_references(self, params: lsp.ReferenceParams) -> list[lsp.Location]:
         """All uses of a name."""
         if (found := self.named(params.text_document.uri, params.position)) is None:
             return []
@@ -174,7 +174,7 @@ class _Answers:
         spans = self.names(places.text).uses(meaning)
         return [lsp.Location(params.text_document.uri, places.range(span)) for span in spans]
 
-    def renamable(self, params: lsp.PrepareRenameParams) -> lsp.Range | None:
+    def prepare_rename(self, params: lsp.PrepareRenameParams) -> lsp.Range | None:
         """The name at a position, if the script declares it."""
         found = self.named(params.text_document.uri, params.position)
         return found[0].range(found[1]) if found and isinstance(found[2], Variable | tree.JobNode) else None
@@ -209,7 +209,7 @@ class _Answers:
         ]
 
 
-def _shown(fault: Diagnostic, places: Places) -> lsp.Diagnostic:
+def _shown(fault: Diagnostic, places: PositionMap) -> lsp.Diagnostic:
     """Convert to an editor diagnostic, folding the fix into its single message."""
     text = "\n".join(filter(None, (fault.message, fault.label, fault.help)))
     tags = [lsp.DiagnosticTag.Unnecessary] if fault.code in _UNUSED else None

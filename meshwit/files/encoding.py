@@ -55,7 +55,7 @@ def decode_text(data: bytes, encoding: str, what: str) -> str:
             text = data.decode(kind)
         except UnicodeDecodeError as reason:
             fault = reason
-            if kind == "utf-8" and len(kinds) > 1 and (mixed := _of_two(data, kinds[1], what)):
+            if kind == "utf-8" and len(kinds) > 1 and (mixed := _decode_mixed(data, kinds[1], what)):
                 return mixed
         except UnicodeError as reason:  # UTF-16 and others without the mark that they need
             raise ValueError(f"{what} is not {encoding} text: {reason}") from None
@@ -71,7 +71,7 @@ def decode_text(data: bytes, encoding: str, what: str) -> str:
     raise ValueError(f"{what} is not {' or '.join(encodings)} text: {place}{way_out}")
 
 
-def _of_two(data: bytes, other: str, what: str) -> str:
+def _decode_mixed(data: bytes, other: str, what: str) -> str:
     """Decode mostly UTF-8 bytes mixed with another encoding, and add a note; empty if they are not such a mix."""
     known = data.decode("utf-8", "ignore")
     letters = len(known) - len(known.encode("ascii", "ignore"))

@@ -52,7 +52,7 @@ class WrittenFiles:
         """True if the path is a user file that differs from the blob."""
         return self._is_unknown(path) and not holds(path, blob)
 
-    def is_own_copy(self, path: Path, blob: Blob) -> bool:
+    def is_user_copy(self, path: Path, blob: Blob) -> bool:
         """True if the path is a user file identical to the blob. It must not be recorded as written."""
         return self._is_unknown(path) and holds(path, blob)
 

@@ -16,7 +16,7 @@ from meshwit.gossip.members import KnownMember
 from meshwit.gossip.messages import NUMBER_MAX, GossipRecord, VersionNote, from_wire, raw_of, to_wire
 from meshwit.gossip.shared_state import SharedState
 from meshwit.ids import PeerId
-from meshwit.records import Record, Signer, Verifier, record_fault, signed_record
+from meshwit.records import Record, Signer, Verifier, record_error, signed_record
 
 MEMBER: Final = "member"
 SHARED_PREFIXES: Final = ("mesh:", "expel:")
@@ -170,7 +170,7 @@ class RecordStore:
         return []
 
     def _is_valid(self, record: Record, sender: PeerId) -> bool:
-        fault = record_fault(record, self._verify)
+        fault = record_error(record, self._verify)
         if fault:
             self.state.misbehaved(sender, f"a record {record.topic!r} of {record.owner}: {fault}")
         return not fault
@@ -186,7 +186,7 @@ class RecordStore:
         unused topic."""
         if not self._is_valid(record, sender):
             return
-        if self._is_by_double(record):
+        if self._is_key_duplicated(record):
             self.state.misbehaved(self.state.me, "another device publishes in the name of this one")
             if now < self._reclaim_at:
                 return  # each would answer the other at once, for ever
@@ -197,7 +197,7 @@ class RecordStore:
         elif record.payload and len(self.own) < self.state.config.owner_topics_max:
             self.publish(record.topic, b"", now, above=record.version)
 
-    def _is_by_double(self, record: Record) -> bool:
+    def _is_key_duplicated(self, record: Record) -> bool:
         """True if another process with the same key runs now: records from after the start of this one keep coming.
 
         A few such records can also come from an earlier run, if the clock was set back since.

@@ -18,6 +18,6 @@ def type_name(error: BaseException) -> str:
     return kind.__qualname__ if builtin else f"{kind.__module__}.{kind.__qualname__}"
 
 
-def fault_message(type: str, message: str) -> str:
+def exception_message(type: str, message: str) -> str:
     """The message of an exception with this class."""
     return message if type in SELF_EXPLAINING else f"{type}: {message}"

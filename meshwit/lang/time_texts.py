@@ -17,7 +17,7 @@ _SPAN: Final = re.compile(r"(-)?(?:(\d+)\.)?(\d+):(\d{1,2})(?::(\d{1,2})(?:\.(\d
 _READING: Final = re.compile(r"(\d{1,15}(?::\d\d){0,2})(?:[.,](\d{1,15}))?")
 
 
-def moment_of(text: str) -> datetime.datetime:
+def parse_datetime(text: str) -> datetime.datetime:
     """Parse `2026-01-31 18:00` or `2026/01/31`. Raises ValueError."""
     return datetime.datetime.fromisoformat(text.replace("/", "-"))
 
@@ -36,7 +36,7 @@ def parse_span(text: str) -> datetime.timedelta:
     return -span if found[1] else span
 
 
-def span_in(text: str) -> datetime.timedelta | None:
+def try_parse_span(text: str) -> datetime.timedelta | None:
     """Parse a time span such as `6:05` or `-1.06:05:00`; None if invalid."""
     try:
         return parse_span(text) if ":" in text else None
@@ -61,7 +61,7 @@ class Reading(NamedTuple):
         return len(self.parts) > 1
 
 
-def reading_in(text: str) -> Reading | None:
+def parse_reading(text: str) -> Reading | None:
     """Parse a reading; None if invalid."""
     found = _READING.fullmatch(text)
     return None if found is None else Reading(tuple(map(int, found[1].split(":"))), found[2] or "")

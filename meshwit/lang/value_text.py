@@ -33,7 +33,7 @@ class _Entry(NamedTuple):
     value: object
 
 
-class TellsText(Protocol):
+class FormatsValues(Protocol):
     """The part of a script type that formats its values."""
 
     name: str
@@ -46,7 +46,7 @@ class TellsText(Protocol):
 TextOf: TypeAlias = Callable[[Any], str]
 """Formats values whose script type cannot be inferred from their Python class."""
 
-TYPES_OF_RECORDS: dict[type, TellsText] = {}
+TYPES_OF_RECORDS: dict[type, FormatsValues] = {}
 """Script types by the Python class of their values, for messages about records of controllers."""
 
 
@@ -84,7 +84,7 @@ def _label(value: object) -> str:
     return value.label if isinstance(value, Blob) else _own_text(value)
 
 
-def quote_text(value: object, kind: TellsText | None = None) -> str:
+def quote_text(value: object, kind: FormatsValues | None = None) -> str:
     """The text of a value inside a collection or tuple, where strings have quotes. Raises ValueError."""
     if isinstance(value, str):
         escaped = value.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n").replace("\t", "\\t")

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from meshwit.peer.control.api import Finding
-from meshwit.peer.mesh.clock_differences import ClockDifferences, lasting
+from meshwit.peer.mesh.clock_differences import ClockDifferences, format_duration
 from meshwit.peer.mesh.lan.interfaces import Interface, InterfaceKind, reachable_addresses
 from meshwit.peer.mesh.notices import Notices
 from meshwit.peer.system.full_disk import FullDisk, full_disk
@@ -57,7 +57,7 @@ class DeviceEvents:
         self._host: str | None = None
         self._full: FullDisk | None = None
 
-    def look_at_clocks(self, others: Mapping[str, float]) -> None:
+    def check_clocks(self, others: Mapping[str, float]) -> None:
         """Distinguish sleep from a clock change (both make the wall clock jump), and report a wrong clock.
 
         Args:
@@ -66,15 +66,15 @@ class DeviceEvents:
         (clock, wall), self._looked_at = self._looked_at, (self._clock(), self._wall())
         passed_s = self._looked_at[0] - clock
         if passed_s > SLEPT_S:
-            self._happened("slept", f"this device slept for {lasting(passed_s)}")
+            self._happened("slept", f"this device slept for {format_duration(passed_s)}")
         if abs(self._looked_at[1] - wall - passed_s) > STEPPED_S:
             was, now = _hour(wall + passed_s), _hour(self._looked_at[1])
             self._happened("clock set", f"the clock of this device was set from {was} to {now}")
 
         wrong = self._clocks.look(others, self._looked_at[1], self._looked_at[0])
-        self._notices.stand("clock", wrong)
+        self._notices.set_notice("clock", wrong)
 
-    def look_at_network(self, interfaces: Iterable[Interface]) -> None:
+    def check_network(self, interfaces: Iterable[Interface]) -> None:
         """Report an address change, network loss, or a VPN capturing local traffic."""
         found = list(interfaces)
         host = next((each for each in reachable_addresses(found) if not ipaddress.ip_address(each).is_loopback), "")
@@ -82,8 +82,8 @@ class DeviceEvents:
         if before is not None and host != before:
             lost = "this device has no network connection: plug in its cable, or switch on Wi-Fi"
             self._happened("moved", f"this device has the address {host} now" if host else lost)
-        vpn = vpn_in_the_way(found)
-        self._notices.stand(
+        vpn = interfering_vpn(found)
+        self._notices.set_notice(
             "vpn",
             Finding(
                 state="fail",
@@ -95,10 +95,10 @@ class DeviceEvents:
             else None,
         )
 
-    def look_at_connections(self, unlinked: Sequence[str], port: int) -> None:
+    def check_connections(self, unlinked: Sequence[str], port: int) -> None:
         """Report live members that are not connected, and so cannot share work."""
         names = ", ".join(unlinked[:NAMES_SHOWN_MAX]) + (", …" if len(unlinked) > NAMES_SHOWN_MAX else "")
-        self._notices.stand(
+        self._notices.set_notice(
             "unlinked",
             Finding(
                 state="fail",
@@ -110,10 +110,10 @@ class DeviceEvents:
             else None,
         )
 
-    async def look_at_disk(self) -> None:
+    async def check_disk(self) -> None:
         """Report a full disk."""
         self._full = await asyncio.to_thread(self._full_disk)
-        self._notices.stand("disk", Finding(state="fail", **self._full._asdict()) if self._full else None)
+        self._notices.set_notice("disk", Finding(state="fail", **self._full._asdict()) if self._full else None)
 
     def _full_disk(self) -> FullDisk | None:
         try:
@@ -126,7 +126,7 @@ class DeviceEvents:
         self._notices.happened(kind, text, _hour(self._wall()))
 
 
-def vpn_in_the_way(interfaces: Iterable[Interface]) -> str:
+def interfering_vpn(interfaces: Iterable[Interface]) -> str:
     """The name of a VPN through which this device would reach others of its own network; empty if there is none."""
     found = list(interfaces)
     vpns = {host: each.name for each in found if each.kind is InterfaceKind.VPN for host in each.hosts}

@@ -24,7 +24,7 @@ from meshwit.peer.mesh.member_contact import MemberContact
 from meshwit.peer.mesh.own_member import OwnMember
 from meshwit.peer.mesh.profile import LoadProfile
 from meshwit.peer.mesh.saved_state import load_state, save_state
-from meshwit.plugins.packages import ControllerPackage, package_of, version_told
+from meshwit.plugins.packages import ControllerPackage, advertised_version, package_of
 
 LOOK_EVERY_S: Final = 3.0
 """Load polling interval. Lower costs an idle peer CPU; higher makes the published load staler."""
@@ -96,9 +96,9 @@ class DeviceWatch:
         packages = self._engine.registry.packages
         for look in itertools.count(1):
             self._look_at_load(await asyncio.to_thread(probe_load))  # each system call waits for busy threads
-            await self._events.look_at_disk()
+            await self._events.check_disk()
             await asyncio.sleep(LOOK_EVERY_S)
-            if look % LOOKS_PER_LOOK_AT_PACKAGES == 0 and look_at_packages(self._own, packages):
+            if look % LOOKS_PER_LOOK_AT_PACKAGES == 0 and refresh_packages(self._own, packages):
                 self._contact.publish(profile.MEMBER, profile.encode(self._own.profile))
 
     async def _watch_addresses(self) -> None:
@@ -107,10 +107,10 @@ class DeviceWatch:
         while True:
             await asyncio.sleep(ADDRESSES_EVERY_S)
             interfaces = await asyncio.to_thread(current_interfaces)
-            self._events.look_at_clocks(self._contact.clocks())
-            self._events.look_at_network(interfaces)
-            self._events.look_at_connections(self._contact.unlinked(), self._own.profile.port)
-            if look_at_addresses(self._own, interfaces):
+            self._events.check_clocks(self._contact.clocks())
+            self._events.check_network(interfaces)
+            self._events.check_connections(self._contact.unlinked(), self._own.profile.port)
+            if refresh_addresses(self._own, interfaces):
                 self._contact.publish(profile.MEMBER, profile.encode(self._own.profile))
             if (hosts := own_hosts()) != before and hosts:
                 before = hosts
@@ -140,7 +140,7 @@ class DeviceWatch:
         self._contact.publish_load(found, asyncio.get_running_loop().time())
 
 
-def look_at_addresses(own: OwnMember, interfaces: Iterable[Interface]) -> bool:
+def refresh_addresses(own: OwnMember, interfaces: Iterable[Interface]) -> bool:
     """Update the addresses in this peer's member record; True if they changed."""
     hosts = tuple(reachable_addresses(interfaces))[: profile.ADDRESSES_MAX]
     if hosts == own.profile.addresses:
@@ -149,9 +149,9 @@ def look_at_addresses(own: OwnMember, interfaces: Iterable[Interface]) -> bool:
     return True
 
 
-def look_at_packages(own: OwnMember, packages: Mapping[str, ControllerPackage]) -> bool:
+def refresh_packages(own: OwnMember, packages: Mapping[str, ControllerPackage]) -> bool:
     """Record controllers replaced since loading in this peer's member record; True if it changed."""
-    told = {name: version_told(package) for name, package in packages.items() if name != meshwit.__name__}
+    told = {name: advertised_version(package) for name, package in packages.items() if name != meshwit.__name__}
     before = own.profile.controllers
     controllers = {reference: told.get(package_of(reference), version) for reference, version in before.items()}
     if controllers == before:

@@ -49,7 +49,7 @@ from meshwit.peer.replication.safety import Safety
 from meshwit.peer.system.home import PROMISED_FOLDER
 from meshwit.peer.system.spare_memory import MAPPED_BYTES_MIN
 from meshwit.peer.wire.frames import Channel, FrameTarget
-from meshwit.plugins.packages import change_among
+from meshwit.plugins.packages import first_package_change
 from meshwit.plugins.registry import Registry, controller_versions
 from meshwit.system import SYSTEM
 
@@ -202,7 +202,7 @@ class JobEngine:
             wall=time.time,
             functions=settings.functions,
             allow_pickle=settings.allow_pickle,
-            package_change=lambda controllers: change_among(controllers, self._packages),
+            package_change=lambda controllers: first_package_change(controllers, self._packages),
         )
         self.services = JobServices(device, self.mesh)
         stack.push_async_callback(self.services.close)

@@ -137,7 +137,7 @@ class MeshPeer:
                 self._parts = parts
                 if not self._options.for_command:
                     parts.spawn(self._interrupted_jobs(parts, profile.folder).run())
-                    parts.spawn(self._follow_installs(parts, profile.folder))
+                    parts.spawn(self._watch_installs(parts, profile.folder))
                 if not self._is_ready:
                     self._is_ready = True
                     ready(self)
@@ -153,13 +153,13 @@ class MeshPeer:
         self._event_feed.tell("merged", f"joined {self._merged.membership.mesh_name}, which was made at the same time")
         return self._merged.addresses
 
-    async def _follow_installs(self, parts: Parts, folder: Path) -> None:
+    async def _watch_installs(self, parts: Parts, folder: Path) -> None:
         """Restart when idle if the installed controllers differ from the loaded ones."""
         watch, services = InstallWatch(parts.jobs.engine.registry.packages), parts.jobs.engine.services
         while SYSTEM.can_exec:
             await asyncio.sleep(INSTALLS_EVERY_S)
             changes = "" if services.busy_jobs else await asyncio.to_thread(watch.look)
-            if changes and not services.busy_jobs and not self.irreplaceable_for():
+            if changes and not services.busy_jobs and not self.count_dependent_jobs():
                 self._event_feed.tell("installed", f"{changes}: restarting to use it")
                 self.starts_again = parts.jobs.refuses = True
                 runtime_file.write(folder, runtime_file.starting())  # before a client is refused: it then asks again
@@ -168,7 +168,7 @@ class MeshPeer:
 
     def _interrupted_jobs(self, parts: Parts, folder: Path) -> InterruptedJobs:
         name = parts.name_of(parts.me)
-        return InterruptedJobs(parts.jobs, name, parts.contact.most_are_here, self._event_feed.tell, folder)
+        return InterruptedJobs(parts.jobs, name, parts.contact.most_are_online, self._event_feed.tell, folder)
 
     def _expelled(self, mesh: str) -> None:
         hint = "it can only come back as a new device: meshwit leave, then meshwit up"
@@ -195,12 +195,12 @@ class MeshPeer:
                 return
             await asyncio.sleep(MEET_EVERY_S)
 
-    def irreplaceable_for(self) -> int:
+    def count_dependent_jobs(self) -> int:
         """Count the streams and jobs that need this peer: those it leads that no standby could resume, and finished
         ones whose outcome or records it is still sending."""
         jobs = self.parts.jobs
         alone = sum(not jobs.known_jobs.is_followed(job.id) for job in jobs.engine.leader_service.jobs)
-        return alone + jobs.known_jobs.closing_count + jobs.untold
+        return alone + jobs.known_jobs.closing_count + jobs.undelivered
 
     def end(self, fault: UpError | None = None) -> None:
         """Stop the peer; `run` raises the error, if any."""
@@ -259,7 +259,7 @@ class MeshPeer:
         """Check this device and its network for reasons why devices do not find each other."""
         parts = self.parts
         found = await diagnose(parts.home.folder, self.mesh(), self.peers(), parts.discovery.instance)
-        return [*found, *parts.notices.lately()]
+        return [*found, *parts.notices.recent_events()]
 
     # --- commands ----------------------------------------------------------------------------------------------------
 

@@ -30,13 +30,13 @@ from meshwit.ids import PeerId, short
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.options import UpOptions
 from meshwit.peer.device_events import DeviceEvents
-from meshwit.peer.device_watch import DeviceWatch, look_at_addresses
+from meshwit.peer.device_watch import DeviceWatch, refresh_addresses
 from meshwit.peer.jobs.job_requests import JobRequests
 from meshwit.peer.mesh import benchmark_queue, job_news
 from meshwit.peer.mesh import profile as topics
 from meshwit.peer.mesh.address_book import AddressBookFile
 from meshwit.peer.mesh.benchmark_service import BenchmarkService
-from meshwit.peer.mesh.complaints import Complaints
+from meshwit.peer.mesh.complaints import ProtocolViolations
 from meshwit.peer.mesh.directory_advertiser import WIDE, Advertiser, offers
 from meshwit.peer.mesh.event_feed import EventFeed
 from meshwit.peer.mesh.gossip_service import GossipService, MemberEvent
@@ -123,7 +123,7 @@ class Parts:
         self._loop = asyncio.get_running_loop()
         self._tasks: set[asyncio.Task[object]] = set()
         self._closed = False
-        self.complaints = Complaints(lambda peer, why: self._show("misbehaved", peer, why))
+        self.complaints = ProtocolViolations(lambda peer, why: self._show("misbehaved", peer, why))
         self.notices = Notices(
             self.me, event_feed.tell, self.name_of, keeper.renew_key_when_leaving, self.complaints.add, self._loop.time
         )  # fmt: skip
@@ -193,7 +193,7 @@ class Parts:
         self.links.on_join = self.admissions.serve
         self.datagrams.on_datagram(DatagramKind.DIRECTORY, self.directory.received)
         self.keeper.on_change.append(self._membership_changed)
-        look_at_addresses(self._own, current_interfaces())
+        refresh_addresses(self._own, current_interfaces())
         self.contact.begin(self, self._own.profile)
         self.persons.begin()
         if self.me in self.keeper.membership.expelled:  # expelled during startup
@@ -206,7 +206,7 @@ class Parts:
         advertiser = Advertiser(self.me, self.directory, self.listening_at, self._offers)
         own = self.device_watch.run(), self._save_experience(), self.benchmark_service.run()
         of_mesh = self.mesh_merger.run(), self.contact.note_presence(), advertiser.run()
-        for work in (*of_mesh, *own, release_memory(lambda: self.jobs.is_busy or self.jobs.untold > 0)):
+        for work in (*of_mesh, *own, release_memory(lambda: self.jobs.is_busy or self.jobs.undelivered > 0)):
             self.spawn(work)
 
     def goodbye(self) -> None:
@@ -412,7 +412,7 @@ class Parts:
         self._expelled = frozenset(membership.expelled)
         for peer, link in list(self.links.links.items()):
             if self.keeper.admits(link.info.chain, link.info.key):
-                self.links.unkeep(peer)
+                self.links.stop_redialing(peer)
                 link.close("expelled")
         self.gossip_service.run(lambda gossip, now: gossip.recheck(now))
 

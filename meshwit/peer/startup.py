@@ -118,7 +118,7 @@ async def running_parts(
             place = await search.enter()
             keeper.adopt(msgspec.structs.replace(place.membership, open=options.open))
             prompt.say(place.told)
-            await search.ask_whose(place)
+            await search.confirm_ownership(place)
         called = member_name(name, place.membership.name, saved.freed_name)
         try:
             own.profile = await asyncio.to_thread(member_profile, options, called, device_id(home.folder), keeper.chain)

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from meshwit.files.written_files import WrittenFiles
 from meshwit.plugins.context import Context
-from meshwit.plugins.natural_order import by_number
+from meshwit.plugins.natural_order import natural_key
 from meshwit.plugins.owned_files import composed, inside
 
 FOUND_MAX = 100_000
@@ -98,7 +98,7 @@ def _hints(pattern: str, root: Path, paths: list[str], in_other_case: list[str])
         )
     if apart := next((path for path in paths if composed(path) != path), ""):
         yield f"{apart} has decomposed accents, as Macs write them: `Text.Normalize` makes it equal a typed name"
-    late = next((pair for pair in pairwise(paths) if by_number(pair[0]) > by_number(pair[1])), None)
+    late = next((pair for pair in pairwise(paths) if natural_key(pair[0]) > natural_key(pair[1])), None)
     if late is not None:
         yield (
             f"paths are in alphabetical order: {late[0]} comes before {late[1]}; Transform.Sort(path in "
@@ -111,7 +111,7 @@ def _missing_choice(pattern: str, root: Path) -> str:
     for one in _paths_in(pattern) if _CHOICE.search(pattern) else ():
         folders = "/".join(takewhile(lambda part: not {*part} & {*"*?["}, _pattern_parts(one)[:-1]))
         with suppress(ValueError):  # more choices than anybody types
-            for folder in () if os.path.isdir(root / folders) else _choices(folders):
+            for folder in () if os.path.isdir(root / folders) else _expand_braces(folders):
                 spellings = folder, unicodedata.normalize("NFD", folder)
                 if not _CHOICE.search(folder) and not any(os.path.isdir(root / each) for each in spellings):
                     return folder
@@ -128,7 +128,7 @@ def _pattern_parts(pattern: str) -> list[str]:
 
 
 @lru_cache(maxsize=64)
-def _choices(part: str) -> tuple[str, ...]:
+def _expand_braces(part: str) -> tuple[str, ...]:
     """Expand `{a,b}` in a pattern part, keeping the literal too, since names may contain braces. Raises ValueError."""
     found = [part]
     pending = [part]
@@ -232,7 +232,7 @@ class _Walk:
         self._looked_at += len(entries)
         if self._looked_at > LOOKED_AT_MAX:
             raise ValueError(f"the pattern examines more than {LOOKED_AT_MAX:,} names: make it narrower")
-        choices = _choices(composed(part))
+        choices = _expand_braces(composed(part))
         found = [entry for entry in entries if _is_text(entry.name) and _matches(entry.name, choices)]
         if "[" in part and len(found) > 1 and any(entry.name == part for entry in found):
             self.in_two_ways.append(part)

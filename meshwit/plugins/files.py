@@ -79,7 +79,7 @@ class Files(Controller):
         named = media_type_of(path)
         if named != blob.media_type and named.startswith("image/") and blob.media_type.startswith("image/"):
             print(f'"{path}" holds {blob.media_type} despite its name: `Image.Save` converts an image')
-        return save(context, path, blob, lambda file, was: _spare(file, path, blob, was))
+        return save(context, path, blob, lambda file, was: _preserve_original(file, path, blob, was))
 
     @activity(local=True, effect=True)
     def WriteText(self, context: Context, path: String, text: String, encoding: String = "utf-8") -> String:
@@ -145,10 +145,10 @@ class Files(Controller):
         return re.split(r"[/\\]", path.rstrip("/\\"))[-1]
 
 
-def _spare(file: Path, path: str, blob: Blob, was: Replaced) -> bool:
+def _preserve_original(file: Path, path: str, blob: Blob, was: Replaced) -> bool:
     """Preserve a camera photo or video, or warn that it is replaced; see `owned_files.Spare`."""
     keeps = was is not Replaced.RESULT
     if blob.media_type.startswith("image/"):
         return is_installed("PIL") and photos.spare_photo(file, path, blob, was, keeps=keeps)
-    is_film = blob.media_type.startswith("video/") and is_installed("av")
-    return is_film and films.spare_film(file, path, blob, was, keeps=keeps)
+    is_video = blob.media_type.startswith("video/") and is_installed("av")
+    return is_video and films.spare_film(file, path, blob, was, keeps=keeps)

@@ -34,7 +34,7 @@ def copy(context: Context, path: str, target: str) -> str:
     if context.led_on and there.is_file() and filecmp.cmp(there, source, shallow=False):
         return shown_path(context, there)
     with _new_file(context, source, target) as file:
-        _fill(source, file)
+        _copy_atomically(source, file)
     return shown_path(context, file)
 
 
@@ -67,7 +67,7 @@ def move(context: Context, path: str, target: str) -> str:
         except OSError as reason:
             if reason.errno != errno.EXDEV:
                 raise
-            _fill(source, file)
+            _copy_atomically(source, file)
             source.unlink()
     return shown_path(context, file)
 
@@ -119,7 +119,7 @@ def _new_file(context: Context, source: Path, target: str) -> Iterator[Path]:
         print(f'"{sidecar}" has the ratings and edits of "{shown_path(context, source)}", and needs a call of its own')
 
 
-def _fill(source: Path, file: Path) -> None:
+def _copy_atomically(source: Path, file: Path) -> None:
     """Copy a file, naming the copy only once it is complete."""
 
     def name(part: Path, file: Path) -> None:

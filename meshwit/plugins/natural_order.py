@@ -20,7 +20,7 @@ _AMOUNT: Final = lazy_pattern(_LIMIT + r"([-+]?[0-9]+(?:[.,](?P<fraction>[0-9]+)
 Key = list[tuple[str, Any, str]]
 
 
-def by_number(text: str) -> Key:
+def natural_key(text: str) -> Key:
     """A string's sort key. Strings that differ only in leading zeros sort lexically."""
     if _WHOLE.fullmatch(text):
         return _by_value(text)
@@ -35,16 +35,16 @@ def key_for(texts: Iterable[str]) -> Callable[[str], Key]:
     found = [_NUMBER.fullmatch(text) or _AMOUNT.fullmatch(text) for text in texts if not _MISSING.fullmatch(text)]
     units = {each["unit"] if each else None for each in found}
     if len(units) != 1 or None in units:
-        return by_number
+        return natural_key
     fractions = {each["fraction"] or "" for each in found if each}
     are_versions = len({*map(len, fractions)}) > 1 and any(each[1:].endswith("0") for each in fractions)
     are_measured = units == {"%"} or any(each[0][0] in "<≤>≥" for each in found if each)
-    return by_number if are_versions and not are_measured else _as_number
+    return natural_key if are_versions and not are_measured else _as_number
 
 
 def _as_number(text: str) -> Key:
     if _MISSING.fullmatch(text):
-        return by_number(text) if text else []
+        return natural_key(text) if text else []
     amount = _AMOUNT.fullmatch(text)
     if text[0] in "<≤>≥":  # a measurement limit sorts just before or after its number
         limit = Decimal(amount[1].replace(",", ".") if amount else text[1:].strip())

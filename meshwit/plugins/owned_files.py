@@ -155,7 +155,7 @@ def _is_picture_or_film(file: Path) -> bool:
     return media_type_of(file.name).startswith(("image/", "video/"))
 
 
-def spare_camera_file(file: Path, path: str, kind: str, *, is_other: bool, keeps: bool) -> None:
+def preserve_camera_file(file: Path, path: str, kind: str, *, is_other: bool, keeps: bool) -> None:
     """Gives a photo or film from a camera another name before it is replaced, and prints that. Raises OSError.
 
     Args:

@@ -79,7 +79,7 @@ def installed_packages(points: Iterable[metadata.EntryPoint] | None = None) -> d
     return found
 
 
-def change_of(package: ControllerPackage) -> str:
+def describe_change(package: ControllerPackage) -> str:
     """Describe how an installed package has changed; empty if it has not."""
     now = _present(package)
     if now is None:
@@ -90,7 +90,7 @@ def change_of(package: ControllerPackage) -> str:
     return f"{now.distribution} {now.version} was installed since this peer started {started}: restart the peer"
 
 
-def version_told(package: ControllerPackage) -> str:
+def advertised_version(package: ControllerPackage) -> str:
     """The package version that a peer advertises. If the package was replaced, this is a message that matches no
     version, so peers of all releases exclude this one and show it as the reason."""
     now = _present(package)
@@ -106,10 +106,10 @@ def _present(package: ControllerPackage) -> ControllerPackage | None:
         return None
 
 
-def change_among(references: Iterable[str], packages: Mapping[str, ControllerPackage]) -> str:
+def first_package_change(references: Iterable[str], packages: Mapping[str, ControllerPackage]) -> str:
     """Describe the first change among these controllers' packages; empty if none."""
     found = (packages.get(package) for package in dict.fromkeys(map(package_of, references)))
-    return next(filter(None, (change_of(package) for package in found if package is not None)), "")
+    return next(filter(None, (describe_change(package) for package in found if package is not None)), "")
 
 
 def _read(distribution: metadata.Distribution) -> ControllerPackage:

@@ -58,11 +58,11 @@ def controllers_in(wheel: Path) -> list[str]:
     """The controllers that a wheel provides, as `module:class`."""
     points = ConfigParser(delimiters=("=",), interpolation=None)
     points.optionxform = str  # type: ignore[assignment,method-assign]
-    points.read_string(_about(wheel, "entry_points.txt"))
+    points.read_string(_read_metadata(wheel, "entry_points.txt"))
     return [value.strip() for _, value in points.items(GROUP)] if points.has_section(GROUP) else []
 
 
-def _about(wheel: Path, name: str) -> str:
+def _read_metadata(wheel: Path, name: str) -> str:
     """Read a wheel's metadata file; empty if missing."""
     with zipfile.ZipFile(wheel) as archive:
         found = [each for each in archive.namelist() if each.endswith(f".dist-info/{name}")]
@@ -74,13 +74,13 @@ def install_wheel(name: str, data: bytes) -> None:
     with tempfile.TemporaryDirectory() as folder:
         wheel = Path(folder) / name
         wheel.write_bytes(data)
-        try_out(wheel)
+        verify_wheel(wheel)
         _install("--no-deps", "--force-reinstall", str(wheel))
 
 
-def try_out(wheel: Path) -> None:
+def verify_wheel(wheel: Path) -> None:
     """Install what a wheel depends on, and load its controllers as if it were installed. Raises InstallError."""
-    needed = message_from_string(_about(wheel, "METADATA")).get_all("Requires-Dist", [])
+    needed = message_from_string(_read_metadata(wheel, "METADATA")).get_all("Requires-Dist", [])
     _install_dependencies(needed)
     with tempfile.TemporaryDirectory() as folder:
         with zipfile.ZipFile(wheel) as archive:

@@ -8,7 +8,7 @@ import uuid
 from collections.abc import Sequence
 from typing import Any, Final
 
-from meshwit.codec import Buffer, Codec, CodecError
+from meshwit.codec import Buffer, Codec, CodecError, EncodedValue
 
 MARSHAL_VERSION: Final = 2
 """Newer versions write references to objects that occur twice, so that equal values could give different bytes."""
@@ -20,11 +20,11 @@ class PlainCodec(Codec):
     def __init__(self) -> None:
         super().__init__([])
 
-    def encode_with_blobs(self, value: Any) -> tuple[bytes, list[memoryview], list[tuple[str, int]]]:
+    def encode_with_blobs(self, value: Any) -> EncodedValue:
         try:
-            return b"p" + marshal.dumps(value, MARSHAL_VERSION), [], []
+            return EncodedValue(b"p" + marshal.dumps(value, MARSHAL_VERSION), [], [])
         except ValueError:
-            return b"w" + marshal.dumps(_wrapped(value), MARSHAL_VERSION), [], []
+            return EncodedValue(b"w" + marshal.dumps(_wrapped(value), MARSHAL_VERSION), [], [])
 
     def decode(self, header: Buffer, buffers: Sequence[Buffer] = ()) -> Any:
         try:

@@ -17,6 +17,7 @@ from meshwit.peer.jobs.replicated_jobs import ReplicatedJobs
 from meshwit.peer.leader.effects import Effect, PrepareStep, RunInline, WorkerReport
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.leader_service import LeaderService
+from meshwit.peer.leader.process.leader_proxy import LeaderProxy, ScriptLeader
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.leader.script.journal import Answer
 from meshwit.peer.protocol.replication import Term
@@ -47,6 +48,7 @@ class WatchedLeaderService(LeaderService):
         recorded = super().perform(job, effects, report)
         self._calls += 1
         if self._calls % CALLS_PER_CHECK == 0:
+            assert not isinstance(job.leader, LeaderProxy)
             self._watch.check_core(self.me, job.leader.check)
         return recorded
 
@@ -82,7 +84,8 @@ class WatchedReplicatedJobs(ReplicatedJobs):
             raise CannotLeadError("has no controller")
         return super().check_leadable(spec)
 
-    def _add_job(self, spec: JobSpec, leader: JobLeader, roots: tuple[Path, ...], term: Term) -> RunningJob:
+    def _add_job(self, spec: JobSpec, leader: ScriptLeader, roots: tuple[Path, ...], term: Term) -> RunningJob:
+        assert isinstance(leader, JobLeader)
         self._watch.leads(self._me, spec, term, leader)
         return super()._add_job(spec, leader, roots, term)
 

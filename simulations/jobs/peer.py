@@ -17,6 +17,7 @@ from meshwit.peer.jobs.job_peers import JobPeers
 from meshwit.peer.jobs.job_services import JobServices
 from meshwit.peer.jobs.replicated_jobs import ReplicatedJobs
 from meshwit.peer.leader.leader_service import LeaderService
+from meshwit.peer.leader.process.leader_proxy import LeaderProxy
 from meshwit.peer.mesh import profile
 from meshwit.peer.mesh.gossip_service import MemberEvent
 from meshwit.peer.mesh.lan.sightings import Sighting
@@ -184,6 +185,7 @@ class JobsPeer:
         for check in (self.replication.core.check, self.services.worker_service.host.check):
             self.mesh.watch.check_core(self.me, check)
         for job in self.leader_service.jobs:
+            assert not isinstance(job.leader, LeaderProxy)
             self.mesh.watch.check_core(self.me, job.leader.check)
 
     def leftovers(self) -> dict[str, int]:

@@ -10,7 +10,7 @@ import pytest
 from meshwit.bench import probe_crew, probes
 from meshwit.bench.disk_probe import SIZES, probe_disk
 from meshwit.bench.fingerprint import Hardware, cpu_model, hardware
-from meshwit.bench.probe_crew import ProbeCrew, sum_rounds
+from meshwit.bench.probe_crew import ProbePool, sum_rounds
 from meshwit.bench.probe_process import Compute, Copy
 from meshwit.bench.probe_workload import Mix, copy_rounds, unit_rounds
 from meshwit.bench.probes import copy_bytes, measure, others_share
@@ -49,7 +49,7 @@ def test_without_processes_one_core_stands_for_all(tmp_path, monkeypatch):
 
 
 def test_processes_measure_together_and_end():
-    with ProbeCrew(2, 60.0) as crew:
+    with ProbePool(2, 60.0) as crew:
         pids = [process.pid for process in crew._processes]
         assert [len(rates) for rates in crew.run(BRIEF)] == [2, 2]
         assert len(crew.run(BRIEF, 1)) == 1
@@ -60,9 +60,9 @@ def test_processes_measure_together_and_end():
 
 def test_a_crew_whose_time_is_up_ends():
     """Every wait has a time limit, however long a process takes."""
-    with pytest.raises(OSError, match="exited or timed out before it answered"), ProbeCrew(1, 0.0):
+    with pytest.raises(OSError, match="exited or timed out before it answered"), ProbePool(1, 0.0):
         pass
-    with ProbeCrew(1, 60.0) as crew:
+    with ProbePool(1, 60.0) as crew:
         crew._kill()
         with pytest.raises(OSError, match=r"."):
             crew.run(BRIEF)
@@ -70,7 +70,7 @@ def test_a_crew_whose_time_is_up_ends():
 
 @pytest.mark.parametrize("module", ["this", "no_such_module_at_all"])
 def test_a_process_that_is_something_else(module):
-    with pytest.raises(OSError, match="benchmark process"), ProbeCrew(1, 60.0, module):
+    with pytest.raises(OSError, match="benchmark process"), ProbePool(1, 60.0, module):
         pass
 
 

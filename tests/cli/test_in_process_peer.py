@@ -27,7 +27,7 @@ from meshwit.bench.scores import Measured
 from meshwit.cli.exit_codes import ExitCode
 from meshwit.cli.hosting import in_process_peer
 from meshwit.cli.hosting.in_process_peer import ensure_peer, member_folder
-from meshwit.cli.hosting.peer_thread import NobodyAsks
+from meshwit.cli.hosting.peer_thread import NullPrompt
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.options import UpError, UpOptions
 from meshwit.peer.control.runtime_file import RuntimeFile
@@ -399,6 +399,6 @@ def test_what_cannot_start_is_told_and_the_command_goes_on(tmp_path, monkeypatch
 
 def test_a_profile_that_is_named_must_be_a_members(tmp_path):
     """Or a membership that ends at the wrong moment would make this device join, or found, another mesh."""
-    peer = MeshPeer(UpOptions(home=tmp_path), NobodyAsks(), profile="1")
+    peer = MeshPeer(UpOptions(home=tmp_path), NullPrompt(), profile="1")
     with pytest.raises(UpError, match="not in a mesh"):
         asyncio.run(peer.run(lambda _: None))

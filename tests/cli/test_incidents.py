@@ -10,7 +10,7 @@ import pytest
 from meshwit import events
 from meshwit.cli.output.incidents import Incidents
 from meshwit.cli.output.plain_progress import PlainProgress
-from meshwit.cli.output.watching import Silence
+from meshwit.cli.output.watching import QuietWatcher
 from meshwit.incidents import SHOWN_MAX
 from meshwit.lang.control import Failure
 from meshwit.peer.protocol.software import unlike
@@ -33,7 +33,7 @@ def failed(item: int, peer: str = "den", *, retried: bool = False) -> events.Ite
 
 
 def incidents(*told: events.JobEvent) -> Incidents:
-    noted = Incidents(Silence())
+    noted = Incidents(QuietWatcher())
     for event in told:
         noted(event)
     return noted

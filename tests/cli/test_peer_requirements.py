@@ -10,7 +10,7 @@ from click.testing import CliRunner
 
 from meshwit.cli.commands import peers as module
 from meshwit.cli.exit_codes import CommandError
-from meshwit.cli.output.peer_requirements import UNKNOWN, Capable, requirement_of
+from meshwit.cli.output.peer_requirements import UNKNOWN, Capable, parse_requirement_option
 from meshwit.cli.output.peer_texts import peer_lines
 from tests.fake_peer import DEN, OTTER, OTTO, FakePeer, ServedPeer
 
@@ -72,7 +72,7 @@ def test_nobody_can(peers):
 def test_what_is_no_requirement_is_told_with_its_place(text, place):
     """Before any peer is asked."""
     with pytest.raises(CommandError) as caught:
-        requirement_of(text)
+        parse_requirement_option(text)
 
     assert place in caught.value.message
     assert caught.value.hint
@@ -90,7 +90,9 @@ def test_a_live_view_of_it_there_is_not(peers):
 
 
 def test_a_narrow_terminal_keeps_the_note():
-    known = [Capable(requirement_of(WANTED), [DEN_CAN, OTTER_CANNOT]).noted(one) for one in (DEN_CAN, OTTER_CANNOT)]
+    known = [
+        Capable(parse_requirement_option(WANTED), [DEN_CAN, OTTER_CANNOT]).noted(one) for one in (DEN_CAN, OTTER_CANNOT)
+    ]
 
     assert peer_lines(known, 40, keep="note")[0].split()[-1] == "note"
     assert all(len(line) <= 40 for line in peer_lines(known, 40, keep="note"))

@@ -9,7 +9,7 @@ import pytest
 from rich.console import Console
 
 from meshwit.cli.hosting.up_table import LiveTable, other_meshes_text, pending_text, pending_texts, view_lines
-from meshwit.cli.output.columns import cut, laid_out, text_width
+from meshwit.cli.output.columns import cut, format_table, text_width
 from meshwit.cli.output.peer_texts import gpu_text, load_text, peer_lines, power_text, round_trip_text, seen_text
 from meshwit.peer.control.api import Finding, MeshEvent, MeshView, OfferView, PeerView, PendingView
 from tests.fake_peer import DEN, OTTER, OTTO
@@ -182,7 +182,7 @@ def test_cells():
 
 
 def test_columns_hold_wide_letters():
-    lines = laid_out(("name", "x"), [("日本", "1"), ("e\u0301a", "2")], right=("x",))
+    lines = format_table(("name", "x"), [("日本", "1"), ("e\u0301a", "2")], right=("x",))
 
     assert lines == ["name  x", "日本  1", "e\u0301a    2"]
     assert cut("日本語", 5) == "日本…"
@@ -191,5 +191,5 @@ def test_columns_hold_wide_letters():
 
 
 def test_columns_without_any_text_are_left_out():
-    assert laid_out(("a", "b", "c"), [("1", "", "3")]) == ["a  c", "1  3"]
+    assert format_table(("a", "b", "c"), [("1", "", "3")]) == ["a  c", "1  3"]
     assert peer_lines([]) != []

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from meshwit.client.packed_functions import tell_of_shared_state
+from meshwit.client.packed_functions import warn_shared_state
 
 PROGRAM = """
 import functools, random, sys, numpy as np, meshwit
@@ -124,9 +124,9 @@ with meshwit.Executor() as executor:
 
 def test_a_list_that_tasks_only_add_to_is_told(caplog):
     refused, seen = [], set()
-    tell_of_shared_state(lambda item: item in seen or seen.add(item))
+    warn_shared_state(lambda item: item in seen or seen.add(item))
     assert not caplog.text
-    tell_of_shared_state(lambda item: refused.append(item) if item < 0 else item)
+    warn_shared_state(lambda item: refused.append(item) if item < 0 else item)
     assert "adds to a copy of `refused`" in caplog.text
 
 
@@ -139,7 +139,7 @@ def test_a_dict_that_tasks_only_assign_into_is_told(caplog):
     def counted(item):
         totals[known[item]] += 1
 
-    tell_of_shared_state(cached)
+    warn_shared_state(cached)
     assert not caplog.text
-    tell_of_shared_state(counted)
+    warn_shared_state(counted)
     assert "adds to a copy of `totals`" in caplog.text

@@ -8,7 +8,7 @@ import umsgpack
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshwit.dht.keys import key_of, topic_fault, topic_of
+from meshwit.dht.keys import key_of, topic_error, topic_of
 from meshwit.dht.messages import (
     FindNode,
     FindValue,
@@ -85,6 +85,6 @@ def test_keys_differ_by_kind_name_and_level():
 
 def test_where_a_peer_is_only_that_peer_says():
     other = SimulatedKey("other").id
-    assert topic_fault(f"peer:{OWNER.id}", OWNER.id, 0) == ""
-    assert topic_fault(f"peer:{OWNER.id}", other, 0) != ""
-    assert topic_fault("peer:den", "den", 0) != ""
+    assert topic_error(f"peer:{OWNER.id}", OWNER.id, 0) == ""
+    assert topic_error(f"peer:{OWNER.id}", other, 0) != ""
+    assert topic_error("peer:den", "den", 0) != ""

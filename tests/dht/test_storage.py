@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from meshwit.dht.keys import key_of
-from meshwit.dht.record_validity import Validity
+from meshwit.dht.record_validity import RecordValidator
 from meshwit.dht.settings import DirectorySettings
 from meshwit.dht.storage import RecordStorage, StoreOutcome
 from meshwit.ids import id_bytes
@@ -28,7 +28,7 @@ class Clock:
 
 
 def storage(clock: Clock | None = None, me: bytes = ME, **settings: int) -> RecordStorage:
-    validity = Validity(verify, lambda peer: True, clock or Clock())
+    validity = RecordValidator(verify, lambda peer: True, clock or Clock())
     return RecordStorage(me, validity, DirectorySettings(**settings))
 
 

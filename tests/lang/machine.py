@@ -13,7 +13,16 @@ from meshwit.lang.program import Program
 from meshwit.lang.runtime.interpreter import Interpreter, InterpreterState
 from meshwit.lang.runtime.task_packing import pack
 from meshwit.lang.runtime.task_unpacking import load_task
-from meshwit.lang.runtime.wishes import CallWish, ItemFailure, Path, SleepWish, StepWish, Tracing, Wish, Withdrawal
+from meshwit.lang.runtime.wishes import (
+    CallCommand,
+    ItemFailure,
+    Path,
+    ScriptCommand,
+    SleepCommand,
+    StepCommand,
+    Tracing,
+    Withdrawal,
+)
 from meshwit.plugins import Controller, Int, String, activity
 from meshwit.plugins.collections import Collections
 from meshwit.plugins.grid import Grid
@@ -73,20 +82,20 @@ def main(body: str) -> Program:
     return compiled(f"Job:Main() {{ {body} }}")
 
 
-def answer(wish: Wish) -> Answer:
+def answer(command: ScriptCommand) -> Answer:
     """The answer that a peer would give; it depends only on the wish."""
     try:
-        if isinstance(wish, SleepWish):
+        if isinstance(command, SleepCommand):
             return Answer(None)
-        if isinstance(wish, StepWish):
-            task = load_task(pack(wish.task), wish.captured, OFFER, OFFER.implementation)
-            return Answer([task(item) for item in wish.items])
-        if wish.call.activity.name == "NewGuid":
-            return Answer(uuid.uuid5(uuid.NAMESPACE_OID, str(wish.path)))
-        function = OFFER.implementation(wish.call.activity.name, wish.call.form)
-        return Answer(function(*wish.arguments))
+        if isinstance(command, StepCommand):
+            task = load_task(pack(command.task), command.captured, OFFER, OFFER.implementation)
+            return Answer([task(item) for item in command.items])
+        if command.call.activity.name == "NewGuid":
+            return Answer(uuid.uuid5(uuid.NAMESPACE_OID, str(command.path)))
+        function = OFFER.implementation(command.call.activity.name, command.call.form)
+        return Answer(function(*command.arguments))
     except ValueError as reason:
-        return Answer(None, Failure(str(reason), wish.span))
+        return Answer(None, Failure(str(reason), command.span))
 
 
 class Machine:
@@ -109,7 +118,7 @@ class Machine:
     ) -> None:
         self.interpreter = Interpreter(program, next(iter(program.jobs)), arguments, limits=limits)
         self.known = known or {}
-        self.pending: dict[Path, Wish] = {}
+        self.pending: dict[Path, ScriptCommand] = {}
         self.paths: set[Path] = set()
         self.withdrawn: set[Path] = set()
         self.answered: list[Path] = []
@@ -154,16 +163,20 @@ class Machine:
     def answer_call(self, activity: str, *arguments: Any) -> None:
         """Answers the wish for this call."""
         self.answer(
-            next(wish.path for wish in self.calls() if (_name(wish), *wish.arguments) == (activity, *arguments))
+            next(
+                command.path
+                for command in self.calls()
+                if (_name(command), *command.arguments) == (activity, *arguments)
+            )
         )
 
-    def calls(self) -> list[CallWish]:
+    def calls(self) -> list[CallCommand]:
         """The calls that wait for an answer."""
-        return [wish for wish in self.pending.values() if isinstance(wish, CallWish)]
+        return [command for command in self.pending.values() if isinstance(command, CallCommand)]
 
     def asks(self) -> list[tuple[Any, ...]]:
         """The waiting calls as (activity, arguments...)."""
-        return [(_name(wish), *wish.arguments) for wish in self.calls()]
+        return [(_name(command), *command.arguments) for command in self.calls()]
 
     def run(self, order: random.Random | None = None) -> Ending:
         """Answers everything, in the order of asking or in a random order."""
@@ -189,5 +202,5 @@ class Machine:
             self.interpreter.resolve(path, given.value)
 
 
-def _name(wish: CallWish) -> str:
-    return wish.call.activity.name
+def _name(command: CallCommand) -> str:
+    return command.call.activity.name

@@ -4,14 +4,14 @@ import cProfile
 
 import pytest
 
-from meshwit.lang.check.checker import find_faults
+from meshwit.lang.check.checker import find_diagnostics
 from meshwit.plugins.discovery import installed
 
 
 def calls(text):
     offer = installed().offer
     with cProfile.Profile() as profile:
-        find_faults(text, offer)
+        find_diagnostics(text, offer)
     return sum(each.callcount for each in profile.getstats())
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from meshwit.lang.check.checker import find_faults
+from meshwit.lang.check.checker import find_diagnostics
 from meshwit.lang.hints import foreign_words
 from meshwit.lang.hints.foreign_forms import FORMS, ForeignForm
 from meshwit.plugins.discovery import installed
@@ -16,7 +16,7 @@ def faults(statement: str) -> list[str]:
     """The codes of the errors of a statement, or of a job beside the others."""
     inside, beside = ("", statement) if statement.startswith("Job:") else (statement, "")
     text = f"Job:Work(Int:n, IntCollection:xs)\n{{\n{inside}\n}}\n{beside}\n"
-    return [one.code for one in find_faults(text, OFFER) if one.severity.value == "error"]
+    return [one.code for one in find_diagnostics(text, OFFER) if one.severity.value == "error"]
 
 
 @pytest.mark.parametrize("form", FORMS, ids=lambda form: form.pattern.pattern)
@@ -106,7 +106,7 @@ def test_a_form_of_another_language_is_one_fault_that_names_it(line: str) -> Non
 def test_a_line_of_another_language_is_put_into_its_own_words(line: str, written: str) -> None:
     inside, beside = ("", line) if line.startswith("Job:") else (line, "")
     text = f"Job:Work(Int:n, IntCollection:xs)\n{{\n{inside}\n}}\n{beside}\n"
-    errors = [one for one in find_faults(text, OFFER) if one.severity.value == "error"]
+    errors = [one for one in find_diagnostics(text, OFFER) if one.severity.value == "error"]
     assert [one.help for one in errors if one.span[0] >= text.index(line)] == [f"write `{written}`"]
 
 
@@ -117,5 +117,5 @@ def test_texts_and_comments_are_in_no_language(line: str) -> None:
 
 @pytest.mark.parametrize("sign", ["×*", "÷/", "–-", "−-"])
 def test_signs_of_mathematics(sign: str) -> None:
-    (fault,) = find_faults(f"Job:Main() {{ Trace(6 {sign[0]} 3); }}", OFFER)
+    (fault,) = find_diagnostics(f"Job:Main() {{ Trace(6 {sign[0]} 3); }}", OFFER)
     assert fault.label == f"did you mean `{sign[1]}`?"

@@ -10,7 +10,7 @@ from machine import Ending, Machine, answer, compiled, main
 from meshwit.lang.limits import JobLimits
 from meshwit.lang.runtime.interpreter import Interpreter, InterpreterState
 from meshwit.lang.runtime.statement_compiler import STATEMENTS_AT_ONCE
-from meshwit.lang.runtime.wishes import SleepWish, StepWish
+from meshwit.lang.runtime.wishes import SleepCommand, StepCommand
 
 SQUARE = "Job:Square(Int:x) { Int:y = Work.Add(x, 0); Return(y * y % 97); }"
 SCRIPTS = {
@@ -266,7 +266,7 @@ def test_steps_of_branches_are_asked_for_at_once():
     machine = Machine(compiled(script("grids")))
     (first,) = machine.pending
     machine.answer(first)
-    assert [type(wish) for wish in machine.pending.values()] == [StepWish, StepWish]
+    assert [type(command) for command in machine.pending.values()] == [StepCommand, StepCommand]
 
 
 def test_later_branches_are_withdrawn_when_one_fails():
@@ -283,7 +283,7 @@ def test_later_branches_are_withdrawn_when_one_fails():
 
 def test_a_return_withdraws_what_else_runs():
     machine = Machine(main("Parallel.Invoke { If(Work.Add(1, 1) == 2) { Return(1); } Pause(1000); Pause(2000); }"))
-    assert [type(wish) for wish in list(machine.pending.values())[1:]] == [SleepWish, SleepWish]
+    assert [type(command) for command in list(machine.pending.values())[1:]] == [SleepCommand, SleepCommand]
     machine.answer_call("Work.Add", 1, 1)
     assert len(machine.withdrawn) == 2
     assert machine.ending() == Ending("completed", {}, [1], None)
@@ -488,7 +488,7 @@ def test_a_long_range_is_made_in_parts():
 
 def test_out_of_breath_only_where_it_stopped_early():
     interpreter = Machine(main("Int:n = Work.Add(1, 1);")).interpreter
-    assert not interpreter.out_of_breath
+    assert not interpreter.has_yielded
     assert not interpreter.ready
 
 
@@ -504,8 +504,8 @@ def test_an_ended_job_wants_nothing():
 def test_answers_are_functions_of_their_wishes():
     """The test driver itself: its answers do not depend on when it is asked."""
     machine = Machine(main("Int:a = Work.Add(3, 4); Trace(a);"))
-    (wish,) = machine.calls()
-    assert answer(wish) == answer(wish) == (7, None)
+    (command,) = machine.calls()
+    assert answer(command) == answer(command) == (7, None)
 
 
 # --- files -------------------------------------------------------------------------------------------------------

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from machine import OFFER
 
-from meshwit.lang.check.checker import find_faults
+from meshwit.lang.check.checker import find_diagnostics
 from meshwit.lang.hints.suggestions import did_you_mean
 from meshwit.lang.syntax.tokens import SourceLimits
 
@@ -32,7 +32,7 @@ def test_faults_that_are_not_reported_cost_no_suggestion(monkeypatch: pytest.Mon
     searched: list[Any] = []
     monkeypatch.setattr("meshwit.lang.check.findings.did_you_mean", lambda name, names: searched.append(name) or "")
     lines = "".join(f"Trace(a{line});\n" for line in range(3 * ERRORS_MAX))
-    found = find_faults(f"Job:Main()\n{{\n{lines}}}", OFFER)
+    found = find_diagnostics(f"Job:Main()\n{{\n{lines}}}", OFFER)
     assert [one.code for one in found] == ["WIT201"] * ERRORS_MAX + ["WIT153"]
     assert len(searched) <= ERRORS_MAX + 1
 
@@ -48,7 +48,7 @@ def test_unknown_activities_that_are_not_reported_cost_no_suggestion(monkeypatch
     monkeypatch.setattr(difflib, "SequenceMatcher", Matcher)
     names = [f"Trace{line}" for line in range(3 * ERRORS_MAX)]
     lines = "".join(f"{name}(1);\n" for name in names)
-    found = find_faults(f"Job:Main()\n{{\n{lines}}}", OFFER)
+    found = find_diagnostics(f"Job:Main()\n{{\n{lines}}}", OFFER)
     assert [one.code for one in found] == ["WIT203"] * ERRORS_MAX + ["WIT153"]
     assert {one.label for one in found[:-1]} == {"did you mean `Trace`?"}
     assert ERRORS_MAX <= sum(name.casefold() in searched for name in names) <= ERRORS_MAX + 1

@@ -36,8 +36,8 @@ def test_no_request_that_fits_the_description_makes_a_peer_fail(tmp_path):
         described = device.host.run([sys.executable, "-c", ASK, f"{address}/v1/openapi.json", runtime["token"]])
         document = json.loads(described)
         for ways in document["paths"].values():
-            for deed in ways.values():
-                for parameter in deed["parameters"]:
+            for action in ways.values():
+                for parameter in action["parameters"]:
                     if parameter["name"] == "job":
                         parameter["schema"] = {"type": "string", "enum": [job["id"], "no such job"]}
         (tmp_path / "api.json").write_text(json.dumps(document))

@@ -32,7 +32,7 @@ class Owner:
     def later(self, clock_s: float, wall_s: float) -> list[str]:
         self.now = [self.now[0] + clock_s, self.now[1] + wall_s]
         self.told.clear()
-        self.events.look_at_clocks({})
+        self.events.check_clocks({})
         return self.told
 
 
@@ -43,13 +43,13 @@ def test_sleep_and_a_clock_that_was_set_are_two_things(tmp_path):
     assert owner.later(1, 3601) == [owner.told[0]] and "clock" in owner.told[0]
     assert owner.later(1, -3600) == [owner.told[0]] and "clock" in owner.told[0]
     assert owner.later(1, 1) == []
-    assert len(owner.notices.lately()) == 2 and not owner.notices.standing()
+    assert len(owner.notices.recent_events()) == 2 and not owner.notices.standing()
 
 
 def test_a_device_that_moves_is_told_where_it_is(tmp_path):
     owner = Owner(tmp_path)
     for interfaces in ([CABLE], [CABLE, WIFI], [LOOPBACK], [WIFI]):
-        owner.events.look_at_network(interfaces)
+        owner.events.check_network(interfaces)
     assert ["no network" in text for text in owner.told] == [True, False]
     assert "192.168.1.9" in owner.told[1]
 
@@ -58,11 +58,11 @@ def test_a_full_disk_stands_until_there_is_room(tmp_path, monkeypatch):
     owner = Owner(tmp_path)
     monkeypatch.setattr(device_events, "FULL_BYTES", 2**80)
     for _ in range(2):
-        asyncio.run(owner.events.look_at_disk())
+        asyncio.run(owner.events.check_disk())
     assert len(owner.told) == 1 and "remove files" in owner.told[0]
     assert [each.state for each in owner.notices.standing()] == ["fail"]
     monkeypatch.setattr(device_events, "FULL_BYTES", 0)
-    asyncio.run(owner.events.look_at_disk())
+    asyncio.run(owner.events.check_disk())
     assert owner.notices.standing() == []
 
 
@@ -70,16 +70,16 @@ def test_a_full_disk_stands_until_there_is_room(tmp_path, monkeypatch):
 def test_a_vpn_is_named_only_if_it_takes_the_way_to_the_own_network(monkeypatch, leads_by, named):
     vpn = Interface("tun0", InterfaceKind.VPN, ("10.8.0.2/24",), "a VPN")
     monkeypatch.setattr(device_events, "_way_to", lambda host: leads_by)
-    assert device_events.vpn_in_the_way([CABLE, vpn]) == named
-    assert device_events.vpn_in_the_way([CABLE]) == ""
+    assert device_events.interfering_vpn([CABLE, vpn]) == named
+    assert device_events.interfering_vpn([CABLE]) == ""
 
 
 def test_members_that_are_alive_but_unused_are_named(tmp_path):
     owner = Owner(tmp_path)
     for _ in range(2):
-        owner.events.look_at_connections(["den", "attic"], 7723)
+        owner.events.check_connections(["den", "attic"], 7723)
     (text,) = owner.told
     assert "none to den, attic" in text and "TCP port 7723" in text
     assert owner.notices.standing()
-    owner.events.look_at_connections([], 7723)
+    owner.events.check_connections([], 7723)
     assert owner.notices.standing() == []

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from meshwit.peer.device_watch import look_at_packages
+from meshwit.peer.device_watch import refresh_packages
 from meshwit.peer.install_watch import InstallWatch
 from meshwit.peer.mesh.own_member import OwnMember
 from meshwit.peer.mesh.profile import MemberProfile
@@ -32,17 +32,17 @@ def test_a_replaced_controller_is_told_as_one_that_fits_no_job(tmp_path: Path, m
     install(tmp_path, "1.2")
     packages = installed_packages()
     own = OwnMember(MemberProfile("ash", b"", controllers={WEATHER: "1.2", IMAGES: "0.1.0"}))
-    assert not look_at_packages(own, packages)
+    assert not refresh_packages(own, packages)
 
     install(tmp_path, "1.4")
-    assert look_at_packages(own, packages)
+    assert refresh_packages(own, packages)
     assert own.profile.controllers == {WEATHER: "replaced by 1.4: restart the peer", IMAGES: "0.1.0"}
     for wanted in ("1.2", "1.4"):
         assert unlike({"w": own.profile.controllers[WEATHER]}, {"w": wanted})
-    assert not look_at_packages(own, packages)
+    assert not refresh_packages(own, packages)
 
     install(tmp_path, "1.2")
-    assert look_at_packages(own, packages)
+    assert refresh_packages(own, packages)
     assert own.profile.controllers[WEATHER] == "1.2"
 
 

@@ -21,7 +21,6 @@ from meshwit.peer.leader.steps import blob_origins
 from meshwit.peer.leader.steps.blob_origins import BlobOrigins
 from meshwit.peer.mesh.roster import Roster
 from meshwit.peer.system import memory_release
-from meshwit.system import SYSTEM
 from tests.peer.leader.leading import LedJob, grid
 from tests.peer.worker.small_engines import SmallMesh, Watched, registry, until
 
@@ -190,39 +189,14 @@ def test_of_blobs_the_makers_noted_last_are_remembered(monkeypatch):
     assert known.of_all([("3", 1), ("9", 1), ("2", 1), ("0", 1)]) == ["b", "a"]
 
 
-def test_memory_that_is_free_can_be_given_back():
-    SYSTEM.trim_heap()
-    assert memory_release.collect() >= 0
-
-
-def test_python_searches_large_collections_seldom_while_jobs_run(monkeypatch):
-    monkeypatch.setattr(memory_release, "TRIM_S", 0.001)
-    usual, busy, searches = gc.get_threshold(), [True], []
-    monkeypatch.setattr(memory_release, "collect", lambda: searches.append(busy[0]) or 0.0)
-
-    async def main() -> None:
-        trimmer = memory_release.MemoryTrimmer(lambda: busy[0])
-        trimmer.job_began()
-        assert gc.get_threshold() == usual  # this process is more than a peer
-        await asyncio.sleep(0.1)
-        assert searches == []  # the one job still runs
-        busy[0] = False
-        while not searches:
-            await asyncio.sleep(0.001)
-        assert searches and not any(searches)
-        trimmer.close()
-
-    asyncio.run(main())
-
-
 def test_an_idle_peer_frees_large_garbage_that_no_job_has_left(monkeypatch):
     class Ring(list):
         pass
 
     async def main():
-        watching = asyncio.create_task(memory_release.MemoryTrimmer(lambda: False).watch_growth())
+        watching = asyncio.create_task(memory_release.release_memory(lambda: False))
         await asyncio.sleep(0)
-        ring = Ring([b"x" * 3 * memory_release.GROWN_BYTES])
+        ring = Ring([b"x" * 12 * memory_release.GROWN_BYTES])
         ring.append(ring)
         gc.collect()  # now it is old, and waits for a full search
         freed = asyncio.Event()
@@ -231,5 +205,5 @@ def test_an_idle_peer_frees_large_garbage_that_no_job_has_left(monkeypatch):
         await asyncio.wait_for(freed.wait(), 30)
         watching.cancel()
 
-    monkeypatch.setattr(memory_release, "TRIM_S", 0.05)
+    monkeypatch.setattr(memory_release, "CHECK_S", 0.05)
     asyncio.run(main())

@@ -206,13 +206,13 @@ def test_a_restart_keeps_who_is_expected_back_and_when_they_were_last_seen(tmp_p
         before, (_, *away), after = time.time(), first.peer.peers(), time.time()
         assert {each.name for each in away} == {"bob", "cid"}
         assert all(before - parted <= each.seen_s <= after - met for each in away)
-        assert not first.peer.parts.contact.most_are_here(), "one of three leads no interrupted job on"
+        assert not first.peer.parts.contact.most_are_online(), "one of three leads no interrupted job on"
         await others[0].up(first)
-        await lab.until(first.peer.parts.contact.most_are_here, "two of three do")
+        await lab.until(first.peer.parts.contact.most_are_online, "two of three do")
         await others[0].down()
-        await lab.until(lambda: not first.peer.parts.contact.most_are_here(), "it is alone again")
+        await lab.until(lambda: not first.peer.parts.contact.most_are_online(), "it is alone again")
         await first.peer.expel("cid")
-        assert first.peer.parts.contact.most_are_here(), "nobody waits for an expelled device"
+        assert first.peer.parts.contact.most_are_online(), "nobody waits for an expelled device"
 
     in_a_lab(tmp_path, test)
 

@@ -49,7 +49,7 @@ def test_what_a_job_came_to_is_read_from_disk_once_its_values_are_forgotten(tmp_
             await until(lambda: job.job.leader.variables()["texts"] is None, "its values are dropped, a turn later")
             script, again = await engine.replicated.outcome(job.job.id)
             assert (script.text, again) == (SCRIPT, outcome)
-            assert engine.leader_service.explain(job.job, 3)
+            assert await engine.leader_service.explain(job.job, 3)
 
     asyncio.run(main())
 

@@ -19,7 +19,7 @@ SIZE = 32
 @pytest.fixture(scope="module")
 def blend(tmp_path_factory):
     path = tmp_path_factory.mktemp("blend") / "demo.blend"
-    blenders.ask_blender(None, "demo.build_demo_scene", path=str(path), frames=4, width=SIZE, height=SIZE, samples=2)
+    blenders.call_blender(None, "demo.build_demo_scene", path=str(path), frames=4, width=SIZE, height=SIZE, samples=2)
     return path
 
 
@@ -208,7 +208,7 @@ def test_arguments_out_of_range(blend, arguments, why):
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("kind", [Engine.WORKBENCH, Engine.EEVEE])
 def test_other_engines_draw_or_say_why_not(blend, kind):
-    if blenders.ask_blender(None, "engines.unusable", engine=kind.value):
+    if blenders.call_blender(None, "engines.unusable", engine=kind.value):
         with pytest.raises(RuntimeError, match="use Cycles"):
             engine.render(blend, FrameTask(1), kind)
     else:

@@ -11,7 +11,7 @@ from PIL import Image
 
 from meshwit.plugins.blender import blenders, engine
 from meshwit.plugins.blender.controller import Render
-from meshwit.plugins.blender.frame_places import FramePlaces
+from meshwit.plugins.blender.frame_places import FramePaths
 from meshwit.plugins.blender.projects import find_project
 from meshwit.plugins.blender.scene_archive import pack_scene, used_by
 from meshwit.plugins.blender.scenes import Scenes
@@ -211,7 +211,7 @@ def test_frames_go_where_the_variables_of_a_project_say(desk, home, output):
     scene = send(desk, blend, home)
     plan = desk("Render.Plan", scene)
     [file] = desk("Render.SceneFrame", scene, 1)
-    assert FramePlaces(blend.parent, plan.folders).place(file.folder, file.name).resolve() == expected
+    assert FramePaths(blend.parent, plan.folders).place(file.folder, file.name).resolve() == expected
     assert plan.names[0] == file.name
     assert project.template_of("//../renders/", blend) == "{project_root}/renders/"
 

@@ -55,7 +55,7 @@ def test_a_started_blender_corrects_the_stored_version(install):
     capabilities_after_restart()
     install("5.0.1")
     with pytest.raises(RuntimeError, match=r"Blender 4\.5\.3 was replaced by 5\.0\.1"):
-        blenders.ask_blender(None, "engines.probe")
+        blenders.call_blender(None, "engines.probe")
     assert blenders.blender_capabilities()["blender"] == "5.0.1"
 
 

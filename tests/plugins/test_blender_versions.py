@@ -13,10 +13,10 @@ import zstandard
 
 from meshwit.bench.requirements import parse_requirement
 from meshwit.plugins.blender import blend_file, blenders
-from meshwit.plugins.blender.blend_file import texts_in, version_of
+from meshwit.plugins.blender.blend_file import find_strings, version_of
 from meshwit.plugins.blender.blenders import Blender, blender_for
 from meshwit.plugins.blender.choice import requirement, versions_for
-from meshwit.plugins.blender.results import tell_of_versions
+from meshwit.plugins.blender.results import warn_mixed_versions
 from meshwit.plugins.blender.types import RenderResultValue
 
 HEADS = {
@@ -79,12 +79,12 @@ def test_texts_are_found_wherever_they_stand_in_a_file(tmp_path, monkeypatch, pa
     monkeypatch.setattr(blend_file, "_CHUNK_BYTES", 100)
     file = tmp_path / "shot.blend"
     file.write_bytes(packed(b"BLENDER-v304" + bytes(80) + b"//out/shot_" + bytes(300) + b"wood.png"))
-    assert texts_in([file], ["//out/", "wood.png", "secret.txt", ""]) == {"//out/", "wood.png"}
+    assert find_strings([file], ["//out/", "wood.png", "secret.txt", ""]) == {"//out/", "wood.png"}
 
 
 @pytest.mark.parametrize(("versions", "told"), [(["4.2", "", "4.2"], False), (["5.0", "4.2"], True)])
 def test_frames_of_several_versions_are_told(capsys, versions, told):
-    tell_of_versions([RenderResultValue(0, 1, None, 0, 0, 8, 8, blender=each) for each in versions])
+    warn_mixed_versions([RenderResultValue(0, 1, None, 0, 0, 8, 8, blender=each) for each in versions])
     assert ('Requires: "blender.4.2"' in capsys.readouterr().out) is told
 
 

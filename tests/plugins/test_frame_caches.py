@@ -16,7 +16,7 @@ from meshwit.plugins.blender.inside.file_names import cache_number
 from meshwit.plugins.blender.scene_archive import used_by
 from meshwit.plugins.blender.scene_types import CacheReadValue
 from meshwit.plugins.blender.scenes import Scenes, planned
-from meshwit.plugins.blender.stored_scenes import StoredScene, divided, store_whole, unpacked
+from meshwit.plugins.blender.stored_scenes import StoredScene, split_caches, store_whole, unpacked
 from tests.plugins.blender_scenes import changed, inside, new_scene, real_blender
 
 __all__ = ["real_blender"]
@@ -46,7 +46,7 @@ def test_a_device_needs_only_the_caches_of_its_frames(tmp_path, tmp_path_factory
     if used.unbaked:
         whole = store_whole(home / "shot.blend", used, artist.blobs)
         baked = artist("Render.Bake", whole.scene, files=whole.files)
-        stored = divided(StoredScene(baked, whole.files), artist.blobs, plan.reads)
+        stored = split_caches(StoredScene(baked, whole.files), artist.blobs, plan.reads)
     else:
         stored = store_whole(home / "shot.blend", used, artist.blobs, reads=plan.reads)
     shutil.rmtree(home)

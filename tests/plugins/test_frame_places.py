@@ -7,21 +7,21 @@ from pathlib import Path
 
 import pytest
 
-from meshwit.plugins.blender.frame_places import RECORD, FramePlaces, MadeFrames
+from meshwit.plugins.blender.frame_places import RECORD, FramePaths, RenderedFrames
 
 HOME = Path("/home/anna/shots")
 FOLDERS = ["//render/", "//..\\passes\\", "/srv/film/"]
 
 
 def test_files_lie_in_the_folders_of_the_scene():
-    places = FramePlaces(HOME, FOLDERS)
+    places = FramePaths(HOME, FOLDERS)
     assert places.place("//render/", "shot_0012.png") == HOME / "render/shot_0012.png"
     assert places.place("//..\\passes\\", "sub/raw0012.exr") == HOME / "../passes/sub/raw0012.exr"
     assert places.place("/srv/film/", "0012") == Path("/srv/film/0012")
 
 
 def test_another_folder_takes_all_of_them():
-    places = FramePlaces(HOME, FOLDERS, Path("/out"))
+    places = FramePaths(HOME, FOLDERS, Path("/out"))
     assert places.place("//render/", "shot_0012.png") == Path("/out/shot_0012.png")
     assert places.place("//..\\passes\\", "raw0012.exr") == Path("/out/passes/raw0012.exr")
 
@@ -29,7 +29,7 @@ def test_another_folder_takes_all_of_them():
 @pytest.mark.skipif(os.name == "nt", reason="there it is a folder")
 def test_a_folder_of_another_system_is_named_before_anything_is_rendered():
     with pytest.raises(ValueError, match=r"writes to C:\\renders\\, which is not a folder of this system"):
-        FramePlaces(HOME, ["C:\\renders\\"]).place("C:\\renders\\", "a_0001.png")
+        FramePaths(HOME, ["C:\\renders\\"]).place("C:\\renders\\", "a_0001.png")
 
 
 @pytest.mark.parametrize(
@@ -48,31 +48,31 @@ def test_a_folder_of_another_system_is_named_before_anything_is_rendered():
 )
 def test_attack_a_device_sends_files_for_other_places(folder, name):
     with pytest.raises(ValueError):  # noqa: PT011 - whatever it says
-        FramePlaces(HOME, FOLDERS).place(folder, name)
+        FramePaths(HOME, FOLDERS).place(folder, name)
 
 
 def test_frames_are_known_while_they_lie_there_and_come_from_the_same_scene(tmp_path):
     one, other = tmp_path / "1.png", tmp_path / "2.png"
     one.write_bytes(b"x")
     other.write_bytes(b"y")
-    MadeFrames(tmp_path, "scene").made(one)
-    assert MadeFrames(tmp_path, "scene").is_made(one)
-    assert not MadeFrames(tmp_path, "scene").is_made(other)
-    assert not MadeFrames(tmp_path, "changed scene").is_made(one)
+    RenderedFrames(tmp_path, "scene").made(one)
+    assert RenderedFrames(tmp_path, "scene").is_made(one)
+    assert not RenderedFrames(tmp_path, "scene").is_made(other)
+    assert not RenderedFrames(tmp_path, "changed scene").is_made(one)
     one.unlink()
-    assert not MadeFrames(tmp_path, "scene").is_made(one)
+    assert not RenderedFrames(tmp_path, "scene").is_made(one)
     (tmp_path / RECORD).write_text("{damaged")
-    assert not MadeFrames(tmp_path, "scene").is_made(other)
+    assert not RenderedFrames(tmp_path, "scene").is_made(other)
 
 
 def test_a_record_that_was_cut_off_loses_one_frame(tmp_path):
     frames = [tmp_path / f"{number}.png" for number in range(4)]
     for frame in frames:
         frame.write_bytes(b"x")
-    MadeFrames(tmp_path, "scene").made(frames[0])
-    MadeFrames(tmp_path, "scene").made(frames[1])
-    MadeFrames(tmp_path, "scene").made(frames[2])
+    RenderedFrames(tmp_path, "scene").made(frames[0])
+    RenderedFrames(tmp_path, "scene").made(frames[1])
+    RenderedFrames(tmp_path, "scene").made(frames[2])
     content = (tmp_path / RECORD).read_bytes()
     (tmp_path / RECORD).write_bytes(content[:-3])
-    MadeFrames(tmp_path, "scene").made(frames[3])
-    assert [MadeFrames(tmp_path, "scene").is_made(frame) for frame in frames] == [True, True, False, True]
+    RenderedFrames(tmp_path, "scene").made(frames[3])
+    assert [RenderedFrames(tmp_path, "scene").is_made(frame) for frame in frames] == [True, True, False, True]

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from meshwit.plugins.programs.open_program import OpenProgram, ProgramEndedError
-from meshwit.plugins.programs.places import ProgramPlaces, installed_commands
+from meshwit.plugins.programs.places import ProgramLocations, installed_commands
 from meshwit.plugins.programs.surveys import surveyed
 from meshwit.system import SYSTEM
 
@@ -79,7 +79,7 @@ def test_programs_are_found_on_the_path_in_usual_folders_from_steam_and_flatpak(
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setenv("PATH", str(on_path.parent))
     monkeypatch.delenv("PAINT", raising=False)
-    places = ProgramPlaces(
+    places = ProgramLocations(
         "paint", "PAINT", {"linux": ["~/opt/paint*/paint"]}, {"linux": "Paint/paint"}, "org.paint.Paint"
     )
     found = installed_commands(places)

@@ -16,7 +16,7 @@ from meshwit.peer.blobs.store import BlobStore
 from meshwit.plugins.blender import engine
 from meshwit.plugins.blender.blenders import close_blender
 from meshwit.plugins.blender.engine import FrameTask
-from meshwit.plugins.blender.scene_archive import named_beside, pack_scene, unpacked_scene, used_by
+from meshwit.plugins.blender.scene_archive import find_referenced_files, pack_scene, unpacked_scene, used_by
 from meshwit.plugins.blender.stored_scenes import APART_BYTES, store_whole, unpacked
 from tests.plugins.blender_scenes import add_lit_plane, changed, inside, new_scene, real_blender
 
@@ -179,4 +179,4 @@ def test_without_blender_files_travel_whose_names_stand_in_the_scene(tmp_path):
     blend = home / "shot.blend"
     named = b"//textures/wood.png\0//sea/sea_0001.png\0//skin.<UDIM>.png\0//out/shot_####"
     blend.write_bytes(b"BLENDER-v304REND" + named)
-    assert [each.relative_to(home).as_posix() for each in named_beside(blend)] == used
+    assert [each.relative_to(home).as_posix() for each in find_referenced_files(blend)] == used

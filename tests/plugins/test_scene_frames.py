@@ -10,7 +10,7 @@ from calling import Desk
 
 from meshwit.plugins.blender.blenders import installed_blenders
 from meshwit.plugins.blender.controller import Render
-from meshwit.plugins.blender.frame_places import FramePlaces
+from meshwit.plugins.blender.frame_places import FramePaths
 from meshwit.plugins.blender.scene_archive import pack_scene, used_by
 from meshwit.plugins.blender.scene_types import SceneFileValue, SceneSettingsValue
 from meshwit.plugins.blender.scenes import Scenes
@@ -58,7 +58,7 @@ def test_a_scene_gives_the_files_that_blender_writes_at_home(desk, tmp_path, mod
         pytest.skip(f"this Blender has no {lacks}")
     scene = desk.blobs.put_file(archive if pack_scene(home / "shot.blend", archive) else home / "shot.blend")
     plan = desk("Render.Plan", scene)
-    places = FramePlaces(home, plan.folders, blend="shot")
+    places = FramePaths(home, plan.folders, blend="shot")
     made = [desk("Render.SceneFrame", scene, frame) for frame in plan.frames]
     if plan.film:
         film = desk("Render.Film", scene, [files[0].content for files in made], 1)

@@ -16,7 +16,7 @@ import xlsxwriter
 from calling import Desk
 
 from meshwit.plugins.tables import Tables
-from meshwit.plugins.tables.column import Spelling
+from meshwit.plugins.tables.column import ValueFormat
 from meshwit.plugins.tables.texts import read_text
 from meshwit.plugins.tables.writing import cell_text, table_text
 
@@ -255,7 +255,7 @@ def test_any_text_comes_back_as_it_was(separator: str) -> None:
         names = [f"c{number}" for number in range(rng.randint(2, 5))]
         rows = [[random_cell(rng) for _ in names] for _ in range(rng.randint(1, 6))] + [["word"] * len(names)]
         text = table_text(names, rows, separator, ".")
-        read = read_text(text, "t", Spelling())
+        read = read_text(text, "t", ValueFormat())
         wanted = [
             [None if cell is None else cell_text(cell) for cell in row] for row in rows if any(map(is_there, row))
         ]
@@ -1091,11 +1091,11 @@ def test_times_that_a_workbook_holds_as_texts_are_told(desk, capsys):
     ids=["gaps in one column", "empty row", "column named #", "savetxt", "typographic minus"],
 )
 def test_tables_of_statistics_programs(text, values):
-    assert [row["y"] for row in read_text(text, "y.csv", Spelling())] == values
+    assert [row["y"] for row in read_text(text, "y.csv", ValueFormat())] == values
 
 
 def test_a_padded_number_of_an_inventory_is_told(capsys):
-    read_text("Inv,N\n1987.010,1\n1990.005,2\n", "inventory.csv", Spelling())
+    read_text("Inv,N\n1987.010,1\n1990.005,2\n", "inventory.csv", ValueFormat())
     assert '"1987.010" is read as 1987.01' in capsys.readouterr().out
 
 

@@ -15,7 +15,7 @@ from meshwit.plugins.image import load_image
 from meshwit.plugins.image.controller import Images
 from meshwit.plugins.video import encoding
 from meshwit.plugins.video.controller import Videos
-from meshwit.plugins.video.encoding import encode_film
+from meshwit.plugins.video.encoding import encode_video
 
 PHOTO = photo_file("flower.jpg")
 COUNT, WIDTH, HEIGHT = 13, 96, 64
@@ -73,12 +73,12 @@ def test_the_same_bytes_whatever_lay_in_memory_before(tmp_path):
     frames = [photo.crop((step, step // 2, step + 160, step // 2 + 96)).convert("RGB") for step in range(0, 96, 2)]
     made = set()
     for turn in range(12):
-        encode_film(
+        encode_video(
             ((str(number), each) for number, each in enumerate(frames)), tmp_path / "film.mp4", Fraction(24), 18
         )
         made.add((tmp_path / "film.mp4").read_bytes())
         larger = photo.crop((0, 0, 200 + 32 * turn, 160))
-        encode_film((("", larger) for _ in range(4)), tmp_path / "other.mp4", Fraction(24), 18)
+        encode_video((("", larger) for _ in range(4)), tmp_path / "other.mp4", Fraction(24), 18)
     assert len(made) == 1
 
 

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from meshwit.plugins.wheels import InstallError, built_wheel, controllers_in, try_out
+from meshwit.plugins.wheels import InstallError, built_wheel, controllers_in, verify_wheel
 
 BACKEND = """
 import zipfile
@@ -83,10 +83,10 @@ def test_a_package_is_loaded_before_it_replaces_anything(tmp_path: Path) -> None
             archive.writestr("weather-1.0.dist-info/METADATA", "Metadata-Version: 2.1\nName: weather\nVersion: 1.0\n")
             archive.writestr("weather-1.0.dist-info/entry_points.txt", "[meshwit.controllers]\nw = weather:Weather\n")
         if not fault:
-            try_out(wheel)
+            verify_wheel(wheel)
             continue
         with pytest.raises(InstallError, match=re.escape(fault)):
-            try_out(wheel)
+            verify_wheel(wheel)
 
 
 INSTALL = """

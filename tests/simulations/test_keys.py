@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey,
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from meshwit.ids import is_id, peer_id
-from meshwit.records import Record, Signer, Verifier, record_fault, signed_record
+from meshwit.records import Record, Signer, Verifier, record_error, signed_record
 from simulations.keys import SimulatedKey, verify
 
 
@@ -70,8 +70,8 @@ def test_wrong_lengths_are_bad_and_raise_nothing(kind, length):
 def test_records_are_judged_alike(kind):
     make, holds = kind
     record = signed_record(make("anna"), "load", 7, b"payload")
-    assert record_fault(record, holds) == ""
+    assert record_error(record, holds) == ""
     changed = Record(record.owner, "load", 8, b"payload", 0, record.key, record.signature)
-    assert record_fault(changed, holds) == "the signature is wrong"
+    assert record_error(changed, holds) == "the signature is wrong"
     stolen = Record(record.owner, "load", 7, b"payload", 0, make("bert").public_key, record.signature)
-    assert record_fault(stolen, holds) == "the key is not the owner's"
+    assert record_error(stolen, holds) == "the key is not the owner's"

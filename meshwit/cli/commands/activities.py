@@ -12,7 +12,7 @@ from typing import Annotated, Any
 from meshwit.cli.command_line import Argument, CommandLine, Option
 from meshwit.cli.compiling import installed_registry
 from meshwit.cli.exit_codes import CommandError
-from meshwit.cli.output.terminal import count_text, painted
+from meshwit.cli.output.terminal import colorize, count_text
 from meshwit.lang.check.argument_fitting import describe_form, signature
 from meshwit.lang.hints.suggestions import did_you_mean
 from meshwit.lang.offer import Activity, Form
@@ -104,7 +104,7 @@ def _list_activities(registry: Registry, pattern: str, owner: str, *, as_json: b
 
 def _section(reference: str, registry: Registry, own: list[Activity]) -> Iterator[str]:
     about = summary(type(registry.controllers[reference]).__doc__ or "")
-    yield painted(controller_name(reference), "bold", sys.stdout) + (f"  {about}" if about else "")
+    yield colorize(controller_name(reference), "bold", sys.stdout) + (f"  {about}" if about else "")
     missing = next((one.missing for one in own if one.missing), "")
     if missing:
         yield f"  cannot run yet: {missing}"
@@ -123,7 +123,7 @@ def summary(doc: str) -> str:
 def _page(activity: Activity, aliases: list[str]) -> Iterator[str]:
     """The documentation of one activity."""
     for form in activity.forms:
-        yield painted(signature(activity.name, form), "bold", sys.stdout)
+        yield colorize(signature(activity.name, form), "bold", sys.stdout)
     if activity.doc:
         yield ""
         yield from (f"  {line}".rstrip() for line in activity.doc.splitlines())
@@ -194,7 +194,7 @@ def _list_types(registry: Registry, pattern: str, owner: str, *, as_json: bool) 
 
 def _type_lines(kind: ScriptType, width: int, registry: Registry) -> Iterator[str]:
     indent = " " * (width + 2)
-    yield f"{painted(kind.name.ljust(width), 'bold', sys.stdout)}  {kind.literal_forms}".rstrip()
+    yield f"{colorize(kind.name.ljust(width), 'bold', sys.stdout)}  {kind.literal_forms}".rstrip()
     if kind.aliases:
         yield f"{indent}also: {', '.join(kind.aliases)}"
     constructor = registry.offer.activities.get(kind.name)

@@ -12,7 +12,7 @@ from meshwit.cli.command_line import Argument, CommandLine, Option
 from meshwit.cli.commands.mine import is_mine
 from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported, reach
-from meshwit.cli.output.columns import laid_out
+from meshwit.cli.output.columns import format_table
 from meshwit.cli.output.terminal import duration_text
 from meshwit.cli.peer_names import pick, shown
 from meshwit.peer.control.api import PendingView
@@ -79,7 +79,7 @@ def _list(waiting: list[PendingView], *, as_json: bool) -> None:
         print("no device is waiting to join", file=sys.stderr)
         return
     rows = [(shown(one.name), shown(one.words), shown(one.address), duration_text(one.since_s)) for one in waiting]
-    print("\n".join(laid_out(("name", "words", "address", "waits for"), rows)))
+    print("\n".join(format_table(("name", "words", "address", "waits for"), rows)))
     sys.stdout.flush()
     print(
         "if a device shows the same words, admit it: meshwit approve NAME, or its words; --mine if it is yours",

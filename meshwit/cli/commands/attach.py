@@ -7,8 +7,8 @@ from pathlib import Path
 import click
 
 from meshwit.cli.command_line import CommandLine
-from meshwit.cli.followed_job import follow_attached, of_no_leader, once_led
-from meshwit.cli.job_names import JobName, find_doubted_job
+from meshwit.cli.followed_job import follow_attached, no_leader_error, wait_for_leader
+from meshwit.cli.job_names import JobName, find_job_with_warning
 from meshwit.cli.job_peer import peer_for_jobs
 from meshwit.cli.local_peer import Home, On, errors_reported
 from meshwit.cli.result_options import AsJsonEvents, Only, Out, Quiet, ResultOptions, Watch, checked
@@ -30,9 +30,9 @@ def attach(
     """Follow a job as `meshwit run` does, and write its results here. Ctrl-C stops following; the job continues."""
     options = checked(ResultOptions(tuple(only or ()), out, as_json, watch, quiet))
     with errors_reported(as_json), peer_for_jobs(home, on) as client:
-        meant, doubt = find_doubted_job(job, client)
-        meant = once_led(client, meant)
+        meant, doubt = find_job_with_warning(job, client)
+        meant = wait_for_leader(client, meant)
         if meant.state in ("interrupted", "held"):
-            raise of_no_leader(meant)
+            raise no_leader_error(meant)
         code = follow_attached(client, meant, options, home, doubt=doubt)
     raise click.exceptions.Exit(code)

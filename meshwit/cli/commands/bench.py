@@ -21,7 +21,7 @@ from meshwit.cli.bench_by_peer import rate_by, running_peer, scores_by
 from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.compiling import installed_registry
 from meshwit.cli.exit_codes import CommandError, ExitCode
-from meshwit.cli.output.terminal import count_text, duration_text, harmless, is_terminal, painted
+from meshwit.cli.output.terminal import colorize, count_text, duration_text, harmless, is_terminal
 from meshwit.lang.hints.suggestions import did_you_mean
 from meshwit.peer.control.api import RateView
 from meshwit.peer.rates.activity_rates import Rate, RateBook, RateError, has_benchmark
@@ -131,11 +131,11 @@ def _device_lines(found: Scores, device: Hardware, gpus: tuple[Gpu, ...]) -> Ite
     rows = [(name, *_value_texts(found, name), _ABOUT[name]) for name in CLASSES]
     widths = [max(len(row[column]) for row in (*rows, ("class", "measured", "score", ""))) for column in range(3)]
     head = f"{'class':<{widths[0]}}  {'measured':>{widths[1]}}  {'score':>{widths[2]}}"
-    yield painted(head, "bold", sys.stdout)
+    yield colorize(head, "bold", sys.stdout)
     for name, value, score, about in rows:
-        yield f"{name:<{widths[0]}}  {value:>{widths[1]}}  {score:>{widths[2]}}  {painted(about, 'dim', sys.stdout)}"
+        yield f"{name:<{widths[0]}}  {value:>{widths[1]}}  {score:>{widths[2]}}  {colorize(about, 'dim', sys.stdout)}"
     yield ""
-    score = painted(f"score {found.score:.0f}", "bold", sys.stdout)
+    score = colorize(f"score {found.score:.0f}", "bold", sys.stdout)
     yield f"{score}: CPU work per second; a device of twice the score takes half the time"
     if found.others > DISTURBED:
         yield (
@@ -202,7 +202,7 @@ def _bench_activity(name: str, *, refresh: bool, as_json: bool) -> None:
                           "measured_at": rate.measured_at}))  # fmt: skip
     else:
         text = f"{rate.per_s:,.{0 if rate.per_s >= 100 else 3}f} {rate.unit}"
-        print(f"{rate.activity}  {painted(text, 'bold', sys.stdout)}  by one worker process")
+        print(f"{rate.activity}  {colorize(text, 'bold', sys.stdout)}  by one worker process")
 
 
 def _measured_by_peer(name: str) -> RateView | None:

@@ -13,7 +13,7 @@ from meshwit.cli.command_line import Argument, CommandLine, Option
 from meshwit.cli.compiling import diagnose
 from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.output.print_diagnostics import printed
-from meshwit.cli.output.terminal import count_text, painted, wants_color
+from meshwit.cli.output.terminal import colorize, count_text, wants_color
 from meshwit.cli.sources import expand_folders, read_source
 from meshwit.lang.diagnostic_output import to_json
 from meshwit.lang.diagnostics import Severity
@@ -59,7 +59,7 @@ def check(
         lost = [{"message": one.message} for one in unreadable]
         print(json.dumps({"diagnostics": records, "errors": errors, "warnings": warnings, "unreadable": lost}))
     for one in unreadable:
-        print(f"{painted('error', 'red', sys.stderr)}: {one.message}", file=sys.stderr)
+        print(f"{colorize('error', 'red', sys.stderr)}: {one.message}", file=sys.stderr)
     checked = count_text(len(names) - len(unreadable), "file")
     found = f"{count_text(errors, 'error')}, {count_text(warnings, 'warning')}" if errors or warnings else "no errors"
     print(f"{checked}: {found}", file=sys.stderr)

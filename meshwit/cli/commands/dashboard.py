@@ -67,7 +67,7 @@ def dashboard(
         if share or unshare or shares:
             _shared(client, share, may, unshare, as_json=as_json)
             return
-        address = client.page_address(behind)
+        address = client.dashboard_url(behind)
     if as_json:
         print(json.dumps({"address": address}))
     elif show or behind or not SYSTEM.has_screen() or not webbrowser.open(address):

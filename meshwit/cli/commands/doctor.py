@@ -16,7 +16,7 @@ from meshwit.cli import bug_report
 from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.exit_codes import ExitCode
 from meshwit.cli.local_peer import AsJson, Home, On, Yes, confirmed, errors_reported, reach
-from meshwit.cli.output.terminal import count_text, harmless, painted
+from meshwit.cli.output.terminal import colorize, count_text, harmless
 from meshwit.cli.peer_names import shown
 from meshwit.peer.control.api import Finding
 from meshwit.peer.control.client import find_all
@@ -78,7 +78,7 @@ def pack(bundle: Path, parts: list[tuple[str, str]], yes: bool) -> None:
 def show_findings(findings: list[Finding]) -> None:
     """Print the findings on stdout, each with its state in words first, and a summary on stderr."""
     for finding in findings:
-        sign = painted(finding.state.ljust(4), _COLORS[finding.state], sys.stdout)
+        sign = colorize(finding.state.ljust(4), _COLORS[finding.state], sys.stdout)
         print(f"{sign}  {harmless(finding.what)}")
         for text in (finding.why, f"to do: {finding.do}" if finding.do else ""):
             for line in harmless(text).splitlines():

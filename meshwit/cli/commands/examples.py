@@ -11,7 +11,7 @@ from typing import Annotated
 from meshwit.cli.command_line import Argument, CommandLine, Option
 from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.local_peer import AsJson, errors_reported
-from meshwit.cli.output.columns import laid_out
+from meshwit.cli.output.columns import format_table
 from meshwit.cli.output.terminal import harmless, is_terminal
 from meshwit.cli.sources import write_whole
 
@@ -57,7 +57,7 @@ def _print_list(summaries: dict[str, str], as_json: bool) -> None:
         print(json.dumps({"examples": [{"name": name, "summary": summary} for name, summary in summaries.items()]}))
         return
     width = shutil.get_terminal_size().columns if is_terminal(sys.stdout) else None
-    print("\n".join(laid_out(("name", "summary"), list(summaries.items()), width=width)), flush=True)
+    print("\n".join(format_table(("name", "summary"), list(summaries.items()), width=width)), flush=True)
     print("to copy one into this folder: meshwit examples NAME", file=sys.stderr)
 
 

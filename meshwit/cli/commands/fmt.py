@@ -11,7 +11,7 @@ import click
 from meshwit.cli.command_line import Argument, CommandLine, Option
 from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.output.print_diagnostics import show
-from meshwit.cli.output.terminal import count_text, painted
+from meshwit.cli.output.terminal import colorize, count_text
 from meshwit.cli.sources import STDIN, ScriptSource, expand_folders, read_source, write_whole
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.syntax.formatter import format_source
@@ -44,7 +44,7 @@ def fmt(
             show(error.diagnostics, ScriptSource(error.text, name, None))
             worst = max(worst, ExitCode.SCRIPT_ERRORS)
         except CommandError as error:
-            print(f"{painted('error', 'red', sys.stderr)}: {error.message}", file=sys.stderr)
+            print(f"{colorize('error', 'red', sys.stderr)}: {error.message}", file=sys.stderr)
             worst = max(worst, error.code)
     if names == [STDIN] and not (check or diff):
         raise click.exceptions.Exit(worst)

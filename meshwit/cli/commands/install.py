@@ -17,7 +17,7 @@ from meshwit.client.executor import Executor
 from meshwit.peer.control.api import PeerError, PeerView
 from meshwit.peer.control.client import first_peer
 from meshwit.plugins.packages import installed_packages
-from meshwit.plugins.wheels import InstallError, built_wheel, controllers_in, install_wheel, try_out
+from meshwit.plugins.wheels import InstallError, built_wheel, controllers_in, install_wheel, verify_wheel
 
 app = CommandLine()
 
@@ -48,8 +48,8 @@ def install(
             controllers = controllers_in(wheel)
             if not controllers:
                 raise CommandError(f"{package} has no controllers", "they are entry points: see docs/controllers.md")
-            try_out(wheel)
-            lacking = _sent(wheel, [one for one in peers if one.own and not one.me])
+            verify_wheel(wheel)
+            lacking = _install_remotely(wheel, [one for one in peers if one.own and not one.me])
             before = installed_packages()
             install_wheel(wheel.name, wheel.read_bytes())
         except InstallError as reason:
@@ -70,7 +70,7 @@ def install(
         print(f"next: meshwit run {script}", file=sys.stderr)
 
 
-def _sent(wheel: Path, devices: list[PeerView]) -> list[str]:
+def _install_remotely(wheel: Path, devices: list[PeerView]) -> list[str]:
     """Install a wheel on other devices; report failures and return those devices' names."""
     failed: list[str] = []
     if not devices:
@@ -108,7 +108,9 @@ def not_ready(wanted: list[PeerView], controllers: dict[str, str], *, is_new: bo
         present = {one.id: one for one in _peers()}
         for before in wanted:
             now = present.get(before.id, before)
-            if controllers.items() <= now.controllers.items() and (before.id not in same or _started(before, now)):
+            if controllers.items() <= now.controllers.items() and (
+                before.id not in same or _has_restarted(before, now)
+            ):
                 ready.add(before.id)
     names = ", ".join(each.rpartition(":")[2] for each in controllers)
     devices = ", ".join(sorted(shown(one.name) for one in wanted if one.id in ready))
@@ -118,7 +120,7 @@ def not_ready(wanted: list[PeerView], controllers: dict[str, str], *, is_new: bo
         after = present.get(one.id)
         if after is None:
             why = "has not come back: look at its `meshwit up`"
-        elif _started(one, after):
+        elif _has_restarted(one, after):
             why = f"cannot run it: it lacks a program or a module that {names} needs"
         elif one.capabilities.get("os") == "windows":
             why = "has a peer that does not use it yet: restart it"
@@ -130,7 +132,7 @@ def not_ready(wanted: list[PeerView], controllers: dict[str, str], *, is_new: bo
     return lacking
 
 
-def _started(before: PeerView, now: PeerView) -> bool:
+def _has_restarted(before: PeerView, now: PeerView) -> bool:
     """True if a peer has restarted."""
     return now.capabilities.get(STARTED) != before.capabilities.get(STARTED)
 

@@ -11,7 +11,7 @@ import msgspec
 from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.commands.mine import is_mine
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported, reach
-from meshwit.cli.output.terminal import duration_text, is_terminal, painted
+from meshwit.cli.output.terminal import colorize, duration_text, is_terminal
 from meshwit.cli.peer_names import shown
 from meshwit.peer.control.api import InviteView
 
@@ -54,7 +54,7 @@ def _show_code(made: InviteView, *, mine: bool) -> None:
     if not is_terminal(sys.stdout):
         print(made.text)
     else:
-        print("\n".join(["", *(f"    {painted(line, 'bold', sys.stdout)}" for line in framed(made.text)), ""]))
+        print("\n".join(["", *(f"    {colorize(line, 'bold', sys.stdout)}" for line in framed(made.text)), ""]))
     valid = duration_text(made.expires_in_s)
     print(f"admits one device{' of yours' if mine else ''} to {shown(made.mesh)} within {valid}", file=sys.stderr)
     print("on that device run `meshwit up`, and type this code when it asks", file=sys.stderr)

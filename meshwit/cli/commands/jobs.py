@@ -13,7 +13,7 @@ import msgspec
 from meshwit.cli.command_line import Argument, CommandLine
 from meshwit.cli.job_peer import peer_for_jobs
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
-from meshwit.cli.output.columns import laid_out
+from meshwit.cli.output.columns import format_table
 from meshwit.cli.output.terminal import duration_text, is_terminal, one_line
 from meshwit.cli.peer_names import shown
 from meshwit.peer.control.api import JobView
@@ -59,7 +59,7 @@ def jobs(
 def job_lines(views: Sequence[JobView], width: int | None = None) -> list[str]:
     """The table: one line of headers, then one line per job; `width` is the number of cells per line."""
     rows = [_cells(one) for one in views]
-    return laid_out(HEADERS, rows, right=RIGHT, width=width, droppable=DROPPABLE)
+    return format_table(HEADERS, rows, right=RIGHT, width=width, droppable=DROPPABLE)
 
 
 def _cells(job: JobView) -> tuple[str, ...]:

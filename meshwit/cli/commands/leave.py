@@ -25,7 +25,7 @@ def leave(yes: Yes = False, as_json: AsJson = False, on: On = "", home: Home = N
     with errors_reported(as_json):
         known_here = any((each / "key.pem").exists() for each in profile_folders(home_folder(home)))
         if known_here and not on and not any(find_all(home)) and not waiting(home_folder(home)):
-            _leave_at_rest(home_folder(home), yes=yes, as_json=as_json)
+            _leave_offline(home_folder(home), yes=yes, as_json=as_json)
             return
         found = reach(home, on)
         mesh = shown(found.mesh.name)
@@ -43,14 +43,14 @@ def leave(yes: Yes = False, as_json: AsJson = False, on: On = "", home: Home = N
             print(f"{answer}\n{_data_left(home_folder(home))}", file=sys.stderr)
 
 
-def _leave_at_rest(home: Path, *, yes: bool, as_json: bool) -> None:
+def _leave_offline(home: Path, *, yes: bool, as_json: bool) -> None:
     """Leave without a running peer. An expelled peer cannot run any more, and has no other way to leave."""
     store = importlib.import_module("meshwit.peer.trust.profile_store").Home(home)
     fault = importlib.import_module("meshwit.peer.trust.errors").TrustError
     try:
         meshes = ", ".join(sorted({shown(each.mesh_name) for each in store.memberships()}))
         if not meshes:
-            _become_new(store, yes=yes, as_json=as_json)
+            _reset_identity(store, yes=yes, as_json=as_json)
             return
         print(
             f"no peer is running here: the membership of {meshes} is deleted from the disk, without notifying "
@@ -73,7 +73,7 @@ def _data_left(home: Path) -> str:
     return f"files and records of jobs stay here; before you give this device away, delete {cache} and {home}"
 
 
-def _become_new(store: Any, *, yes: bool, as_json: bool) -> None:
+def _reset_identity(store: Any, *, yes: bool, as_json: bool) -> None:
     """Give the device a new key. If it was expelled after it had left, others refuse its old key."""
     print(
         "this device is not in a mesh. It can only get a new key, which makes it a new device for all "

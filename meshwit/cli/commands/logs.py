@@ -55,12 +55,12 @@ def logs(
             at = time.strftime("%H:%M:%S", time.localtime(began + event.at))
             for line in lines(event):
                 print(at, line, flush=True)
-        if follow and not is_over and _goes_on(client, meant.id):
+        if follow and not is_over and _is_unfinished(client, meant.id):
             hint = f"it may continue elsewhere: meshwit logs {meant.id} --follow"
             raise PeerError("the log ends before the job: the peer of this device has stopped, or lost the job", hint)
 
 
-def _goes_on(client: ControlClient, job: str) -> bool:
+def _is_unfinished(client: ControlClient, job: str) -> bool:
     """False if the peer knows that a job has ended."""
     try:
         return all(each.state in (*RUNS, "interrupted") for each in client.jobs_like(job))

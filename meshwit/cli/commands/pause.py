@@ -8,7 +8,7 @@ import sys
 from meshwit.cli.command_line import CommandLine
 from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.job_names import JobName, find_job
-from meshwit.cli.job_peer import peer_for_jobs, tell_if_cut_off
+from meshwit.cli.job_peer import peer_for_jobs, warn_if_isolated
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 
 app = CommandLine()
@@ -24,7 +24,7 @@ def pause(job: JobName, as_json: AsJson = False, on: On = "", home: Home = None)
         if meant.state != "running":
             raise CommandError(f"{meant.name} is not running: it is {meant.state}")
         client.pause_job(meant.id)
-        tell_if_cut_off(client, meant)
+        warn_if_isolated(client, meant)
     if as_json:
         print(json.dumps({"paused": meant.name, "id": meant.id}))
     else:

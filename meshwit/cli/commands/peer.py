@@ -12,7 +12,7 @@ from meshwit.bench.sizes import rough_size
 from meshwit.cli.command_line import Argument, CommandLine
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported, reach
 from meshwit.cli.output.peer_texts import gpu_text, load_text, power_text, round_trip_text, seen_text
-from meshwit.cli.output.terminal import one_line, painted
+from meshwit.cli.output.terminal import colorize, one_line
 from meshwit.cli.peer_names import pick, shown
 from meshwit.ids import short
 from meshwit.peer.control.api import PeerView
@@ -42,7 +42,7 @@ def peer(
 
 def peer_page(one: PeerView) -> Iterator[str]:
     """The lines about a peer; unknown facts are left out."""
-    yield f"{painted(shown(one.name), 'bold', sys.stdout)}  {short(one.id)}"
+    yield f"{colorize(shown(one.name), 'bold', sys.stdout)}  {short(one.id)}"
     slots = f"{one.free_slots} of {one.slots} free" if one.slots else ""
     score = f"{one.score:,.0f}, {one.share:.0%} of the mesh" if one.share else f"{one.score:,.0f}" if one.score else ""
     facts = {

@@ -13,9 +13,9 @@ from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.hosting.up_table import OPEN, LiveTable, notice_texts, offer_texts, other_meshes_text, pending_texts
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported, reach
-from meshwit.cli.output.peer_requirements import Capable, requirement_of
+from meshwit.cli.output.peer_requirements import Capable, parse_requirement_option
 from meshwit.cli.output.peer_texts import mesh_text, peer_lines
-from meshwit.cli.output.terminal import harmless, is_terminal, painted
+from meshwit.cli.output.terminal import colorize, harmless, is_terminal
 from meshwit.peer.control.api import MeshView, PeerView
 from meshwit.peer.control.client import ControlClient
 
@@ -41,7 +41,7 @@ def peers(
     with errors_reported(as_json):
         if watch and requires:
             raise CommandError("--watch and --requires cannot be used together")
-        requirement = requirement_of(requires) if requires else None
+        requirement = parse_requirement_option(requires) if requires else None
         found = reach(home, on)
         if watch:
             _watch(found.client, as_json=as_json)
@@ -66,7 +66,7 @@ def print_table(mesh: MeshView, views: list[PeerView], capable: Capable | None =
     if capable is not None:
         print(capable.summary(), file=sys.stderr)
     if mesh.open:
-        print(painted(OPEN, "red", sys.stderr), file=sys.stderr)
+        print(colorize(OPEN, "red", sys.stderr), file=sys.stderr)
     for text in (*notice_texts(mesh.notices), *pending_texts(mesh.pending), *offer_texts(mesh.offers)):
         print(text, file=sys.stderr)
     if mesh.other_meshes:

@@ -12,8 +12,8 @@ import msgspec
 
 from meshwit.cli.command_line import Argument, CommandLine, Option
 from meshwit.cli.exit_codes import CommandError, ExitCode
-from meshwit.cli.rendering.frame_jobs import frames_of_job, go_on
-from meshwit.cli.rendering.frame_making import CUTS, FrameMaking, Work
+from meshwit.cli.rendering.frame_jobs import frames_of_job, resume_renders
+from meshwit.cli.rendering.frame_making import CUTS, RenderRun, Work
 from meshwit.cli.rendering.scene_finding import find_scene
 from meshwit.client.executor import Executor
 from meshwit.peer.control.api import PeerError
@@ -59,13 +59,13 @@ def render(
     in the meantime; this device's peer also does so at startup.
     """
     if file is None:
-        go_on()
+        resume_renders()
         return
     if cut not in ("", *CUTS):
         raise CommandError(f'frames cannot be split into "{cut}"', f"write --cut {' or --cut '.join(CUTS)}")
     settings = SceneSettingsValue(scene, camera, percent, samples)
-    repeated = None if again == "all" else _numbers(again)
-    wanted = _numbers(frames) or repeated or []
+    repeated = None if again == "all" else _parse_frames(again)
+    wanted = _parse_frames(frames) or repeated or []
     try:
         with Executor() as executor:
             found = find_scene(executor, file, scene, camera, wanted, ignore_missing=ignore_missing, unsaved=unsaved)
@@ -88,7 +88,7 @@ def render(
             )  # fmt: skip
             make = None if executor.here else partial(frames_of_job, work)
             by_frame = not executor.here and not runs_scripts  # code may change which caches a frame reads
-            FrameMaking(executor, work, partial(found.store, by_frame), make).run()
+            RenderRun(executor, work, partial(found.store, by_frame), make).run()
     except KeyboardInterrupt:
         print("stopped; run the command again to continue", file=sys.stderr)
         raise click.exceptions.Exit(ExitCode.CANCELLED) from None
@@ -103,7 +103,7 @@ def render(
             unsaved.unlink(missing_ok=True)
 
 
-def _numbers(text: str) -> list[int]:
+def _parse_frames(text: str) -> list[int]:
     """Frame numbers of `10-50,80`."""
     found: dict[int, None] = {}
     for part in filter(None, text.split(",")):

@@ -9,8 +9,8 @@ import click
 
 from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.exit_codes import CommandError, ExitCode
-from meshwit.cli.followed_job import follow_attached, of_no_leader, once_led
-from meshwit.cli.job_names import JobName, find_doubted_job
+from meshwit.cli.followed_job import follow_attached, no_leader_error, wait_for_leader
+from meshwit.cli.job_names import JobName, find_job_with_warning
 from meshwit.cli.job_peer import peer_for_jobs
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 from meshwit.cli.result_options import Only, Out, Quiet, ResultOptions
@@ -32,10 +32,10 @@ def result(
 ) -> None:
     """Print the results of a finished job, and write those that are files."""
     with errors_reported(as_json), peer_for_jobs(home, on) as client:
-        meant, doubt = find_doubted_job(job, client)
-        meant = once_led(client, meant) if wait else meant
+        meant, doubt = find_job_with_warning(job, client)
+        meant = wait_for_leader(client, meant) if wait else meant
         if meant.state in ("interrupted", "held"):
-            raise of_no_leader(meant)
+            raise no_leader_error(meant)
         if meant.state in RUNS and not wait:
             far = f": {meant.done:,} of {meant.total:,} items" if meant.total else ""
             hint = f"wait for it: meshwit result {meant.id} --wait\nor follow it: meshwit attach {meant.id}"

@@ -15,17 +15,17 @@ from typing import TYPE_CHECKING, Annotated, Any
 import click
 
 from meshwit.bench.cores import usable_cores
-from meshwit.cli.command_line import Argument, CommandLine, Described, Option
+from meshwit.cli.command_line import Argument, CommandLine, DescribedCommand, Option
 from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.hosting.in_process_peer import in_process_peer
-from meshwit.cli.job_names import ways_back
+from meshwit.cli.job_names import reattach_hints
 from meshwit.cli.output.print_diagnostics import show
 from meshwit.cli.output.run_report import print_report
 from meshwit.cli.output.terminal import harmless
 from meshwit.cli.parameters import PREFIX, list_parameters, split_arguments
 from meshwit.cli.result_options import result_flags
 from meshwit.cli.run_by_peer import explained_by_peers
-from meshwit.cli.run_job import leave_job, pick_job, plan_job, run_job, run_unchecked
+from meshwit.cli.run_job import pick_job, plan_job, run_job, run_unchecked, submit_detached
 from meshwit.cli.run_options import RunOptions, checked_roots, parse_duration, parse_size
 from meshwit.cli.sources import ScriptSource, read_source
 from meshwit.files.older_files import JobFolder
@@ -35,7 +35,7 @@ from meshwit.lang.gc_pause import startup_imports
 from meshwit.lang.program import CheckedJob
 from meshwit.lazy import lazy_module
 from meshwit.peer.control.activity_notice import first_running
-from meshwit.peer.control.waiting_peers import tell_of_waiting
+from meshwit.peer.control.waiting_peers import warn_awaiting_admission
 
 if TYPE_CHECKING:
     from meshwit.cli import compiling
@@ -68,7 +68,7 @@ Exit codes: 0 completed, 1 failed or held, 2 usage, 3 script has errors, 130 can
 """
 
 
-class ScriptFirst(Described):
+class ScriptFirst(DescribedCommand):
     """Shows in the usage line that parameters come after the script."""
 
     def collect_usage_pieces(self, ctx: Any) -> list[str]:
@@ -185,23 +185,23 @@ def run_script(options: RunOptions) -> ExitCode:
         others = usable_cores() - 1  # one core is busy with the script
         process_start.start_early(min(options.workers or others, others))
         if not (options.alone or options.quiet):
-            tell_of_waiting()
+            warn_awaiting_admission()
         with startup_imports():
             compiling.installed_registry()
     try:
         if not (options.plan or options.detach) and (finished := run_unchecked(source, options)) is not None:
-            _tell_of_namesakes(finished[2], options)
+            _warn_shadowed_parameters(finished[2], options)
             return print_report(*finished, options, JobFolder(options.roots[0]))
         program = compiling.compiled(source)
         if not (options.as_json or options.quiet):
             show(program.warnings, source)
         job = pick_job(program, options.job)
-        _tell_of_namesakes(job, options)
+        _warn_shadowed_parameters(job, options)
         if options.plan:
             _print_plan(plan_job(program, job, options), options)
             return ExitCode.COMPLETED
         if options.detach:
-            _print_left(leave_job(program, job, options), options)
+            _print_detached(submit_detached(program, job, options), options)
             return ExitCode.COMPLETED
         return print_report(run_job(program, job, options), program, job, options, JobFolder(options.roots[0]))
     except ScriptError as error:
@@ -209,7 +209,7 @@ def run_script(options: RunOptions) -> ExitCode:
         return ExitCode.SCRIPT_ERRORS
 
 
-def _tell_of_namesakes(job: CheckedJob, options: RunOptions) -> None:
+def _warn_shadowed_parameters(job: CheckedJob, options: RunOptions) -> None:
     """Warn about an option that may be meant as a script parameter of the same name."""
     given = split_arguments(options.arguments)
     for name in (one.name for one in job.parameters if one.name in options.typed and one.name not in given):
@@ -224,11 +224,11 @@ def _print_plan(lines: list[str], options: RunOptions) -> None:
         print("\n".join(harmless(line) for line in lines))
 
 
-def _print_left(job: str, options: RunOptions) -> None:
+def _print_detached(job: str, options: RunOptions) -> None:
     """Print the id of a detached job: on stdout the id alone."""
     print(json.dumps({"state": "running", "id": job}) if options.as_json else job)
     if not options.quiet:
-        print("\n".join(ways_back(job, result_flags(options))), file=sys.stderr)
+        print("\n".join(reattach_hints(job, result_flags(options))), file=sys.stderr)
 
 
 def _refuse(error: ScriptError, source: ScriptSource, options: RunOptions) -> None:

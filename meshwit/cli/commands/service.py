@@ -45,8 +45,8 @@ def install(options: Options = None, dry_run: DryRun = False, as_json: AsJson = 
         made = this_plan(options or [])
         if not dry_run:
             _write(made)
-        done = _performed(made.prepare, dry_run=dry_run, must=False)
-        done += _performed(made.install, dry_run=dry_run, must=True, hint=made.hint, patience_s=made.patience_s)
+        done = _run_commands(made.prepare, dry_run=dry_run, must=False)
+        done += _run_commands(made.install, dry_run=dry_run, must=True, hint=made.hint, patience_s=made.patience_s)
         _report("installed", made, done, dry_run=dry_run, as_json=as_json)
 
 
@@ -57,10 +57,10 @@ def remove(dry_run: DryRun = False, as_json: AsJson = False) -> None:
         made = this_plan([])
         if not dry_run and not Path(made.path).exists():
             raise CommandError("the service is not installed", f"there is no {made.path}", ExitCode.FAILED)
-        done = _performed(made.stop, dry_run=dry_run, must=False)
+        done = _run_commands(made.stop, dry_run=dry_run, must=False)
         if not dry_run:
             remove_file(Path(made.path))
-        done += _performed(made.after_removal, dry_run=dry_run, must=False)
+        done += _run_commands(made.after_removal, dry_run=dry_run, must=False)
         _report("removed", made, done, dry_run=dry_run, as_json=as_json)
 
 
@@ -149,7 +149,7 @@ def _runs(made: ServicePlan) -> bool:
     return code == 0 and made.running in output
 
 
-def _performed(
+def _run_commands(
     commands: Sequence[Sequence[str]], *, dry_run: bool, must: bool, hint: str = "", patience_s: float = 0.0
 ) -> list[Sequence[str]]:
     """Run commands one after another. Raises CommandError if one fails for `patience_s` and `must` is set."""

@@ -12,7 +12,7 @@ from meshwit.cli.commands.jobs import peers_text
 from meshwit.cli.hosting.up_table import Line, LiveTable, view_lines
 from meshwit.cli.key_presses import key_presses
 from meshwit.cli.local_peer import Home, On, errors_reported, reach
-from meshwit.cli.output.columns import laid_out
+from meshwit.cli.output.columns import format_table
 from meshwit.cli.output.terminal import duration_text, is_terminal
 from meshwit.cli.peer_names import shown
 from meshwit.peer.control.api import JobView
@@ -63,7 +63,9 @@ def job_view(jobs: Sequence[JobView], width: int | None = None) -> Iterator[Line
         yield Line("no jobs running", "dim")
         return
     rows = [_cells(job) for job in unfinished[:JOBS_SHOWN]]
-    header, *lines = laid_out(HEADERS, rows, right=("done", "left", "time"), width=width, droppable=("peers", "leader"))
+    header, *lines = format_table(
+        HEADERS, rows, right=("done", "left", "time"), width=width, droppable=("peers", "leader")
+    )
     yield Line(header, "dim")
     yield from map(Line, lines)
     if len(unfinished) > JOBS_SHOWN:

@@ -21,7 +21,7 @@ from meshwit.cli.hosting.up_join import PlainPrompt, TerminalPrompt
 from meshwit.cli.hosting.up_options import PORT_MAX, read_functions, read_host, read_properties
 from meshwit.cli.hosting.up_run import run_peer
 from meshwit.cli.hosting.up_screens import JsonScreen, LiveScreen, PlainScreen, Screen
-from meshwit.cli.hosting.up_waiting import turn_to_start
+from meshwit.cli.hosting.up_waiting import hold_startup_lock
 from meshwit.cli.local_peer import Home, errors_reported
 from meshwit.cli.output.terminal import is_terminal
 from meshwit.cli.peer_names import shown
@@ -138,8 +138,8 @@ def up(
         if child:  # the parent command holds the startup lock
             _run_with_log(options, lambda: None, child=True, asks=asks)
             return
-        with turn_to_start(home, lambda: _is_another(options, find_all(home)[0])) as end_turn:
-            _tell_of_dropped(options)
+        with hold_startup_lock(home, lambda: _is_another(options, find_all(home)[0])) as end_turn:
+            _report_replaced_properties(options)
             if log:
                 _run_with_log(options, end_turn, child=False, asks=asks)
                 return
@@ -147,7 +147,7 @@ def up(
             if not background:
                 run_peer(_make(), options, _prompt(as_json=as_json), _screen(plain=plain, as_json=as_json), end_turn)
                 return
-            started = start_in_background(options, asks=_is_answered(as_json=as_json))
+            started = start_in_background(options, asks=_is_interactive(as_json=as_json))
         _show_started(started, options, as_json=as_json)
 
 
@@ -168,10 +168,10 @@ def _make() -> MakePeer:
 
 
 def _prompt(*, as_json: bool) -> JoinPrompt:
-    return TerminalPrompt() if _is_answered(as_json=as_json) else PlainPrompt()
+    return TerminalPrompt() if _is_interactive(as_json=as_json) else PlainPrompt()
 
 
-def _is_answered(*, as_json: bool) -> bool:
+def _is_interactive(*, as_json: bool) -> bool:
     """True if a user can see and answer prompts."""
     return not as_json and sys.stdin.isatty() and sys.stderr.isatty()
 
@@ -205,7 +205,7 @@ def _warn_of_others(options: UpOptions) -> None:
         print("starting another peer beside it", file=sys.stderr)
 
 
-def _tell_of_dropped(options: UpOptions) -> None:
+def _report_replaced_properties(options: UpOptions) -> None:
     """Report which saved properties the new ones replace."""
     folders = profile_folders(home_folder(options.home)) if options.properties else []
     if folders and not find_all(options.home)[0]:

@@ -47,7 +47,7 @@ LOGGERS: Final = ("meshwit.peer.mesh", "meshwit.peer.wire", "meshwit.peer.contro
 """Loggers whose warnings would appear between the lines of a command."""
 
 
-class NobodyAsks:
+class NullPrompt:
     """No-op prompt for a peer that is already a member."""
 
     def found(self, mesh_names: list[str]) -> None:
@@ -110,7 +110,7 @@ class InProcessPeer:
 
         def look() -> None:
             try:
-                found.set_result(self._peer is not None and bool(self._peer.irreplaceable_for()))
+                found.set_result(self._peer is not None and bool(self._peer.count_dependent_jobs()))
             except PeerError:  # the peer is stopping
                 found.set_result(False)
 
@@ -151,7 +151,7 @@ class InProcessPeer:
 
     def _main(self) -> None:
         try:
-            with _silenced(), _turn(self.folder):
+            with _silenced(), _startup_lock(self.folder):
                 asyncio.run(self._live())
         except BaseException as reason:
             if not self._ready.done():
@@ -163,7 +163,7 @@ class InProcessPeer:
         if self._stopping:
             raise UpError("it was stopped while starting")
         # Not `open`: a peer that lives for one command should not admit anybody to the mesh.
-        peer: MeshPeer = node.MeshPeer(UpOptions(for_command=True), NobodyAsks(), profile=self.folder.name)
+        peer: MeshPeer = node.MeshPeer(UpOptions(for_command=True), NullPrompt(), profile=self.folder.name)
         up = asyncio.Event()
         self._run = asyncio.create_task(peer.run(lambda _: up.set()))
         self._peer = peer
@@ -192,7 +192,7 @@ class InProcessPeer:
 
 
 @contextlib.contextmanager
-def _turn(folder: Path) -> Iterator[None]:
+def _startup_lock(folder: Path) -> Iterator[None]:
     """Hold a member's startup lock. Raises UpError."""
     try:
         turn = FileLock.take(folder / TURN_FILE)

@@ -123,7 +123,7 @@ def _awaited(process: subprocess.Popen[str]) -> BackgroundPeer:
         if message.kind == "ask":
             print(harmless(message.text), end="", file=sys.stderr, flush=True)
             if keyboard is None:
-                keyboard = threading.Thread(target=_pass_on_lines, args=(process,), daemon=True)
+                keyboard = threading.Thread(target=_forward_input, args=(process,), daemon=True)
                 keyboard.start()
         elif message.text:
             print(harmless(message.text), file=sys.stderr, flush=True)
@@ -133,7 +133,7 @@ def _awaited(process: subprocess.Popen[str]) -> BackgroundPeer:
             return BackgroundPeer(process.pid, Path(message.folder) if message.folder else None, message.log)
 
 
-def _pass_on_lines(process: subprocess.Popen[str]) -> None:
+def _forward_input(process: subprocess.Popen[str]) -> None:
     """Forward input to the peer until an empty line. Reads the descriptor directly; see `LineReader`."""
     assert process.stdin is not None
     with contextlib.suppress(OSError), process.stdin as peer:

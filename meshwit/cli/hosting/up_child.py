@@ -57,21 +57,21 @@ class Child:
         self.log = LogFile(home / LOG_NAME)
         self._reports = started_by_command
         if not started_by_command:
-            self._let_go()
+            self._detach_streams()
 
     def say(self, text: str) -> None:
         """Report progress."""
-        self._tell(ChildMessage("say", text))
+        self._notify(ChildMessage("say", text))
 
     def ask(self, question: str) -> None:
         """Prompt the user through the parent process."""
-        self._tell(ChildMessage("ask", question))
+        self._notify(ChildMessage("ask", question))
 
     def waits(self, text: str) -> None:
         """Report that user action is needed; the parent need not wait."""
         waiting_peers.note(self.home)
-        self._tell(ChildMessage("waits", text, log=str(self.log.path)))
-        self._let_go()
+        self._notify(ChildMessage("waits", text, log=str(self.log.path)))
+        self._detach_streams()
 
     def ready(self) -> None:
         """Report that the peer answers."""
@@ -79,10 +79,10 @@ class Child:
         folder = own_folder(self.home)
         if folder is not None:
             self.log.move(folder / LOG_NAME)
-        self._tell(ChildMessage("ready", folder=str(folder or ""), log=str(self.log.path)))
-        self._let_go()
+        self._notify(ChildMessage("ready", folder=str(folder or ""), log=str(self.log.path)))
+        self._detach_streams()
 
-    def _tell(self, message: ChildMessage) -> None:
+    def _notify(self, message: ChildMessage) -> None:
         if not self._reports:
             if message.text:
                 PlainScreen().say(message.text)
@@ -90,7 +90,7 @@ class Child:
         with contextlib.suppress(OSError):  # the reader has gone, and that is harmless
             print(msgspec.json.encode(message).decode(), flush=True)
 
-    def _let_go(self) -> None:
+    def _detach_streams(self) -> None:
         """Redirect the standard streams to the log, and their descriptors to the null device."""
         self._reports = False
         if sys.stderr is self.log:
@@ -133,9 +133,9 @@ class AskingChildPrompt(TerminalPrompt):
         self._child = child
         self._lines = LineReader(0, self._nobody_answers)
 
-    def tell_found(self, text: str) -> None:
+    def report_found(self, text: str) -> None:
         """Report the text, and that nobody has to wait."""
-        super().tell_found(text)
+        super().report_found(text)
         self.say("an empty line lets it wait in the background")
 
     def _nobody_answers(self) -> None:

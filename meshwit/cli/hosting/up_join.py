@@ -8,7 +8,7 @@ import sys
 import threading
 from collections.abc import Callable
 
-from meshwit.cli.output.terminal import harmless, painted
+from meshwit.cli.output.terminal import colorize, harmless
 from meshwit.cli.peer_names import shown
 
 LINE_BYTES_MAX = 1000
@@ -25,9 +25,9 @@ class PlainPrompt:
         """Report the meshes nearby, once."""
         if mesh_names != self._found:
             self._found = mesh_names
-            self.tell_found(f"found {meshes_text(mesh_names)}")
+            self.report_found(f"found {meshes_text(mesh_names)}")
 
-    def tell_found(self, text: str) -> None:
+    def report_found(self, text: str) -> None:
         """Print the text about the meshes that were found."""
         self.say(text)
 
@@ -74,7 +74,7 @@ class TerminalPrompt(PlainPrompt):
         """True if the last screen line is a prompt."""
         self._due: asyncio.TimerHandle | None = None
 
-    def tell_found(self, text: str) -> None:
+    def report_found(self, text: str) -> None:
         """Print the text, and where to find the code."""
         self.say(text)
         self.say("type the code that `meshwit invite` shows on one of its members")
@@ -120,7 +120,7 @@ class TerminalPrompt(PlainPrompt):
 
     def wrong_code(self, message: str) -> None:
         """Print why the code is wrong."""
-        self._show(f"{painted('wrong code', 'red', sys.stderr)}: {harmless(message)}")
+        self._show(f"{colorize('wrong code', 'red', sys.stderr)}: {harmless(message)}")
 
     def say(self, text: str) -> None:
         """Print a line on stderr, below an open question if there is one."""

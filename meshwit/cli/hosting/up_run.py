@@ -15,7 +15,7 @@ from typing import Any, Final, NoReturn
 from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.hosting.json_log import JsonLog
 from meshwit.cli.hosting.up_screens import Screen
-from meshwit.cli.rendering.awaited_frames import go_on_in_background
+from meshwit.cli.rendering.awaited_frames import resume_in_background
 from meshwit.peer.control.api import MeshEvent, PeerError
 from meshwit.peer.control.options import JoinPrompt, MakePeer, RunnablePeer, UpError, UpOptions
 from meshwit.peer.control.runtime_file import home_folder, own_folder
@@ -53,7 +53,7 @@ def run_peer(
     sys.setswitchinterval(SWITCH_S)
     try:
         if asyncio.run(_run(make, options, prompt, screen, ready)):
-            start_again()
+            restart_process()
     except (UpError, PeerError) as error:
         raise CommandError(error.message, error.hint, ExitCode.FAILED) from None
     except KeyboardInterrupt:
@@ -74,7 +74,7 @@ async def _run(
             logs.append(JsonLog(folder))
             logs[0].begin()
             showing.append(asyncio.create_task(_follow(running, logs[0].event)))
-        go_on_in_background(home_folder(options.home))
+        resume_in_background(home_folder(options.home))
         gc.freeze()  # otherwise every full collection visits all loaded modules
         screen.begin(running.mesh(), running.peers())
         showing.append(asyncio.create_task(_show(running, screen)))
@@ -105,7 +105,7 @@ async def _run(
     return peer.starts_again
 
 
-def start_again() -> NoReturn:
+def restart_process() -> NoReturn:
     """Re-exec this process with the same command, keeping its terminal and PID."""
     for stream in (sys.stdout, sys.stderr):
         with contextlib.suppress(OSError, ValueError):

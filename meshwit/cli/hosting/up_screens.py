@@ -12,7 +12,7 @@ import msgspec
 
 from meshwit.cli.hosting.up_table import OPEN, LiveTable
 from meshwit.cli.output.peer_texts import mesh_text
-from meshwit.cli.output.terminal import harmless, painted
+from meshwit.cli.output.terminal import colorize, harmless
 from meshwit.cli.peer_names import shown
 from meshwit.peer.control.api import MeshEvent, MeshView, PeerView
 
@@ -87,7 +87,7 @@ class PlainScreen:
         self._begun = True
         self._line(f"{mesh_text(mesh)}, listening on port {mesh.port}")
         if mesh.open:
-            self._line(painted(OPEN, "red", sys.stderr))
+            self._line(colorize(OPEN, "red", sys.stderr))
 
     def show(self, mesh: MeshView, peers: Sequence[PeerView]) -> None:
         """Do nothing: a log needs no table."""

@@ -23,7 +23,7 @@ LOOK_EVERY_S: Final = 0.1
 
 
 @contextlib.contextmanager
-def turn_to_start(home: Path | None, is_another: Callable[[], bool]) -> Iterator[Callable[[], None]]:
+def hold_startup_lock(home: Path | None, is_another: Callable[[], bool]) -> Iterator[Callable[[], None]]:
     """Wait until no command has a peer, and block new ones. Yields a callback that releases the lock early.
 
     Args:

@@ -31,7 +31,7 @@ def cut(text: str, width: int) -> str:
     return f"{beginning}…" if width > 0 else ""
 
 
-def laid_out(
+def format_table(
     headers: Sequence[str],
     rows: Sequence[Sequence[str]],
     *,

@@ -24,16 +24,16 @@ VALUES_MAX = 50_000_000
 def json_value(value: Any, blob: Callable[[Blob], Any]) -> Any:
     """The value for `json.dumps(..., allow_nan=False)`; `blob` returns the JSON for a blob."""
     try:
-        return _Maker(blob).made(value, 0)
-    except _TooMuchError as reason:
+        return _JsonConverter(blob).made(value, 0)
+    except _TooLargeError as reason:
         return {"omitted": str(reason)}
 
 
-class _TooMuchError(Exception):
+class _TooLargeError(Exception):
     """The value is too large to write out."""
 
 
-class _Maker:
+class _JsonConverter:
     """Converts one value, and counts: `a = [a, a]`, sixty times, is small in memory and endless when written out."""
 
     def __init__(self, blob: Callable[[Blob], Any]) -> None:
@@ -53,7 +53,7 @@ class _Maker:
                 return self.blob(value)
             case list() | tuple():
                 self._count(value, depth)
-                return list(value) if _stay(value) else [self.made(item, depth + 1) for item in value]
+                return list(value) if _are_plain_json(value) else [self.made(item, depth + 1) for item in value]
             case dict():
                 self._count(value, depth)
                 return {str(key): self.made(item, depth + 1) for key, item in value.items()}
@@ -69,9 +69,9 @@ class _Maker:
     def _count(self, values: Sized, depth: int) -> None:
         self.room -= len(values) + 1
         if self.room < 0:
-            raise _TooMuchError(f"more than {VALUES_MAX} values")
+            raise _TooLargeError(f"more than {VALUES_MAX} values")
         if depth >= NESTING_MAX:
-            raise _TooMuchError(f"nested deeper than {NESTING_MAX}")
+            raise _TooLargeError(f"nested deeper than {NESTING_MAX}")
 
     def _array(self, value: Any, depth: int) -> Any:
         """A numpy scalar or array, or a scipy sparse matrix."""
@@ -90,7 +90,7 @@ class _Maker:
         }
 
 
-def _stay(values: Sequence[Any]) -> bool:
+def _are_plain_json(values: Sequence[Any]) -> bool:
     """True if a quick check shows that all are already JSON values."""
     kinds = set(map(type, values))
     if kinds == {int}:

@@ -16,7 +16,7 @@ from meshwit.peer.leader.steps.capable_peers import capable
 UNKNOWN: Final = "has not reported its capabilities yet"
 
 
-def requirement_of(text: str) -> Requirement:
+def parse_requirement_option(text: str) -> Requirement:
     """Parse a requirement. Raises CommandError with the position of the error."""
     try:
         return parse_requirement(text)

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Sequence
 
 from meshwit.bench.sizes import rough_size
-from meshwit.cli.output.columns import laid_out
+from meshwit.cli.output.columns import format_table
 from meshwit.cli.output.terminal import count_text, duration_text, one_line
 from meshwit.cli.peer_names import shown
 from meshwit.peer.control.api import MeshView, PeerView
@@ -31,7 +31,7 @@ def peer_lines(peers: Sequence[PeerView], width: int | None = None, *, keep: str
     """
     rows = [peer_cells(peer) for peer in in_order(peers)]
     droppable = [name for name in DROPPABLE if name != keep]
-    return laid_out(HEADERS, rows, right=RIGHT, width=width, droppable=droppable)
+    return format_table(HEADERS, rows, right=RIGHT, width=width, droppable=droppable)
 
 
 def in_order(peers: Sequence[PeerView]) -> list[PeerView]:

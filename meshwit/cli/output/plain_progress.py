@@ -28,7 +28,7 @@ class PlainProgress:
         self.every_s = every_s
         self.statements = statements
         self._lock = threading.Lock()
-        self._told_at = 0.0
+        self._reported_at = 0.0
 
     def __call__(self, event: events.JobEvent) -> None:
         """Apply an event and print its text, if any."""
@@ -39,9 +39,9 @@ class PlainProgress:
             if self.statements and isinstance(event, events.StatementReached | events.Waited):
                 self.say(self.state.now_doing)
             if isinstance(event, events.Progressed):
-                self._tell(event)
+                self._notify(event)
 
-    def _tell(self, event: events.Progressed) -> None:
+    def _notify(self, event: events.Progressed) -> None:
         step = self.state.steps.get(event.step)
         if step is None:
             return
@@ -49,8 +49,8 @@ class PlainProgress:
         if ended and step.took_s < self.every_s and not self.statements:
             return  # a step that ends within the interval needs no line
         # A job that is found again after its leader was lost may have another clock.
-        if ended or not 0 <= event.at - self._told_at < self.every_s:
-            self._told_at = event.at
+        if ended or not 0 <= event.at - self._reported_at < self.every_s:
+            self._reported_at = event.at
             self.say(step_text(step))
 
     def say(self, text: str) -> None:

@@ -81,7 +81,7 @@ class ProgressState(msgspec.Struct):
             case events.LanesChanged():
                 self.lanes = event.lanes
             case events.LeaderChanged():
-                self._lead_on()
+                self._resume_job()
                 return f"{one_line(event.leader, _NAME_CHARS)} leads the job now"
             case events.Paused() | events.Resumed():
                 self.paused = isinstance(event, events.Paused)
@@ -121,7 +121,7 @@ class ProgressState(msgspec.Struct):
             return ""
         return f"{text}; retrying{'; further ones are counted at the end' if count == self.alike_told else ''}"
 
-    def _lead_on(self) -> None:
+    def _resume_job(self) -> None:
         """Drop unfinished steps: the new leader reports them again, perhaps under other numbers."""
         self.steps = {number: step for number, step in self.steps.items() if step.ended_at is not None}
         self.lanes = ()

@@ -172,18 +172,18 @@ def _mixed_text(value: Any, depth: int = 0) -> str:
             return "[…]"
         items = ", ".join(_mixed_text(item, depth + 1) for item in value[:_ITEMS_SHOWN])
         return f"[{items}{', …' if len(value) > _ITEMS_SHOWN else ''}]"
-    return _beginning(value, None)
+    return _text_prefix(value, None)
 
 
 def _value_text(value: Any, kind: ScriptType | None) -> str:
     if isinstance(value, (list, tuple)) and len(value) > _ITEMS_SHOWN:
         element = kind.element_type if isinstance(kind, CollectionType) else None
-        first = ", ".join(_beginning(item, element) for item in value[:_ITEMS_SHOWN])
+        first = ", ".join(_text_prefix(item, element) for item in value[:_ITEMS_SHOWN])
         return f"{one_line(f'[{first}', TEXT_CHARS)}, …] ({len(value):,} items)"
-    return one_line(_beginning(value, kind), TEXT_CHARS)
+    return one_line(_text_prefix(value, kind), TEXT_CHARS)
 
 
-def _beginning(value: Any, kind: ScriptType | None, depth: int = 0) -> str:
+def _text_prefix(value: Any, kind: ScriptType | None, depth: int = 0) -> str:
     """The text of a value, or at least its first `TEXT_CHARS` characters: a collection may have millions of items."""
     if isinstance(value, str):
         return quote_text(value[: 2 * TEXT_CHARS])
@@ -199,7 +199,7 @@ def _beginning(value: Any, kind: ScriptType | None, depth: int = 0) -> str:
     items: list[str] = []
     length = 0
     for item in value:
-        items.append(_beginning(item, element, depth + 1))
+        items.append(_text_prefix(item, element, depth + 1))
         length += len(items[-1])
         if length > 2 * TEXT_CHARS:
             break

@@ -9,7 +9,7 @@ from typing import Any
 
 from meshwit.cli.exit_codes import ExitCode
 from meshwit.cli.output.results import notes, results_json, text_lines
-from meshwit.cli.output.terminal import duration_text, harmless, painted, wants_color
+from meshwit.cli.output.terminal import colorize, duration_text, harmless, wants_color
 from meshwit.cli.result_folders import remember_out
 from meshwit.cli.result_options import ShownOptions, result_flags
 from meshwit.cli.run_job import FinishedJob
@@ -61,7 +61,7 @@ def print_report(
     if outcome.state is JobState.HELD and not options.as_json and not says_how:
         print("\n".join(_decision_lines(finished.job_id)), file=sys.stderr)
     for error in finished.results.errors:
-        print(f"{painted('error', 'red', sys.stderr)}: {error}", file=sys.stderr)
+        print(f"{colorize('error', 'red', sys.stderr)}: {error}", file=sys.stderr)
     if outcome.state is not JobState.COMPLETED or (incidents is not None and incidents.skipped_count):
         remember_out(finished.job_id, options.out)
     if incidents is not None and (not options.quiet or not options.as_json):
@@ -91,7 +91,7 @@ def _error_lines(error: JobError, program: Program, options: ShownOptions) -> It
         diagnostic = Diagnostic(RUN_TIME_CODE, error.message, failure.span)
         yield render(diagnostic, program.text, program.filename, wants_color(sys.stderr))
     else:
-        yield f"{painted('error', 'red', sys.stderr)}: {where}"
+        yield f"{colorize('error', 'red', sys.stderr)}: {where}"
     yield from details
     if failure.traceback and options.watch:
         yield from harmless(failure.traceback).rstrip().splitlines()
@@ -107,7 +107,7 @@ def _decision_lines(job: str) -> Iterator[str]:
 
 def _ending(outcome: Outcome, elapsed_s: float) -> str:
     word = "in" if outcome.state is JobState.COMPLETED else "after"
-    return f"{painted(outcome.state.value, _COLORS[outcome.state], sys.stderr)} {word} {duration_text(elapsed_s)}"
+    return f"{colorize(outcome.state.value, _COLORS[outcome.state], sys.stderr)} {word} {duration_text(elapsed_s)}"
 
 
 def outcome_json(finished: FinishedJob, program: Program, job: CheckedJob) -> dict[str, Any]:

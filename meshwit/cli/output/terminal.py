@@ -26,6 +26,6 @@ def wants_color(stream: TextIO) -> bool:
     return bool(os.environ.get("FORCE_COLOR")) or is_terminal(stream)
 
 
-def painted(text: str, color: str, stream: TextIO) -> str:
+def colorize(text: str, color: str, stream: TextIO) -> str:
     """Colour the text if the stream supports it. Colour never carries information alone."""
     return f"{_CODES[color]}{text}{_RESET}" if wants_color(stream) else text

@@ -32,7 +32,7 @@ class Watcher(Protocol):
         ...
 
 
-class Silence:
+class QuietWatcher:
     """Shows only messages about the run itself."""
 
     def __call__(self, event: JobEvent) -> None:
@@ -47,7 +47,7 @@ class Silence:
         return False
 
 
-class EventLines(Silence):
+class EventLines(QuietWatcher):
     """Prints every event as a line of JSON on stdout."""
 
     def __init__(self) -> None:
@@ -70,7 +70,7 @@ class EventLines(Silence):
         return self._lost
 
 
-class SinceThen:
+class RecentEventFilter:
     """Shows the events of a job from some time on; of earlier ones only what its state or its results need.
 
     Args:
@@ -96,7 +96,7 @@ def watcher(options: ShownOptions) -> AbstractContextManager[Watcher]:
     if options.as_json and options.watch:
         return nullcontext(EventLines())
     if options.quiet:
-        return nullcontext(Silence())
+        return nullcontext(QuietWatcher())
     if is_terminal(sys.stderr):
         return LiveProgress()
     return nullcontext(PlainProgress(WATCH_S, statements=True) if options.watch else PlainProgress(QUIET_S))

@@ -15,7 +15,7 @@ from meshwit.client.task_errors import TaskError
 from meshwit.lang.control import Failure
 from meshwit.outcome import JobState
 from meshwit.peer.blobs.store import BlobStore, user_folder
-from meshwit.plugins.blender.frame_files import ARCHIVE, taken_apart
+from meshwit.plugins.blender.frame_files import ARCHIVE, unbundle_files
 from meshwit.plugins.blender.scene_types import SceneFileValue
 
 OF_PARTS: Final = "Render.ShotOfParts"
@@ -60,7 +60,7 @@ class _Frames:
         if not self._work.cut:
             yield self._ended(file.item, self._files(file.item, frame))
             return
-        files = taken_apart(frame, "", "", self._blobs)
+        files = unbundle_files(frame, "", "", self._blobs)
         names = {each.name for each in files}
         for place, number in list(self._waiting.items()):
             if self._names[number] in names:
@@ -87,7 +87,7 @@ class _Frames:
             yield self._ended(place, files, self._fault or "it has failed")
 
     def _files(self, place: int, frame: Blob) -> list[SceneFileValue]:
-        return taken_apart(frame, self._work.plan.folders[0], self._names[self._waiting[place]], self._blobs)
+        return unbundle_files(frame, self._work.plan.folders[0], self._names[self._waiting[place]], self._blobs)
 
     def _ended(self, place: int, files: list[SceneFileValue] | None, fault: str = "") -> tuple[int, Future[Any]]:
         number, call = self._waiting.pop(place), Future[Any]()

@@ -14,7 +14,7 @@ FOLDER: Final = "renders"
 """In the configuration folder: one file per job with undelivered frames."""
 
 
-def go_on_in_background(home: Path) -> None:
+def resume_in_background(home: Path) -> None:
     """Start `meshwit render` without a scene if frames are pending."""
     if any((home / FOLDER).glob("*.json")):
         subprocess.Popen(

@@ -21,7 +21,7 @@ from meshwit import events
 from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.rendering.arriving_frames import arriving_frames
 from meshwit.cli.rendering.awaited_frames import FOLDER
-from meshwit.cli.rendering.frame_making import Calls, FrameMaking, PlaceError, Work
+from meshwit.cli.rendering.frame_making import Calls, FrameDeliveryError, RenderRun, Work
 from meshwit.client import session
 from meshwit.client.executor import Executor
 from meshwit.client.mesh import MeshJob, running_peer
@@ -77,7 +77,7 @@ FIND_S: Final = 120.0
 LOOK_EVERY_S: Final = 2.0
 
 
-class KeptJob(msgspec.Struct, frozen=True):
+class PendingRenderJob(msgspec.Struct, frozen=True):
     """A job whose frames are awaited.
 
     Attributes:
@@ -114,7 +114,7 @@ def frames_of_job(work: Work, stored: StoredScene, numbers: Sequence[int]) -> Ca
     kept = home_folder() / FOLDER / f"{job.id}.json"
     lock = None
     try:
-        write_private(kept, msgspec.json.encode(KeptJob(job.id, work, list(numbers), refs[0], refs[1:])))
+        write_private(kept, msgspec.json.encode(PendingRenderJob(job.id, work, list(numbers), refs[0], refs[1:])))
         lock = FileLock.take(kept)
         _outlive_terminal()
         yield from arriving_frames(job, work, numbers)
@@ -125,14 +125,14 @@ def frames_of_job(work: Work, stored: StoredScene, numbers: Sequence[int]) -> Ca
         _forget(kept, lock)
 
 
-def go_on() -> None:
+def resume_renders() -> None:
     """Deliver the frames of all jobs whose commands have exited."""
     for kept in sorted((home_folder() / FOLDER).glob("*.json")):
         lock = FileLock.take(kept)
         if lock is None:  # its command is still running
             continue
         try:
-            job = msgspec.json.decode(kept.read_bytes(), type=KeptJob)
+            job = msgspec.json.decode(kept.read_bytes(), type=PendingRenderJob)
         except msgspec.MsgspecError:  # the disk was full, or another version wrote it
             _forget(kept, lock)
             continue
@@ -141,8 +141,8 @@ def go_on() -> None:
         try:
             with Executor() as executor:
                 make = partial(_followed, job)
-                FrameMaking(executor, job.work, partial(_same, stored), make, job.numbers).run()
-        except (PlaceError, PeerError) as reason:
+                RenderRun(executor, job.work, partial(_same, stored), make, job.numbers).run()
+        except (FrameDeliveryError, PeerError) as reason:
             print(f"{job.work.blend}: {reason}", file=sys.stderr)
             if time.time() - kept.stat().st_mtime < KEEP_S:  # the next start tries again
                 lock.release()
@@ -156,7 +156,7 @@ def _same(stored: StoredScene) -> StoredScene:
     return stored
 
 
-def _followed(kept: KeptJob, _stored: StoredScene, _numbers: Sequence[int]) -> Calls:
+def _followed(kept: PendingRenderJob, _stored: StoredScene, _numbers: Sequence[int]) -> Calls:
     """The frames of a job that another command has started."""
     peer, codec = running_peer(), installed().codec(BlobStore(user_folder()).wire_type())
     until = time.monotonic() + FIND_S

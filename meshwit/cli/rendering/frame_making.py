@@ -23,7 +23,7 @@ from meshwit.client.executor import Executor
 from meshwit.client.task_errors import TaskError
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.plugins.blender.blenders import close_blender
-from meshwit.plugins.blender.frame_places import FramePlaces, MadeFrames
+from meshwit.plugins.blender.frame_places import FramePaths, RenderedFrames
 from meshwit.plugins.blender.scene_types import SceneFileValue, ScenePlanValue, SceneSettingsValue
 from meshwit.plugins.blender.stored_scenes import StoredScene
 
@@ -33,13 +33,13 @@ PARTS_EACH = 4
 """Frame parts per device. With fewer, the slowest device dominates; with more, each opens the scene more often."""
 FAILED_MAX = 3
 """If this many frames fail before any succeeds, assume a broken scene and skip the rest."""
-TELL_EVERY_S = 5.0
+REPORT_EVERY_S = 5.0
 
 Calls = Generator[tuple[int, "Future[Any]"], None, None]
 """Frames with their finished calls, in completion order."""
 
 
-class PlaceError(CommandError):
+class FrameDeliveryError(CommandError):
     """A finished frame cannot be saved to its destination."""
 
 
@@ -76,7 +76,7 @@ class Work(msgspec.Struct, frozen=True):
         return max(1, min(self.devices * PARTS_EACH, samples if self.cut == "samples" else rows))
 
 
-class FrameMaking:
+class RenderRun:
     """One run of a render request.
 
     Args:
@@ -99,20 +99,20 @@ class FrameMaking:
         self._make = make or (self._in_parts if work.cut else self._whole)
         self._numbers = numbers
         blend = Path(work.blend)
-        self._places = FramePlaces(blend.parent, work.plan.folders, Path(work.out) if work.out else None, blend.stem)
+        self._places = FramePaths(blend.parent, work.plan.folders, Path(work.out) if work.out else None, blend.stem)
 
     def run(self) -> None:
         """Render everything. Raises CommandError."""
         if self._work.plan.film:
-            self._make_film()
+            self._render_video()
         else:
             self._make_frames()
 
-    def _made_in(self, folder: Path) -> MadeFrames:
+    def _made_in(self, folder: Path) -> RenderedFrames:
         """What was made from this scene with these settings in a folder."""
-        return MadeFrames(folder, f"{self._work.source} {self._work.settings}")
+        return RenderedFrames(folder, f"{self._work.source} {self._work.settings}")
 
-    def _make_film(self) -> None:
+    def _render_video(self) -> None:
         """Render a video's frames into a sibling folder, then encode them."""
         numbers = self._work.plan.frames[:: self._work.every]
         steps = {after - before for before, after in pairwise(numbers)} or {1}
@@ -156,7 +156,7 @@ class FrameMaking:
         close_blender()  # idle, but holding a scene in memory
         failed: dict[int, str] = {}
         told = began
-        with closing(self._make(stored, _first_to_see(wanted))) as calls:
+        with closing(self._make(stored, _preview_order(wanted))) as calls:
             for count, (number, future) in enumerate(calls, start=1):
                 try:
                     size = self._deliver(future.result())
@@ -168,9 +168,9 @@ class FrameMaking:
                         break
                     continue
                 known.made(shots[number])
-                if count in (1, 3) or time.monotonic() > told + TELL_EVERY_S:
+                if count in (1, 3) or time.monotonic() > told + REPORT_EVERY_S:
                     told = time.monotonic()
-                    _tell(count, len(wanted), time.monotonic() - began, size, folder)
+                    _notify(count, len(wanted), time.monotonic() - began, size, folder)
         if failed:
             raise CommandError(
                 f"{len(failed):,} of {len(wanted):,} frames failed",
@@ -214,13 +214,13 @@ class FrameMaking:
                 write_blob(each.content, path)
             except OSError as reason:
                 hint = "finished frames stay; run the command again to continue"
-                raise PlaceError(f"cannot write {path}: {reason.strerror}", hint, ExitCode.FAILED) from None
+                raise FrameDeliveryError(f"cannot write {path}: {reason.strerror}", hint, ExitCode.FAILED) from None
             if not self._work.plan.film:
                 print(path, flush=True)
         return sum(each.content.size for each in files)
 
 
-def _tell(count: int, total: int, took_s: float, size: int, folder: Path) -> None:
+def _notify(count: int, total: int, took_s: float, size: int, folder: Path) -> None:
     """Report the remaining time and disk space needed; warn if space is short."""
     left = total - count
     time_left, disk_left = duration_text(took_s / count * left), size_text(size * left)
@@ -230,7 +230,7 @@ def _tell(count: int, total: int, took_s: float, size: int, folder: Path) -> Non
         print(f"the disk has only {size_text(room)}", file=sys.stderr)
 
 
-def _first_to_see(numbers: Sequence[int]) -> list[int]:
+def _preview_order(numbers: Sequence[int]) -> list[int]:
     """Put the first, middle and last frames first, to expose problems early."""
     early = dict.fromkeys(numbers[at] for at in (0, len(numbers) // 2, -1)) if numbers else {}
     return [*early, *(each for each in numbers if each not in early)]

@@ -18,7 +18,7 @@ from meshwit.client.executor import Executor
 from meshwit.client.task_errors import StreamEndedError, TaskError
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control.client import first_peer
-from meshwit.plugins.blender.blend_file import texts_in, version_of
+from meshwit.plugins.blender.blend_file import find_strings, version_of
 from meshwit.plugins.blender.blenders import blender_capabilities, blender_for, installed_blenders
 from meshwit.plugins.blender.choice import Version, requirement, versions_for, versions_in
 from meshwit.plugins.blender.inside.file_names import caches_of, files_at, is_hidden
@@ -34,7 +34,7 @@ from meshwit.plugins.blender.scene_archive import (
 )
 from meshwit.plugins.blender.scene_types import ScenePlanValue
 from meshwit.plugins.blender.scenes import planned
-from meshwit.plugins.blender.stored_scenes import StoredScene, divided, store_scene, store_whole
+from meshwit.plugins.blender.stored_scenes import StoredScene, split_caches, store_scene, store_whole
 
 
 class FoundScene(NamedTuple):
@@ -88,7 +88,7 @@ def find_scene(
     own = blender_for(saved_by, installed_blenders())
     if own is None:
         helped = executor.options(requires=requirement(least, ()))
-        return _found_with_help(
+        return _inspect_remotely(
             helped, content.resolve(), scene, camera, frames, devices, ignore_missing=ignore_missing
         )
     used = used_by(content, scene, ignore_missing=ignore_missing)
@@ -112,7 +112,9 @@ def _store(
     blobs, reads = BlobStore(user_folder()), plan.reads if by_frame else []
     if not used.unbaked:
         return store_whole(file, used, blobs, content, reads)
-    return divided(_baked(executor, store_whole(file, used, blobs, content), used.unbaked, plan.scene), blobs, reads)
+    return split_caches(
+        _baked(executor, store_whole(file, used, blobs, content), used.unbaked, plan.scene), blobs, reads
+    )
 
 
 def _baked(executor: Executor, stored: StoredScene, unbaked: Sequence[str], scene: str) -> StoredScene:
@@ -123,7 +125,7 @@ def _baked(executor: Executor, stored: StoredScene, unbaked: Sequence[str], scen
     return StoredScene(result_of(executor.submit("Render.Bake", stored.scene, scene, stored.files)), stored.files)
 
 
-def _found_with_help(
+def _inspect_remotely(
     executor: Executor,
     file: Path,
     scene: str,
@@ -144,7 +146,7 @@ def _found_with_help(
         names = {path: max(Path(path).name.split("<#>"), key=len) for path in plan.missing}
         templates = {each: each if project is None else project.template_of(each, file) for each in plan.folders}
         wanted = [*names.values(), *templates, *templates.values()]
-        known = texts_in([each for each in files if each.suffix == ".blend"], wanted)
+        known = find_strings([each for each in files if each.suffix == ".blend"], wanted)
         named = {each for path, name in names.items() if name in known for each in files_at(Path(path))}
         hidden = {each for each in named if is_hidden(each, file.parent)}
         more = named.difference(hidden, files)
@@ -163,7 +165,7 @@ def _found_with_help(
     stored = _baked(executor, stored, plan.unbaked, scene)
 
     def ready(by_frame: bool) -> StoredScene:
-        return divided(stored, blobs, plan.reads if by_frame else [])
+        return split_caches(stored, blobs, plan.reads if by_frame else [])
 
     versions = versions_for(version_for_opening(stored.scene.path), plan.needs, devices)
     return FoundScene(plan, versions, devices, digest_of(files, colours), cache(ready))

@@ -25,8 +25,8 @@ from meshwit.lang.check.scope import Scopes, Variable
 from meshwit.lang.hints.activity_hints import ActivityHints
 from meshwit.lang.hints.corrections import choice
 from meshwit.lang.hints.foreign_words import type_for
-from meshwit.lang.hints.lost_variables import LostVariables, ScriptJobs
-from meshwit.lang.hints.surprises import Surprises
+from meshwit.lang.hints.lost_variables import ScopeHints, ScriptJobs
+from meshwit.lang.hints.surprises import LiteralWarnings
 from meshwit.lang.offer import Activity, Form, Gives, Offer, Parameter, Role, Shape
 from meshwit.lang.runtime.task_packing import task_arrow
 from meshwit.lang.syntax import tree
@@ -50,8 +50,8 @@ class CallChecker(ABC):
         self.fitter = Fitter(offer, findings)
         self.corrections = self.fitter.corrections
         self.hints = ActivityHints(offer, jobs, self.scopes, findings)
-        self.surprises = Surprises(offer, self.scopes, findings)
-        self.lost_variables = LostVariables(self.scopes, jobs, findings)
+        self.surprises = LiteralWarnings(offer, self.scopes, findings)
+        self.lost_variables = ScopeHints(self.scopes, jobs, findings)
         self.sites = itertools.count(1)
         self.without_value: tree.Expression | None = None
         """A call that need not return a value: a statement, or a per-item action."""
@@ -175,7 +175,7 @@ class CallChecker(ABC):
         made = ir.Invoke(activity, index, arguments, type or OBJECT, next(self.sites), node.span)
         if activity.gives and type is not None:
             return self._with_type_of(given[0].value, made, activity.gives)
-        return Checked(self._folded(made), type)
+        return Checked(self._fold_constants(made), type)
 
     def _with_type_of(self, collection: Checked, made: ir.Invoke, gives: Gives | str) -> Checked:
         """A result whose type is that of the collection that was given, or of its items."""
@@ -197,7 +197,7 @@ class CallChecker(ABC):
             for i, one in enumerate(fitted)
         )
 
-    def _folded(self, made: ir.Invoke) -> ir.Expression:
+    def _fold_constants(self, made: ir.Invoke) -> ir.Expression:
         """Evaluates a constructor of constants now, so that its errors are reported before the job runs."""
         if made.activity.name not in self.offer.types or not made.activity.inline or made.activity.volatile:
             return made
@@ -282,7 +282,7 @@ class CallChecker(ABC):
                 "WIT404", f"`{job.name.text}` takes no `{node.binder.item.text} in ...`", node.binder.span
             )
             return POISON
-        if self.sound and node is not self.without_value and not self.gives_value(job):
+        if self.sound and node is not self.without_value and not self.returns_value(job):
             message, help = f"`{job.name.text}` returns no value: it has no `Return`", "end it with `Return(…);`"
             self.findings.warn("WIT906", message, node.span, help=help)
         types = [(p, p.type.text if p.type.text in self.offer.types else OBJECT) for p in job.parameters]
@@ -300,7 +300,7 @@ class CallChecker(ABC):
                 arguments.append(self.value(parameter.default, type))
         return Checked(ir.InvokeJob(job.name.text, tuple(arguments), OBJECT, next(self.sites), node.span), OBJECT)
 
-    def gives_value(self, job: tree.JobNode) -> bool:
+    def returns_value(self, job: tree.JobNode) -> bool:
         """True if a job has a `Return` with a value."""
         start, end = job.body.span
         returns = self.findings.returns

@@ -16,7 +16,7 @@ from meshwit.lang.gc_pause import without_collecting
 from meshwit.lang.hints.lost_variables import ScriptJobs
 from meshwit.lang.lines import LineIndex
 from meshwit.lang.offer import Offer
-from meshwit.lang.runtime.job_tasks import led_calls
+from meshwit.lang.runtime.job_tasks import leader_only_calls
 from meshwit.lang.syntax import tree
 from meshwit.lang.syntax.parser import DEFAULT_LIMITS, parse
 from meshwit.lang.types import OBJECT
@@ -36,7 +36,7 @@ def compile_script(text: str, offer: Offer, filename: str = "script.wit") -> ir.
         program, found = _check(text, offer, filename)
     if any(one.severity is Severity.ERROR for one in found):
         raise ScriptError(found, text, filename)
-    for call, reason in led_calls(program):
+    for call, reason in leader_only_calls(program):
         message = f"`{call.job}` runs on the leader, and only its individual calls are distributed: it has `{reason}`"
         help = (
             f"the result is the same; to distribute the job as a whole, move `{reason}` before or after `Grid.ForEach`"
@@ -45,7 +45,7 @@ def compile_script(text: str, offer: Offer, filename: str = "script.wit") -> ir.
     return program
 
 
-def find_faults(text: str, offer: Offer, filename: str = "script.wit") -> list[Diagnostic]:
+def find_diagnostics(text: str, offer: Offer, filename: str = "script.wit") -> list[Diagnostic]:
     """All errors and warnings of a script in source order; never raises."""
     try:
         return compile_script(text, offer, filename).warnings
@@ -77,14 +77,16 @@ def _check(text: str, offer: Offer, filename: str) -> tuple[ir.Program, list[Dia
         checked.setdefault(job.name.text, checker.job(job))
         checker.scopes.forget()  # checkers refer to each other, and would keep the tree alive
     jobs.clear()
-    found = sorted(syntax + _without_echoes(of_names.found + findings.found, syntax, text), key=lambda one: one.span)
+    found = sorted(
+        syntax + _drop_cascading_errors(of_names.found + findings.found, syntax, text), key=lambda one: one.span
+    )
     if findings.full or of_names.found:
         found = _first_errors(found, findings.errors_max)
     warnings = [one for one in found if one.severity is Severity.WARNING]
     return ir.Program(checked, warnings, text, filename, offer), found
 
 
-def _without_echoes(found: list[Diagnostic], syntax: list[Diagnostic], text: str) -> list[Diagnostic]:
+def _drop_cascading_errors(found: list[Diagnostic], syntax: list[Diagnostic], text: str) -> list[Diagnostic]:
     """Drop findings that likely follow from syntax errors.
 
     These are on the error's line, or concern variables named there, which the line may have declared or read.
@@ -338,7 +340,7 @@ class JobChecker:
     def _only_computes(self, name: str) -> bool:
         """True for a job that only returns a value."""
         job = self.expressions.jobs.get(name)
-        if job is None or not self.expressions.gives_value(job):
+        if job is None or not self.expressions.returns_value(job):
             return False
         words = _CALLED.findall(self.findings.text[slice(*job.body.span)])
         called = [self.offer.activities.get(each) for each in words]

@@ -36,7 +36,11 @@ class OperatorChecker:
         if found is None and operand.type != OBJECT:
             wanted = "a Bool" if node.operator == "!" else "a number"
             message = f"`{node.operator}` needs {wanted}, this is {article(operand.type)} {operand.type}"
-            meant = self.fitter.corrections.untruth(node.operand.span, operand.type) if node.operator == "!" else ""
+            meant = (
+                self.fitter.corrections.negated_condition(node.operand.span, operand.type)
+                if node.operator == "!"
+                else ""
+            )
             self.findings.error("WIT303", message, node.operand.span, help=f"write `{meant}`" if meant else "")
             return POISON
         type = found.returns if found else ("Bool" if node.operator == "!" else OBJECT)

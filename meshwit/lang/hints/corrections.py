@@ -132,7 +132,7 @@ class Corrections:
         nothing = '""' if type == "String" else "0" if self.is_number(type) else ""
         return f"{self.quoted(value)} != {nothing}" if nothing else ""
 
-    def untruth(self, value: Span, type: str) -> str:
+    def negated_condition(self, value: Span, type: str) -> str:
         """The opposite of `truth`: `s == ""` for `!s`."""
         return self.truth(value, type).replace(" != ", " == ").replace(".Count > 0", ".Count == 0")
 

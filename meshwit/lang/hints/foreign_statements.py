@@ -39,7 +39,7 @@ class ForeignStatements(ExpressionParser):
     def refuse_condition(self, declared: str, name: str) -> None:
         """Report and skip `Int:n = If(…) { … } Else { … }`."""
         pos, kinds = self.pos, self.kinds
-        if self.texts[pos].lower() != "if" or kinds[pos + 1] != "(" or kinds[self.behind_brackets(pos + 1)] != "{":
+        if self.texts[pos].lower() != "if" or kinds[pos + 1] != "(" or kinds[self.after_brackets(pos + 1)] != "{":
             return
         help = f"assign the variable in the blocks: `{declared};` and `If(…) {{ {name} = …; }} Else {{ {name} = …; }}`"
         self.report("WIT143", "`If` has no value", self.span(pos), help=help)
@@ -47,7 +47,7 @@ class ForeignStatements(ExpressionParser):
             while kinds[self.pos] not in ("{", "}", ";", END):
                 self.pos += 1
             if kinds[self.pos] == "{":
-                self.pass_block()
+                self.skip_block()
         raise BrokenStatementError
 
     def foreign_collection(self) -> int:
@@ -88,7 +88,7 @@ class ForeignStatements(ExpressionParser):
         """The type of the literal or array at a token; `Type` for a value that must be computed."""
         kind = self.kinds[pos]
         if kind == "[":
-            items = [at for at in range(pos + 1, self.behind_brackets(pos) - 1) if self.kinds[at] != ","]
+            items = [at for at in range(pos + 1, self.after_brackets(pos) - 1) if self.kinds[at] != ","]
             types = {self._type_at(at) for at in items}
             return f"{types.pop()}Collection" if len(types) == 1 and "Type" not in types else "Array"
         if self.kinds[pos + 1] not in (";", ",", "]", END) and not self.starts_line(pos + 1):
@@ -97,7 +97,7 @@ class ForeignStatements(ExpressionParser):
             return "Int" if self.texts[pos].isdigit() else "Double"
         return {STRING: "String", CONSTANT: "Bool"}.get(kind, "Type")
 
-    def pass_block(self) -> None:
+    def skip_block(self) -> None:
         """Skip a block without parsing it; the cursor is at its `{`."""
         open_braces = 0
         while self.kinds[self.pos] != END:

@@ -12,7 +12,7 @@ from typing import Any, Final, TypeAlias
 
 from meshwit.lang.hints.value_doubts import Doubt, date_as_text, number_in, shown, with_and_without_offset
 from meshwit.lang.map_names import bare_name, known_name
-from meshwit.lang.time_texts import span_in
+from meshwit.lang.time_texts import try_parse_span
 from meshwit.lang.value_text import text_of
 
 _Rows: TypeAlias = Sequence[dict[str, Any]]
@@ -200,13 +200,13 @@ def _spelled_otherwise(left: Sequence[Any], right: Sequence[Any]) -> Doubt:
             alike(meaning)[meaning] = each
         for text in alone:
             if other := alike(meaning := _meaning(text)).get(meaning):
-                how = "`Text.Upper(…)` and `Text.Replace(…)`" if span_in(text) is None else "`TimeSpan(…)`"
+                how = "`Text.Upper(…)` and `Text.Replace(…)`" if try_parse_span(text) is None else "`TimeSpan(…)`"
                 return f"{shown(text)} is not joined with {shown(other)}", f"write both alike first, as by {how}"
     return None
 
 
 def _meaning(text: str) -> object:
-    span = span_in(text)
+    span = try_parse_span(text)
     return "".join(text.casefold().split()) if span is None else span
 
 

@@ -23,7 +23,7 @@ class ScriptJobs(dict[str, tree.JobNode]):
         return found
 
 
-class LostVariables:
+class ScopeHints:
     """Searches this job's earlier variables and the other jobs."""
 
     def __init__(self, scopes: Scopes, jobs: ScriptJobs, findings: Findings) -> None:

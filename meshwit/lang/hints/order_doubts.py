@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
 
 from meshwit.lang.hints.value_doubts import PLACES_MAX, Doubt, shown
-from meshwit.lang.time_texts import MONTH_NAMES, moment_of, reading_in, span_in
+from meshwit.lang.time_texts import MONTH_NAMES, parse_datetime, parse_reading, try_parse_span
 from meshwit.lang.value_text import MISSING_TEXTS
 from meshwit.lazy import lazy_pattern
 
@@ -54,10 +54,10 @@ def by_letters(_: Any, left: Any, right: Any) -> Doubt:
         are_dates = is_date and any(each.fullmatch(other_text) for each in (_DATE, _MONTH, _MOMENT))
         if are_dates or _are_of_two_years(one_text, other_text):
             return f"the text {shown(one_text)} is compared letter by letter", "read it by `DateTime.Parse(…)`"
-    if (early := span_in(left)) is not None and (late := span_in(right)) is not None:
+    if (early := try_parse_span(left)) is not None and (late := try_parse_span(right)) is not None:
         kind = "TimeSpan"
         one, other = [early.total_seconds()], [late.total_seconds()]
-    elif "," not in left + right and reading_in(left.removeprefix("-")) and reading_in(right.removeprefix("-")):
+    elif "," not in left + right and parse_reading(left.removeprefix("-")) and parse_reading(right.removeprefix("-")):
         kind = "TimeSpan" if ":" in left else "Double"
         one, other = ([float(part) for part in each.split(":")] for each in (left, right))
     elif (first := _WITH_UNIT.fullmatch(left)) and (second := _WITH_UNIT.fullmatch(right)):
@@ -93,7 +93,7 @@ def by_utc(_: Any, left: Any, right: Any) -> Doubt:
         return None
     if (found := _MOMENT.fullmatch(text)) is None or found[2]:
         return None
-    written = moment_of(text)
+    written = parse_datetime(text)
     in_utc, by_clock = moment - written.replace(tzinfo=datetime.UTC), moment.replace(tzinfo=None) - written
     if in_utc.total_seconds() * by_clock.total_seconds() > 0:
         return None
@@ -103,7 +103,7 @@ def by_utc(_: Any, left: Any, right: Any) -> Doubt:
 
 def _seconds(*texts: str) -> list[list[float]]:
     """Times of texts that can be compared: by their clocks, unless each has an offset. Raises ValueError."""
-    moments = [*map(moment_of, texts)]
+    moments = [*map(parse_datetime, texts)]
     are_zoned = all(each.tzinfo is not None for each in moments)
     return [[(each if are_zoned else each.replace(tzinfo=datetime.UTC)).timestamp()] for each in moments]
 
@@ -121,7 +121,7 @@ def _is_another_date(before: str, text: str) -> bool:
 
 
 def _has_sign_or_days(_: str, text: str) -> bool:
-    return (text[:1] == "-" or "." in text.partition(":")[0]) and span_in(text) is not None
+    return (text[:1] == "-" or "." in text.partition(":")[0]) and try_parse_span(text) is not None
 
 
 _BY_FIRST: Final = "the text {} is put in order by its first number"
@@ -239,7 +239,7 @@ class TextOrder:
 
 def _unlike_times(one: str, other: str) -> Doubt:
     """Times with other numbers of parts, as `59.80` and `1:02.35`, or with fractions of other lengths."""
-    if ":" not in one + other or not ((first := reading_in(one)) and (second := reading_in(other))):
+    if ":" not in one + other or not ((first := parse_reading(one)) and (second := parse_reading(other))):
         return None
     if len(first.parts) != len(second.parts):
         message = f"the texts {shown(one)} and {shown(other)} are put in order by their first number"

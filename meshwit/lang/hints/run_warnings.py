@@ -50,7 +50,7 @@ class RunWarnings:
         """`text` is the script, for corrections; empty where it is unknown."""
         self._text = text
         self._has_tables = "Table." in text
-        self._tell = tell
+        self._notify = tell
         self._whole: set[int] = set()
         self._empty_keys: dict[int, EmptyKeys] = {}
 
@@ -171,7 +171,7 @@ class RunWarnings:
                 return result
             if found and found[0] not in told:
                 told.add(found[0])
-                self._tell(Diagnostic(code, found[0], node.span, help=found[1], severity=Severity.WARNING))
+                self._notify(Diagnostic(code, found[0], node.span, help=found[1], severity=Severity.WARNING))
             return result
 
         return watched

@@ -22,7 +22,7 @@ _CLASS = lazy_pattern(r"\\[swd]|\[\^?\w-\w[^\]]*\]")
 """Part of a pattern: any space, letter or digit."""
 
 
-class Surprises:
+class LiteralWarnings:
     """Checks literals in context."""
 
     def __init__(self, offer: Offer, scopes: Scopes, findings: Findings) -> None:

@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final, TypeAlias
 
 from meshwit.lang.map_names import known_name
-from meshwit.lang.time_texts import moment_of, reading_in
+from meshwit.lang.time_texts import parse_datetime, parse_reading
 from meshwit.lang.types import describe
 from meshwit.lang.value_text import text_of
 
@@ -70,7 +70,7 @@ def past_midnight(moment: Any, day: Any) -> Doubt:
     if not isinstance(moment, datetime.datetime):
         return None
     if isinstance(day, str) and _DAY.fullmatch(day):
-        day = moment_of(day)
+        day = parse_datetime(day)
     if not isinstance(day, datetime.datetime) or day.date() != moment.date():
         return None
     if day.time() != datetime.time() or moment.time() == datetime.time():
@@ -151,8 +151,8 @@ def _rest_of_rounding(total: Any, *_: Any) -> Doubt:
 
 def joined_cells(result: Any, left: Any, right: Any) -> Doubt:
     """Why a label reads `Bowl NULL`, or a sum `7:301:15`: a cell is empty, or a text."""
-    first = reading_in(left) if type(left) is str else None
-    if first and type(right) is str and (second := reading_in(right)) and (first.is_time or second.is_time):
+    first = parse_reading(left) if type(left) is str else None
+    if first and type(right) is str and (second := parse_reading(right)) and (first.is_time or second.is_time):
         return f"`+` joins the texts {shown(left)} and {shown(right)}", "add them as `TimeSpan(…)`"
     if first and first.is_time and isinstance(right, datetime.timedelta):
         return f"`+` joins the text {shown(left)} and a time span", "put `TimeSpan(…)` around the text"

@@ -27,9 +27,18 @@ from meshwit.lang.control import (
     Text,
 )
 from meshwit.lang.runtime.expression_compiler import Code, fail_with
-from meshwit.lang.runtime.frames import BREATHE, Branch, BranchGroup, Fork, Frame, Waiting
+from meshwit.lang.runtime.frames import YIELD_TURN, Branch, BranchGroup, Fork, Frame, Waiting
 from meshwit.lang.runtime.meter import Meter
-from meshwit.lang.runtime.wishes import ItemFailure, Leaving, Path, SleepWish, StepWish, Tracing, called_in, failed_at
+from meshwit.lang.runtime.wishes import (
+    ItemFailure,
+    JobReturn,
+    Path,
+    SleepCommand,
+    StepCommand,
+    Tracing,
+    called_in,
+    failed_at,
+)
 from meshwit.lang.syntax.tree import Span
 from meshwit.lang.value_text import short_text
 
@@ -105,7 +114,7 @@ class ControlDriver:
             count += 1
             meter.step(span)
             if meter.steps >= meter.breath:
-                yield BREATHE
+                yield YIELD_TURN
             path = (*frame.path, site, count)
             try:
                 match operation:
@@ -123,7 +132,7 @@ class ControlDriver:
                         if answer is None:
                             raise failed_at(span, "a condition must be a Bool, this is NULL")
                     case Sleep(duration_ms=duration, text=text, since_last=since):
-                        yield SleepWish(path, duration, text, last_sleep if since else None, span)
+                        yield SleepCommand(path, duration, text, last_sleep if since else None, span)
                         last_sleep = path
                     case Text(value=value):
                         answer = self.text(value, span)
@@ -132,7 +141,7 @@ class ControlDriver:
                     case Fail(message=message):
                         raise failed_at(span, message, node.activity.name)
                     case Leave(values=values):
-                        raise Leaving(values)
+                        raise JobReturn(values)
                     case _:
                         answer = yield from _HANDLERS[type(operation)](self, operation, frame, path)
                         if results is not None:
@@ -189,7 +198,9 @@ class ControlDriver:
                 items = list(zip(range(first, first + len(items)), items, strict=True))
             captured = [code.run(frame) for code in self.captured]
             try:
-                results = yield StepWish(path, self.task.call, items, captured, operation.options, node.type, node.span)
+                results = yield StepCommand(
+                    path, self.task.call, items, captured, operation.options, node.type, node.span
+                )
             except Failed as reason:
                 inside_job = reason.failure.span != node.span
                 raise called_in(reason, self.line_of(node.span)) if inside_job else reason from None

@@ -20,7 +20,7 @@ from meshwit.lang.equality import same
 from meshwit.lang.hints.run_warnings import RunWarnings
 from meshwit.lang.map_names import changes_by_name, changing
 from meshwit.lang.offer import Offer
-from meshwit.lang.runtime.frames import BREATHE, Frame, Waiting
+from meshwit.lang.runtime.frames import YIELD_TURN, Frame, Waiting
 from meshwit.lang.runtime.meter import Meter
 from meshwit.lang.runtime.wishes import failed_at
 from meshwit.lang.syntax.tree import Span
@@ -308,7 +308,7 @@ class ExpressionCompiler:
             if meter is not None:
                 meter.weigh(part, span)
                 if len(part) >= PART_ITEMS and meter.steps >= meter.breath:
-                    yield BREATHE
+                    yield YIELD_TURN
         return items
 
 

@@ -17,7 +17,7 @@ from meshwit.lang import program as ir
 from meshwit.lang.diagnostics import Diagnostic, Severity
 from meshwit.lang.runtime.file_claims import written_path
 from meshwit.lang.runtime.task_packing import activities_in
-from meshwit.lang.runtime.wishes import CallWish, StepWish
+from meshwit.lang.runtime.wishes import CallCommand, StepCommand
 from meshwit.lang.syntax.tree import Span
 
 
@@ -51,14 +51,14 @@ _BY_NAME: Final = {
 """Activities whose signature does not tell."""
 
 
-def file_uses(wish: CallWish | StepWish, folder: str = "") -> list[FileUse]:
+def file_uses(command: CallCommand | StepCommand, folder: str = "") -> list[FileUse]:
     """The uses by a call or a Grid step, in order.
 
     Files in the job's `folder` are named from there.
     """
     start = _plain(folder) + "/" if folder else ""
     uses: list[FileUse] = []
-    for call in [wish.call] if isinstance(wish, CallWish) else reversed(activities_in(wish.task)):
+    for call in [command.call] if isinstance(command, CallCommand) else reversed(activities_in(command.task)):
         activity = call.activity
         names = [each.name for each in activity.forms[call.form].parameters] if activity.local else []
         usual = FileAccess.WRITE if written_path(call) is not None else None if activity.effect else FileAccess.READ
@@ -66,10 +66,10 @@ def file_uses(wish: CallWish | StepWish, folder: str = "") -> list[FileUse]:
         if access is None or "path" not in names:
             continue
         at = names.index("path")
-        if isinstance(wish, CallWish):
-            values = [wish.arguments[at]]
+        if isinstance(command, CallCommand):
+            values = [command.arguments[at]]
         else:
-            values = [_text_of(call.arguments[at], item, wish.captured) for item in wish.items]
+            values = [_text_of(call.arguments[at], item, command.captured) for item in command.items]
         uses += [(access, _plain(each).removeprefix(start)) for each in values if isinstance(each, str)]
     return uses
 
@@ -91,11 +91,11 @@ def _plain(path: str) -> str:
     return posixpath.normpath(PurePath(path).as_posix())
 
 
-def targets_of(wish: CallWish) -> tuple[str, ...]:
+def targets_of(command: CallCommand) -> tuple[str, ...]:
     """The paths that a copied or moved file may get: its target may be a file or a folder. Empty for other calls."""
-    if wish.call.activity.name not in ("Files.Copy", "Files.Move"):
+    if command.call.activity.name not in ("Files.Copy", "Files.Move"):
         return ()
-    source, target = (_plain(str(each)) for each in wish.arguments[:2])
+    source, target = (_plain(str(each)) for each in command.arguments[:2])
     return target, posixpath.join(target, posixpath.basename(source))
 
 
@@ -122,10 +122,10 @@ class RewrittenFiles:
         self._written: Counter[str] = Counter()
         self._unread: set[str] = set()
 
-    def called(self, wish: CallWish, uses: Sequence[FileUse]) -> None:
+    def called(self, command: CallCommand, uses: Sequence[FileUse]) -> None:
         """Note a call, with its `file_uses`."""
         for access, path in uses:
-            if access is FileAccess.REMOVE or wish.call.activity.name in _READ_WHOLE:
+            if access is FileAccess.REMOVE or command.call.activity.name in _READ_WHOLE:
                 self._unread.discard(path)
             elif access is FileAccess.WRITE and len(self._written) < NOTED_MAX:
                 if path in self._unread or path not in self._written:
@@ -145,15 +145,15 @@ class InputFiles:
         self._own: set[str] = set()
         self._room = _INPUT_BYTES_MAX
 
-    def called(self, wish: CallWish, uses: Sequence[FileUse], at: float) -> None:
+    def called(self, command: CallCommand, uses: Sequence[FileUse], at: float) -> None:
         """Note a call, with its `file_uses`."""
-        targets = ((FileAccess.WRITE, each) for each in targets_of(wish))
-        self._note([*uses, *targets], at, reads=wish.call.activity.name in _READ_WHOLE)
+        targets = ((FileAccess.WRITE, each) for each in targets_of(command))
+        self._note([*uses, *targets], at, reads=command.call.activity.name in _READ_WHOLE)
 
-    def stepped(self, wish: StepWish, at: float) -> None:
+    def stepped(self, command: StepCommand, at: float) -> None:
         """Note a Grid step; its start counts for all its reads."""
-        if self._room > 0 and any(each.activity.name in _READ_WHOLE for each in activities_in(wish.task)):
-            self._note(file_uses(msgspec.structs.replace(wish, items=wish.items[:_INPUTS_MAX])), at, reads=True)
+        if self._room > 0 and any(each.activity.name in _READ_WHOLE for each in activities_in(command.task)):
+            self._note(file_uses(msgspec.structs.replace(command, items=command.items[:_INPUTS_MAX])), at, reads=True)
 
     def _note(self, uses: Sequence[FileUse], at: float, *, reads: bool) -> None:
         for access, path in uses:
@@ -176,15 +176,15 @@ class EditsInPlace:
         self._made: set[str] = set()
         self.edited: dict[str, Span] = {}
 
-    def called(self, wish: CallWish, uses: Sequence[FileUse]) -> None:
+    def called(self, command: CallCommand, uses: Sequence[FileUse]) -> None:
         """Note a call, with its `file_uses`."""
-        name = wish.call.activity.name
+        name = command.call.activity.name
         if len(self._opened) + len(self._made) >= NOTED_MAX:
             return
-        self._made.update(targets_of(wish))
+        self._made.update(targets_of(command))
         for access, path in uses if name in _OF_MEDIA else ():
             if access is FileAccess.WRITE and path in self._opened:
-                self.edited[path] = wish.span
+                self.edited[path] = command.span
             elif path not in self._made:
                 (self._made if access is FileAccess.WRITE else self._opened).add(path)
 
@@ -205,16 +205,18 @@ class OutputsAmongInputs:
         self._written: dict[str, Span] = {}
         self._last_read = ""
 
-    def called(self, wish: CallWish, uses: Sequence[FileUse]) -> None:
+    def called(self, command: CallCommand, uses: Sequence[FileUse]) -> None:
         """Note a call, with its `file_uses`."""
-        if wish.call.activity.name == "Files.Glob" and len(self._patterns) < _PATTERNS_MAX:
-            parts = re.split(r"(\*\*/?|[*?])", _plain(str(wish.arguments[0])))
-            self._patterns[wish.arguments[0]] = re.compile("".join(_WILDCARDS.get(at, re.escape(at)) for at in parts))
+        if command.call.activity.name == "Files.Glob" and len(self._patterns) < _PATTERNS_MAX:
+            parts = re.split(r"(\*\*/?|[*?])", _plain(str(command.arguments[0])))
+            self._patterns[command.arguments[0]] = re.compile(
+                "".join(_WILDCARDS.get(at, re.escape(at)) for at in parts)
+            )
         for access, path in uses if self._patterns else ():
-            is_edit = path == self._last_read and not isinstance(wish.call.arguments[0], ir.Constant)
+            is_edit = path == self._last_read and not isinstance(command.call.arguments[0], ir.Constant)
             self._last_read = path if access is FileAccess.READ else self._last_read
             if access is FileAccess.WRITE and not is_edit and len(self._written) <= _WRITTEN_MAX:
-                self._written[path] = wish.span
+                self._written[path] = command.span
             for text, pattern in self._patterns.items() if access is FileAccess.READ else ():
                 if len(read := self._read.setdefault(text, set())) < 2 and pattern.fullmatch(path):
                     read.add(path)

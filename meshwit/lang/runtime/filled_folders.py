@@ -11,7 +11,7 @@ from typing import Final, TypeAlias
 from meshwit.lang import program as ir
 from meshwit.lang.runtime.file_claims import written_path
 from meshwit.lang.runtime.file_uses import NOTED_MAX, FileAccess, FileUse, targets_of
-from meshwit.lang.runtime.wishes import CallWish
+from meshwit.lang.runtime.wishes import CallCommand
 
 _PATTERNS_MAX: Final = 100
 _ANY_ENDING: Final = ".*"
@@ -30,23 +30,23 @@ class FilledFolders:
         self._patterns: dict[tuple[_Level, int, str], list[str]] = {}
         """The parts of a pattern for folders, by level, place in the script, and pattern for names."""
 
-    def called(self, wish: CallWish, uses: Sequence[FileUse]) -> None:
+    def called(self, command: CallCommand, uses: Sequence[FileUse]) -> None:
         """Note a call, with its `runtime.file_uses`."""
         self._calls += 1
         if self._calls > NOTED_MAX:
             self._patterns.clear()
             return
         counted = [(how, path) for how, path in uses if how is FileAccess.WRITE or not self._is_result(path)]
-        for access, path in (*counted, *((FileAccess.LOOK, each) for each in targets_of(wish))):
+        for access, path in (*counted, *((FileAccess.LOOK, each) for each in targets_of(command))):
             *folders, name = path.split("/")
             level = _level_of(folders)
             if access is not FileAccess.WRITE:
                 self._mixed[level].add("/".join(folders) or name)
-            elif (at := written_path(wish.call)) is not None:
+            elif (at := written_path(command.call)) is not None:
                 self._written[level].add(path)
-                if "*" not in path and not isinstance(node := wish.call.arguments[at], ir.Constant):
+                if "*" not in path and not isinstance(node := command.call.arguments[at], ir.Constant):
                     self._filled.add(_series_of(path))
-                    self._widen(level, wish.call.site, node, folders, name)
+                    self._widen(level, command.call.site, node, folders, name)
 
     def _is_result(self, path: str) -> bool:
         """True in a series that was written before, as by a script that makes a sheet of its own pictures."""

@@ -156,8 +156,8 @@ class Push:
         self.generator = generator
 
 
-class Breathe:
+class YieldTurn:
     """Yield to other jobs; sent by loops that run long without a command."""
 
 
-BREATHE = Breathe()
+YIELD_TURN = YieldTurn()

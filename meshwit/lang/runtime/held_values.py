@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from meshwit.lang.limits import JobLimits
-from meshwit.lang.runtime.wishes import Exceeded
+from meshwit.lang.runtime.wishes import LimitExceeded
 from meshwit.lang.syntax.tree import Span
 from meshwit.lang.value_sizes import ValueSize, own_bytes, own_items, size_of
 
@@ -58,6 +58,6 @@ class HeldValues:
         array = value if own_bytes(value) else None  # may already be stored: conversions do not copy it
         held = size_of([*self._places.values(), array]).plus(ValueSize(self._fresh, fresh_bytes - own_bytes(array)))
         if refusal := held.refusal(self._limits):
-            raise Exceeded(refusal, span)
+            raise LimitExceeded(refusal, span)
         self._bound = min(held.items, self._limits.items_held * 9 // 10)
         self._bytes_bound = min(held.array_bytes, self._limits.array_bytes * 9 // 10)

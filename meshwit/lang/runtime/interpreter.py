@@ -17,18 +17,28 @@ from meshwit.lang import program as ir
 from meshwit.lang.control import Failed, Failure, Signal
 from meshwit.lang.limits import DEFAULT_LIMITS, JobLimits
 from meshwit.lang.offer import Offer
-from meshwit.lang.runtime.frames import AwaitTurn, Branch, BranchGroup, Breathe, Fork, Push, Strand, Waiting, job_frame
+from meshwit.lang.runtime.frames import (
+    AwaitTurn,
+    Branch,
+    BranchGroup,
+    Fork,
+    Push,
+    Strand,
+    Waiting,
+    YieldTurn,
+    job_frame,
+)
 from meshwit.lang.runtime.meter import Meter
 from meshwit.lang.runtime.statement_compiler import StatementCompiler
 from meshwit.lang.runtime.wishes import (
-    CallWish,
-    Exceeded,
+    CallCommand,
     ItemFailure,
-    Leaving,
+    JobReturn,
+    LimitExceeded,
     Path,
     Request,
-    SleepWish,
-    StepWish,
+    SleepCommand,
+    StepCommand,
     Tracing,
     Withdrawal,
 )
@@ -84,7 +94,7 @@ class Interpreter:
         return self.state is InterpreterState.RUNNING and bool(self._ready)
 
     @property
-    def out_of_breath(self) -> bool:
+    def has_yielded(self) -> bool:
         """True if the last `advance` stopped only to yield to other jobs."""
         return self._meter.steps >= self._meter.breath
 
@@ -154,10 +164,10 @@ class Interpreter:
             except StopIteration as stop:
                 strand.stack.pop()
                 value, error = stop.value, None
-            except Exceeded as exceeded:
+            except LimitExceeded as exceeded:
                 self._end(InterpreterState.FAILED, failure=exceeded.failure)
                 return
-            except (Failed, Leaving) as reason:
+            except (Failed, JobReturn) as reason:
                 strand.stack.pop()
                 value, error = None, reason.with_traceback(None)  # the cycle would keep all values alive
             except RecursionError:
@@ -170,7 +180,7 @@ class Interpreter:
             else:
                 value, error = None, None
                 match asked:
-                    case CallWish() | StepWish() | SleepWish():
+                    case CallCommand() | StepCommand() | SleepCommand():
                         strand.waits_for = asked.path
                         self._waiting[asked.path] = strand
                         self._requests.append(asked)
@@ -179,7 +189,7 @@ class Interpreter:
                         self._requests.append(asked)
                     case Push():
                         strand.stack.append(asked.generator)
-                    case Breathe():
+                    case YieldTurn():
                         self._ready.append((strand, None, None))
                         return
                     case AwaitTurn(branch=branch):
@@ -275,7 +285,7 @@ class Interpreter:
         match error:
             case None:
                 self._end(InterpreterState.COMPLETED)
-            case Leaving(values=values):
+            case JobReturn(values=values):
                 self.returned = values
                 self._end(InterpreterState.COMPLETED)
             case Failed(failure=failure):

@@ -9,13 +9,13 @@ from typing import Any, Final
 from meshwit.lang.check.checker import compile_script
 from meshwit.lang.control import Failed
 from meshwit.lang.diagnostics import Diagnostic
-from meshwit.lang.fault_messages import fault_message, type_name
+from meshwit.lang.fault_messages import exception_message, type_name
 from meshwit.lang.limits import JobLimits
 from meshwit.lang.offer import Offer
 from meshwit.lang.runtime.frames import Push, job_frame
 from meshwit.lang.runtime.meter import Meter
 from meshwit.lang.runtime.statement_compiler import StatementCompiler
-from meshwit.lang.runtime.wishes import CallWish, Exceeded, failed_at
+from meshwit.lang.runtime.wishes import CallCommand, LimitExceeded, failed_at
 
 _LIMITS: Final = JobLimits(steps=1_000_000_000, steps_per_turn=sys.maxsize)
 """A worker process has nothing else to yield to. An infinite loop still fails after a few minutes."""
@@ -37,10 +37,10 @@ class JobRunner:
         self._job = job
         self._function_of = function_of
         self._meter = Meter(_LIMITS)
-        self._compiler = StatementCompiler(self._program, offer, self._meter, self._tell)
+        self._compiler = StatementCompiler(self._program, offer, self._meter, self._notify)
         self._say = say
 
-    def _tell(self, found: Diagnostic) -> None:
+    def _notify(self, found: Diagnostic) -> None:
         self._say(f"line {self._program.line_of(found.span)}: {found.message}: {found.help}")
 
     def run(self, values: Sequence[Any], place: int = 0) -> Any:
@@ -61,23 +61,23 @@ class JobRunner:
                 running.pop()
                 error = reason
                 continue
-            except Exceeded as reason:
+            except LimitExceeded as reason:
                 raise Failed(reason.failure) from None
             value = error = None
             match asked:
-                case CallWish():
-                    value, error = self._called(asked)
+                case CallCommand():
+                    value, error = self._call_activity(asked)
                 case Push(generator=generator):
                     running.append(generator)
         if error is not None:
             raise error
         return value
 
-    def _called(self, wish: CallWish) -> tuple[Any, Failed | None]:
+    def _call_activity(self, command: CallCommand) -> tuple[Any, Failed | None]:
         """An activity's result, or its failure worded as a leader would."""
-        activity = wish.call.activity.name
+        activity = command.call.activity.name
         try:
-            return self._function_of(activity, wish.call.form)(*wish.arguments), None
+            return self._function_of(activity, command.call.form)(*command.arguments), None
         except Exception as reason:
-            message = fault_message(type_name(reason), str(reason))
-            return None, failed_at(wish.span, message, activity).with_traceback(reason.__traceback__)
+            message = exception_message(type_name(reason), str(reason))
+            return None, failed_at(command.span, message, activity).with_traceback(reason.__traceback__)

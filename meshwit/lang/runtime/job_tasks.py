@@ -39,11 +39,11 @@ def step_task(program: ir.Program, arrow: ir.ArrowPart) -> ir.StepTask:
     """The task of a Grid step."""
     if arrow.task is not None:
         return ir.StepTask(arrow.task, arrow.captured)
-    numbered = _draws(program, arrow.call)
+    numbered = _uses_randomness(program, arrow.call)
     return ir.StepTask(*task_arrow(arrow.call, lambda call: _whole_job(program, call), numbered=numbered), numbered)
 
 
-def led_calls(program: ir.Program) -> Iterator[tuple[ir.InvokeJob, str]]:
+def leader_only_calls(program: ir.Program) -> Iterator[tuple[ir.InvokeJob, str]]:
     """All job calls after `Grid.ForEach` that only the leader can run, each with the activity responsible."""
     for job in program.jobs:
         for node in nodes_of(program, job, called_too=False):
@@ -52,13 +52,15 @@ def led_calls(program: ir.Program) -> Iterator[tuple[ir.InvokeJob, str]]:
             call = node.arrow.call
             if isinstance(call, ir.InvokeJob) and step_task(program, node.arrow).call is None:
                 stays = (
-                    each.name for each in nodes_of(program, call.job) if isinstance(each, Activity) and _stays(each)
+                    each.name
+                    for each in nodes_of(program, call.job)
+                    if isinstance(each, Activity) and _needs_leader(each)
                 )
                 if name := next(stays, ""):
                     yield call, name
 
 
-def _draws(program: ir.Program, call: ir.Expression) -> bool:
+def _uses_randomness(program: ir.Program, call: ir.Expression) -> bool:
     """True if a called job draws unseeded random numbers, which must differ per item."""
     pending = [call]
     while pending:
@@ -69,7 +71,7 @@ def _draws(program: ir.Program, call: ir.Expression) -> bool:
     return False
 
 
-def _stays(activity: Activity) -> bool:
+def _needs_leader(activity: Activity) -> bool:
     """True if an activity needs the leader, or might, like a third-party control activity.
 
     One with its own requirements or limits is better scheduled separately, and may never be reached.
@@ -93,7 +95,7 @@ def _made(program: ir.Program, job: str) -> ir.RunJob | None:
     calls: dict[str, ir.Invoke] = {}
     for node in nodes_of(program, job):
         match node:
-            case Activity() if _stays(node):
+            case Activity() if _needs_leader(node):
                 return None
             case ir.Invoke(activity=activity):
                 calls[activity.name] = msgspec.structs.replace(node, arguments=())

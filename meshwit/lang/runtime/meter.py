@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from meshwit.lang.limits import JobLimits
 from meshwit.lang.runtime.held_values import HeldValues
-from meshwit.lang.runtime.wishes import Exceeded
+from meshwit.lang.runtime.wishes import LimitExceeded
 from meshwit.lang.syntax.tree import Span
 
 FOR_MANY: Final = "for many items use `Grid.ForEach(x in xs) => …`, or `Transform.Sum(x in xs) => …` and the like"
@@ -44,10 +44,10 @@ class Meter:
         """True if a loop with so many statements must reach the limit, which would take a minute."""
         return self.steps + rounds * (1 + statements) > self.steps_max and statements > 0
 
-    def too_many_rounds(self, rounds: int, span: Span) -> Exceeded:
+    def too_many_rounds(self, rounds: int, span: Span) -> LimitExceeded:
         """The failure of such a loop before it begins."""
         message = f"{rounds:,} loop iterations are more than the {self.limits.steps:,} steps of a job at the leader"
-        return Exceeded(f"{message}: {FOR_MANY}", span)
+        return LimitExceeded(f"{message}: {FOR_MANY}", span)
 
     def step(self, span: Span) -> None:
         """Counts a statement or operation; raises Exceeded."""
@@ -59,7 +59,7 @@ class Meter:
                     f"most of them for long values, which count one step for {CHARACTERS_PER_STEP:,} characters or "
                     f"{ITEMS_PER_STEP} items each time that they are used"
                 )
-            raise Exceeded(f"the job took more than {self.limits.steps:,} steps at the leader: {reason}", span)
+            raise LimitExceeded(f"the job took more than {self.limits.steps:,} steps at the leader: {reason}", span)
 
     def weigh(self, value: Any, span: Span) -> None:
         """Counts the work of going through a value once; raises Exceeded."""

@@ -15,7 +15,7 @@ from meshwit.lang import program as ir
 from meshwit.lang.control import Failed, Failure
 from meshwit.lang.runtime.frames import BranchGroup, Strand
 from meshwit.lang.runtime.interpreter import Interpreter, InterpreterState
-from meshwit.lang.runtime.wishes import CallWish, ItemFailure, Path, Request, StepWish
+from meshwit.lang.runtime.wishes import CallCommand, ItemFailure, Path, Request, StepCommand
 
 
 class Trail(NamedTuple):
@@ -38,7 +38,7 @@ class Retracer(Interpreter):
         super().__init__(program, job, arguments)
         self.skipped: list[tuple[int, Trail]] = []
         self.is_stopped = False
-        self._wishes: dict[Strand, list[Path]] = {}
+        self._commands: dict[Strand, list[Path]] = {}
         self._uncaught: dict[Strand | None, list[Trail]] = {}
         self._failing: list[tuple[Strand, Failed]] = []
         self._groups: set[BranchGroup] = set()
@@ -75,17 +75,17 @@ class Retracer(Interpreter):
         for request in self._requests[before:]:
             if isinstance(request, ItemFailure) and not request.retried:
                 self.skipped += [(request.path[-1], each) for each in self._trails(strand, request.failure)]
-            elif isinstance(request, CallWish | StepWish):
+            elif isinstance(request, CallCommand | StepCommand):
                 self._uncaught.pop(strand, None)
-                if strand.branch is None and isinstance(request, StepWish):
-                    self._wishes.pop(strand, None)
-                self._wishes.setdefault(strand, []).append(request.path)
+                if strand.branch is None and isinstance(request, StepCommand):
+                    self._commands.pop(strand, None)
+                self._commands.setdefault(strand, []).append(request.path)
         if not strand.stack:
-            self._wishes.pop(strand, None)
+            self._commands.pop(strand, None)
             self._uncaught.pop(strand, None)
 
     def _trails(self, strand: Strand, failure: Failure) -> list[Trail]:
-        wishes, inner = self._wishes.get(strand, []), self._uncaught.pop(strand, [])
+        wishes, inner = self._commands.get(strand, []), self._uncaught.pop(strand, [])
         if strand.branch is None:
             return inner or [Trail(failure, wishes)]
         return [Trail(each.failure, wishes + each.wishes) for each in inner] or [Trail(failure, wishes)]

@@ -15,12 +15,12 @@ from meshwit.lang.offer import Activity, Offer, Role
 from meshwit.lang.runtime.control_driver import CompiledBody, ControlDriver, ControlParts
 from meshwit.lang.runtime.expression_compiler import Code, ExpressionCompiler, fail_with
 from meshwit.lang.runtime.file_claims import claim_file, written_path
-from meshwit.lang.runtime.frames import BREATHE, AwaitTurn, Frame, Push, Waiting, job_frame
+from meshwit.lang.runtime.frames import YIELD_TURN, AwaitTurn, Frame, Push, Waiting, job_frame
 from meshwit.lang.runtime.growing_values import added_parts, growing_store
 from meshwit.lang.runtime.job_tasks import step_task
 from meshwit.lang.runtime.meter import Meter
 from meshwit.lang.runtime.quick_calls import are_few, may_be_quick
-from meshwit.lang.runtime.wishes import CallWish, Exceeded, Leaving, called_in
+from meshwit.lang.runtime.wishes import CallCommand, JobReturn, LimitExceeded, called_in
 
 STATEMENTS_AT_ONCE: Final = 50
 """Statements of a block that are compiled in one piece, which takes up to 10 ms."""
@@ -78,7 +78,7 @@ class StatementCompiler:
         def run_waiting(frame: Frame) -> Waiting:
             for code in codes:
                 if meter.steps >= meter.breath:
-                    yield BREATHE
+                    yield YIELD_TURN
                 signal = (yield from code.run(frame)) if code.waits else code.run(frame)
                 if signal is not None:
                     return signal
@@ -107,7 +107,7 @@ class StatementCompiler:
                     if not once:
                         compiled[start] = code
                     meter.breath = meter.steps
-                    yield BREATHE
+                    yield YIELD_TURN
                 signal = (yield from code.run(frame)) if code.waits else code.run(frame)
                 if signal is not None:
                     return signal
@@ -245,7 +245,7 @@ class StatementCompiler:
                 return result
             if written is not None and frame.branch is not None:
                 claim_file(frame.branch, values[written], span, activity.name)
-            result = yield CallWish((*frame.path, site), node, tuple(values), span)
+            result = yield CallCommand((*frame.path, site), node, tuple(values), span)
             values.clear()
             meter.made(result, span, parts=True)
             return result
@@ -264,7 +264,7 @@ class StatementCompiler:
                     joined += part
                     meter.made(part, span)
                     if meter.steps >= meter.breath:
-                        yield BREATHE
+                        yield YIELD_TURN
             except (ValueError, ArithmeticError, MemoryError) as reason:
                 raise fail_with(reason, span, node.activity.name) from reason
             return joined
@@ -281,7 +281,9 @@ class StatementCompiler:
             for part in parts:
                 values.append((yield from part.run(frame)) if part.waits else part.run(frame))
             if frame.depth >= depth_max:
-                raise Exceeded(f"jobs call each other more than {depth_max} deep: is the recursion infinite?", span)
+                raise LimitExceeded(
+                    f"jobs call each other more than {depth_max} deep: is the recursion infinite?", span
+                )
             inner = job_frame(
                 compiler.program.jobs[node.job], values, (*frame.path, site), frame.branch, frame.depth + 1
             )
@@ -301,7 +303,7 @@ class StatementCompiler:
                     yield from code.run(frame)
                 else:
                     code.run(frame)
-        except Leaving as leaving:
+        except JobReturn as leaving:
             values = leaving.values
             return None if not values else values[0] if len(values) == 1 else values
         return None

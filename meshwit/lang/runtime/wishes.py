@@ -17,7 +17,7 @@ from meshwit.lang.syntax.tree import Span
 Path: TypeAlias = tuple[int, ...]
 
 
-class CallWish(msgspec.Struct, frozen=True):
+class CallCommand(msgspec.Struct, frozen=True):
     """Run one activity with these arguments."""
 
     path: Path
@@ -26,7 +26,7 @@ class CallWish(msgspec.Struct, frozen=True):
     span: Span
 
 
-class StepWish(msgspec.Struct, frozen=True):
+class StepCommand(msgspec.Struct, frozen=True):
     """Apply a task to every item, on any peer; returns the results in order."""
 
     path: Path
@@ -39,7 +39,7 @@ class StepWish(msgspec.Struct, frozen=True):
     span: Span
 
 
-class SleepWish(msgspec.Struct, frozen=True):
+class SleepCommand(msgspec.Struct, frozen=True):
     """Wait for `duration_ms`; with `since`, measured from the end of the command at that path."""
 
     path: Path
@@ -71,12 +71,12 @@ class Withdrawal(msgspec.Struct, frozen=True):
     path: Path
 
 
-Wish: TypeAlias = CallWish | StepWish | SleepWish
-Request: TypeAlias = Wish | Tracing | ItemFailure | Withdrawal | Diagnostic
+ScriptCommand: TypeAlias = CallCommand | StepCommand | SleepCommand
+Request: TypeAlias = ScriptCommand | Tracing | ItemFailure | Withdrawal | Diagnostic
 """A diagnostic is a runtime warning; it has no result."""
 
 
-class Leaving(BaseException):
+class JobReturn(BaseException):
     """`Return` ends the job with its values."""
 
     def __init__(self, values: tuple[Any, ...]) -> None:
@@ -84,7 +84,7 @@ class Leaving(BaseException):
         self.values = values
 
 
-class Exceeded(BaseException):
+class LimitExceeded(BaseException):
     """A limit of the job was reached. `Try` cannot catch it."""
 
     def __init__(self, message: str, span: Span) -> None:

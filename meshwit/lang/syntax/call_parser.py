@@ -72,7 +72,7 @@ class CallParser(LiteralParser, ABC):
             if self.kinds[self.pos] == ")":
                 self.report_missing_value()
             return True
-        return kind != ")" and self.item_goes_on(opener, list_of="the arguments")
+        return kind != ")" and self.recover_list_item(opener, list_of="the arguments")
 
     def _binder_item(self, opener: int) -> NameNode | None:
         """Parse the item of `item in source`, through `in`; None if no binder starts here."""
@@ -94,7 +94,7 @@ class CallParser(LiteralParser, ABC):
             return None
         if first != opener + 1:
             message = f"`{self.word(item)} in …` is only allowed as the first argument of a call"
-            source = self.quoted(self.starts[item + 2], self.ends[self.behind_brackets(opener) - 2])
+            source = self.quoted(self.starts[item + 2], self.ends[self.after_brackets(opener) - 2])
             help = f"one name stands for both parts: `both in {source}` for a Map, with `both.Item1` and `both.Item2`"
             help += f"; `both in Zip(Int.Range(0, 1000), {source})` numbers the items"
             loops = self.texts[opener - 1].endswith("ForEach")

@@ -209,7 +209,7 @@ class ExpressionParser(CallParser):
                 self.pos += 1
                 if kinds[self.pos] == "]":
                     self.report_missing_value()
-            elif kind != "]" and not self.item_goes_on(opener, list_of="the items"):
+            elif kind != "]" and not self.recover_list_item(opener, list_of="the items"):
                 break
         self.leave_bracket(opener)
         return ArrayLiteralNode(tuple(items), (self.starts[opener], self.ends[self.pos - 1]))
@@ -217,7 +217,7 @@ class ExpressionParser(CallParser):
     def _close_bracket(self, opener: int) -> None:
         """Consume the bracket that closes a single expression."""
         if self.kinds[self.pos] != (")" if self.kinds[opener] == "(" else "]"):
-            self.item_goes_on(opener, list_of="")
+            self.recover_list_item(opener, list_of="")
         self.leave_bracket(opener)
 
     # --- forms of other languages ----------------------------------------------------------------------------------

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from meshwit.lang.diagnostics import Diagnostic
-from meshwit.lang.syntax.parser_recovery import BrokenStatementError, TooManyFaultsError
+from meshwit.lang.syntax.parser_recovery import BrokenStatementError, TooManyErrorsError
 from meshwit.lang.syntax.statement_parser import StatementParser
 from meshwit.lang.syntax.tokens import END, NAME, SourceLimits, tokenize
 from meshwit.lang.syntax.tree import (
@@ -39,7 +39,7 @@ def parse(text: str, limits: SourceLimits = DEFAULT_LIMITS) -> tuple[FileNode, l
     jobs: list[JobNode] = []
     try:
         parser.read_file(jobs)
-    except TooManyFaultsError:
+    except TooManyErrorsError:
         pass
     except RecursionError:  # the caller's stack was nearly full
         message = "this is nested too deeply to be read here"
@@ -144,7 +144,7 @@ class _Parser(StatementParser):
                     self.pos += 1
                     if kinds[self.pos] == ")":
                         self.report("WIT123", "a parameter is missing after `,`", self.gap_before(self.pos))
-                elif kind != ")" and not self.item_goes_on(opener, list_of="the parameters"):
+                elif kind != ")" and not self.recover_list_item(opener, list_of="the parameters"):
                     break
             self.leave_bracket(opener)
         except BrokenStatementError:

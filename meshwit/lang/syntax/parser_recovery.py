@@ -30,7 +30,7 @@ class BrokenStatementError(Exception):
     """The rest of the statement is unparsable; the error was reported."""
 
 
-class TooManyFaultsError(Exception):
+class TooManyErrorsError(Exception):
     """The limit of diagnostics is reached."""
 
 
@@ -84,7 +84,7 @@ class Cursor:
             return
         self.reported = self.pos
         if len(self.diagnostics) >= self.limits.diagnostics:
-            raise TooManyFaultsError
+            raise TooManyErrorsError
         self.diagnostics.append(Diagnostic(code, message, span, label, help))
 
     def fail(self, code: str, message: str, span: Span, label: str = "", help: str = "") -> NoReturn:
@@ -156,9 +156,9 @@ class Cursor:
             pos += 2
         if kinds[pos + 1] != "(":
             return False
-        return not self.openers or kinds[self.behind_brackets(pos + 1)] in (";", "{", "=>")
+        return not self.openers or kinds[self.after_brackets(pos + 1)] in (";", "{", "=>")
 
-    def behind_brackets(self, opener: int) -> int:
+    def after_brackets(self, opener: int) -> int:
         """The token after the bracket that closes `opener`, or the end of the block; `opener` if neither is near."""
         depth = 0
         until = min(opener + _SEARCH_TOKENS, opener + self.searches_left, len(self.kinds))
@@ -183,10 +183,10 @@ class Cursor:
         if self.kinds[pos] == ";":
             self.pos = pos + 1
             return self.ends[pos]
-        self._statement_goes_on()
+        self._report_trailing_tokens()
         return self.ends[self.pos - 1]
 
-    def _statement_goes_on(self) -> None:
+    def _report_trailing_tokens(self) -> None:
         """Reports what follows a complete statement in place of its `;`."""
         pos, kinds = self.pos, self.kinds
         kind = kinds[pos]
@@ -268,7 +268,7 @@ class Cursor:
         label = f"expected a value, found {self.shown(pos)}"
         self.report("WIT105", f"a value is missing{behind}", self.gap_before(pos), label)
 
-    def item_goes_on(self, opener: int, *, list_of: str) -> bool:
+    def recover_list_item(self, opener: int, *, list_of: str) -> bool:
         """Handles a complete item in brackets that is followed by neither `,` nor the closing bracket.
 
         Returns True if only a comma is missing and the list goes on, False if the closing bracket is assumed.

@@ -93,7 +93,7 @@ class StatementParser(ForeignStatements):
         message = f"blocks are nested more than {self.limits.block_depth} deep"
         self.report("WIT151", message, self.span(opener), help="move the inner ones into a job and call it")
         self.pos = opener
-        self.pass_block()
+        self.skip_block()
         self.depth -= 1
         return BlockNode((), self.span(opener, self.pos - 1))
 
@@ -336,7 +336,7 @@ class StatementParser(ForeignStatements):
             self.pos = pos + 1
             self.texts[pos + 1] = "ElseIf"
         elif word == "for" and following == "(":
-            behind = self.behind_brackets(pos + 1)
+            behind = self.after_brackets(pos + 1)
             if ";" in self.kinds[pos + 1 : behind]:
                 help = "write `ForEach(i in IntRange(0, n)) { … }` or `Loop(n) { … }`"
                 self.report("WIT135", "there is no `for` with a counter", self.span(pos), help=help)
@@ -348,7 +348,7 @@ class StatementParser(ForeignStatements):
             self.pos = pos + 1
             self.block()
             if self.texts[self.pos].lower() == "while":
-                self.pos = self.behind_brackets(self.pos + 1)
+                self.pos = self.after_brackets(self.pos + 1)
             raise BrokenStatementError
         elif word == "return" and following not in ("(", ";", "{", "}", END) and not self.starts_line(pos + 1):
             self.fail_no_parentheses()

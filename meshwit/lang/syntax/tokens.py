@@ -203,7 +203,7 @@ def _unreadable(text: str, start: int, tokens: Tokens, limits: SourceLimits) -> 
                                "comments are written between tildes: `~ ... ~`")  # fmt: skip
             tokens.gaps.add(len(tokens.kinds))
         case "quotes":
-            fault = _quoted_fault(found, span)
+            fault = _quote_error(found, span)
             _append(tokens, STRING, found, start)
         case "string":
             # A trailing `;`, brackets or comment are probably not part of the string.
@@ -235,7 +235,7 @@ def _unreadable(text: str, start: int, tokens: Tokens, limits: SourceLimits) -> 
     return end
 
 
-def _quoted_fault(found: str, span: Span) -> Diagnostic:
+def _quote_error(found: str, span: Span) -> Diagnostic:
     """The diagnostic for a string in the wrong quotes; `${n}` in it is another language's interpolation."""
     plain, values = _HELD_VALUE.subn(r'" + \1 + "', f'"{found[1:-1]}"')
     plain = plain.removeprefix('"" + ').removesuffix(' + ""')

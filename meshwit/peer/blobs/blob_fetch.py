@@ -24,7 +24,7 @@ from meshwit.peer.blobs.chunk_picker import ChunkPicker
 from meshwit.peer.blobs.chunk_sources import ChunkSource, FetchSources, Mask, is_consistent
 from meshwit.peer.blobs.effects import Effect, KeepOutcome
 from meshwit.peer.blobs.manifest import FetchRandom, Manifest, chunk_count
-from meshwit.peer.blobs.manifest_fetch import FalseManifestError, ManifestFetch
+from meshwit.peer.blobs.manifest_fetch import InvalidManifestError, ManifestFetch
 from meshwit.peer.blobs.messages import Chunk, Denial, HasChunks, Hashes, WantChunks
 from meshwit.peer.blobs.settings import BlobSettings
 
@@ -127,7 +127,7 @@ class BlobFetch:
         self._heard(source, now)
         source.answer_since = None
         if has.size != self.size:
-            self._discharge(source, f"reports a size of {has.size} bytes, not {self.size}", now, out)
+            self._drop_source(source, f"reports a size of {has.size} bytes, not {self.size}", now, out)
             return
         if not is_consistent(has, self.count):
             self._accuse(source, "sent an inconsistent report of its chunks of a blob", now, out)
@@ -169,7 +169,7 @@ class BlobFetch:
             return
         try:
             manifest = self._manifest_fetch.add_page(source, hashes, now, out)
-        except FalseManifestError:
+        except InvalidManifestError:
             self._accuse(source, FALSE_MANIFEST, now, out)
             return
         self._progress_at = now
@@ -216,7 +216,7 @@ class BlobFetch:
         self._reopen(returned)
         if why == Denial.ABSENT:
             source.absent = True
-            self._discharge(source, "does not have it", now, out)
+            self._drop_source(source, "does not have it", now, out)
         elif why == Denial.LACKING:
             if source.has is not None:
                 source.has[returned] = False
@@ -413,7 +413,7 @@ class BlobFetch:
         self._picker.wait_no_longer(source.peer, now)
         self._recount(now)
 
-    def _discharge(self, source: ChunkSource, why: str, now: float, out: list[Effect]) -> None:
+    def _drop_source(self, source: ChunkSource, why: str, now: float, out: list[Effect]) -> None:
         """Stop using a source."""
         source.out = why
         self._set_aside(source, now)
@@ -425,7 +425,7 @@ class BlobFetch:
         """Stop using a source that broke the rules. An `innocent` one was deceived itself, and is not reported."""
         if not innocent:
             out.append(do.SourceMisbehaved(source.peer, why))
-        self._discharge(source, why, now, out)
+        self._drop_source(source, why, now, out)
 
     def _end_if_hopeless(self, now: float, out: list[Effect]) -> None:
         if not self._checking and not self._keeping and all(source.out for source in self.sources.values()):

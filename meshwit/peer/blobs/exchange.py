@@ -368,9 +368,9 @@ class Exchange:
     def _tell_news(self, now: float, out: list[Effect]) -> None:
         self._news_at = now
         for fetch in self._fetches.values():
-            self._tell(fetch, out)
+            self._notify(fetch, out)
 
-    def _tell(self, fetch: BlobFetch, out: list[Effect]) -> None:
+    def _notify(self, fetch: BlobFetch, out: list[Effect]) -> None:
         """Send news of a fetch to its followers: new chunks, or all of them if the manifest is new."""
         if fetch.manifest is None or not (fetch.news or fetch.manifest_unreported):
             return

@@ -13,7 +13,7 @@ from meshwit.peer.blobs.manifest import Manifest
 from meshwit.peer.blobs.messages import HASH_BYTES, AskHashes, Hashes
 
 
-class FalseManifestError(Exception):
+class InvalidManifestError(Exception):
     """A page does not fit the blob, or the pages are not the manifest that the source announced."""
 
 
@@ -52,7 +52,7 @@ class ManifestFetch:
         """Append the next page; returns the manifest after the last one. Raises FalseManifestError."""
         missing = self._count * HASH_BYTES - len(self._pages)
         if not page.hashes or len(page.hashes) % HASH_BYTES or len(page.hashes) > missing:
-            raise FalseManifestError
+            raise InvalidManifestError
         self._pages += page.hashes
         if len(page.hashes) < missing:
             self._ask_page(source, now, out)
@@ -60,7 +60,7 @@ class ManifestFetch:
         manifest = Manifest(self._size, bytes(self._pages), self._chunk_bytes)
         self._pages.clear()
         if manifest.digest != source.digest:
-            raise FalseManifestError
+            raise InvalidManifestError
         return manifest
 
     def start_over(self) -> None:

@@ -17,7 +17,7 @@ SPARE_BYTES: Final = 1 << 30
 """A copy is skipped unless it leaves this much disk space free."""
 
 
-class SecondNames:
+class FileLinker:
     """Copies files sequentially, on a thread that exits when idle."""
 
     def __init__(self) -> None:
@@ -25,7 +25,7 @@ class SecondNames:
         self._lock = threading.Lock()
         self._is_copying = False
 
-    def second_name(self, source: Path, name: Path, is_wanted: Callable[[], bool], *, may_wait: bool) -> None:
+    def link_or_copy(self, source: Path, name: Path, is_wanted: Callable[[], bool], *, may_wait: bool) -> None:
         """Link a file, or copy it while it `is_wanted`; in the background unless the caller `may_wait`. Raises
         OSError."""
         try:

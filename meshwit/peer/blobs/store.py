@@ -27,7 +27,7 @@ from typing import BinaryIO
 
 from meshwit.blob import Blob, size_text
 from meshwit.codec import WireType
-from meshwit.peer.blobs.second_names import SecondNames
+from meshwit.peer.blobs.second_names import FileLinker
 from meshwit.system import SYSTEM
 from meshwit.system.shared_files import replace_with_same_content
 
@@ -56,7 +56,7 @@ class BlobStore:
     def __init__(self, folder: Path, bytes_max: int | None = None, promised: Path | None = None) -> None:
         self.folder = folder
         self.promised = promised
-        self._copies = SecondNames()
+        self._copies = FileLinker()
         self.bytes_max = bytes_max
         self._pins: Counter[str] = Counter()
         self._pins_lock = threading.Lock()
@@ -157,7 +157,7 @@ class BlobStore:
             with contextlib.suppress(OSError):  # the other name exists, there is no file yet, or no room
                 if source.exists() and not name.exists():
                     name.parent.mkdir(parents=True, exist_ok=True)
-                    self._copies.second_name(source, name, partial(self._pinned, name), may_wait=may_wait)
+                    self._copies.link_or_copy(source, name, partial(self._pinned, name), may_wait=may_wait)
 
     def hold(self) -> None:
         """Evict nothing until `let_go`, because needed blobs are not pinned yet."""

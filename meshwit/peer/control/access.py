@@ -64,7 +64,7 @@ class Access:
         is_reading = scope["type"] == "http" and scope["method"] == "GET"
         return bool(found) and is_reading and hmac.compare_digest(ticket, self._sign(scope["raw_path"] + b"?" + query))
 
-    def stand_behind(self, address: str) -> None:
+    def allow_proxy(self, address: str) -> None:
         """Allow dashboard access through a proxy at this address. Raises ValueError."""
         found = _FRONT.match(address)
         if found is None:
@@ -87,7 +87,7 @@ class Access:
         self._pages = [*self._pages[1 - PAGES_MAX :], _bearer(token)]
         return token
 
-    def ticketed(self, address: str) -> str:
+    def add_ticket(self, address: str) -> str:
         """Add a read ticket to a URL on this server that has a query."""
         return f"{address}{_TICKET.decode()}{self._sign(address.encode()).decode()}"
 

@@ -27,7 +27,7 @@ from meshwit.peer.control.views import (
     Sign,
 )
 from meshwit.peer.protocol.job_script import JobScript
-from meshwit.surroundings import Surroundings
+from meshwit.surroundings import CallerEnvironment
 
 if TYPE_CHECKING:  # every command imports this module, and few need the modules of jobs
     from meshwit.codec import Codec
@@ -181,7 +181,7 @@ class Submission(msgspec.Struct, frozen=True, kw_only=True):
     keep_s: float = 86400.0
     standbys: int = 2
     unchecked: bool = False
-    surroundings: Surroundings | None = None
+    surroundings: CallerEnvironment | None = None
 
 
 class JobRun(Protocol):
@@ -318,7 +318,7 @@ class JobsApi(Protocol):
             after: the number of an event: then those after it come first, as far as the leader has kept them.
         """
 
-    def surround(self, job: str, surroundings: Surroundings) -> None:
+    def set_environment(self, job: str, surroundings: CallerEnvironment) -> None:
         """Apply a command's environment to later steps of a job this peer leads."""
 
     async def resume(self, job: str, again: bool | None, items: Collection[int] | None = None) -> str:

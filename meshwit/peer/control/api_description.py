@@ -58,14 +58,14 @@ class DescribedRoute(Route):
         endpoint: Any,
         method: str,
         form: type[Any] | None,
-        deed: Callable[..., Any],
+        action: Callable[..., Any],
         queries: Mapping[str, str] = {},
     ) -> None:
         super().__init__(path, endpoint, methods=[method])
         self.queries = queries
         self.method = method
         self.form = form
-        self.deed = deed
+        self.action = action
 
 
 def description_route(routes: Iterable[DescribedRoute]) -> Route:
@@ -82,7 +82,7 @@ def description_route(routes: Iterable[DescribedRoute]) -> Route:
 def described(routes: Iterable[DescribedRoute]) -> dict[str, Any]:
     """The OpenAPI document for these routes."""
     routes = list(routes)
-    answers = [_answer_of(each.deed) for each in routes]
+    answers = [_response_type(each.action) for each in routes]
     forms = [each.form for each in routes if each.form is not None]
     schemas, components = msgspec.json.schema_components([*answers, *forms], ref_template=_REFERENCE)
     bodies = iter(schemas[len(answers) :])
@@ -107,12 +107,12 @@ def _operation(route: DescribedRoute, answer: dict[str, Any], body: dict[str, An
     parameters = [{"name": name, "in": "path", "required": True, "schema": {"type": "string"}} for name in names]
     parameters += [{"name": name, "in": "query", "schema": {"type": kind}} for name, kind in route.queries.items()]
     kind, description = route.content_type, "The answer"
-    if _is_stream(route.deed):
+    if _is_stream(route.action):
         kind, description = "text/event-stream", "Server-sent events, each with its number as id"
-    elif _hint_of(route.deed) is Path:
+    elif _hint_of(route.action) is Path:
         kind, description = "*/*", "The file"
     found: dict[str, Any] = {
-        "summary": (inspect.getdoc(route.deed) or "").partition("\n\n")[0].replace("\n", " "),
+        "summary": (inspect.getdoc(route.action) or "").partition("\n\n")[0].replace("\n", " "),
         "parameters": parameters,
         "responses": {
             "200": {
@@ -127,17 +127,17 @@ def _operation(route: DescribedRoute, answer: dict[str, Any], body: dict[str, An
     return found
 
 
-def _hint_of(deed: Callable[..., Any]) -> Any:
-    return get_type_hints(deed).get("return", Any)
+def _hint_of(action: Callable[..., Any]) -> Any:
+    return get_type_hints(action).get("return", Any)
 
 
-def _is_stream(deed: Callable[..., Any]) -> bool:
-    return get_origin(_hint_of(deed)) is AsyncIterator
+def _is_stream(action: Callable[..., Any]) -> bool:
+    return get_origin(_hint_of(action)) is AsyncIterator
 
 
-def _answer_of(deed: Callable[..., Any]) -> Any:
+def _response_type(action: Callable[..., Any]) -> Any:
     """The response type: one event for a stream, bytes for a file."""
-    hint = _hint_of(deed)
+    hint = _hint_of(action)
     if hint is Path:
         return bytes
-    return get_args(hint)[0] if _is_stream(deed) else hint
+    return get_args(hint)[0] if _is_stream(action) else hint

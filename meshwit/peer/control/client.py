@@ -31,7 +31,7 @@ from meshwit.peer.control.api import (
 from meshwit.peer.control.event_reader import MESH_EVENTS, EventReader
 from meshwit.peer.control.runtime_file import RuntimeFile
 from meshwit.peer.control.views import May, SharedLink, ShareView
-from meshwit.surroundings import own_surroundings
+from meshwit.surroundings import current_environment
 
 if TYPE_CHECKING:
     from http import client as http_client
@@ -47,7 +47,7 @@ A = TypeVar("A")
 
 ANSWER_BYTES_MAX: Final = 64 * 1024 * 1024
 ANSWER_TIMEOUT_S: Final = 5.0
-_SURROUNDINGS_BYTES_MAX: Final = 60_000
+_ENVIRONMENT_BYTES_MAX: Final = 60_000
 """A request has 64 KiB at most."""
 LONG_TIMEOUT_S: Final = 60.0
 """For requests that search the network or wait for other peers."""
@@ -157,11 +157,11 @@ class ControlClient:
 
         def resume() -> str:
             with contextlib.suppress(PeerError):  # a peer of an earlier version
-                asked = msgspec.structs.asdict(own_surroundings().within(_SURROUNDINGS_BYTES_MAX))
+                asked = msgspec.structs.asdict(current_environment().within(_ENVIRONMENT_BYTES_MAX))
                 self._post(f"jobs/{quote(job, safe='')}/surroundings", asked, object)
             return self._post(f"jobs/{quote(job, safe='')}/resume", {"again": again}, str, LONG_TIMEOUT_S)
 
-        return self.across_restart(resume)
+        return self.retry_on_restart(resume)
 
     def cancel_job(self, job: str) -> None:
         """Cancel a job, by its id."""
@@ -179,7 +179,7 @@ class ControlClient:
         with self._connection(LONG_TIMEOUT_S) as connection:
             return self._checked(self._asked(connection, "GET", "metrics", None)).decode()
 
-    def page_address(self, behind: str = "") -> str:
+    def dashboard_url(self, behind: str = "") -> str:
         """The dashboard URL for a local browser, or `behind` a proxy; works once, within a minute."""
         path = self._post("page", {"behind": behind} if behind else {}, dict[str, Any])["path"]
         return f"{behind.rstrip('/') or f'http://127.0.0.1:{self.runtime.port}'}{path}"
@@ -230,7 +230,7 @@ class ControlClient:
                 socket.settimeout(idle_s)
                 yield from reader.receive(text)
 
-    def across_restart(self, ask: Callable[[], A]) -> A:
+    def retry_on_restart(self, ask: Callable[[], A]) -> A:
         """Send a request, retrying if the peer restarted to load an installation. A peer restarts only when idle,
         and accepts no work in the meantime."""
         while True:
@@ -258,7 +258,7 @@ class ControlClient:
     # --- HTTP ----------------------------------------------------------------------------------------------------
 
     def _get(self, name: str, form: type[A], timeout_s: float = ANSWER_TIMEOUT_S) -> A:
-        return self.across_restart(lambda: self._called("GET", name, None, form, timeout_s))
+        return self.retry_on_restart(lambda: self._called("GET", name, None, form, timeout_s))
 
     def _post(self, name: str, body: dict[str, Any], form: type[A], timeout_s: float = ANSWER_TIMEOUT_S) -> A:
         return self._called("POST", name, json.dumps(body).encode(), form, timeout_s)

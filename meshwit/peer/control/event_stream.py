@@ -15,7 +15,7 @@ from typing import Final, Protocol
 from starlette.requests import Request
 
 from meshwit.peer.control.api import MeshEvent, PeerError
-from meshwit.peer.control.guard import Receive, RequestRefused, Scope, Send, answer_error
+from meshwit.peer.control.guard import Receive, RequestRefused, Scope, Send, send_error
 from meshwit.peer.protocol.event_encoding import json_printable
 
 _NAME: Final = re.compile(r"[A-Za-z0-9_-]+")
@@ -71,12 +71,12 @@ class EventStream:
         request = Request(scope)
         after = request.query_params.get("after") or request.headers.get("last-event-id") or ""
         if after and not (after.isdecimal() and len(after) <= _DIGITS_MAX):
-            await answer_error(send, RequestRefused(400, "`after` is not the number of an event"))
+            await send_error(send, RequestRefused(400, "`after` is not the number of an event"))
             return
         try:
             events = await self.subscribe(request, int(after) if after else None)
         except PeerError as reason:
-            await answer_error(send, RequestRefused(409, reason.message, reason.hint))
+            await send_error(send, RequestRefused(409, reason.message, reason.hint))
             return
         queue: asyncio.Queue[NumberedEvent] = asyncio.Queue(self.queue_max)
         beat = request.query_params.get("beat", "")
@@ -84,8 +84,8 @@ class EventStream:
         await send({"type": "http.response.start", "status": 200, "headers": list(_HEADERS)})
         parts = [
             asyncio.create_task(self._take(events, queue)),
-            asyncio.create_task(self._give(queue, send, beat_s)),
-            asyncio.create_task(_gone(receive)),
+            asyncio.create_task(self._send_queued(queue, send, beat_s)),
+            asyncio.create_task(_wait_disconnect(receive)),
         ]
         self._running.update(parts)
         try:
@@ -118,7 +118,7 @@ class EventStream:
             if close is not None:
                 await close()
 
-    async def _give(self, queue: asyncio.Queue[NumberedEvent], send: Send, beat_s: float) -> bool:
+    async def _send_queued(self, queue: asyncio.Queue[NumberedEvent], send: Send, beat_s: float) -> bool:
         """Send the queue to the client; returns False if a send takes too long."""
         await send({"type": "http.response.body", "body": BEAT, "more_body": True})
         while True:
@@ -136,7 +136,7 @@ class EventStream:
                 queue.task_done()
 
 
-async def _gone(receive: Receive) -> bool:
+async def _wait_disconnect(receive: Receive) -> bool:
     """Wait until the client has closed the connection."""
     while (await receive())["type"] != "http.disconnect":
         pass

@@ -77,7 +77,7 @@ class Guard:
                 body = await self._body(scope["headers"], receive)
                 receive = _replay(body, receive)
         except RequestRefused as refused:
-            await answer_error(send, refused, close=True, websocket=scope["type"] == "websocket")
+            await send_error(send, refused, close=True, websocket=scope["type"] == "websocket")
             return
         await self.app(scope, receive, send)
 
@@ -168,7 +168,7 @@ def error_body(message: str, hint: str) -> bytes:
     return msgspec.json.encode({"error": {"message": message, "hint": hint}})
 
 
-async def answer_error(send: Send, refused: RequestRefused, *, close: bool = False, websocket: bool = False) -> None:
+async def send_error(send: Send, refused: RequestRefused, *, close: bool = False, websocket: bool = False) -> None:
     """Send a JSON error, rejecting any WebSocket handshake."""
     body = error_body(refused.message, refused.hint)
     headers = [*_HEADERS, (b"content-length", str(len(body)).encode())]

@@ -48,7 +48,7 @@ from meshwit.peer.control.job_messages import (
     outcome_of,
 )
 from meshwit.peer.control.web_socket import OPEN_TIMEOUT_S, ClosedError, NotOpenedError, WebSocket
-from meshwit.surroundings import own_surroundings
+from meshwit.surroundings import current_environment
 
 if TYPE_CHECKING:
     import logging
@@ -196,7 +196,7 @@ class RemoteJob:
             message = received(self._connection)
             match message:
                 case Happened():
-                    self._tell(event_of(message))
+                    self._notify(event_of(message))
                 case Piece(data=data, last=last):
                     if is_whole:
                         blocks.append(bytearray())
@@ -211,7 +211,7 @@ class RemoteJob:
                 case _:
                     raise ValueError(f"{type(message).__name__} in the middle of a job")
 
-    def _tell(self, event: JobEvent | None) -> None:
+    def _notify(self, event: JobEvent | None) -> None:
         if event is None or self._on_event is None:
             return
         self.last_event = max(self.last_event, event.number)
@@ -303,7 +303,7 @@ def asked_of(
     header, buffers = codec.encode(list(arguments))
     crossing = [bytes(each) for each in buffers]
     if kind is Submit:
-        fields["surroundings"] = own_surroundings()
+        fields["surroundings"] = current_environment()
     return kind(arguments=header, buffers=crossing, roots=[str(root.absolute()) for root in roots], **fields)
 
 
@@ -324,7 +324,7 @@ def granted(client: ControlClient, asked: Submit | Attach | Plan | OpenStream, f
             connection.close()
             raise
 
-    return client.across_restart(ask)
+    return client.retry_on_restart(ask)
 
 
 def opened(client: ControlClient) -> WebSocket:

@@ -42,7 +42,7 @@ TOLD: Final = (*OVER, "held")
 _APPLE: Final = "on run texts\ndisplay notification (item 2 of texts) with title (item 1 of texts)\nend run"
 
 
-class AwaitedEnd(msgspec.Struct, kw_only=True):
+class PendingNotification(msgspec.Struct, kw_only=True):
     """A pending notification.
 
     Attributes:
@@ -64,7 +64,7 @@ class AwaitedEnd(msgspec.Struct, kw_only=True):
         return self.told not in OVER
 
 
-class JobEnds:
+class JobNotifier:
     """Polls every second while notifications are pending. Start and close it on the running loop.
 
     Args:
@@ -75,7 +75,7 @@ class JobEnds:
     def __init__(self, jobs: JobsApi, folder: Path) -> None:
         self._jobs = jobs
         self._folder = folder
-        self._awaited: list[AwaitedEnd] = []
+        self._awaited: list[PendingNotification] = []
         self._tasks: set[asyncio.Task[None]] = set()
         self._looking: asyncio.Task[None] | None = None
 
@@ -83,7 +83,7 @@ class JobEnds:
         """Resume notifications requested before the last stop."""
         with contextlib.suppress(OSError, ValueError):
             text = read_start(self._folder / FILE_NAME, FILE_BYTES_MAX)
-            self._awaited = msgspec.json.decode(text, type=list[AwaitedEnd])
+            self._awaited = msgspec.json.decode(text, type=list[PendingNotification])
         self._look()
 
     async def close(self) -> None:
@@ -99,7 +99,7 @@ class JobEnds:
             raise PeerError(f"{WAITING_MAX} jobs already have a pending notification")
         ended = [each for each in self._awaited if not each.is_open][-RESUMABLE_MAX:]
         self._awaited = [*ended, *(each for each in self._awaited if each.is_open)]
-        self._awaited.append(AwaitedEnd(job=job, tell=tell, since=time.time(), folder=folder))
+        self._awaited.append(PendingNotification(job=job, tell=tell, since=time.time(), folder=folder))
         self._save()
         self._look()
 

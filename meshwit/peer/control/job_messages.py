@@ -25,7 +25,7 @@ from meshwit.peer.control.job_outline import JobOutline
 from meshwit.peer.protocol.calling_program import CallingProgram
 from meshwit.peer.protocol.event_encoding import decode_event, encode_printable
 from meshwit.peer.protocol.job_script import JobScript
-from meshwit.surroundings import Surroundings
+from meshwit.surroundings import CallerEnvironment
 
 MESSAGE_BYTES_MAX: Final = 256 * 1024 * 1024
 PIECE_BYTES: Final = 512 * 1024
@@ -84,7 +84,7 @@ class Submit(Asked, frozen=True, kw_only=True, tag="submit"):
     only: list[str] | None = None
     unchecked: bool = False
     on_end: str = ""
-    surroundings: Surroundings | None = None
+    surroundings: CallerEnvironment | None = None
     takes_fragments: bool = False
     brief: bool = False
 

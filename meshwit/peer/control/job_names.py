@@ -11,7 +11,7 @@ from meshwit.peer.control.views import JobView, PeerView
 from meshwit.shown_texts import one_line
 
 
-class Lists(Protocol):
+class JobLister(Protocol):
     """A peer that lists jobs; `control.client` is one."""
 
     def jobs(self) -> list[JobView]: ...
@@ -27,14 +27,14 @@ _HEARD_EVERY_S: Final = 5.0
 OF_A_PROGRAM: Final = "that was a Python program: the results of its tasks went to the program itself"
 
 
-def jobs_for(name: str, peer: Lists) -> tuple[list[JobView], str]:
+def jobs_for(name: str, peer: JobLister) -> tuple[list[JobView], str]:
     """The candidate jobs for a name, and this device's name if relevant. Raises PeerError."""
     jobs = peer.jobs_like(name) or peer.jobs()
     matters = len({one.submitter for one in jobs}) > 1 or any(map(is_ahead, jobs))
     return jobs, next((one.name for one in peer.peers() if one.me), "") if matters else ""
 
 
-def jobs_meant(name: str, jobs: Sequence[JobView], me: str = "") -> list[JobView]:
+def matching_jobs(name: str, jobs: Sequence[JobView], me: str = "") -> list[JobView]:
     """The jobs matching a name.
 
     A full id wins. Next comes the job name: running jobs, else unfinished ones, else the latest. Jobs from device
@@ -63,15 +63,15 @@ def is_later(one: JobView, other: JobView) -> bool:
     return one.started > other.started and not is_ahead(one)
 
 
-def doubt_of(meant: JobView, name: str, jobs: Sequence[JobView], client: Lists) -> str:
+def staleness_warning(meant: JobView, name: str, jobs: Sequence[JobView], client: JobLister) -> str:
     """Why a finished job may not be the latest match for a name or id; empty if it is."""
     if meant.state in UNFINISHED:
         return ""
     is_named = meant.name.casefold() == name.strip().casefold()
-    return _doubt_of_name(meant, jobs, client) if is_named else _doubt_of_end(meant, client)
+    return _name_warning(meant, jobs, client) if is_named else _outcome_warning(meant, client)
 
 
-def _doubt_of_name(meant: JobView, jobs: Sequence[JobView], client: Lists) -> str:
+def _name_warning(meant: JobView, jobs: Sequence[JobView], client: JobLister) -> str:
     """Say which run a name resolved to, if offline members or wrong clocks may hide a later one."""
     when = time.strftime("%Y-%m-%d %H:%M", time.localtime(meant.started))
     if away := out_of_reach(client, meant.started):
@@ -83,7 +83,7 @@ def _doubt_of_name(meant: JobView, jobs: Sequence[JobView], client: Lists) -> st
     return f"this is {meant.id} of {meant.submitter}, begun {when}: the latest by their clocks" if is_open else ""
 
 
-def _doubt_of_end(meant: JobView, client: Lists) -> str:
+def _outcome_warning(meant: JobView, client: JobLister) -> str:
     """Warn that a job may have continued elsewhere: it is resumable, or lost standbys before it finished."""
     away = [one for one in client.peers() if one.state != "alive"]
     is_open = meant.state == "failed" or (meant.state == "completed" and meant.failed)
@@ -96,7 +96,7 @@ def _doubt_of_end(meant: JobView, client: Lists) -> str:
     return ""
 
 
-def out_of_reach(client: Lists, since: float = 0.0) -> str:
+def out_of_reach(client: JobLister, since: float = 0.0) -> str:
     """`den, attic are out of reach`; empty if all members are here, but for those that were stopped before `since`."""
     now = time.time()
     away = [one for one in client.peers() if one.state != "alive"]

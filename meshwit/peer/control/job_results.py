@@ -13,7 +13,7 @@ from meshwit.lang.value_text import short_text
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control.api import JobsApi, PeerError
 from meshwit.peer.control.job_messages import RETURNED
-from meshwit.peer.control.job_steering import unheard
+from meshwit.peer.control.job_steering import ignore_event
 from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.large_outcome import ScriptProcessError, convert_outcome
 from meshwit.peer.protocol.timeline import TimelineView, TimelineWindow
@@ -73,14 +73,14 @@ class ResultsView(msgspec.Struct, frozen=True, kw_only=True):
 
 async def job_script(jobs: JobsApi, job: str) -> JobScript:
     """The script of a job. Raises PeerError, as `job_results` does."""
-    run = await jobs.attach(job, unheard)
+    run = await jobs.attach(job, ignore_event)
     run.detach()
     return run.script
 
 
 async def job_results(jobs: JobsApi, job: str) -> ResultsView:
     """The results of a job, once it has ended."""
-    run = await jobs.attach(job, unheard)
+    run = await jobs.attach(job, ignore_event)
     try:
         outcome = await run.outcome()
         results, trace = await convert_outcome(outcome, jobs.codec, _views_and_trace)

@@ -42,7 +42,7 @@ from meshwit.peer.control.job_messages import (
     fragments,
 )
 from meshwit.peer.control.job_outbox import JobOutbox, ReaderTooSlow
-from meshwit.peer.control.stream_socket import OutcomeQueue, StreamMisused, serve_stream
+from meshwit.peer.control.stream_socket import OutcomeQueue, StreamProtocolError, serve_stream
 from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.large_outcome import ScriptProcessError, convert_outcome
 
@@ -53,7 +53,7 @@ NOT_UNDERSTOOD: Final = 1007
 NOT_NOW: Final = 1008
 BUG: Final = 1011
 
-STEER_TIMEOUT_S: Final = 15.0
+CONTROL_TIMEOUT_S: Final = 15.0
 """Limit for a request to the leader of the job, which may be another peer."""
 KEEP_MAX_S: Final = 366 * 86400.0
 STANDBYS_MAX: Final = 16
@@ -81,11 +81,11 @@ class SocketLimits(Protocol):
         """For a single send."""
 
 
-class _Gone(Exception):  # noqa: N818  it is an ending
+class _ClientDisconnected(Exception):  # noqa: N818  it is an ending
     """The client has disconnected."""
 
 
-class _Wrong(Exception):  # noqa: N818  it is an answer
+class _InvalidMessage(Exception):  # noqa: N818  it is an answer
     """The client sent an invalid message; the connection is closed with this code."""
 
     def __init__(self, code: int, why: str) -> None:
@@ -94,7 +94,7 @@ class _Wrong(Exception):  # noqa: N818  it is an answer
         self.why = why
 
 
-class _Telling(NamedTuple):
+class _Delivery(NamedTuple):
     """A job that is reported to a client, with its script if the client needs it, and the client's request."""
 
     job: JobRun
@@ -130,14 +130,14 @@ class JobSocket:
         try:
             if self._open > self.limits.sockets_max:
                 await asyncio.wait_for(receive(), self.limits.message_timeout_s)  # the client reads after it has sent
-                raise _Wrong(NOT_NOW, f"{self.limits.sockets_max} jobs and executors are already open here")
+                raise _InvalidMessage(NOT_NOW, f"{self.limits.sockets_max} jobs and executors are already open here")
             await self._serve(receive, send)
             await _close(send, ENDED, "")
-        except (_Wrong, ReaderTooSlow, _Gone, OSError) as ended:
+        except (_InvalidMessage, ReaderTooSlow, _ClientDisconnected, OSError) as ended:
             # The traceback refers to the task that raised it, and so to itself: the job's values would stay in memory.
             ended.__traceback__ = None
             match ended:
-                case _Wrong():
+                case _InvalidMessage():
                     await _close(send, ended.code, ended.why)
                 case ReaderTooSlow() | TimeoutError():
                     self.cut(scope)
@@ -149,12 +149,12 @@ class JobSocket:
             async with asyncio.timeout(self.limits.message_timeout_s):
                 asked = await _received(receive)
         except TimeoutError:
-            raise _Wrong(NOT_NOW, "no request came in time") from None
+            raise _InvalidMessage(NOT_NOW, "no request came in time") from None
         if isinstance(asked, OpenStream):
             await self._stream(asked, receive, send)
             return
         if not isinstance(asked, Asked | Attach):
-            raise _Wrong(NOT_UNDERSTOOD, "the first message must submit or attach a job")
+            raise _InvalidMessage(NOT_UNDERSTOOD, "the first message must submit or attach a job")
         outbox = JobOutbox(self.limits.waiting_bytes_max)
         try:
             job = await self._job(asked, outbox)
@@ -167,7 +167,7 @@ class JobSocket:
         assert isinstance(asked, Submit | Attach)
         script = job.script if isinstance(asked, Attach) else None
         async with self._followed(job, outbox, receive) as reading:
-            await self._tell(_Telling(job, outbox, script, asked), send, reading)
+            await self._notify(_Delivery(job, outbox, script, asked), send, reading)
 
     async def _job(self, asked: Asked | Attach, outbox: JobOutbox) -> JobRun | Planned:
         """Start the requested job, or attach to it. Raises the errors of the peer."""
@@ -193,8 +193,8 @@ class JobSocket:
             await serve_stream(
                 stream, outcomes, self.jobs.codec, partial(_received, receive), partial(self._send, send)
             )  # fmt: skip
-        except StreamMisused as misused:
-            raise _Wrong(NOT_UNDERSTOOD, str(misused)) from None
+        except StreamProtocolError as misused:
+            raise _InvalidMessage(NOT_UNDERSTOOD, str(misused)) from None
 
     def _submission(self, asked: Asked) -> Submission:
         arguments = self.jobs.codec.decode(asked.arguments, asked.buffers)
@@ -223,7 +223,7 @@ class JobSocket:
     @contextlib.asynccontextmanager
     async def _followed(self, job: JobRun, outbox: JobOutbox, receive: Receive) -> AsyncIterator[asyncio.Task[None]]:
         """Read requests of the client during the block; afterwards no more events are reported."""
-        reading = asyncio.create_task(_obey(job, outbox, receive))
+        reading = asyncio.create_task(_handle_requests(job, outbox, receive))
         try:
             yield reading
         finally:
@@ -232,7 +232,7 @@ class JobSocket:
             reading.cancel()
             await asyncio.gather(reading, return_exceptions=True)
 
-    async def _tell(self, report: _Telling, send: Send, reading: asyncio.Task[None]) -> None:
+    async def _notify(self, report: _Delivery, send: Send, reading: asyncio.Task[None]) -> None:
         """Send all events, then the outcome. Raises the reason if the connection ends earlier."""
         telling = asyncio.create_task(self._tell_all(report, send))
         try:
@@ -243,7 +243,7 @@ class JobSocket:
             telling.cancel()
             await asyncio.gather(telling, return_exceptions=True)
 
-    async def _tell_all(self, report: _Telling, send: Send) -> None:
+    async def _tell_all(self, report: _Delivery, send: Send) -> None:
         turn_ends = time.monotonic() + TURN_S
 
         async def tell(message: bytes) -> None:
@@ -272,7 +272,7 @@ class JobSocket:
             raise
         except Exception as bug:
             _log.exception("the outcome of a job cannot be sent")
-            raise _Wrong(BUG, f"bug in meshwit: {type(bug).__name__}: {bug}") from None
+            raise _InvalidMessage(BUG, f"bug in meshwit: {type(bug).__name__}: {bug}") from None
         finally:
             ending.cancel()
             await asyncio.gather(ending, return_exceptions=True)
@@ -283,25 +283,25 @@ class JobSocket:
             await send({"type": "websocket.send", "bytes": message})
 
 
-async def _obey(job: JobRun, outbox: JobOutbox, receive: Receive) -> None:
+async def _handle_requests(job: JobRun, outbox: JobOutbox, receive: Receive) -> None:
     """Carry out requests of the client for its job; ends only by raising _Gone or _Wrong."""
     while True:
         match await _received(receive):
             case Pause():
-                await _steer(job.pause, outbox)
+                await _control_job(job.pause, outbox)
             case Resume():
-                await _steer(job.resume, outbox)
+                await _control_job(job.resume, outbox)
             case Cancel():
-                await _steer(job.cancel, outbox)
+                await _control_job(job.cancel, outbox)
             case _:
-                raise _Wrong(NOT_UNDERSTOOD, "this connection already has a job")
+                raise _InvalidMessage(NOT_UNDERSTOOD, "this connection already has a job")
 
 
-async def _steer(deed: Callable[[], Awaitable[None]], outbox: JobOutbox) -> None:
+async def _control_job(action: Callable[[], Awaitable[None]], outbox: JobOutbox) -> None:
     """Run one request. Errors are reported to the client and are not fatal."""
     try:
-        async with asyncio.timeout(STEER_TIMEOUT_S):
-            await deed()
+        async with asyncio.timeout(CONTROL_TIMEOUT_S):
+            await action()
     except PeerError as reason:
         outbox.say(encode(NotDone(reason.message, reason.hint)))
     except TimeoutError:
@@ -315,14 +315,14 @@ async def _received(receive: Receive) -> ToPeer:
     """The next message. Raises _Gone and _Wrong."""
     message = await receive()
     if message["type"] == "websocket.disconnect":
-        raise _Gone
+        raise _ClientDisconnected
     data = message.get("bytes")
     if data is None:
-        raise _Wrong(NOT_UNDERSTOOD, "messages are MessagePack, not text")
+        raise _InvalidMessage(NOT_UNDERSTOOD, "messages are MessagePack, not text")
     try:
         return decode_to_peer(data)
     except (msgspec.MsgspecError, ValueError) as reason:
-        raise _Wrong(NOT_UNDERSTOOD, f"the message is invalid: {reason}") from None
+        raise _InvalidMessage(NOT_UNDERSTOOD, f"the message is invalid: {reason}") from None
 
 
 def _refusal(reason: Exception) -> JobRefused:

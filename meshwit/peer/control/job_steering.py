@@ -44,12 +44,12 @@ async def _state(jobs: JobsApi, job: str) -> str:
 
 @contextlib.asynccontextmanager
 async def _at_hand(jobs: JobsApi, job: str) -> AsyncIterator[JobRun]:
-    run = await jobs.attach(job, unheard)
+    run = await jobs.attach(job, ignore_event)
     try:
         yield run
     finally:
         run.detach()
 
 
-def unheard(event: JobEvent) -> None:
+def ignore_event(event: JobEvent) -> None:
     """Ignore the event."""

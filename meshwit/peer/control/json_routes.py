@@ -14,7 +14,7 @@ from starlette.types import ASGIApp
 
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.api_description import DescribedRoute
-from meshwit.peer.control.guard import RequestRefused, Scope, answer_error, error_body
+from meshwit.peer.control.guard import RequestRefused, Scope, error_body, send_error
 from meshwit.peer.protocol.event_encoding import json_printable
 
 _log = logging.getLogger(__name__)
@@ -24,50 +24,50 @@ ROOT: Final = "/v1/"
 VERSION_HINT: Final = "see the documentation of this version of meshwit"
 
 
-def get_route(name: str, deed: Callable[..., Any], call: Callable[[], Any]) -> DescribedRoute:
-    """A GET route on the peer. `deed` is the handler, used for its description."""
+def get_route(name: str, action: Callable[..., Any], call: Callable[[], Any]) -> DescribedRoute:
+    """A GET route on the peer. `action` is the handler, used for its description."""
 
     async def endpoint(request: Request) -> Response:
-        return await _answered(call)
+        return await _json_response(call)
 
-    return DescribedRoute(f"{ROOT}{name}", endpoint, "GET", None, deed)
+    return DescribedRoute(f"{ROOT}{name}", endpoint, "GET", None, action)
 
 
 def post_route(
-    name: str, form: type[A], deed: Callable[..., Any], call: Callable[[A], Any], *, root: str = ROOT
+    name: str, form: type[A], action: Callable[..., Any], call: Callable[[A], Any], *, root: str = ROOT
 ) -> DescribedRoute:
     """A POST route on the peer; `form` is the body type."""
-    return _taking(name, form, deed, lambda _request, asked: call(asked), root)
+    return _taking(name, form, action, lambda _request, asked: call(asked), root)
 
 
-def job_get_route(name: str, deed: Callable[..., Any], call: Callable[[str], Any]) -> DescribedRoute:
+def job_get_route(name: str, action: Callable[..., Any], call: Callable[[str], Any]) -> DescribedRoute:
     """A GET route on one job, by id."""
 
     async def endpoint(request: Request) -> Response:
-        return await _answered(lambda: call(request.path_params["job"]))
+        return await _json_response(lambda: call(request.path_params["job"]))
 
-    return DescribedRoute(f"{ROOT}jobs/{{job}}/{name}", endpoint, "GET", None, deed)
+    return DescribedRoute(f"{ROOT}jobs/{{job}}/{name}", endpoint, "GET", None, action)
 
 
-def job_route(name: str, form: type[A], deed: Callable[..., Any], call: Callable[[str, A], Any]) -> DescribedRoute:
+def job_route(name: str, form: type[A], action: Callable[..., Any], call: Callable[[str, A], Any]) -> DescribedRoute:
     """An action route on one job, by id."""
-    return _taking(f"jobs/{{job}}/{name}", form, deed, lambda request, asked: call(request.path_params["job"], asked))
+    return _taking(f"jobs/{{job}}/{name}", form, action, lambda request, asked: call(request.path_params["job"], asked))
 
 
 def _taking(
-    name: str, form: type[A], deed: Callable[..., Any], call: Callable[[Request, A], Any], root: str = ROOT
+    name: str, form: type[A], action: Callable[..., Any], call: Callable[[Request, A], Any], root: str = ROOT
 ) -> DescribedRoute:
     async def endpoint(request: Request) -> Response:
         try:
             asked = msgspec.json.decode(await request.body() or b"{}", type=form)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
             return error_response(400, f"the body does not fit {root}{name}: {error}")
-        return await _answered(lambda: call(request, asked))
+        return await _json_response(lambda: call(request, asked))
 
-    return DescribedRoute(f"{root}{name}", endpoint, "POST", form, deed)
+    return DescribedRoute(f"{root}{name}", endpoint, "POST", form, action)
 
 
-async def _answered(call: Callable[[], Any]) -> Response:
+async def _json_response(call: Callable[[], Any]) -> Response:
     """The peer's result or error as a JSON response."""
     try:
         answer = call()
@@ -108,6 +108,6 @@ class NoRoute:
     async def __call__(self, scope: Scope, receive: Any, send: Any) -> None:
         if scope["type"] == "websocket":
             refused = RequestRefused(404, f"there is no {scope['path'][:200]}", VERSION_HINT)
-            await answer_error(send, refused, close=True, websocket=True)
+            await send_error(send, refused, close=True, websocket=True)
         else:
             await self.otherwise(scope, receive, send)

@@ -92,7 +92,7 @@ def page_routes(access: Access, shared: SharedPage) -> list[BaseRoute]:
         """Create a one-time code to open the dashboard, optionally `behind` a proxy at that address."""
         if behind:
             try:
-                access.stand_behind(behind)
+                access.allow_proxy(behind)
             except ValueError as reason:
                 raise PeerError(str(reason)) from None
         return PageCode(f"{PAGE}#code={access.new_code()}", CODE_S)
@@ -107,7 +107,7 @@ def page_routes(access: Access, shared: SharedPage) -> list[BaseRoute]:
 
     def tickets(addresses: list[str]) -> list[str]:
         """Add tickets to file URLs, so a browser can show or save them without a token."""
-        return [access.ticketed(each) for each in addresses[:TICKETS_MAX] if "?" in each]
+        return [access.add_ticket(each) for each in addresses[:TICKETS_MAX] if "?" in each]
 
     return [
         Route(PAGE, _page_file, methods=["GET"]),

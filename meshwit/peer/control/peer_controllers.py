@@ -46,7 +46,9 @@ def explained_by_peers(peers: Iterable[PeerView], registry: Registry, faults: Se
     unknown = {_prefix(one) for one in faults if one.code == _UNKNOWN_ACTIVITY}
     named = {key: having for key, having in lacking.items() if _class_of(key[0]).casefold() in unknown}
     prefixes = {_class_of(reference).casefold() for reference, _ in named}
-    help = "; ".join(_told(reference, version, having) for (reference, version), having in (named or lacking).items())
+    help = "; ".join(
+        _install_hint(reference, version, having) for (reference, version), having in (named or lacking).items()
+    )
 
     def explained(one: Diagnostic) -> Diagnostic:
         if one.code == _UNKNOWN_TYPE or (one.code == _UNKNOWN_ACTIVITY and _prefix(one) in prefixes):
@@ -64,7 +66,7 @@ def _prefix(fault: Diagnostic) -> str:
     return name.casefold() if dot else ""
 
 
-def _told(reference: str, version: str, having: Sequence[PeerView]) -> str:
+def _install_hint(reference: str, version: str, having: Sequence[PeerView]) -> str:
     """Say which peers have a controller, and how to install it here."""
     names = " and ".join(each.name for each in having)
     own = next((each.name for each in having if each.own), "")

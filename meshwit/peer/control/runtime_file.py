@@ -29,7 +29,7 @@ FILE_NAME: Final = "control.json"
 FILE_BYTES_MAX: Final = 4096
 STARTS_WITHIN_S: Final = 30.0
 """Limit for a busy device; usually it takes some seconds."""
-TELL_AFTER_S: Final = 1.0
+REPORT_AFTER_S: Final = 1.0
 _FLAGS: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL | getattr(os, "O_BINARY", 0)
 
 
@@ -125,7 +125,7 @@ def _wait_for_start(folder: Path) -> None:
         waited = time.monotonic() - began
         if waited > STARTS_WITHIN_S or not SYSTEM.process_exists(found.pid):
             return
-        if waited > TELL_AFTER_S and not told:
+        if waited > REPORT_AFTER_S and not told:
             told = True
             logging.getLogger(__name__).warning("waiting for the peer of this device to start")
         time.sleep(0.05)

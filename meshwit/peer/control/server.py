@@ -26,7 +26,7 @@ from meshwit.peer.control.event_stream import QUERIES, EventStream
 from meshwit.peer.control.guard import Guard, Scope
 from meshwit.peer.control.http_server import ControlLimits as ControlLimits
 from meshwit.peer.control.http_server import HttpServer, HttpSettings
-from meshwit.peer.control.job_ends import JobEnds
+from meshwit.peer.control.job_ends import JobNotifier
 from meshwit.peer.control.job_event_source import job_events
 from meshwit.peer.control.job_results import job_results, job_script, job_timeline
 from meshwit.peer.control.job_socket import JobSocket
@@ -37,7 +37,7 @@ from meshwit.peer.control.page_routes import file_route, page_routes
 from meshwit.peer.control.shared_page import SharedPage
 from meshwit.peer.control.typed_jobs import TypedJob, TypedScript, check_script, plan_job, start_job
 from meshwit.peer.protocol.timeline import TimelineWindow
-from meshwit.surroundings import Surroundings
+from meshwit.surroundings import CallerEnvironment
 
 _log = logging.getLogger(__name__)
 A = TypeVar("A", bound=msgspec.Struct)
@@ -135,7 +135,7 @@ class ControlServer:
         self._shared: SharedPage | None = None
         self._content: runtime_file.RuntimeFile | None = None
         self._streams: list[EventStream] = []
-        self.ends: JobEnds | None = None
+        self.ends: JobNotifier | None = None
 
     async def start(self) -> int:
         """Listen on 127.0.0.1, write `control.json`, and return the port."""
@@ -193,7 +193,7 @@ class ControlServer:
     def _events(
         self,
         path: str,
-        deed: Callable[..., Any],
+        action: Callable[..., Any],
         subscribe: Callable[[Request, int | None], Awaitable[AsyncIterator[Any]]],
         queries: dict[str, str] = QUERIES,
     ) -> DescribedRoute:
@@ -202,7 +202,7 @@ class ControlServer:
             subscribe, limits.queue_max, limits.beat_s, limits.send_timeout_s, self._cut_connection
         )  # fmt: skip
         self._streams.append(stream)
-        return DescribedRoute(f"/v1/{path}", _StreamEndpoint(stream), "GET", None, deed, queries)
+        return DescribedRoute(f"/v1/{path}", _StreamEndpoint(stream), "GET", None, action, queries)
 
     def _application(self, access: Access, shared: SharedPage) -> Starlette:
         api = self.api
@@ -236,10 +236,10 @@ class ControlServer:
         routes += [metrics_route(api, self.jobs), *page_routes(access, shared)]
         jobs = self.jobs
         if jobs is not None:
-            ends = self.ends = JobEnds(jobs, self.folder)
+            ends = self.ends = JobNotifier(jobs, self.folder)
 
-            async def surround(job: str, asked: Surroundings) -> None:
-                jobs.surround(job, asked)
+            async def set_environment(job: str, asked: CallerEnvironment) -> None:
+                jobs.set_environment(job, asked)
 
             async def resume(job: str, asked: _Resume) -> str:
                 resumed = await resume_job(jobs, job, asked.again, asked.items)
@@ -270,9 +270,9 @@ class ControlServer:
                 post_route("start", TypedJob, start_job, lambda asked: start_job(jobs, asked)),
                 file_route(jobs),
                 job_route("pause", _Nothing, pause_job, lambda job, asked: pause_job(jobs, job)),
-                job_route("surroundings", Surroundings, JobsApi.surround, surround),
+                job_route("surroundings", CallerEnvironment, JobsApi.set_environment, set_environment),
                 job_route("resume", _Resume, resume_job, resume),
-                job_route("on-end", _OnEnd, JobEnds.add, lambda job, asked: ends.add(job, asked.tell)),
+                job_route("on-end", _OnEnd, JobNotifier.add, lambda job, asked: ends.add(job, asked.tell)),
                 job_route("cancel", _Nothing, cancel_job, lambda job, asked: cancel_job(jobs, job)),
                 WebSocketRoute("/v1/jobs/run", JobSocket(jobs, self.limits, self._cut_connection, ends.add)),
             ]

@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 
 from meshwit.peer.control.access import PAGE, Access
-from meshwit.peer.control.guard import AsgiApp, Message, Receive, RequestRefused, Scope, Send, answer_error
+from meshwit.peer.control.guard import AsgiApp, Message, Receive, RequestRefused, Scope, Send, send_error
 from meshwit.peer.control.shares import PageShare, Shares
 
 _OWNERS: Final = re.compile(
@@ -88,7 +88,7 @@ class SharedJobs:
             body = (await receive())["body"]
             asked = msgspec.json.decode(body, type=dict[str, object])
         except (ValueError, RecursionError):
-            await answer_error(send, RequestRefused(400, "the body is not valid JSON"))
+            await send_error(send, RequestRefused(400, "the body is not valid JSON"))
             return
         body = msgspec.json.encode(asked | {"folder": "", "files": False})
         starts = scope["path"].endswith("start")

@@ -44,7 +44,7 @@ _ROOM: Final = 64 * 1024
 """Reserve in a message for everything besides values."""
 
 
-class StreamMisused(Exception):  # noqa: N818  it is an answer
+class StreamProtocolError(Exception):
     """The client broke a rule of the protocol; the message says which."""
 
 
@@ -79,7 +79,7 @@ async def serve_stream(
     bytes_max = max(UNACKNOWLEDGED_BYTES_MAX, int(MEMORY_SHARE_MAX * usable_memory_bytes()))
     accepted = Accepted(stream.id, stream.slots, takes_blobs=True, bytes_max=bytes_max, device=stream.device)
     reading = asyncio.create_task(_read(stream, held, bytes_max, codec, receive))
-    telling = asyncio.create_task(_tell(stream, accepted, outcomes, held, codec, send))
+    telling = asyncio.create_task(_notify(stream, accepted, outcomes, held, codec, send))
     try:
         await asyncio.wait((reading, telling), return_when=asyncio.FIRST_COMPLETED)
         await (telling if telling.done() else reading)
@@ -102,16 +102,16 @@ async def _read(
         match await receive():
             case Items() as message:
                 if closed or message.first != expected:
-                    raise StreamMisused(f"items {message.first} on are not expected")
+                    raise StreamProtocolError(f"items {message.first} on are not expected")
                 if sum(held.values()) > bytes_max:
-                    raise StreamMisused("too many items without an outcome")
+                    raise StreamProtocolError("too many items without an outcome")
                 size = len(message.header) + sum(each.nbytes for each in message.buffers)
                 try:
                     items = codec.decode(message.header, message.buffers)
                 except CodecError as reason:
-                    raise StreamMisused(f"items cannot be read: {reason}") from None
+                    raise StreamProtocolError(f"items cannot be read: {reason}") from None
                 if not isinstance(items, list):
-                    raise StreamMisused("items must be a list")
+                    raise StreamProtocolError("items must be a list")
                 held.update(dict.fromkeys(range(expected, expected + len(items)), size // max(1, len(items))))
                 expected += len(items)
                 stream.append(items)
@@ -123,10 +123,10 @@ async def _read(
                 closed = True
                 stream.cancel()
             case other:
-                raise StreamMisused(f"{type(other).__name__} in the middle of a stream")
+                raise StreamProtocolError(f"{type(other).__name__} in the middle of a stream")
 
 
-async def _tell(
+async def _notify(
     stream: StreamRun,
     accepted: Accepted,
     outcomes: OutcomeQueue,

@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 
 from meshwit.peer.control.api import JobsApi
-from meshwit.peer.control.job_steering import unheard
+from meshwit.peer.control.job_steering import ignore_event
 
 
 class TypedScript(msgspec.Struct, frozen=True):
@@ -70,6 +70,6 @@ async def plan_job(jobs: JobsApi, asked: TypedJob) -> list[str]:
 
 async def start_job(jobs: JobsApi, asked: TypedJob) -> str:
     """Start a job, and return its id."""
-    run = await jobs.submit(await jobs.typed(asked), unheard)
+    run = await jobs.submit(await jobs.typed(asked), ignore_event)
     run.detach()
     return run.id

@@ -69,7 +69,7 @@ def waiting(home: Path) -> list[psutil.Process]:
 
 
 @cache
-def tell_of_waiting() -> None:
+def warn_awaiting_admission() -> None:
     """Warn once per process that it works alone despite `meshwit up`."""
     with contextlib.suppress(OSError, RuntimeError):  # RuntimeError: a user without a home
         if waiting(default_folder()):

@@ -44,7 +44,7 @@ class BusyWorker(NamedTuple):
     memory_bytes: int
 
 
-class WorkerCrew:
+class WorkerSupervisor:
     """The worker processes of a pool. Callbacks come on the loop, with the slot as first argument.
 
     Attributes:

@@ -173,12 +173,12 @@ class ForeignFiles:
             if _names(value, self._here):
                 raise ForeignFileError(_told("names of its current folder"))  # as of `os.path.abspath`
             if self._written_now and self._tells_left:
-                self._tell_left()
+                self._warn_leftover_file()
             return value
 
         return call
 
-    def _tell_left(self) -> None:
+    def _warn_leftover_file(self) -> None:
         """Warn once that a call left behind a file it named itself, e.g. in the temporary folder."""
         for path in self._written_now:
             is_private = path.startswith((*self._needed, *self._made_now, "/dev/", "/proc/")) or _is_hidden(path)

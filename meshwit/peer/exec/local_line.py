@@ -25,14 +25,14 @@ _PROOF_S: Final = 1.0
 _PATH_FAMILY: Final = SYSTEM.local_socket_family()
 
 
-class LocalLine:
+class LocalConnection:
     """One end of a connection; a context manager."""
 
     def __init__(self, connection: socket.socket) -> None:
         self._socket = connection
         self._rest = b""
 
-    def __enter__(self) -> LocalLine:
+    def __enter__(self) -> LocalConnection:
         return self
 
     def __exit__(
@@ -100,14 +100,14 @@ class Listener:
         self._socket.close()
         shutil.rmtree(self._folder, ignore_errors=True)
 
-    def accept(self, timeout_s: float) -> LocalLine | None:
+    def accept(self, timeout_s: float) -> LocalConnection | None:
         """Accept a connection; None if no client with the key connects in time."""
         self._socket.settimeout(timeout_s)
         try:
             connection, _ = self._socket.accept()
         except TimeoutError:
             return None
-        line = LocalLine(connection)
+        line = LocalConnection(connection)
         with suppress(OSError):
             line.send(_proof(self.key, b"program"))
             if _knows(line, self.key, b"worker"):
@@ -116,10 +116,10 @@ class Listener:
         return None
 
 
-def connect(address: Address, key: bytes) -> LocalLine:
+def connect(address: Address, key: bytes) -> LocalConnection:
     """Connect to a listener. Raises OSError."""
     connection = socket.socket(_PATH_FAMILY if _PATH_FAMILY and isinstance(address, str) else socket.AF_INET)
-    line = LocalLine(connection)
+    line = LocalConnection(connection)
     try:
         connection.connect(address)
         if not _knows(line, key, b"program"):
@@ -135,5 +135,5 @@ def _proof(key: bytes, who: bytes) -> bytes:
     return hmac.digest(key, who, "sha256")
 
 
-def _knows(line: LocalLine, key: bytes, who: bytes) -> bool:
+def _knows(line: LocalConnection, key: bytes, who: bytes) -> bool:
     return hmac.compare_digest(line.receive(_PROOF_S) or b"", _proof(key, who))

@@ -103,13 +103,13 @@ def _watch(module: ModuleType) -> None:
     for table, wrapper in _WATCHED:
         for each in table.get(module.__name__, ()):
             within, _, pattern = each.rpartition(".")
-            owner = _changeable(module, within) if within else module
+            owner = _patchable_class(module, within) if within else module
             for name in fnmatch.filter(dir(owner), pattern) if "*" in pattern else [pattern]:
                 with suppress(TypeError, AttributeError):  # this version lacks it
                     _replace(owner, name, wrapper)
 
 
-def _changeable(module: ModuleType, name: str) -> object:
+def _patchable_class(module: ModuleType, name: str) -> object:
     """A patchable version of a module's class. An immutable one is replaced by a subclass with the same instances."""
     found = getattr(module, name, None)
     if isinstance(found, type) and found.__flags__ & _IMMUTABLE:
@@ -132,13 +132,13 @@ def _replace(owner: object, name: str, wrapper: _Wrapper) -> None:
         setattr(home, name, telling)
 
 
-def _tell(paths: Iterable[str]) -> None:
+def _notify(paths: Iterable[str]) -> None:
     for path in paths:
         if "://" not in path:
             sys.audit("open", os.path.expanduser(path), None, 0)
 
 
-def _opening(function: Callable[..., Any]) -> Callable[..., Any]:
+def _audit_open(function: Callable[..., Any]) -> Callable[..., Any]:
     """Wrap a function to raise the `open` audit event for its path."""
 
     @wraps(function, updated=())
@@ -146,19 +146,19 @@ def _opening(function: Callable[..., Any]) -> Callable[..., Any]:
         values = *arguments, *(value for name, value in named.items() if _OF_PATHS.search(name))
         unopened = takewhile(lambda each: not isinstance(each, io.IOBase), values)
         given = (each[0] if isinstance(each, list) and each else each for each in unopened)
-        _tell(islice((os.fspath(each) for each in given if isinstance(each, str | os.PathLike)), 1))
+        _notify(islice((os.fspath(each) for each in given if isinstance(each, str | os.PathLike)), 1))
         return function(*arguments, **named)
 
     return call
 
 
-def _querying(function: Callable[..., Any]) -> Callable[..., Any]:
+def _audit_query(function: Callable[..., Any]) -> Callable[..., Any]:
     """Wrap a function to audit the paths in its query."""
 
     @wraps(function, updated=())
     def call(*arguments: Any, **named: Any) -> Any:
         for text in (each for each in (*arguments, *named.values()) if isinstance(each, str)):
-            _tell(["of a query"] if _COMPUTED.search(text) else map("".join, _IN_QUERY.findall(text)))
+            _notify(["of a query"] if _COMPUTED.search(text) else map("".join, _IN_QUERY.findall(text)))
         caller = sys._getframe(1)  # a query finds tables among the variables of the frame that makes it
         variables = {**caller.f_locals, "__query": partial(function, *arguments, **named)}
         return eval("__query()", caller.f_globals, variables)
@@ -166,7 +166,7 @@ def _querying(function: Callable[..., Any]) -> Callable[..., Any]:
     return call
 
 
-def _planning(restore: Callable[..., Any]) -> Callable[..., Any]:
+def _audit_lazy_frame(restore: Callable[..., Any]) -> Callable[..., Any]:
     """Audit the paths in the caller's polars lazy frame as it is unpickled."""
 
     def call(frame: Any, state: object) -> None:
@@ -175,18 +175,18 @@ def _planning(restore: Callable[..., Any]) -> Callable[..., Any]:
             paths = _SCAN.findall(frame.explain(optimized=False))
         except Exception:  # polars raises several kinds for a file that is not here
             paths = [""]
-        _tell(path or "of a lazy frame" for path in paths)
+        _notify(path or "of a lazy frame" for path in paths)
 
     return call
 
 
-def _attaching(connect: Callable[..., Any]) -> Callable[..., Any]:
+def _audit_attach(connect: Callable[..., Any]) -> Callable[..., Any]:
     """Audit databases attached to an SQLite connection. Their names may be parameters, which SQLite does not reveal."""
     sqlite = sys.modules["sqlite3"]
 
     def allow(action: int, path: str | None, *_: object) -> Any:
         if action == sqlite.SQLITE_ATTACH:
-            _tell(["of an ATTACH" if path is None else path])
+            _notify(["of an ATTACH" if path is None else path])
         return sqlite.SQLITE_OK
 
     @wraps(connect, updated=())
@@ -199,8 +199,8 @@ def _attaching(connect: Callable[..., Any]) -> Callable[..., Any]:
 
 
 _WATCHED: Final[tuple[tuple[Mapping[str, tuple[str, ...]], _Wrapper], ...]] = (
-    (OPENERS, _opening),
-    (QUERIES, _querying),
-    ({"polars": ("LazyFrame.__setstate__",)}, _planning),
-    ({"sqlite3": ("connect",)}, _attaching),
+    (OPENERS, _audit_open),
+    (QUERIES, _audit_query),
+    ({"polars": ("LazyFrame.__setstate__",)}, _audit_lazy_frame),
+    ({"sqlite3": ("connect",)}, _audit_attach),
 )

@@ -49,14 +49,14 @@ class WorkerOutbox:
 
     def _later(self, work: Iterator[None]) -> None:
         if not self._backlog:
-            self._soon(self._work_off)
+            self._soon(self._process_backlog)
         self._backlog.append(work)
 
-    def _work_off(self) -> None:
+    def _process_backlog(self) -> None:
         """Process one chunk of the backlog."""
         while self._backlog:
             for _ in self._backlog[0]:
-                self._soon(self._work_off)
+                self._soon(self._process_backlog)
                 return
             self._backlog.popleft()
 

@@ -26,7 +26,7 @@ from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.events import Lane
 from meshwit.peer.exec import pool_effects as do
 from meshwit.peer.exec.batches import OnDeath, OnResults, OnStarted, TaskBatch
-from meshwit.peer.exec.crew import WorkerCrew
+from meshwit.peer.exec.crew import WorkerSupervisor
 from meshwit.peer.exec.exit_causes import exit_cause
 from meshwit.peer.exec.frames import FrameError
 from meshwit.peer.exec.messages import (
@@ -102,7 +102,7 @@ class WorkerPool:
         self._segments_bytes_max = segments_bytes_max or int(usable * SEGMENT_SHARE)
         self._root = directory or memory_root()
         self._config: dict[str, Any] = {"loader": loader, "codec": codec_factory, "codec_setup": codec_setup}
-        self._crew = WorkerCrew(self.size, self._frame, self._exited, pipe_threads=pipe_threads)
+        self._crew = WorkerSupervisor(self.size, self._frame, self._exited, pipe_threads=pipe_threads)
         self._batches = OpenBatches(self.size)
         self._effects: deque[do.Effect] = deque()
         self._performing = False
@@ -333,7 +333,7 @@ class WorkerPool:
         match message:
             case RunResults():
                 if message.failures and any(each.type.endswith(CUT_OFF) for each in message.failures.values()):
-                    self._core.spoiled(slot)
+                    self._core.mark_tainted(slot)
                 effects = self._core.results(slot, message.serial, message.first, message.count, message.finished, now)
                 self._perform(effects, (message, buffers))
             case Recalled():

@@ -228,7 +228,7 @@ class PoolCore:
                 self._dispatch.steal(slot, effects)
         return effects
 
-    def spoiled(self, slot_index: int) -> None:
+    def mark_tainted(self, slot_index: int) -> None:
         """A task was aborted in a worker process, which exits once idle."""
         self._slots[slot_index].is_spent = True
 

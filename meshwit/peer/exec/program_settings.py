@@ -53,14 +53,14 @@ class ProgramSettings:
         loaded = [sys.modules[name] for name in self._values if name in sys.modules]
         if calling.get("executor", "") not in self._executors:
             if self._executors:
-                _seed_anew()
+                _reseed_generators()
             self._executors.append(calling.get("executor", ""))
             _clear_caches(loaded)
         for module, name in list(self._given):
             if name not in self._changed.get(module, ()) and name not in self._values.get(module, ()):
-                self._take_back(module, name)
+                self._restore_value(module, name)
         for each in [sys.modules[name] for name in self._values | self._changed if name in sys.modules]:
-            self._give_values(each)
+            self._apply_values(each)
 
     def _set_up_process(self, calls: bytes, resets: bytes) -> None:
         former, self._resets = self._resets, pickle.loads(resets) if resets else {}
@@ -68,7 +68,7 @@ class ProgramSettings:
         for module, setter, arguments, named in [*undone, *(pickle.loads(calls) if calls else ())]:
             getattr(importlib.import_module(module), setter)(*arguments, **named)
 
-    def _take_back(self, module: str, name: str) -> None:
+    def _restore_value(self, module: str, name: str) -> None:
         """Restore a name to the value in its file."""
         del self._given[module, name]
         owner, value = self._of_files.pop((module, name), (None, ...))
@@ -85,13 +85,13 @@ class ProgramSettings:
         self._imported.append(module)
         try:
             yield
-            self._give_values(module, is_last_try=False)
+            self._apply_values(module, is_last_try=False)
             if is_outermost:
                 for key, state in list(self._before_import.items()):
                     if key in self._given and self._state_of(key) != state:
-                        self._give(sys.modules[key[0]], key[1], self._given.pop(key))
+                        self._apply_value(sys.modules[key[0]], key[1], self._given.pop(key))
                 for each in list(self._imported):
-                    self._give_values(each)
+                    self._apply_values(each)
         finally:
             if is_outermost:
                 self._imported.clear()
@@ -102,12 +102,12 @@ class ProgramSettings:
         data = _pickled(value) if len(self._given[key]) <= RECHECKED_BYTES_MAX else b""
         return data or (id(value), len(value) if isinstance(value, list | dict | set) else 0)
 
-    def _give_values(self, module: ModuleType, *, is_last_try: bool = True) -> None:
+    def _apply_values(self, module: ModuleType, *, is_last_try: bool = True) -> None:
         """Set a module's values. One may refer to a partially initialized module."""
         changed = self._changed.get(module.__name__, {})
         for name, data in (self._values.get(module.__name__, {}) | changed).items():
             try:
-                self._give(module, name, data)
+                self._apply_value(module, name, data)
             except Exception as reason:  # pickle can raise anything
                 if is_last_try and name in changed:
                     raise
@@ -115,7 +115,7 @@ class ProgramSettings:
                     note = f"{module.__name__}.{name} has the value of its file here, not that of the program"
                     print(f"{note}: {reason}", file=sys.stderr)
 
-    def _give(self, module: ModuleType, name: str, data: bytes) -> None:
+    def _apply_value(self, module: ModuleType, name: str, data: bytes) -> None:
         """Set a value once: tasks and initializers may change it. An equal one stays, since others refer to it."""
         given = self._given.get((module.__name__, name))
         if given != data:
@@ -161,7 +161,7 @@ def _keep_own_parts(present: Any, before: Any, now: Any) -> None:
         )
 
 
-def _seed_anew() -> None:
+def _reseed_generators() -> None:
     """Reseed the global generators that tasks seeded, or all processes would draw the same numbers."""
     for name in ("random", "numpy.random"):
         if (seed := getattr(sys.modules.get(name), "seed", None)) is not None:

@@ -86,7 +86,7 @@ class ProgressPage:
         self._map.close()
 
 
-def tell_progress(fraction: float) -> None:
+def report_progress(fraction: float) -> None:
     """Record the current task's progress, 0 to 1; a no-op outside a worker process."""
     for page in _own:
         parts = round(min(max(fraction, 0.0), 1.0) * FRACTION_PARTS)

@@ -114,7 +114,7 @@ class Segments:
         inline: list[memoryview] = []
         for buffer in buffers:
             with self._lock:
-                place = self._send_on(buffer, reader)
+                place = self._forward_buffer(buffer, reader)
                 if place is None and buffer.nbytes >= _SEGMENT_BYTES_MIN:
                     place = (later and self._reserve(buffer, reader, later)) or self._write(buffer, reader)
             if place is None:
@@ -288,7 +288,7 @@ class Segments:
         else:
             self._spare.append(own)
 
-    def _send_on(self, buffer: memoryview, reader: str) -> SegmentRef | None:
+    def _forward_buffer(self, buffer: memoryview, reader: str) -> SegmentRef | None:
         """Forward a buffer that is (part of) a segment: name the segment again, and keep it until the reader has freed
         it."""
         if not self._leases:

@@ -28,7 +28,7 @@ from meshwit.peer.exec.loaded_code import LoadedCode
 from meshwit.peer.exec.messages import UnfitWorkerError
 from meshwit.peer.exec.output_capture import Capture
 from meshwit.peer.exec.program_settings import ProgramSettings
-from meshwit.peer.exec.progress_page import tell_progress
+from meshwit.peer.exec.progress_page import report_progress
 from meshwit.peer.exec.task_multiprocessing import TaskMultiprocessing
 from meshwit.peer.exec.task_threads import THREADS
 from meshwit.peer.exec.unpacked_modules import ABOVE, MODULES, unpacked
@@ -36,13 +36,13 @@ from meshwit.plugins.by_value import FUNCTIONS
 from meshwit.plugins.context import Context, RunStart, leave_scratch
 from meshwit.plugins.controller import Controller
 from meshwit.plugins.package_versions import difference, loaded_packages
-from meshwit.plugins.packages import ControllerPackage, change_among, compatible, package_of
+from meshwit.plugins.packages import ControllerPackage, compatible, first_package_change, package_of
 from meshwit.plugins.registry import Registry, load_controller
-from meshwit.surroundings import Surroundings
+from meshwit.surroundings import CallerEnvironment
 from meshwit.system import SYSTEM
 
 
-class Workshop(Codec):
+class WorkerEnvironment(Codec):
     """The controllers, types and stores of one worker process. It is also the codec for the types of its controllers.
 
     Args:
@@ -69,12 +69,12 @@ class Workshop(Codec):
         self._settings = ProgramSettings()
         self._variables = dict(os.environ)
         self._umask = SYSTEM.umask()
-        self._surroundings = Surroundings()
+        self._caller_environment = CallerEnvironment()
         self.foreign_files: ForeignFiles | None = None
 
-    def take_place_of(self, calling: Mapping[str, Any], cores: int = 0) -> None:
+    def adopt_caller(self, calling: Mapping[str, Any], cores: int = 0) -> None:
         """Adopt the state of this process's one caller; see `protocol.calling_program`."""
-        self._surround(Surroundings())
+        self._set_environment(CallerEnvironment())
         self._calling = {}  # a failure leaves a mix of two states
         self._become(calling, cores)
         self._calling = calling
@@ -116,12 +116,12 @@ class Workshop(Codec):
             sys.path[:] = [*path, *(each for each in sys.path if each not in path)]
             self._path = path
 
-    def in_place_of(self, calling: Mapping[str, Any], function: Callable[[Any], Any]) -> Callable[[Any], Any]:
+    def with_caller_state(self, calling: Mapping[str, Any], function: Callable[[Any], Any]) -> Callable[[Any], Any]:
         """Wrap a function to see its step's caller state, even when interleaved with later steps."""
 
         def call(item: Any) -> Any:
             if self._calling is not calling:
-                self.take_place_of(calling)
+                self.adopt_caller(calling)
             return function(item)
 
         return call
@@ -130,25 +130,25 @@ class Workshop(Codec):
         """Apply the caller's environment variables, except paths when on another device."""
         wanted = dict(calling["environment"])
         if not calling["folder"]:
-            own = {name: text for name, text in self._variables.items() if _is_place(text, wanted.get(name))}
+            own = {name: text for name, text in self._variables.items() if _keeps_local_value(text, wanted.get(name))}
             wanted = {**wanted, **own}
         self._set_variables(wanted)
 
-    def surrounded(self, given: Surroundings, function: Callable[[Any], Any]) -> Callable[[Any], Any]:
+    def with_environment(self, given: CallerEnvironment, function: Callable[[Any], Any]) -> Callable[[Any], Any]:
         """Wrap a function to see this environment, even when interleaved with other jobs."""
 
         def call(item: Any) -> Any:
-            if self._surroundings is not given:
-                self._surround(given)
+            if self._caller_environment is not given:
+                self._set_environment(given)
             return function(item)
 
         return call
 
-    def _surround(self, given: Surroundings) -> None:
-        if self._surroundings != given:
+    def _set_environment(self, given: CallerEnvironment) -> None:
+        if self._caller_environment != given:
             self._set_variables(given.over(self._variables))
             os.umask(self._umask if given.umask is None else given.umask & 0o777)
-        self._surroundings = given
+        self._caller_environment = given
 
     def _set_variables(self, variables: Mapping[str, str]) -> None:
         wanted = {**THREADS.variables, **THREADS.fixed_variables, **variables}
@@ -174,7 +174,7 @@ class Workshop(Codec):
         missing = [one for one in references if one not in self._controllers]
         if not missing:
             return
-        self._surround(Surroundings())  # a module would keep the secrets of one job for all others
+        self._set_environment(CallerEnvironment())  # a module would keep the secrets of one job for all others
         for reference in missing:
             self._controllers[reference] = self._import(reference)
         self.registry = Registry(self._controllers.values())
@@ -188,7 +188,9 @@ class Workshop(Codec):
         try:
             return load_controller(reference)
         finally:
-            change = self._changes[package] = self._changes.get(package) or change_among([reference], self._packages)
+            change = self._changes[package] = self._changes.get(package) or first_package_change(
+                [reference], self._packages
+            )
             if change:
                 raise UnfitWorkerError(change)
 
@@ -219,7 +221,7 @@ class Workshop(Codec):
         folders = [Path(root) for root in roots]
         return Context(
             self._blobs, folders, self._scratch, functions=functions, pickles=pickles, own=own,
-            led_on=led_on, for_program=for_program, cores=cores, progress=tell_progress,
+            led_on=led_on, for_program=for_program, cores=cores, progress=report_progress,
             start=RunStart(*start) if start else None,
         )  # fmt: skip
 
@@ -255,7 +257,7 @@ class Workshop(Codec):
         return checked
 
 
-def _is_place(own: str, wanted: str | None) -> bool:
+def _keeps_local_value(own: str, wanted: str | None) -> bool:
     """True if a local variable is kept: the caller has none of that name, or either value is a path."""
     return wanted is None or any(
         PurePosixPath(each).is_absolute() or PureWindowsPath(each).is_absolute() for each in (own, wanted)
@@ -263,7 +265,7 @@ def _is_place(own: str, wanted: str | None) -> bool:
 
 
 def _with_equal_packages(
-    function: Callable[[Any], Any], packages: Mapping[str, str], workshop: Workshop
+    function: Callable[[Any], Any], packages: Mapping[str, str], workshop: WorkerEnvironment
 ) -> Callable[[Any], Any]:
     """Wrap a function to fail if it used a package version different from the caller's.
 
@@ -286,13 +288,13 @@ def _with_equal_packages(
     return call
 
 
-_workshop: Workshop | None = None
+_workshop: WorkerEnvironment | None = None
 
 
 def make_codec(setup: Mapping[str, Any]) -> Codec:
     """The codec of this worker process."""
     global _workshop
-    _workshop = Workshop(setup)
+    _workshop = WorkerEnvironment(setup)
     return _workshop
 
 
@@ -308,7 +310,7 @@ def load(program: Mapping[str, Any]) -> Callable[[Any], Any]:
     assert _workshop is not None
     calling = program.get("calling")
     if calling is not None:
-        _workshop.take_place_of(calling, program.get("cores", 0))
+        _workshop.adopt_caller(calling, program.get("cores", 0))
     _workshop.load(program["controllers"])
     roots = program.get("roots")
     context = _workshop.context
@@ -329,5 +331,5 @@ def load(program: Mapping[str, Any]) -> Callable[[Any], Any]:
         function = _with_equal_packages(_workshop.foreign_files.checked(function), calling["packages"], _workshop)
     function = THREADS.limited(function, program.get("cores", 0))
     if calling is None:
-        return _workshop.surrounded(Surroundings(**program.get("surroundings", {})), function)
-    return _workshop.in_place_of(calling, function)
+        return _workshop.with_environment(CallerEnvironment(**program.get("surroundings", {})), function)
+    return _workshop.with_caller_state(calling, function)

@@ -17,7 +17,7 @@ HANDLED: Final = "!"
 _given: list[Any] = []
 
 
-class _ForProgram(logging.Formatter):
+class _CallerFormatter(logging.Formatter):
     """The basic format, which the program reads: see `client.task_output`."""
 
     def formatMessage(self, record: logging.LogRecord) -> str:
@@ -32,7 +32,7 @@ def log_like(root: tuple[int, str | None, str | None] | int) -> None:
     """Configure logging with a level, format and date format; with only a level, format for the caller's log."""
     level, form, dates = (root, None, None) if isinstance(root, int) else root
     handler = logging.StreamHandler()
-    handler.setFormatter(_ForProgram() if isinstance(root, int) else logging.Formatter(form, dates))
+    handler.setFormatter(_CallerFormatter() if isinstance(root, int) else logging.Formatter(form, dates))
     logging.basicConfig(level=level, handlers=[handler], force=True)
 
 

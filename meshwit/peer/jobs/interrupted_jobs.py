@@ -71,7 +71,7 @@ class InterruptedJobs:
         self._jobs = jobs
         self._name = name
         self._enough = enough
-        self._tell = tell
+        self._notify = tell
         self._file = folder / FILE
         self._started_at = asyncio.get_running_loop().time()
         self._enough_since: float | None = None
@@ -95,7 +95,7 @@ class InterruptedJobs:
                 if self._may_go_on(job) and not await self._waits_for_person(job.id):
                     how = "it continues when half of the devices are back, or at once"
             text = f"the job {job.id} ({job.name} of {job.file}) was interrupted; {how}: meshwit resume {job.id}"
-            self._tell("interrupted", text)
+            self._notify("interrupted", text)
 
     async def look(self) -> bool:
         """Resume the jobs that are due. Returns True if any need monitoring."""
@@ -124,9 +124,9 @@ class InterruptedJobs:
             if now >= self._due.setdefault(job, now + later):
                 self._due[job] = float("inf")  # one attempt for each time that it is interrupted
                 with contextlib.suppress(PeerError):
-                    await self._lead_on(view)
+                    await self._resume_job(view)
 
-    async def _lead_on(self, view: JobView) -> None:
+    async def _resume_job(self, view: JobView) -> None:
         if await self._waits_for_person(view.id):
             return
         times = self._times()
@@ -134,7 +134,7 @@ class InterruptedJobs:
             counted = dict([*times.items(), (view.id, times.get(view.id, 0) + 1)][-1000:])
             write_private(self._file, msgspec.json.encode(counted))
         await self._jobs.resume(view.id, None)
-        self._tell("resumed", f"the job {view.id} ({view.name} of {view.file}) was interrupted and continues here")
+        self._notify("resumed", f"the job {view.id} ({view.name} of {view.file}) was interrupted and continues here")
 
     async def _waits_for_person(self, job: str) -> bool:
         return self._times().get(job, 0) >= TIMES_MAX or await self._jobs.needs_person(job)

@@ -31,7 +31,7 @@ _HASH: Final = re.compile("[0-9a-f]{64}")
 _views: Final = lazy_object(lambda: msgspec.msgpack.Decoder(list[ResultView]))
 
 
-class JobPictures:
+class JobThumbnails:
     """Creates and stores thumbnails. Create it on the running loop.
 
     Args:
@@ -90,7 +90,7 @@ class JobPictures:
                 kept[view.name] = msgspec.structs.replace(before, files=[*before.files, file])
         if pictures:
             data = msgspec.msgpack.encode(list(kept.values()))
-            await self._past(lambda past: past.add_pictures(job, data, pictures), None)
+            await self._past(lambda past: past.add_thumbnails(job, data, pictures), None)
 
     async def _past(self, question: Callable[[PastJobs], Any], otherwise: Any) -> Any:
         if self._replication is not None:

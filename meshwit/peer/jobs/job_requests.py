@@ -55,13 +55,13 @@ from meshwit.peer.replication.safety import Safety
 from meshwit.peer.sched.rate_model import ObservedPace
 from meshwit.peer.wire.frames import Channel
 from meshwit.peer.wire.links import Link, Links
-from meshwit.surroundings import Surroundings
+from meshwit.surroundings import CallerEnvironment
 
 EXPERIENCE_FILE: Final = "seen_of_jobs.msgpack"
 _FILE_BYTES_MAX: Final = 16 * 1024 * 1024
 
 
-class JobExperience(msgspec.Struct, frozen=True):
+class ObservedPerformance(msgspec.Struct, frozen=True):
     """Speeds of peers at activities, and durations of items, as observed in jobs."""
 
     speeds: dict[str, ObservedPace] = {}
@@ -100,16 +100,18 @@ class JobRequests:
         return self.engine.codec
 
     @property
-    def untold(self) -> int:
+    def undelivered(self) -> int:
         """Number of finished jobs whose outcome is still being sent to clients."""
-        return self._remote_jobs.untold
+        return self._remote_jobs.undelivered
 
     # --- the mesh ----------------------------------------------------------------------------------------------------
 
     def listen(self, links: Links) -> None:
         """Handle frames on the job, blob and shared memory channels."""
         links.on_frame(Channel.JOB, lambda link, payload: self.engine.job_frame(link.peer, payload))
-        links.on_long_frame(Channel.JOB, lambda link, begun, missing: self.engine.job_target(link.peer, begun, missing))
+        links.on_large_frame(
+            Channel.JOB, lambda link, begun, missing: self.engine.job_target(link.peer, begun, missing)
+        )
         links.on_message(Channel.BLOB, lambda link, payload: self.engine.blob_frame(link.peer, payload))
         links.on_message(Channel.DEVICE, lambda link, payload: self.engine.device_frame(link.peer, payload))
 
@@ -155,7 +157,7 @@ class JobRequests:
             safety=Safety(asked.keep_s, asked.standbys),
         )  # fmt: skip
         if asked.surroundings is not None:  # its first step reaches the worker in a later turn of the loop
-            self.surround(job.id, asked.surroundings)
+            self.set_environment(job.id, asked.surroundings)
         followed = self._remote_jobs.follow(job.id, on_event, job)
         followed.outline = outline
         return followed
@@ -276,9 +278,9 @@ class JobRequests:
         except PeerError:
             return None
 
-    def surround(self, job: str, surroundings: Surroundings) -> None:
-        """See `JobsApi.surround`."""
-        self.engine.services.worker_service.programs.surround(job, surroundings)
+    def set_environment(self, job: str, surroundings: CallerEnvironment) -> None:
+        """See `JobsApi.set_environment`."""
+        self.engine.services.worker_service.programs.set_environment(job, surroundings)
 
     async def resume(self, job: str, again: bool | None, items: Collection[int] | None = None) -> str:
         """Resume a leaderless job. Raises PeerError."""
@@ -394,7 +396,9 @@ class JobRequests:
     async def save_experience(self) -> None:
         """Write observed speeds and durations to the disk, if they have changed."""
         leader_service = self.engine.leader_service
-        data = msgspec.msgpack.encode(JobExperience(dict(leader_service.speeds.seen), leader_service.lengths.known))
+        data = msgspec.msgpack.encode(
+            ObservedPerformance(dict(leader_service.speeds.seen), leader_service.lengths.known)
+        )
         if data != self._stored and len(data) <= _FILE_BYTES_MAX:
             self._stored = data
             await asyncio.to_thread(write_whole, self._file, data)
@@ -412,11 +416,11 @@ def settings_of(slots: int, options: UpOptions, journal: Path | None = None) -> 
     )
 
 
-def _read(file: Path) -> JobExperience:
+def _read(file: Path) -> ObservedPerformance:
     """Stored experience; empty if the file is missing or damaged, since jobs can do without it."""
     try:
         if file.stat().st_size <= _FILE_BYTES_MAX:
-            return msgspec.msgpack.decode(file.read_bytes(), type=JobExperience)
+            return msgspec.msgpack.decode(file.read_bytes(), type=ObservedPerformance)
     except (OSError, msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         pass
-    return JobExperience()
+    return ObservedPerformance()

@@ -15,7 +15,7 @@ from meshwit.ids import PeerId
 from meshwit.lazy import lazy_module
 from meshwit.peer.jobs.job_device import JobDevice
 from meshwit.peer.jobs.job_mesh import JobMesh
-from meshwit.peer.jobs.job_pictures import JobPictures
+from meshwit.peer.jobs.job_pictures import JobThumbnails
 from meshwit.peer.jobs.known_jobs import KnownJobs
 from meshwit.peer.jobs.mailbox import Mailbox
 from meshwit.peer.jobs.message_router import MessageRouter
@@ -85,7 +85,7 @@ class JobServices:
                 device, self.leader_service, self._term_changed, self._job_over, self._make_replication
             )  # fmt: skip
         replication = self.replicated.replication if self.replicated is not None else None
-        self._pictures = JobPictures(device.find_file, replication)
+        self._pictures = JobThumbnails(device.find_file, replication)
         self.known_jobs = KnownJobs(
             device.me, device.name, self.leader_service, self.replicated, self._name_of, self._pictures
         )

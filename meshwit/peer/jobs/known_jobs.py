@@ -18,7 +18,7 @@ from meshwit.lazy import lazy_module
 from meshwit.outcome import JobError, JobState, Outcome
 from meshwit.peer.control.api import JobView, PeerError, PictureView
 from meshwit.peer.control.job_names import OF_A_PROGRAM
-from meshwit.peer.jobs.job_pictures import JobPictures
+from meshwit.peer.jobs.job_pictures import JobThumbnails
 from meshwit.peer.jobs.program_runs import ProgramRuns
 from meshwit.peer.leader.leader_service import LeaderService
 from meshwit.peer.leader.process.leader_proxy import ScriptLeader
@@ -61,7 +61,7 @@ class KnownJobs:
         leader_service: LeaderService,
         replicated: ReplicatedJobs | None,
         name_of: Callable[[PeerId], str],
-        pictures: JobPictures,
+        pictures: JobThumbnails,
     ) -> None:
         self.pictures = pictures
         self._me = me
@@ -130,7 +130,7 @@ class KnownJobs:
     def _led(self, job: str) -> RunningJob | None:
         leader_service, job = self._leader_service, self.programs.stream(job)
         led = (*leader_service.jobs, *reversed(leader_service.ended))  # of a job that ended here twice, the later run
-        return next((each for each in led if each.id == job and not self._goes_on(each)), None)
+        return next((each for each in led if each.id == job and not self._is_resumed(each)), None)
 
     def leader(self, job: str) -> PeerId | None:
         """Leader of the highest known term of a job."""
@@ -258,12 +258,12 @@ class KnownJobs:
         return log.lasting()
 
     def _is_job(self, job: RunningJob) -> bool:
-        return isinstance(job.leader, ScriptLeader) and not self._goes_on(job)
+        return isinstance(job.leader, ScriptLeader) and not self._is_resumed(job)
 
     def _tracked(self, job: str) -> TrackedJob | None:
         return self._replicated.replication.core.jobs.get(job) if self._replicated is not None else None
 
-    def _goes_on(self, job: RunningJob) -> bool:
+    def _is_resumed(self, job: RunningJob) -> bool:
         """True if a job that finished or was held here has been resumed on any peer."""
         tracked, state = self._tracked(job.id), job.leader.state
         if tracked is None or state is JobState.RUNNING:

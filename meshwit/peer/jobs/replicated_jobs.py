@@ -185,7 +185,7 @@ class ReplicatedJobs:
         running.submitter = spec.submitter
         running.epoch, running.rank = term.epoch, term.rank
         assert leader.timeline is not None
-        self.replication.follow_news(spec.id, leader.timeline.news, running.feed.recorded.news)
+        self.replication.record_progress_from(spec.id, leader.timeline.news, running.feed.recorded.news)
         return running
 
     async def resume(self, job: str, again: bool | None, items: Collection[int] | None = None) -> None:
@@ -206,7 +206,7 @@ class ReplicatedJobs:
     # --- as a `TakeoverHandler` --------------------------------------------------------------------------------------
 
     async def prepare(self, spec: JobSpec) -> None:
-        """Compile a long script on another thread, for the next `check_leadable` or `lead_on`."""
+        """Compile a long script on another thread, for the next `check_leadable` or `resume_job`."""
         if len(spec.text) < LONG_SCRIPT_CHARS:
             return
         try:
@@ -231,7 +231,7 @@ class ReplicatedJobs:
         except ScriptError as reason:
             raise CannotLeadError(f"cannot read its script: {reason}") from None
 
-    def lead_on(self, taken: TakenOverJob) -> None:
+    def resume_job(self, taken: TakenOverJob) -> None:
         """Resume a job after a takeover."""
         spec = taken.spec
         try:
@@ -395,9 +395,9 @@ class ReplicatedJobs:
         """If the disk lags far behind the job, a future that resolves when it catches up."""
         return self.replication.backlog(running.id)
 
-    def nothing_new(self, running: RunningJob, report: WorkerReport) -> None:
+    def confirm_empty_report(self, running: RunningJob, report: WorkerReport) -> None:
         """Handle a report that brought nothing to record."""
-        self.replication.nothing_new(running.id, report.done.step, report.peer, report.done.number)
+        self.replication.confirm_empty_report(running.id, report.done.step, report.peer, report.done.number)
 
     def paused(self, running: RunningJob, paused: bool) -> None:
         """Record that a job was paused or resumed."""

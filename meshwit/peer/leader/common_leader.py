@@ -127,7 +127,7 @@ class Leader(abc.ABC):
     ) -> None:
         for text, stderr in zip(split_streams(output), (False, True), strict=True):
             if text:
-                self._tell(
+                self._notify(
                     events.Printed(
                         at=self.elapsed(now), activity=step.activity, item=None if step.single else item, worker=worker,
                         text=step.with_file_names(text, item), peer=self._name_of(peer), early=early, stderr=stderr,
@@ -163,7 +163,7 @@ class Leader(abc.ABC):
             self._emit_output(step, peer, item, worker, output, now)
         faults = {item: msgspec.structs.replace(fault, peer=fault.peer or name) for item, fault in faults.items()}
         if faults and step.single and not step.settings.once:
-            self._dispatcher.add_other(step, peer, now)
+            self._dispatcher.add_fallback_peer(step, peer, now)
         recorded = step.record(peer, numbers, values, seconds, faults, now)
         if len(recorded.fresh) + len(faults) == len(numbers):  # otherwise some are duplicates, which are dropped
             step.size = step.size.plus(size)
@@ -178,7 +178,7 @@ class Leader(abc.ABC):
         """Notify watchers that a worker process died; its tasks are reported separately."""
         if self._given(step, peer) is not None:
             name = self._name_of(peer)
-            self._tell(events.WorkerDied(at=self.elapsed(now), worker=worker, cause=cause, peer=name))
+            self._notify(events.WorkerDied(at=self.elapsed(now), worker=worker, cause=cause, peer=name))
         return self._take_effects()
 
     def given(self, path: Path, peer: PeerId) -> bool:
@@ -197,7 +197,7 @@ class Leader(abc.ABC):
         if self.leads and not self.paused:
             self.paused = True
             self._dispatcher.pause(True, now)
-            self._tell(events.Paused(at=self.elapsed(now)))
+            self._notify(events.Paused(at=self.elapsed(now)))
         return self._take_effects()
 
     def begin_paused(self, now: float) -> None:
@@ -212,7 +212,7 @@ class Leader(abc.ABC):
         if self.leads and self.paused:
             self.paused = False
             self._dispatcher.pause(False, now)
-            self._tell(events.Resumed(at=self.elapsed(now)))
+            self._notify(events.Resumed(at=self.elapsed(now)))
         return self._after(now)
 
     def cancel(self, now: float) -> list[Effect]:
@@ -272,9 +272,9 @@ class Leader(abc.ABC):
         if self.timeline is not None and elapsed:
             self.timeline.mark_takeover(elapsed)
         slots = sum(worker.slots for worker in self._dispatcher.workers.values())
-        self._tell(events.JobStarted(at=self.elapsed(now), job=job, workers=slots))
+        self._notify(events.JobStarted(at=self.elapsed(now), job=job, workers=slots))
 
-    def _tell(self, event: events.JobEvent) -> None:
+    def _notify(self, event: events.JobEvent) -> None:
         self._effects.append(EmitEvent(event))
 
     def _name_of(self, peer: PeerId) -> str:

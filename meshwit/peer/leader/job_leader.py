@@ -19,14 +19,14 @@ from meshwit.lang.diagnostics import Diagnostic
 from meshwit.lang.limits import DEFAULT_LIMITS, JobLimits
 from meshwit.lang.runtime.interpreter import Interpreter, InterpreterState
 from meshwit.lang.runtime.wishes import (
-    CallWish,
+    CallCommand,
     ItemFailure,
     Path,
     Request,
-    SleepWish,
-    StepWish,
+    ScriptCommand,
+    SleepCommand,
+    StepCommand,
     Tracing,
-    Wish,
     Withdrawal,
 )
 from meshwit.lang.value_text import short_text
@@ -37,13 +37,13 @@ from meshwit.peer.leader.progress.progress_reporter import ProgressReporter
 from meshwit.peer.leader.progress.timeline import Timeline
 from meshwit.peer.leader.script.job_steps import JobSteps, StepAnswer
 from meshwit.peer.leader.script.journal import Answer, Journal
-from meshwit.peer.leader.script.made_wishes import MadeWishes, is_inline
+from meshwit.peer.leader.script.made_wishes import PendingCommands, is_inline
 from meshwit.peer.leader.script.partial_results import partial_results
-from meshwit.peer.leader.script.questions import Question, doubtful_wishes, files_elsewhere, may_have_run
+from meshwit.peer.leader.script.questions import Question, files_elsewhere, may_have_run, uncertain_commands
 from meshwit.peer.leader.script.recovered_work import KeptWork, RecoveredBatch
-from meshwit.peer.leader.script.script_remarks import ScriptRemarks
+from meshwit.peer.leader.script.script_remarks import ScriptWarnings
 from meshwit.peer.leader.script.script_waits import ScriptWaits
-from meshwit.peer.leader.script.wish_answers import WishAnswers
+from meshwit.peer.leader.script.wish_answers import CommandResults
 from meshwit.peer.leader.steps.item_estimates import ItemEstimates
 from meshwit.peer.leader.steps.step_run import StepOutcomes, StepRun
 from meshwit.peer.leader.steps.step_settings import StepSettings
@@ -106,19 +106,19 @@ class JobLeader(Leader):
         self._limits = limits
         self._defaults = defaults
         self._waits = ScriptWaits()
-        self._reporter = ProgressReporter(program, self._tell, self.elapsed, self._name_of)
+        self._reporter = ProgressReporter(program, self._notify, self.elapsed, self._name_of)
         self._recovered = self._dispatcher.recovered
-        self._answers = WishAnswers(journal or Journal(), self.journal_effects, self._recovered)
+        self._answers = CommandResults(journal or Journal(), self.journal_effects, self._recovered)
         self._steps = JobSteps(
             peer, self._dispatcher, self._answers, self.journal_effects, self._reporter, numbers, defaults,
             estimates or ItemEstimates(),
         )  # fmt: skip
-        self._made = MadeWishes(self._steps.slots_of, self._recovered)
+        self._made = PendingCommands(self._steps.slots_of, self._recovered)
         self._id, self._files_at = id, files_at
         self._begun = self._only_replays = False
         self._traced = 0
         self._warnings: list[Diagnostic] = []
-        self._remarks = ScriptRemarks(program, job)
+        self._remarks = ScriptWarnings(program, job)
 
     @property
     def journal(self) -> Journal:
@@ -209,7 +209,7 @@ class JobLeader(Leader):
         """Take results that a worker kept or another leader recorded; a call has one, as item 0."""
         step = self._steps.at(path)
         if step is None:
-            if self._may_be_wished(path):
+            if self._may_be_issued(path):
                 self._recovered.learned(path, numbers, values)
         elif step.single:
             return self.answer_learned(path, Answer(values[0]), now) if list(numbers) == [0] else self._after(now)
@@ -225,21 +225,21 @@ class JobLeader(Leader):
                 self._steps.close(step, cancel=True)
             self._waits.drop(path)
             self._answer(path, answer)
-        elif self._may_be_wished(path):
+        elif self._may_be_issued(path):
             self._recovered.answered(path, answer)
         return self._after(now)
 
     def held(self, peer: PeerId, path: Path, batches: Sequence[RecoveredBatch], now: float) -> list[Effect]:
         """Adopt the batches a worker still holds for the previous leader."""
         step = self._steps.at(path)
-        if step is not None or self._may_be_wished(path):
+        if step is not None or self._may_be_issued(path):
             self._recovered.held(peer, path, batches)
         if step is not None:
             self._dispatcher.held(step, peer, now)
         return self._after(now)
 
-    def _may_be_wished(self, path: Path) -> bool:
-        return self.leads and self._answers.may_be_wished(path)
+    def _may_be_issued(self, path: Path) -> bool:
+        return self.leads and self._answers.may_be_issued(path)
 
     def intended(self, step: int, peer: PeerId, numbers: Sequence[int], now: float) -> list[Effect]:
         """Send items whose `RecordIntent` is durably recorded."""
@@ -307,16 +307,16 @@ class JobLeader(Leader):
                 if script.state is not InterpreterState.RUNNING:
                     self._interpreter_ended(now)
                     break
-                if script.ready and not script.out_of_breath:
+                if script.ready and not script.has_yielded:
                     continue
             if self._hold(now):
                 break
             if self._only_replays:
                 self._made.clear()
-            for wish, since in self._made.take():
-                self.journal_effects.wished(wish.path, since)
-                self._begin(wish, now)
-            if script.out_of_breath:
+            for command, since in self._made.take():
+                self.journal_effects.issued(command.path, since)
+                self._begin(command, now)
+            if script.has_yielded:
                 break
         return self._take_effects()
 
@@ -328,33 +328,33 @@ class JobLeader(Leader):
         match request:
             case ItemFailure(failure=failure, retried=retried):
                 self._reporter.failed += not retried
-                self._tell(events.ItemFailed(at=self.elapsed(now), failure=failure, retried=retried))
+                self._notify(events.ItemFailed(at=self.elapsed(now), failure=failure, retried=retried))
             case Tracing():
                 self._trace(request, now)
             case Diagnostic():
-                self._tell(self._remarks.warning(request, self.elapsed(now)))
+                self._notify(self._remarks.warning(request, self.elapsed(now)))
             case Withdrawal(path=path):
                 self._withdraw(path)
-            case CallWish() | StepWish() | SleepWish():
-                if not isinstance(request, SleepWish):
+            case CallCommand() | StepCommand() | SleepCommand():
+                if not isinstance(request, SleepCommand):
                     self._remarks.called(request, self.elapsed(now))
                 self._reporter.reached(request.span, now)
                 answer = self.journal.answer_to(request)
                 if answer is None:
                     self._made.add(request, since)
                     return
-                if isinstance(request, StepWish) and request.items:
+                if isinstance(request, StepCommand) and request.items:
                     self._reporter.passed()
                 self._answer(request.path, answer)
 
     def _hold(self, now: float) -> bool:
         """True if a command cannot start here. The job becomes HELD, though for missing files only once resumed."""
         wishes = self._made.new
-        doubtful = doubtful_wishes(wishes, self.journal, self._dispatcher, self._defaults)
-        self.questions = [question for _, question in doubtful]
-        failure = may_have_run(doubtful, self._id, self.names) if doubtful else None
+        uncertain = uncertain_commands(wishes, self.journal, self._dispatcher, self._defaults)
+        self.questions = [question for _, question in uncertain]
+        failure = may_have_run(uncertain, self._id, self.names) if uncertain else None
         failure = failure or files_elsewhere(wishes, self._files_at, self._id)
-        if failure is not None and (doubtful or not self._dispatcher.paused):
+        if failure is not None and (uncertain or not self._dispatcher.paused):
             self.failure = failure
             self._end(JobState.HELD, events.JobHeld(at=self.elapsed(now), failure=failure))
         return failure is not None
@@ -368,7 +368,7 @@ class JobLeader(Leader):
         self._traced += len(request.text)
         if len(self.trace) < self._limits.trace_texts and self._traced <= self._limits.trace_characters:
             self.trace.append(request.text)
-        self._tell(events.Traced(at=self.elapsed(now), text=request.text, line=self.program.line_of(request.span)))
+        self._notify(events.Traced(at=self.elapsed(now), text=request.text, line=self.program.line_of(request.span)))
 
     def _withdraw(self, path: Path) -> None:
         self._made.over(path)
@@ -381,20 +381,22 @@ class JobLeader(Leader):
     def _interpreter_ended(self, now: float) -> None:
         at = self.elapsed(now)
         for event in self._remarks.at_end(at):
-            self._tell(event)
+            self._notify(event)
         if self._interpreter.state is InterpreterState.FAILED:
             assert self._interpreter.failure is not None
             self._end_with(self._interpreter.failure, now)
             return
         if self._interpreter.returned:
-            self._tell(events.Returned(at=at, values=tuple(short_text(value) for value in self._interpreter.returned)))
+            self._notify(
+                events.Returned(at=at, values=tuple(short_text(value) for value in self._interpreter.returned))
+            )
         self._end(JobState.COMPLETED, events.Completed(at=at))
 
     def _end(self, state: JobState, event: events.JobEvent) -> None:
         self._steps.close_all()
         self._clear_pending()
         self.state = state
-        self._tell(event)
+        self._notify(event)
         self._effects.append(JobEnded())
 
     def _clear_pending(self) -> None:
@@ -404,26 +406,26 @@ class JobLeader(Leader):
 
     # --- wishes ------------------------------------------------------------------------------------------------
 
-    def _begin(self, wish: Wish, now: float) -> None:
-        is_whole = not isinstance(wish, StepWish) or self._recovered.answers(wish.path)
-        recovered = self._recovered.take_answer(wish.path) if is_whole else None
-        match wish:
+    def _begin(self, command: ScriptCommand, now: float) -> None:
+        is_whole = not isinstance(command, StepCommand) or self._recovered.answers(command.path)
+        recovered = self._recovered.handle_response(command.path) if is_whole else None
+        match command:
             case _ if recovered is not None:
-                self._answer(wish.path, recovered)
-            case SleepWish():
-                self._begin_wait(wish, now)
-            case CallWish() if is_inline(wish):
-                self._effects.append(RunInline(wish.path, wish.call, wish.arguments))
-            case CallWish() | StepWish():
-                ended = self._steps.open(wish, now)
+                self._answer(command.path, recovered)
+            case SleepCommand():
+                self._begin_wait(command, now)
+            case CallCommand() if is_inline(command):
+                self._effects.append(RunInline(command.path, command.call, command.arguments))
+            case CallCommand() | StepCommand():
+                ended = self._steps.open(command, now)
                 if ended is not None:
                     self._answer_step(ended)
 
-    def _begin_wait(self, wish: SleepWish, now: float) -> None:
+    def _begin_wait(self, command: SleepCommand, now: float) -> None:
         at = self.elapsed(now)
-        self._waits.begin(wish.path, self._started + self._answers.end_of_wait(wish, at), next(self._numbers))
-        if wish.text or wish.duration_ms >= 1000:
-            self._tell(events.Waited(at=at, duration_ms=wish.duration_ms, text=wish.text))
+        self._waits.begin(command.path, self._started + self._answers.end_of_wait(command, at), next(self._numbers))
+        if command.text or command.duration_ms >= 1000:
+            self._notify(events.Waited(at=at, duration_ms=command.duration_ms, text=command.text))
 
     # --- steps -------------------------------------------------------------------------------------------------
 

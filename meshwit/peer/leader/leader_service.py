@@ -132,7 +132,7 @@ class LeaderService:
         self._reports = WorkerReports(
             me, codec, fetch, self._origins, self.workers, self._steps, self.heard, self.perform
         )  # fmt: skip
-        self._lanes_reporter = LanesReporter(self.jobs, lambda: [*lanes(), *self._reports.lanes_elsewhere()])
+        self._lanes_reporter = LanesReporter(self.jobs, lambda: [*lanes(), *self._reports.remote_lanes()])
 
     def close(self) -> None:
         """Cancel all jobs."""
@@ -352,7 +352,7 @@ class LeaderService:
         if isinstance(job.leader, JobLeader):
             job.leader.drop_spent()
         if report is not None and report.done.number and not recorded and job.recorder is not None:
-            job.recorder.nothing_new(job, report)
+            job.recorder.confirm_empty_report(job, report)
         job.schedule(self._loop, self.perform)
         if job.feed.watched and job.leader.state is JobState.RUNNING:
             self._lanes_reporter.start()

@@ -37,7 +37,7 @@ class JobRecorder(Protocol):
     def backlog(self, running: RunningJob) -> asyncio.Future[None] | None:
         """If the disk lags far behind the job, a future that resolves when it catches up."""
 
-    def nothing_new(self, running: RunningJob, report: WorkerReport) -> None:
+    def confirm_empty_report(self, running: RunningJob, report: WorkerReport) -> None:
         """Handle a report that brought nothing to record."""
 
     def paused(self, running: RunningJob, paused: bool) -> None:

@@ -113,7 +113,7 @@ class StreamLeader(Leader):
         eligible = self._dispatcher.eligible(self._step, self._activities)
         if eligible:
             self._dispatcher.open(self._step, self._activities, eligible, now)
-            self._tell_left_out(now)
+            self._report_excluded(now)
         else:
             workers, requires = self._dispatcher.workers.values(), self._step.settings.requires
             self._fail(no_eligible_worker(workers, self._activities, requires, self._step.left_out), now)
@@ -169,7 +169,7 @@ class StreamLeader(Leader):
     def refused(self, step: int, peer: PeerId, reason: str, now: float) -> list[Effect]:
         """Handle a worker that refuses the step; the stream fails if no other can run it."""
         if self._dispatcher.refused(step, peer, reason, now):
-            self._tell_left_out(now)
+            self._report_excluded(now)
             if not (self._step.workers or self._step.away):
                 refusals = {self._name_of(each): why for each, why in self._step.refused.items()}
                 self._fail(none_left(self._step.activity, refusals), now)
@@ -222,7 +222,7 @@ class StreamLeader(Leader):
             capabilities = {name: value for name, value in worker.capabilities.items() if name != PICKLE}
         return msgspec.structs.replace(worker, capabilities=capabilities)
 
-    def _tell_left_out(self, now: float) -> None:
+    def _report_excluded(self, now: float) -> None:
         """Report which of the owner's other devices are excluded and why; if the owner has none, report other users'
         devices."""
         if _NAMES_PEER.search(self._requires):
@@ -234,7 +234,7 @@ class StreamLeader(Leader):
             foreign = [worker.name for worker in others if not self._trusts(worker)]
             peers = dict.fromkeys(foreign[:FOREIGN_TOLD_MAX], FOREIGN)
         if peers and self._for_program:
-            self._tell(events.PeersLeftOut(at=now - self._started, activity=self._step.activity, peers=peers))
+            self._notify(events.PeersLeftOut(at=now - self._started, activity=self._step.activity, peers=peers))
 
     def _after(self, now: float) -> list[Effect]:
         if self.state is JobState.RUNNING:
@@ -265,10 +265,10 @@ class StreamLeader(Leader):
         for item in recorded.final if self._for_program else ():
             fault = faults[item]
             failure = Failure(fault.message, item=item, peer=fault.peer, traceback=fault.traceback)
-            self._tell(events.ItemFailed(at=now - self._started, failure=failure, retried=False))
+            self._notify(events.ItemFailed(at=now - self._started, failure=failure, retried=False))
         self._dispatcher.carry_out(step, recorded.effects, now)
         if self._dispatcher.bar(step, recorded.barred, now):
-            self._tell_left_out(now)
+            self._report_excluded(now)
         self._report_soon(now)
 
     def _report_soon(self, now: float) -> None:
@@ -292,7 +292,7 @@ class StreamLeader(Leader):
         self._report_due = None
         if self._step.number in self._dispatcher.steps:
             self._dispatcher.close(self._step, cancel=state is not JobState.COMPLETED)
-        self._tell(event)
+        self._notify(event)
         self._effects.append(JobEnded())
 
     def _report(self, now: float) -> None:
@@ -305,4 +305,4 @@ class StreamLeader(Leader):
             event = msgspec.structs.replace(
                 event, done=event.done + self.direct, total=event.total + self.direct, peers=peers
             )
-        self._tell(event)
+        self._notify(event)

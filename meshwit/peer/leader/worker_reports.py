@@ -22,18 +22,18 @@ from meshwit.peer.protocol.tasks import (
     ItemsReturned,
     SlotsGranted,
     StepRefused,
+    TaskProgress,
     TaskResults,
-    ToldFraction,
     ToLeader,
     WorkerHeartbeat,
     WorkerProcessDied,
 )
 
-TOLD_FOR_S: Final = 1.0
+PROGRESS_VALID_S: Final = 1.0
 """Lifetime of a peer's last task report; a working peer sends four per second."""
 UNKNOWN_TASK: Final = "what was sent is no task"
 OLDER: Final = "it has an older meshwit, which does not know this kind of task"
-TOLD_MAX: Final = 256
+REPORTED_MAX: Final = 256
 """Maximum number of tasks per peer that may report progress."""
 
 Fetch: TypeAlias = Callable[[Sequence[BlobRef], Sequence[PeerId]], Awaitable[str]]
@@ -81,14 +81,14 @@ class WorkerReports:
         self._perform = perform
         self._loop = asyncio.get_running_loop()
         self._tasks: set[asyncio.Task[None]] = set()
-        self._told: dict[PeerId, tuple[float, list[ToldFraction]]] = {}
+        self._told: dict[PeerId, tuple[float, list[TaskProgress]]] = {}
 
-    def lanes_elsewhere(self) -> Iterator[Lane]:
+    def remote_lanes(self) -> Iterator[Lane]:
         """Remote tasks that report progress."""
         now = self._loop.time()
         for peer, (at, told) in self._told.items():
             worker = self._workers.get(peer)
-            if worker is not None and now - at < TOLD_FOR_S:
+            if worker is not None and now - at < PROGRESS_VALID_S:
                 for slot, one in enumerate(told):
                     if one.step in self._steps and 0 <= one.fraction <= 1:
                         yield Lane(slot, "running", one.activity, one.item, fraction=one.fraction, peer=worker.name)
@@ -104,7 +104,7 @@ class WorkerReports:
         if isinstance(message, WorkerHeartbeat):
             self._heard(peer)
             if peer != self._me:
-                self._told[peer] = now, message.told[:TOLD_MAX]
+                self._told[peer] = now, message.told[:REPORTED_MAX]
             for lines in message.printed:
                 if (printer := self._steps.get(lines.step)) is not None:
                     self._perform(printer, printer.leader.printed(peer, lines, now))

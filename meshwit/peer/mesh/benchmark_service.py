@@ -24,7 +24,7 @@ from meshwit.bench.work_permission import When, may_work
 from meshwit.peer.mesh import benchmark_queue, profile
 from meshwit.peer.mesh.benchmark_queue import AnnouncedNeeds, BenchmarkQueue
 from meshwit.peer.rates.activity_rates import Rate, RateBook, RateError, encode_rates, has_benchmark, rate_text
-from meshwit.peer.rates.isolated_benchmark import LIMIT_S, measure_apart
+from meshwit.peer.rates.isolated_benchmark import LIMIT_S, measure_in_subprocess
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.file_lock import FileLock
 from meshwit.plugins.discovery import installed
@@ -65,7 +65,7 @@ class BenchmarkService:
     def __init__(
         self, tell: Tell, when: When, capabilities: Callable[[], Mapping[str, object]], folder: Path | None = None
     ) -> None:
-        self._tell = tell
+        self._notify = tell
         self._when = when
         self._capabilities = capabilities
         self._folder = folder or default_folder()
@@ -135,7 +135,7 @@ class BenchmarkService:
         measurable = [offered[name].name for name in activities if has_benchmark(self._registry, name)]
         announcement = self._announced.add(measurable, self._loop.time())
         if announcement:
-            self._tell(
+            self._notify(
                 benchmark_queue.TOPIC,
                 benchmark_queue.encode_need(announcement),
                 int(time.time() + benchmark_queue.KEPT_S),
@@ -163,7 +163,7 @@ class BenchmarkService:
         found = await asyncio.to_thread(scores, self._folder, refresh)
         if self._scores is None or (found.measured_at, found.score) != (self._scores.measured_at, self._scores.score):
             self._scores = found
-            self._tell(profile.SCORE, encode_scores(found))
+            self._notify(profile.SCORE, encode_scores(found))
         return found
 
     async def _refresh_scores(self) -> None:
@@ -196,7 +196,7 @@ class BenchmarkService:
             return stored or await self._measure_rate(book, found.name)
 
     async def _measure_rate(self, book: RateBook, activity: str) -> Rate:
-        rate = await measure_apart(activity)
+        rate = await measure_in_subprocess(activity)
         await asyncio.to_thread(book.add, rate)
         self._tell_rates(book)
         return rate
@@ -230,7 +230,7 @@ class BenchmarkService:
                 self._queue.remove_tried(activity, self._loop.time())
 
     def _tell_rates(self, book: RateBook) -> None:
-        self._tell(profile.RATES, encode_rates(book.rates.values()))
+        self._notify(profile.RATES, encode_rates(book.rates.values()))
 
     async def _opened(self) -> RateBook:
         async with self._turn:

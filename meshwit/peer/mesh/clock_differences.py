@@ -11,7 +11,7 @@ DIFFERENT_S: Final = 300.0
 """Reported clock readings may be two minutes old, and certificates tolerate ten."""
 
 
-def lasting(seconds: float) -> str:
+def format_duration(seconds: float) -> str:
     """Format a duration in a single unit."""
     if seconds < 100:
         return f"{round(seconds)} s"
@@ -42,7 +42,7 @@ class ClockDifferences:
         others = "the others" if len(ahead) > 1 else next(iter(self._told))
         return Finding(
             state="fail",
-            what=f"clock: {lasting(abs(ahead_s))} {'ahead of' if ahead_s > 0 else 'behind'} {others}",
+            what=f"clock: {format_duration(abs(ahead_s))} {'ahead of' if ahead_s > 0 else 'behind'} {others}",
             why="once this device restarts, others may refuse it",
             do="set the clock of this device, preferably by enabling network time"
             if len(ahead) > 1

@@ -11,12 +11,12 @@ from meshwit.ids import PeerId
 
 COMPLAIN_EVERY_S: Final = 60.0
 """Pause between two complaints about the same member."""
-COMPLAINTS_MAX: Final = 64
+VIOLATIONS_MAX: Final = 64
 """Members about which this peer complains within that time."""
 _log = logging.getLogger(__name__)
 
 
-class Complaints:
+class ProtocolViolations:
     """Reports members that break the rules.
 
     Args:
@@ -31,7 +31,7 @@ class Complaints:
         """Reports a peer, unless it was reported a moment ago."""
         now = asyncio.get_running_loop().time()
         self._at = {each: at for each, at in self._at.items() if now - at < COMPLAIN_EVERY_S}
-        if peer not in self._at and len(self._at) < COMPLAINTS_MAX:
+        if peer not in self._at and len(self._at) < VIOLATIONS_MAX:
             self._at[peer] = now
             _log.warning("%s: %s", peer, why)
             self._show(peer, f"violates the protocol: {why}")

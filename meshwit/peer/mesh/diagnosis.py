@@ -102,7 +102,7 @@ class Observations(msgspec.Struct, frozen=True, kw_only=True):
     notices: tuple[Finding, ...] = ()
 
 
-def judge(observed: Observations) -> list[Finding]:
+def diagnose_network(observed: Observations) -> list[Finding]:
     """Return the findings, worst first and passed checks last."""
     found = [
         *observed.notices,
@@ -383,7 +383,7 @@ def _versions(observed: Observations) -> Iterator[Finding]:
     shown = ", ".join(f"{name} has {each}" for name, each in sorted(others.items())[:DIALLED_SHOWN_MAX])
     more = len(others) - DIALLED_SHOWN_MAX
     yield Finding(
-        state="warn" if any(_line(each) != _line(observed.version) for each in others.values()) else "ok",
+        state="warn" if any(_major_minor(each) != _major_minor(observed.version) for each in others.values()) else "ok",
         what=f"version: {observed.version} here; {shown}{f' and {more} more differ' if more > 0 else ''}",
         why="they work together where they can",
         do="update meshwit where it is older, from the source that it was installed from",
@@ -396,6 +396,6 @@ def _ipv6(observed: Observations) -> Iterator[Finding]:
         yield Finding(what="IPv6: not available", why="IPv4 is sufficient")
 
 
-def _line(version: str) -> tuple[str, ...]:
+def _major_minor(version: str) -> tuple[str, ...]:
     """The part of a version that compatible peers share: major and minor."""
     return tuple(version.split(".")[:2])

@@ -192,7 +192,7 @@ class GossipService:
                     self._on_misbehaved(peer, why)
                 case MemberForgotten(peer=peer):
                     self._heard_at.pop(peer, None)
-                    self._tell(effect)
+                    self._notify(effect)
                 case (
                     MemberJoined()
                     | MemberSuspected()
@@ -201,12 +201,12 @@ class GossipService:
                     | MemberLeft()
                     | RecordChanged()
                 ):
-                    self._tell(effect)
+                    self._notify(effect)
                 case _:
                     assert_never(effect)
         self._arm()
 
-    def _tell(self, event: MemberEvent) -> None:
+    def _notify(self, event: MemberEvent) -> None:
         """Reports an event. An exception caused by data of another peer must not stop the gossip."""
         try:
             self._on_event(event)

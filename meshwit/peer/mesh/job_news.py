@@ -61,7 +61,7 @@ class JobNews:
     ) -> None:
         self._me = me
         self._publish = publish
-        self._tell = tell
+        self._notify = tell
         self._name_of = name_of
         self._since = time.time()
         self._own: deque[JobChange] = deque(maxlen=LATEST_MAX)
@@ -93,4 +93,4 @@ class JobNews:
         if change.what in TEXTS:
             job, name = profile.plain(change.job, 64), profile.plain(change.name, 64)
             text = f"{self._name_of(leader)} {TEXTS[change.what]} {name}, job {job}"
-            self._tell(f"job-{change.what}", text, leader, job)
+            self._notify(f"job-{change.what}", text, leader, job)

@@ -24,13 +24,13 @@ class AnnouncedLoad:
 
     def is_due(self, now: LoadProfile, at: float) -> bool:
         """True if the load `now` should be announced at time `at`, in seconds; it then counts as announced."""
-        due = is_worth_telling(self._load, now, at - self._at)
+        due = should_announce(self._load, now, at - self._at)
         if due:
             self._load, self._at = now, at
         return due
 
 
-def is_worth_telling(announced: LoadProfile | None, now: LoadProfile, age_s: float) -> bool:
+def should_announce(announced: LoadProfile | None, now: LoadProfile, age_s: float) -> bool:
     """True if `now` should replace the load announced `age_s` seconds ago."""
     if announced is None or age_s >= REFRESH_S:
         return True

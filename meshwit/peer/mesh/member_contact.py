@@ -125,7 +125,7 @@ class MemberContact:
         self._loop = asyncio.get_running_loop()
         self._unlinked_at: dict[PeerId, float] = {}
         self._forgotten: list[tuple[str, str, float]] = []
-        self._tell = tell
+        self._notify = tell
         self._listener: ContactListener
 
     def begin(self, listener: ContactListener, member: MemberProfile) -> None:
@@ -169,7 +169,7 @@ class MemberContact:
             self.book.heard([member.id for member in self.gossip_service.gossip.alive()], self._wall())
             self._book_file.changed()
 
-    def most_are_here(self) -> bool:
+    def most_are_online(self) -> bool:
         """True if at least half of the members seen in the last few days, including this one, are online."""
         lately = self._wall() - LATELY_S
         seen = {peer for peer, entry in self.book.peers.items() if entry.chain and entry.heard_at > lately}
@@ -258,8 +258,8 @@ class MemberContact:
 
     def dial_failed(self, peer: PeerId, error: LinkError) -> None:
         """Handles a failed dial, a hint that the peer is gone."""
-        if error.shuts_out:
-            self._tell("refused", error.message)
+        if error.is_expelled_by_peer:
+            self._notify("refused", error.message)
         self.gossip_service.dial_failed(peer, error)
 
     # --- events ------------------------------------------------------------------------------------------------------

@@ -72,7 +72,7 @@ class MemberFinder:
         self._nearby = nearby
         self._spawn = spawn
         self._addresses_of = addresses_of
-        self._tell = tell
+        self._notify = tell
         self._book_changed = book_changed
         self._other_mesh_seen = other_mesh_seen
         self._loop = asyncio.get_running_loop()
@@ -104,7 +104,7 @@ class MemberFinder:
             return
         linked = {link.address[0] for link in self._links.links.values()}
         if not any(host in linked for host, _ in sighting.addresses) or len(self._links.links) < 2:
-            self._begin(partial(self._try, None, sighting.addresses))
+            self._start_dial(partial(self._try, None, sighting.addresses))
 
     async def _seek_for_ever(self) -> None:
         pause_s, longest_s = SEEK_EVERY_S
@@ -114,23 +114,23 @@ class MemberFinder:
             if self._links.links:
                 pause_s = SEEK_EVERY_S[0]
             elif now >= due:
-                self._seek()
+                self._dial_known()
                 due, pause_s = now + pause_s, min(2 * pause_s, longest_s)
             await asyncio.sleep(LOOK_EVERY_S if self._links.links else min(pause_s, LOOK_EVERY_S))
 
-    def _seek(self) -> None:
+    def _dial_known(self) -> None:
         """Dials all known addresses."""
         for address in dict.fromkeys((*self._hosts, *self._book.hosts)):
-            self._begin(partial(self._try_host, address))
+            self._start_dial(partial(self._try_host, address))
         for sighting in self._nearby.sightings:
             if sighting.mesh_hash == self._mesh:
-                self._begin(partial(self._try, None, sighting.addresses))
+                self._start_dial(partial(self._try, None, sighting.addresses))
         heard_last = sorted(self._book.peers, key=lambda peer: -self._book.peers[peer].heard_at)
         for peer in heard_last:
             if addresses := self._addresses_of(peer):
-                self._begin(partial(self._try, peer, addresses))
+                self._start_dial(partial(self._try, peer, addresses))
 
-    def _begin(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
+    def _start_dial(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
         """Starts a dial unless too many are in progress."""
         if self._trying < TRIES_MAX:
             self._spawn(self._counted(work))
@@ -153,8 +153,8 @@ class MemberFinder:
             await self._links.connect(peer, addresses)
         except LinkError as error:
             _log.info("no member of the mesh at %s: %s", ", ".join(map(address_text, addresses)), error)
-            if error.shuts_out:
-                self._tell("refused", error.message)
+            if error.is_expelled_by_peer:
+                self._notify("refused", error.message)
 
     async def _try_host(self, address: Address) -> None:
         try:
@@ -163,7 +163,7 @@ class MemberFinder:
             where, why = address_text(address), str(error)
             if self._told.get(address) != why and DOUBLED not in why:  # that one is a notice
                 self._told[address] = why
-                self._tell("unreachable", why if where in why else f"{where}: {why}")
+                self._notify("unreachable", why if where in why else f"{where}: {why}")
         else:
             self._told.pop(address, None)
             self._book.add_host(address, time.time())

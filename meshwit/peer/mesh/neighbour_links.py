@@ -66,7 +66,7 @@ class NeighbourLinks:
     def _choose(self) -> None:
         wanted = wanted_links(self._me, self._alive())
         for peer in sorted(self._chosen - wanted):
-            self._links.unkeep(peer)
+            self._links.stop_redialing(peer)
             late = self._late.pop(peer, None)
             if late is not None:
                 late.cancel()

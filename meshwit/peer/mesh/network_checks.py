@@ -19,7 +19,7 @@ import meshwit
 from meshwit.ids import MeshId
 from meshwit.peer.control.api import Finding, MeshView, PeerView
 from meshwit.peer.mesh.address_book import DEFAULT_PORT
-from meshwit.peer.mesh.diagnosis import DialOutcome, Observations, SightedPeer, judge
+from meshwit.peer.mesh.diagnosis import DialOutcome, Observations, SightedPeer, diagnose_network
 from meshwit.peer.mesh.lan.discovery import Discovery
 from meshwit.peer.mesh.lan.interfaces import current_interfaces
 from meshwit.peer.mesh.lan.multicast_probe import multicast_fault
@@ -52,7 +52,7 @@ async def diagnose(
         peers: its members, for their versions and notes.
         instance: the name under which it is announced.
     """
-    return judge(await observe(home, mesh, peers, instance))
+    return diagnose_network(await observe(home, mesh, peers, instance))
 
 
 async def observe(
@@ -97,7 +97,7 @@ async def observe(
     for task in late:
         task.cancel()
     await asyncio.gather(*work, return_exceptions=True)
-    fault, disk, newest, keys = await asyncio.to_thread(_home, folder)
+    fault, disk, newest, keys = await asyncio.to_thread(_inspect_home, folder)
     stored = None if mesh else await asyncio.to_thread(_stored_membership, folder)
     own_id, own_name = (stored.mesh, stored.mesh_name) if stored else (mesh.id, mesh.name) if mesh else ("", "")
     me = mesh.me if mesh else PeerView()
@@ -112,7 +112,7 @@ async def observe(
         restrictions=tuple(restrictions),
         port=port,
         own_port=own_port,
-        default_port_fault="" if mesh else await asyncio.to_thread(_default_port_fault),
+        default_port_fault="" if mesh else await asyncio.to_thread(_default_port_error),
         own_mesh=mesh_hash(MeshId(own_id)) if own_id else "",
         own_mesh_name=own_name,
         seen=tuple(seen),
@@ -127,7 +127,7 @@ async def observe(
         home_fault=fault,
         disk=disk,
         open_keys=tuple(keys),
-        profile_faults=tuple(await asyncio.to_thread(_profile_faults, folder)),
+        profile_faults=tuple(await asyncio.to_thread(_profile_errors, folder)),
         notices=tuple(mesh.notices) if mesh else (),
     )
 
@@ -172,7 +172,7 @@ async def _dial_one(address: Address) -> DialOutcome:
     return DialOutcome.ANSWERED
 
 
-def _home(folder: Path) -> tuple[str, Finding | None, float, list[str]]:
+def _inspect_home(folder: Path) -> tuple[str, Finding | None, float, list[str]]:
     """Inspect the folder: any write error, a full disk, the latest change, and keys readable by others."""
     fault, disk = "", None
     existing = next((each for each in (folder, *folder.parents) if each.exists()), folder)
@@ -207,7 +207,7 @@ def _stored_membership(folder: Path) -> Membership | None:
     return None
 
 
-def _profile_faults(folder: Path) -> list[tuple[str, str]]:
+def _profile_errors(folder: Path) -> list[tuple[str, str]]:
     """Key and membership errors, each with its fix; keys readable by others are reported separately."""
     faults = []
     for path in sorted(each for each in folder.glob("peers/*") if each.is_dir()):
@@ -224,7 +224,7 @@ def _profile_faults(folder: Path) -> list[tuple[str, str]]:
     return faults
 
 
-def _default_port_fault() -> str:
+def _default_port_error() -> str:
     """The reason why the default port is not available; empty if it is."""
     with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
         try:

@@ -39,7 +39,7 @@ class Notices:
         clock: Callable[[], float],
     ) -> None:
         self._me = me
-        self._tell = tell
+        self._notify = tell
         self._name_of = name_of
         self._key_is_copied = key_is_copied
         self._complain = complain
@@ -53,7 +53,7 @@ class Notices:
             why = "it gets no work from the mesh, and its jobs run here alone"
             self._add(kind, f"membership: {text}", why, "to join again: meshwit leave, then meshwit up")
         else:
-            self._tell(kind, text)
+            self._notify(kind, text)
 
     def accepted(self) -> None:
         """A member has linked."""
@@ -85,14 +85,14 @@ class Notices:
 
     def happened(self, kind: str, text: str, hour: str) -> None:
         """Show a local event that occurred at `hour`."""
-        self._tell(kind, text)
+        self._notify(kind, text)
         self._past[kind] = self._clock(), Finding(what=f"{hour}: {text}")
 
-    def lately(self) -> list[Finding]:
+    def recent_events(self) -> list[Finding]:
         """The latest event of each kind, if recent."""
         return [finding for at, finding in self._past.values() if not self._is_old(at)]
 
-    def stand(self, kind: str, finding: Finding | None) -> None:
+    def set_notice(self, kind: str, finding: Finding | None) -> None:
         """Record a problem, replacing any of the same kind. It is shown again only if its message changed.
 
         Args:
@@ -103,10 +103,10 @@ class Notices:
             return
         self._found[kind] = self._clock(), finding
         if before is None or before[1] != finding or self._is_old(before[0]):
-            self._tell(kind, f"{finding.what}: {finding.why}; {finding.do}")
+            self._notify(kind, f"{finding.what}: {finding.why}; {finding.do}")
 
     def _add(self, kind: str, what: str, why: str, do: str) -> None:
-        self.stand(kind, Finding(state="fail", what=what, why=why, do=do))
+        self.set_notice(kind, Finding(state="fail", what=what, why=why, do=do))
 
     def _is_old(self, at: float) -> bool:
         return self._clock() - at > STANDS_S

@@ -201,7 +201,7 @@ class ItemsReturned(msgspec.Struct, frozen=True, array_like=True, tag=15):
     items: Span
 
 
-class ToldFraction(msgspec.Struct, frozen=True, array_like=True):
+class TaskProgress(msgspec.Struct, frozen=True, array_like=True):
     """An item's progress from 0 to 1, as reported by its activity."""
 
     step: int
@@ -222,7 +222,7 @@ class PrintedLines(msgspec.Struct, frozen=True, array_like=True):
 class WorkerHeartbeat(msgspec.Struct, frozen=True, array_like=True, tag=16):
     """The worker is alive and working for the receiver. The fields describe its running tasks."""
 
-    told: list[ToldFraction] = []
+    told: list[TaskProgress] = []
     printed: list[PrintedLines] = []
 
 

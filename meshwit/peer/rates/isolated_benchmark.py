@@ -23,7 +23,7 @@ _ANSWER_BYTES_MAX: Final = 64 * 1024
 _answer_decoder: Final[msgspec.json.Decoder[Rate | str]] = msgspec.json.Decoder(Rate | str)
 
 
-async def measure_apart(activity: str, limit_s: float = LIMIT_S) -> Rate:
+async def measure_in_subprocess(activity: str, limit_s: float = LIMIT_S) -> Rate:
     """The rate of one worker process at an installed activity, by its benchmark.
 
     Raises:
@@ -39,7 +39,7 @@ async def measure_apart(activity: str, limit_s: float = LIMIT_S) -> Rate:
     except TimeoutError:
         raise RateError(f"the benchmark of `{activity}` took longer than {limit_s:g} s") from None
     finally:
-        await shielded(_end(process))
+        await shielded(_kill_process_tree(process))
 
 
 async def _started(activity: str) -> Process:
@@ -64,7 +64,7 @@ async def _answer(process: Process, activity: str) -> Rate:
     return answer
 
 
-async def _end(process: Process) -> None:
+async def _kill_process_tree(process: Process) -> None:
     """End the process and all processes that it started."""
     assert process.stdin is not None
     if process.returncode is None:

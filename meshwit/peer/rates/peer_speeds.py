@@ -33,7 +33,7 @@ ANY_FUNCTION: Final = "Python."
 """Name prefix of activities that call arbitrary functions. One peer may have run fast ones and another slow ones."""
 
 
-class _Beliefs(NamedTuple):
+class _SpeedEstimates(NamedTuple):
     """The estimates for one activity: for known peers, and for all others; `seen` is True if any peer was observed."""
 
     known: dict[PeerId, RatePrior]
@@ -51,7 +51,7 @@ class PeerSpeeds:
         self._scores: dict[PeerId, float] = {}
         self._benchmarks: dict[PeerId, Mapping[str, float]] = {}
         self._seen: dict[str, ObservedPace] = {}
-        self._beliefs: dict[str, _Beliefs] = {}
+        self._beliefs: dict[str, _SpeedEstimates] = {}
         self.remember(seen or {})
 
     @property
@@ -96,7 +96,7 @@ class PeerSpeeds:
                 continue
             now = RatePrior(each.per_s / unit, each.precision**-0.5)
             if before is not None:
-                now = _both(now, RatePrior(before.per_s, math.hypot(before.precision**-0.5, DRIFT)))
+                now = _combine_estimates(now, RatePrior(before.per_s, math.hypot(before.precision**-0.5, DRIFT)))
             self._seen[key] = ObservedPace(now.per_s, now.error**-2)
         self._beliefs.pop(activity, None)
         while len(self._seen) > SEEN_MAX:
@@ -130,7 +130,7 @@ class PeerSpeeds:
         """The estimate for a peer at an activity."""
         return self._beliefs_at(activity).of(peer)
 
-    def _beliefs_at(self, activity: str) -> _Beliefs:
+    def _beliefs_at(self, activity: str) -> _SpeedEstimates:
         beliefs = self._beliefs.get(activity)
         if beliefs is None:
             if len(self._beliefs) >= SEEN_MAX:
@@ -138,15 +138,15 @@ class PeerSpeeds:
             beliefs = self._beliefs[activity] = self._believed(activity)
         return beliefs
 
-    def _believed(self, activity: str) -> _Beliefs:
+    def _believed(self, activity: str) -> _SpeedEstimates:
         seen = self._seen_at(activity)
         reported = {peer: each.get(activity, 0.0) for peer, each in self._benchmarks.items()}
         benchmarks = {peer: RatePrior(per_s, BENCHMARK_ERROR) for peer, per_s in reported.items() if per_s > 0}
         scores = {peer: RatePrior(score, SCORE_ERROR) for peer, score in self._scores.items() if score > 0}
         supposed = _in_units_of(seen, {**_in_units_of(benchmarks, scores), **benchmarks})
         others = RatePrior(_mean([*{**supposed, **seen}.values()]), NOTHING_ERROR)
-        both = {peer: _both(each, supposed.get(peer, others)) for peer, each in seen.items()}
-        return _Beliefs({**supposed, **both}, others, bool(seen))
+        both = {peer: _combine_estimates(each, supposed.get(peer, others)) for peer, each in seen.items()}
+        return _SpeedEstimates({**supposed, **both}, others, bool(seen))
 
     def _seen_at(self, activity: str) -> dict[PeerId, RatePrior]:
         ending = f" {activity}"
@@ -161,7 +161,7 @@ def _can_be(seen: ObservedPace) -> bool:
     return 1e-18 < seen.per_s < 1e18 and 1e-6 < seen.precision < math.inf
 
 
-def _both(one: RatePrior, other: RatePrior) -> RatePrior:
+def _combine_estimates(one: RatePrior, other: RatePrior) -> RatePrior:
     """Combine two independent estimates in the same units."""
     weight, precision = one.error**-2, one.error**-2 + other.error**-2
     log = math.log(other.per_s) + weight / precision * math.log(one.per_s / other.per_s)

@@ -119,9 +119,9 @@ class RemoteJobsClient:
         return followed
 
     @property
-    def untold(self) -> int:
+    def undelivered(self) -> int:
         """Count of followed jobs that have ended and whose followers may not have read the outcome yet."""
-        return sum(followed.is_untold for followed in self._followed)
+        return sum(followed.is_undelivered for followed in self._followed)
 
     # --- what happens ------------------------------------------------------------------------------------------------
 

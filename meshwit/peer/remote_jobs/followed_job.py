@@ -70,8 +70,8 @@ class FollowedJob:
         self.id = job
         self.script = running.script if running is not None else JobScript("", "", "")
         self._running = running
-        self._on_event: Callable[[events.JobEvent], None] | None = on_event if after is None else self._tell_new
-        self._to_tell = on_event
+        self._on_event: Callable[[events.JobEvent], None] | None = on_event if after is None else self._forward_event
+        self._to_report = on_event
         self._after = after
         self._queries = queries
         self._watches = watches
@@ -137,7 +137,7 @@ class FollowedJob:
             future.exception()
 
     @property
-    def is_untold(self) -> bool:
+    def is_undelivered(self) -> bool:
         """True if the job has ended and is still followed, so that its follower may not have read the outcome yet."""
         here = self._running
         ended = self._outcome.done() or (here is not None and here.leader.state is not JobState.RUNNING)
@@ -190,11 +190,11 @@ class FollowedJob:
                 self._last_refusal = f"; another one said: {why[:400]}"
                 self._refuse(peer)
 
-    def _tell_new(self, event: events.JobEvent) -> None:
+    def _forward_event(self, event: events.JobEvent) -> None:
         """Forward an event and remember its number, so that the next peer resumes after it."""
         assert self._after is not None
         self._after = max(self._after, event.number)
-        self._to_tell(event)
+        self._to_report(event)
 
     def _refuse(self, peer: PeerId) -> None:
         """Skip a peer that cannot report on the job and look for another."""
@@ -299,7 +299,7 @@ class FollowedJob:
         listed = [(peer, view) for peer, view in all_jobs if view.id == self.id]
         unknown = not listed and not self._refused and leader is None
         views = [view for _, view in listed]
-        if not self._queries.began_lately:  # else its leader may be linked in a moment
+        if not self._queries.started_recently:  # else its leader may be linked in a moment
             views += self._local.views(self.id)
         led_by_nobody = bool(views) and all(view.state in ("interrupted", "held") for view in views)
         if complete and not self._found.done() and (unknown or led_by_nobody):

@@ -59,7 +59,7 @@ class JobQueries:
         self._pending: dict[int, tuple[PeerId, asyncio.Future[Any]]] = {}
 
     @property
-    def began_lately(self) -> bool:
+    def started_recently(self) -> bool:
         """True shortly after this peer started, when a job's leader may not be linked yet."""
         return self._loop.time() <= self._began + LOST_LATELY_S
 

@@ -18,7 +18,7 @@ class OutcomeTooLargeError(PeerError):
     """A stored outcome does not fit in memory; retrying does not help."""
 
 
-class LocalPictures(Protocol):
+class LocalThumbnails(Protocol):
     """Thumbnails of this peer's current and past results."""
 
     async def of(self, hash: str, size: int) -> bytes:
@@ -32,7 +32,7 @@ class LocalJobs(Protocol):
     """Jobs that this peer leads, led or stores."""
 
     @property
-    def pictures(self) -> LocalPictures:
+    def pictures(self) -> LocalThumbnails:
         """Thumbnails of the jobs' results."""
 
     def views(self, like: str = "") -> list[JobView]:

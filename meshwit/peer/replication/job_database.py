@@ -34,7 +34,7 @@ _DAMAGED: Final = frozenset(
 Database = sqlite3.Connection
 
 
-class NotOursError(sqlite3.DatabaseError):
+class InvalidDatabaseError(sqlite3.DatabaseError):
     """The file is not a database of jobs, or its rows are not as meshwit wrote them."""
 
     sqlite_errorcode = sqlite3.SQLITE_NOTADB
@@ -51,7 +51,7 @@ def open_database(path: Path, pages_max: int | None = None) -> Database:
         header = file.read(20)
     # SQLite opens a file with an unknown version in its header read-only, and never writes to it again.
     if header and (header[:16] != _HEADER or not {*header[18:]} <= {1, 2}):
-        raise NotOursError("file is not a database")
+        raise InvalidDatabaseError("file is not a database")
     db = connect(path)
     try:
         _prepare(db)
@@ -86,7 +86,7 @@ def _prepare(db: Database) -> None:
         raise NewerFormatError(f"format {version}")
     ours = application == _APPLICATION and version == SCHEMA and tables == [each.encode() for each in _TABLES]
     if not (fresh or ours):
-        raise NotOursError("file is not a job journal")
+        raise InvalidDatabaseError("file is not a job journal")
     db.execute("PRAGMA auto_vacuum = INCREMENTAL")
     db.execute("PRAGMA journal_mode = WAL")
     db.execute("PRAGMA synchronous = NORMAL")
@@ -107,7 +107,7 @@ def shrink(db: Database) -> None:
     db.executescript(f"PRAGMA incremental_vacuum({_SHRINK_PAGES})")  # `execute` would free one page only
 
 
-def is_damage(error: sqlite3.Error) -> bool:
+def is_corruption(error: sqlite3.Error) -> bool:
     """True if the error means a damaged file, not a full or failing disk."""
     code: int | None = getattr(error, "sqlite_errorcode", None)
     if code is None:  # raised by Python's own module, on values that it could not convert

@@ -2,8 +2,8 @@
 
 A row's checksum covers its data and key. For a record it also covers the checksum of the buffers, which are stored
 in chunks because SQLite limits values to a gigabyte. A job's specification, with its arguments as buffers, is the
-only record of the `SUBMITTED` log. Functions raise sqlite3.Error; `job_database.is_damage` tells whether the file is
-corrupt.
+only record of the `SUBMITTED` log. Functions raise sqlite3.Error; `job_database.is_corruption` tells whether the
+file is corrupt.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ import msgspec
 from meshwit.codec import COPIED_BYTES_MAX, Buffer, ViewedBytes
 from meshwit.ids import PeerId
 from meshwit.peer.protocol.replication import LogId, Versions
-from meshwit.peer.replication.job_database import Database, NotOursError
+from meshwit.peer.replication.job_database import Database, InvalidDatabaseError
 from meshwit.peer.replication.records import EndRecord, LogRecord, decode_body, decode_spec
 from meshwit.peer.replication.valid_records import History
 
@@ -80,7 +80,7 @@ def has_job(db: Database, job: str) -> bool:
 
 def insert_job(db: Database, job: str, roots: Sequence[str]) -> None:
     """Insert the row of a job."""
-    sealed = _sealed([_encode(list(roots))], job, "roots")
+    sealed = _sealed(_encode(list(roots)), job, "roots")
     db.execute("INSERT INTO jobs VALUES (?, ?, NULL, 0)", (job.encode(), sealed))
 
 
@@ -146,11 +146,11 @@ def insert(db: Database, job: str, log: LogId, number: int, body: bytes, buffers
     if len(sealed) <= _PIECE_BYTES:
         db.execute("INSERT INTO entries VALUES (?, ?, ?, ?, ?)", (*key, sealed))
     else:
-        _insert_long(db, key, sealed)
+        _insert_large(db, key, sealed)
     return len(sealed) + sum(sizes)
 
 
-def _insert_long(db: Database, key: tuple[bytes, int, bytes, int], entry: bytes) -> None:
+def _insert_large(db: Database, key: tuple[bytes, int, bytes, int], entry: bytes) -> None:
     """Insert a large entry as a blob: Python holds the GIL to bind a parameter, but not to write a blob. Blobs need
     row ids, so the entry goes through an in-memory table."""
     db.execute(_STAGED)
@@ -161,8 +161,8 @@ def _insert_long(db: Database, key: tuple[bytes, int, bytes, int], entry: bytes)
     db.execute("DELETE FROM staged")
 
 
-def _read_long(db: Database, key: tuple[bytes, int, bytes, int]) -> bytes | None:
-    """The inverse of `_insert_long`; None if the entry is corrupt."""
+def _read_large(db: Database, key: tuple[bytes, int, bytes, int]) -> bytes | None:
+    """The inverse of `_insert_large`; None if the entry is corrupt."""
     db.execute(_STAGED)
     found = f"SELECT 1, entry FROM entries WHERE {_OF_LOG} AND number = ? AND typeof(entry) = 'blob'"
     if not db.execute(f"REPLACE INTO staged (rowid, entry) {found}", key).rowcount:
@@ -182,7 +182,7 @@ def cut(db: Database, job: str, log: LogId, number: int) -> None:
         size += int(db.execute(f"SELECT total(length({column})) {of}", key).fetchone()[0])
         db.execute(f"DELETE {of}", key)
     if count(db, job, log) > number:
-        raise NotOursError("rows are in a wrong order")
+        raise InvalidDatabaseError("rows are in a wrong order")
     grow(db, job, -size)
     stored = job_end(db, job)
     if stored is not None and stored.log == log:
@@ -203,7 +203,7 @@ def next_number(db: Database, job: str, log: LogId, first: int, stop: int) -> in
         begin = first if first < stored else 0
         readable = [number for number, entry in _entries(db, job, log, begin, stop) if entry is not None]
         if len(readable) != min(stored, stop) - begin:
-            raise NotOursError("rows are in a wrong order")
+            raise InvalidDatabaseError("rows are in a wrong order")
     if first > stored:
         raise ValueError(f"record {first} does not continue a log of {stored}")
     return min(stored, stop)
@@ -296,7 +296,7 @@ def _entries(db: Database, job: str, log: LogId, first: int, stop: int) -> Itera
         (_PIECE_BYTES, *key, first, stop),
     )
     for expected, (number, short) in enumerate(rows, first):
-        sealed = _read_long(db, (*key, expected)) if short == 0 else short
+        sealed = _read_large(db, (*key, expected)) if short == 0 else short
         data = _unsealed(sealed, *key, expected) if number == expected else None
         yield expected, None if data is None else _entry_decoder.decode(data)
         if data is None:

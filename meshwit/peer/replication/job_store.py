@@ -229,14 +229,14 @@ class JobStore:
             return []
         found, bad = self._read(lambda db: job_rows.read(db, job, log, first, stop, bytes_max, decode_body))
         if bad is not None:
-            self._cut(job, log, bad)
+            self._truncate_log(job, log, bad)
         return [LogRecord(decode_body(body), buffers) for body, buffers in found]
 
     def history(self, job: str) -> History:
         """History of a job. Reads all its records, without their buffers; a damaged log is cut before the damage."""
         history, damaged = self._read(lambda db: job_rows.history(db, job))
         for log, number in damaged:
-            self._cut(job, log, number)
+            self._truncate_log(job, log, number)
         return history
 
     def blobs(self, job: str) -> set[str]:
@@ -245,12 +245,12 @@ class JobStore:
 
     # --- damage ------------------------------------------------------------------------------------------------------
 
-    def _cut(self, job: str, log: LogId, number: int) -> None:
+    def _truncate_log(self, job: str, log: LogId, number: int) -> None:
         """Truncate a log before a corrupt record. If it happens twice to one log, the file is corrupt: start a new
         one. Disk errors are ignored, since the next read finds the corruption again."""
         with contextlib.suppress(StoreError):
             if (job, log) in self._cuts:
-                self._start_anew(f"records of job {job}")
+                self._rebuild_database(f"records of job {job}")
                 return
             self._cuts.add((job, log))
             self.notice = (
@@ -264,7 +264,7 @@ class JobStore:
             self.forget(job)
         self.notice = f"job {job} was damaged on the disk of this device and has been deleted here"
 
-    def _start_anew(self, why: str) -> None:
+    def _rebuild_database(self, why: str) -> None:
         """Set the file aside, and copy all that can be read of it to a new one."""
         self._close_file()
         self._cuts.clear()
@@ -340,10 +340,10 @@ class JobStore:
         try:
             return self._attempt(work)
         except sqlite3.Error as error:
-            if self._mending or not job_database.is_damage(error):
+            if self._mending or not job_database.is_corruption(error):
                 raise StoreError(f"the job journal on this device cannot be {done}: {error}") from error
             why = str(error)
-        self._start_anew(why)
+        self._rebuild_database(why)
         try:
             return self._attempt(work)
         except sqlite3.Error as error:

@@ -91,7 +91,7 @@ class Leadership:
         job.on(OwnEvent.REOPENED if job.is_over else OwnEvent.RESUMED)
         job.cancelled = to_end
         job.origin = now - elapsed
-        self._lead_on(job_id, job, standbys, now)
+        self._resume_job(job_id, job, standbys, now)
         return self._effects.take()
 
     def ended(self, job_id: str, outcome: JobState) -> list[do.Effect]:
@@ -196,7 +196,7 @@ class Leadership:
         if peer != term.leader or not _is_sane(term):
             return False, self._effects.take()
         job = self.jobs.get(job_id)
-        self._noticed(peer, LeaderNotice(job_id, term, list(job.standbys) if job is not None else []), now)
+        self._handle_notice(peer, LeaderNotice(job_id, term, list(job.standbys) if job is not None else []), now)
         return self.jobs[job_id].term == term, self._effects.take()
 
     def standing_by(self, job_id: str, term: Term, versions: Versions, now: float) -> list[do.Effect]:
@@ -218,7 +218,7 @@ class Leadership:
         """Take a message; `StandbyRequest` and `AppendRecords` go through `may_stand_by` and `may_append`."""
         match message:
             case LeaderNotice():
-                self._noticed(peer, message, now)
+                self._handle_notice(peer, message, now)
             case LeaderHeartbeat(jobs=jobs):
                 self._heartbeat(peer, jobs, now)
             case LogPositions(job=job_id):
@@ -284,7 +284,7 @@ class Leadership:
             due = takeover_due(job, self.me, self._linked, self.liveness)
             if due is not None and due <= now:
                 job.on(OwnEvent.LEASE_ENDED)
-                self._lead_on(job_id, job, job.standbys_wanted or len(job.standbys), now)
+                self._resume_job(job_id, job, job.standbys_wanted or len(job.standbys), now)
         return self._effects.take()
 
     def next_deadline(self) -> float | None:
@@ -316,7 +316,7 @@ class Leadership:
         self._logs.announce(job_id, job, took_over=took_over)
         self.jobs.make_room(job_id)
 
-    def _lead_on(
+    def _resume_job(
         self, job_id: str, job: TrackedJob, standbys: int, now: float, *, without: frozenset[LogId] = frozenset()
     ) -> None:
         """Resume a job under the next term, excluding the logs in `without`."""
@@ -327,7 +327,7 @@ class Leadership:
         self._effects.add(do.TakeOver(job_id, job.term, now - job.origin, job.cancelled, without))
         self._begin(job_id, job, standbys, took_over=True)
 
-    def _noticed(self, peer: PeerId, notice: LeaderNotice, now: float) -> None:
+    def _handle_notice(self, peer: PeerId, notice: LeaderNotice, now: float) -> None:
         """A peer says who leads a job."""
         if not _is_sane(notice.term) or len(notice.standbys) > STANDBYS_MAX:
             return
@@ -343,7 +343,7 @@ class Leadership:
         elif notice.term > job.term:
             has_led = job.is_led_here or (job.is_over and job.term.leader == self.me)
             if has_led and (notice.over is JobState.HELD or (notice.left and notice.over is None and job.is_led_here)):
-                self._lead_above(notice, job, now)
+                self._supersede_term(notice, job, now)
                 return
             self._overruled(notice, job, now)
             self._name_standbys(job, notice)
@@ -352,11 +352,11 @@ class Leadership:
         if job.is_led_here:
             return
         if peer == job.term.leader:
-            self._leader_says(peer, notice, job, now)
+            self._handle_leader_status(peer, notice, job, now)
         elif notice.over is not None:
             job.rumoured_end = notice.over
 
-    def _leader_says(self, leader: PeerId, notice: LeaderNotice, job: TrackedJob, now: float) -> None:
+    def _handle_leader_status(self, leader: PeerId, notice: LeaderNotice, job: TrackedJob, now: float) -> None:
         """Handle a status notice from the job's leader."""
         job.rumoured_end = notice.over
         job.lease.confirmed = notice.over is None and not notice.left
@@ -407,7 +407,7 @@ class Leadership:
         job.outcome = job.rumoured_end = None  # a question has been decided; an outcome is overruled
         job.cancelled = False
 
-    def _lead_above(self, notice: LeaderNotice, job: TrackedJob, now: float) -> None:
+    def _supersede_term(self, notice: LeaderNotice, job: TrackedJob, now: float) -> None:
         """Resume above a higher term that has no active leader: that leader finished, restarted, or holds the job on
         a question this peer can answer. This peer continued alone, so its records take precedence."""
         self._effects.add(do.StepDown(notice.job, notice.term))
@@ -419,7 +419,7 @@ class Leadership:
         job.coming = dict(job.versions)
         job.standbys, job.cancelled = standbys, cancelled
         job.on(OwnEvent.RESUMED)
-        self._lead_on(notice.job, job, job.standbys_wanted or len(standbys), now, without=later)
+        self._resume_job(notice.job, job, job.standbys_wanted or len(standbys), now, without=later)
 
     def _heartbeat(self, peer: PeerId, jobs: dict[str, tuple[int, float]], now: float) -> None:
         for job_id, (epoch, elapsed) in jobs.items():

@@ -174,7 +174,7 @@ class LogRecorder:
         elif log.timer is None:
             log.timer = self._loop.call_later(FLUSH_S, self.flush, job)
 
-    def nothing_new(self, job: str, step: int, peer: PeerId, number: int) -> None:
+    def confirm_empty_report(self, job: str, step: int, peer: PeerId, number: int) -> None:
         """Treat a report that brought nothing to record as durable, so that its worker can drop it."""
         log = self.logs.get(job)
         if log is not None:
@@ -239,7 +239,7 @@ class LogRecorder:
         writing = self._disk.start(store.append, job, log.writer.log, first, records)
         writing.add_done_callback(partial(self._written, job, log, first + len(records)))
 
-    def _write_again(self, job: str, log: LeaderLog) -> None:
+    def _retry_write(self, job: str, log: LeaderLog) -> None:
         """Write all records that the disk lacks: later ones cannot be written before them."""
         log.retry = None
         records = log.writer.recent_records(log.stored, log.writer.count)
@@ -260,7 +260,7 @@ class LogRecorder:
             self._listener.unwritable(job)
             if log.retry is None:
                 self._disk.problem(problem)
-                log.retry = self._loop.call_later(RETRY_S, self._write_again, job, log)
+                log.retry = self._loop.call_later(RETRY_S, self._retry_write, job, log)
         else:
             log.stored = max(log.stored, upto)
             log.writer.stored(upto)

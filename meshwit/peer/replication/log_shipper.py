@@ -183,11 +183,11 @@ class LogShipper:
             effect = shipment.queue[0]
             stop = min(effect.stop, effect.first + RECORDS_MAX)
             records = self._recorder.recent(effect.job, effect.log, effect.first, stop)
-            if records is None or _are_long(records):
+            if records is None or _are_large(records):
                 shipment.reading = True
                 self._spawn(self._read(key, shipment, effect, records or []))
             elif records:
-                self._say_records(shipment, effect, len(records), _messages(effect, records))
+                self._send_record_messages(shipment, effect, len(records), _messages(effect, records))
             else:
                 shipment.queue.popleft()
         if not shipment.queue and not shipment.under_way:
@@ -200,17 +200,19 @@ class LogShipper:
             with contextlib.suppress(StoreError):
                 records = await self._disk.run(read)
         encode = partial(_messages, effect, records)
-        messages = await asyncio.to_thread(encode) if _are_long(records) else encode()
+        messages = await asyncio.to_thread(encode) if _are_large(records) else encode()
         if self._shipments.get(key) is not shipment:
             return
         shipment.reading = False
         if records:
-            self._say_records(shipment, effect, len(records), messages)
+            self._send_record_messages(shipment, effect, len(records), messages)
         else:
             shipment.queue.popleft()
         self._send(key, shipment)
 
-    def _say_records(self, shipment: _Shipment, effect: do.SendRecords, count: int, messages: _Messages) -> None:
+    def _send_record_messages(
+        self, shipment: _Shipment, effect: do.SendRecords, count: int, messages: _Messages
+    ) -> None:
         """Send as many messages as the in-flight limit allows; together they hold `count` records."""
         stops = [message.first for message, _ in messages[1:]] + [effect.first + count]
         for (message, buffers), stop in zip(messages, stops, strict=True):
@@ -225,6 +227,6 @@ def _messages(effect: do.SendRecords, records: Sequence[LogRecord]) -> _Messages
     return list(append_messages(effect.job, effect.log, effect.first, records))
 
 
-def _are_long(records: Sequence[LogRecord]) -> bool:
+def _are_large(records: Sequence[LogRecord]) -> bool:
     """True if copying the records would block the loop."""
     return len(records) > _MANY_RECORDS or sum(map(record_size, records)) > _LONG_BYTES

@@ -155,7 +155,7 @@ class PastJobs:
             raise LookupError(f"there is no record of the job {job}")
         return _decoder.decode(row[0])
 
-    def add_pictures(self, job: str, results: bytes, pictures: Mapping[str, bytes]) -> None:
+    def add_thumbnails(self, job: str, results: bytes, pictures: Mapping[str, bytes]) -> None:
         """Store a recorded job's thumbnails, by file hash and as results."""
         if self._db is None:
             return
@@ -168,7 +168,7 @@ class PastJobs:
             _log.warning("images of the job %s are not remembered: %s", job, reason)
 
     def results(self, job: str) -> bytes:
-        """The results that `add_pictures` was given. Raises LookupError."""
+        """The results that `add_thumbnails` was given. Raises LookupError."""
         return self._found("SELECT results FROM results WHERE job = ?", job)
 
     def picture(self, hash: str) -> bytes:

@@ -14,7 +14,7 @@ from meshwit.peer.protocol.replication import Versions
 from meshwit.peer.protocol.tasks import span
 from meshwit.peer.replication.job_store import JobStorage
 from meshwit.peer.replication.records import AnswerRecord, DecisionRecord, EndRecord, ResultsRecord, StepEndRecord
-from meshwit.peer.replication.replay import records_of, undamaged
+from meshwit.peer.replication.replay import records_of, retry_on_corruption
 
 
 class Reopening(NamedTuple):
@@ -24,11 +24,11 @@ class Reopening(NamedTuple):
     decisions: Sequence[DecisionRecord] = ()
 
 
-def reopening_of(store: JobStorage, job: str, plan: ResumePlan) -> Reopening:
+def find_reopening(store: JobStorage, job: str, plan: ResumePlan) -> Reopening:
     """Find the reopening point. Raises StoreError."""
     again = {path: [0] for path in plan.stale} | plan.begun | plan.skipped
     decisions = [DecisionRecord(path, span(items), True) for path, items in again.items()]
-    return Reopening(undamaged(job, lambda: _basis(store, job, plan)), decisions)
+    return Reopening(retry_on_corruption(job, lambda: _basis(store, job, plan)), decisions)
 
 
 def _basis(store: JobStorage, job: str, plan: ResumePlan) -> Versions:

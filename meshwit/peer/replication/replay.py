@@ -131,10 +131,10 @@ class Replay(msgspec.Struct, frozen=True):
 
 def replay_of(store: JobStorage, job: str) -> Replay:
     """Read the stored history of a job. Raises StoreError."""
-    return undamaged(job, lambda: _replay_once(store, job))
+    return retry_on_corruption(job, lambda: _replay_once(store, job))
 
 
-def undamaged(job: str, read: Callable[[], _T]) -> _T:
+def retry_on_corruption(job: str, read: Callable[[], _T]) -> _T:
     """Read a job's records, retrying if some turn out to be corrupt. Raises StoreError."""
     for _ in range(TRIES_MAX):
         try:
@@ -187,7 +187,8 @@ def _is_cancelled(store: JobStorage, job: str, log: LogId, count: int) -> bool:
 
 
 def records_of(store: JobStorage, job: str, log: LogId, first: int, stop: int) -> Iterator[LogRecord]:
-    """Read a range of a log; for use within `undamaged`. Raises StoreError before its reader runs out of memory."""
+    """Read a range of a log; for use within `retry_on_corruption`. Raises StoreError before its reader runs out of
+    memory."""
     while first < stop:
         records = store.read(job, log, first, stop, READ_BYTES_MAX)
         if not records:

@@ -185,14 +185,14 @@ class ReplicationService:
         """See `LogRecorder.overflow`."""
         return self._recorder.overflow(job)
 
-    def follow_news(self, job: str, timeline: Callable[[], bytes], events: Callable[[], list[bytes]]) -> None:
+    def record_progress_from(self, job: str, timeline: Callable[[], bytes], events: Callable[[], list[bytes]]) -> None:
         """Record the timeline and events of a job's leader."""
         if (log := self._recorder.logs.get(job)) is not None:
             log.writer.timeline, log.writer.events = timeline, events
 
-    def nothing_new(self, job: str, step: int, peer: PeerId, number: int) -> None:
+    def confirm_empty_report(self, job: str, step: int, peer: PeerId, number: int) -> None:
         """Confirm a report that brought nothing to record: its worker need not keep it."""
-        self._recorder.nothing_new(job, step, peer, number)
+        self._recorder.confirm_empty_report(job, step, peer, number)
 
     def ended(self, job: str, end: EndRecord) -> None:
         """Record the outcome of a job, or that it stopped with a question."""

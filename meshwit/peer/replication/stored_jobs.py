@@ -19,7 +19,7 @@ from meshwit.peer.protocol.replication import Term, Versions
 from meshwit.peer.replication.blob_pins import BlobPins, PinnableBlobs
 from meshwit.peer.replication.job_store import JobStorage, StoredJob, StoreError
 from meshwit.peer.replication.records import EndRecord, JobSpec
-from meshwit.peer.replication.reopening import Reopening, reopening_of
+from meshwit.peer.replication.reopening import Reopening, find_reopening
 from meshwit.peer.replication.replay import Replay, replay_of
 from meshwit.peer.replication.store_thread import StoreThread
 
@@ -147,7 +147,7 @@ class StoredJobs:
 
     async def reopening(self, job: str, plan: ResumePlan) -> Reopening:
         """Find where to reopen a finished job. Raises StoreError."""
-        return await self._disk.run(reopening_of, self._disk.store, job, plan)
+        return await self._disk.run(find_reopening, self._disk.store, job, plan)
 
     async def expire(self, now_s: float, running: Iterable[str]) -> list[str]:
         """Delete and return the jobs expired at `now_s` (seconds since 1970), except `running` ones."""

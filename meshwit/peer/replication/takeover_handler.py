@@ -24,12 +24,12 @@ class TakeoverHandler(Protocol):
     """Leads jobs, for `ReplicationService`: implemented by `ReplicatedJobs`."""
 
     async def prepare(self, spec: JobSpec) -> None:
-        """Compile a long script before `check_leadable` or `lead_on`, without holding up the loop."""
+        """Compile a long script before `check_leadable` or `resume_job`, without holding up the loop."""
 
     def check_leadable(self, spec: JobSpec) -> object:
         """Raise CannotLeadError if a job cannot be led here."""
 
-    def lead_on(self, taken: TakenOverJob) -> None:
+    def resume_job(self, taken: TakenOverJob) -> None:
         """Resume a job that was taken over."""
 
     def learn(self, job: str, replay: Replay) -> None:

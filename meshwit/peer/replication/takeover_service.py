@@ -92,9 +92,9 @@ class TakeoverService:
         self._recorder.begin(job, log)
         if not effect.cancelled:
             pending = self._pending[job] = PendingTakeover({*self._linked(), me})
-            self._spawn(self._lead_on(pending, log, effect))
+            self._spawn(self._resume_job(pending, log, effect))
 
-    async def _lead_on(self, pending: PendingTakeover, log: LeaderLog, effect: do.TakeOver) -> None:
+    async def _resume_job(self, pending: PendingTakeover, log: LeaderLog, effect: do.TakeOver) -> None:
         job = effect.job
         try:
             roots = await self._stored.roots(job)
@@ -117,7 +117,7 @@ class TakeoverService:
         if self._pending.get(job) is not pending:
             return  # another peer leads it meanwhile
         del self._pending[job]
-        self._handler.lead_on(
+        self._handler.resume_job(
             TakenOverJob(log.spec, log.arguments, roots, replay, effect.term, effect.elapsed, pending.reports)
         )
 

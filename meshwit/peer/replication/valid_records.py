@@ -222,7 +222,7 @@ class History:
             if log in cuts:
                 found[log] = held.answered(cuts[log])
             else:
-                found[log] = 0 if self._begun_before_parting(log, cuts) else -1
+                found[log] = 0 if self._started_before_divergence(log, cuts) else -1
         return found
 
     def extras(self) -> list[tuple[LogId, int]]:
@@ -286,9 +286,9 @@ class History:
             return False
         if log in cuts:
             return held.since[number] <= held.answered(cuts[log])
-        return held.since[number] == 0 and self._begun_before_parting(log, cuts)
+        return held.since[number] == 0 and self._started_before_divergence(log, cuts)
 
-    def _begun_before_parting(self, log: LogId, cuts: Versions) -> bool:
+    def _started_before_divergence(self, log: LogId, cuts: Versions) -> bool:
         """True if the view contains all results that the leader of a log outside the lineage started from.
 
         Follows parents up to the first log in the lineage; the return value holds for every log on the way.

@@ -42,15 +42,15 @@ class BatchAssignment:
         self._looked_at = float("-inf")
         self.next_look = float("inf")
 
-    def came_back(self, items: Sequence[int]) -> None:
+    def record_returned(self, items: Sequence[int]) -> None:
         """Note items that a peer returned on request."""
         for item in items:
             self._returns[item] = self._returns.get(item, 0) + 1
 
-    def to_reporter(self, holder: Holder, now: float) -> tuple[list[Effect], bool]:
+    def assign_to_reporter(self, holder: Holder, now: float) -> tuple[list[Effect], bool]:
         """Return more batches for a peer that just reported, and whether a scan of all peers is due."""
         forecast, placement = self._forecast, self._choice
-        forecast.sum_up(now)
+        forecast.update_totals(now)
         effects: list[Effect] = []
         while forecast.pending.count and placement.has_room(holder):
             given = self._next(holder, now)
@@ -63,7 +63,7 @@ class BatchAssignment:
         )
         return effects, bool(due or stuck)
 
-    def to_everyone(self, mean_work: float, now: float) -> list[Effect]:
+    def assign_to_all(self, mean_work: float, now: float) -> list[Effect]:
         """Assign batches to all peers with room, fastest first and one batch at a time; then move items that would end
         too late.
 
@@ -72,7 +72,7 @@ class BatchAssignment:
             now: seconds.
         """
         forecast, placement = self._forecast, self._choice
-        forecast.sum_up(now, force=True)
+        forecast.update_totals(now, force=True)
         self._looked_at = now
         self.next_look = float("inf")
         if not forecast.pending.count and (not self._ledger.batches or self._stragglers.idle):

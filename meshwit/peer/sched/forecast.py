@@ -51,7 +51,7 @@ class Forecast:
         """Minimum interval between scans of all peers; grows with the mesh."""
         return 0.0 if self.slots <= _SMALL_MESH_SLOTS else self.slots * _PASS_S_PER_SLOT
 
-    def sum_up(self, now: float, *, force: bool = False) -> None:
+    def update_totals(self, now: float, *, force: bool = False) -> None:
         """Update `slots` and `speed`."""
         if force or now > self._summed_at + max(self.pass_s, _SUM_S):
             self._summed_at = now

@@ -32,7 +32,7 @@ from meshwit.peer.sched.forecast import Forecast
 from meshwit.peer.sched.initial_shares import opening, shares
 from meshwit.peer.sched.item_reports import ItemReports
 from meshwit.peer.sched.ledger import Holder, ItemState, Reason, StepLedger
-from meshwit.peer.sched.locality_choice import LocalityChoice, near_opening
+from meshwit.peer.sched.locality_choice import LocalityChoice, take_local_batches
 from meshwit.peer.sched.pending import Pending
 from meshwit.peer.sched.rate_model import ObservedPace, RateModel, RatePrior
 from meshwit.peer.sched.stragglers import Stragglers
@@ -121,11 +121,13 @@ class GridScheduler:
         """Assign the first items to the peers that have joined."""
         self._started = True
         self._silence_at = now + self.config.silence_min_s / _SILENCE_LOOKS
-        self._forecast.sum_up(now, force=True)
+        self._forecast.update_totals(now, force=True)
         effects: list[Effect] = []
         if self.strategy == "Balanced" and not self._stragglers.once:
             grouped = self._grouped
-            given = opening(self._forecast, now) if grouped is None else near_opening(self._forecast, grouped, now)
+            given = (
+                opening(self._forecast, now) if grouped is None else take_local_batches(self._forecast, grouped, now)
+            )
             for holder, items, work in given:
                 effects.append(self._assignment.give(holder, items, work, Reason.SHARE, now))
         return effects + self._everyone(now)
@@ -172,7 +174,7 @@ class GridScheduler:
         batch = self._assignment.book(holder, found, work, Reason.ADOPTED, now)
         if begun:
             self.ledger.begun(batch, now)
-        self._forecast.sum_up(now, force=True)
+        self._forecast.update_totals(now, force=True)
         return batch.number
 
     def peer_joined(self, peer: PeerId, slots: int, prior: RatePrior, now: float) -> list[Effect]:
@@ -306,7 +308,7 @@ class GridScheduler:
         self._hear(holder, now)
         before = {batch: batch.left for batch in holder.batches() if batch.asked}
         self._reports.put_back(holder, items, now)
-        self._assignment.came_back(items)
+        self._assignment.record_returned(items)
         for batch, left in before.items():
             self._stragglers.asked.discard(batch.number)
             batch.asked = batch.left == left
@@ -331,7 +333,7 @@ class GridScheduler:
             for holder in [each for when, each in due if when <= now]:
                 holder.frozen = True
                 effects += self._stragglers.give_up(holder, now, gone=False)
-                self._forecast.sum_up(now, force=True)
+                self._forecast.update_totals(now, force=True)
         if self._stragglers.pairs:
             effects += self._stragglers.limit_waste(now)
         return effects + self._everyone(now)
@@ -406,7 +408,7 @@ class GridScheduler:
         if not holder.frozen:
             return False
         holder.frozen = False
-        self._forecast.sum_up(now, force=True)
+        self._forecast.update_totals(now, force=True)
         return True
 
     def _give_back_queue(self, holder: Holder) -> list[Effect]:
@@ -414,7 +416,7 @@ class GridScheduler:
         for batch in holder.queue.values():
             batch.asked = True
             self._stragglers.asked.add(batch.number)
-            items += self.ledger.left_of(batch)
+            items += self.ledger.unsettled_items(batch)
         return [TakeBack(holder.peer, items)] if items else []
 
     def _after(self, holder: Holder, now: float) -> list[Effect]:
@@ -422,14 +424,14 @@ class GridScheduler:
         ended = self._end()
         if ended:
             return ended
-        effects, look = self._assignment.to_reporter(holder, now)
+        effects, look = self._assignment.assign_to_reporter(holder, now)
         return effects + self._everyone(now) if look else effects
 
     def _everyone(self, now: float) -> list[Effect]:
         ended = self._end()
         if ended or not self._started or self._done:
             return ended
-        return self._assignment.to_everyone(self._stragglers.total_work / max(1, self._count - self._known), now)
+        return self._assignment.assign_to_all(self._stragglers.total_work / max(1, self._count - self._known), now)
 
     def _end(self) -> list[Effect]:
         if self._done or not self._complete or self.ledger.unsettled or not self._started:

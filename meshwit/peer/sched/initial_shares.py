@@ -24,7 +24,7 @@ _EXACT_PLAN_MAX: Final = 200_000
 
 def shares(forecast: Forecast, now: float) -> list[tuple[Holder, Share]]:
     """The share of each peer in the pending items if all estimates hold: each item goes where it ends first."""
-    forecast.sum_up(now, force=True)
+    forecast.update_totals(now, force=True)
     pending, holders = forecast.pending, list(forecast.working())
     if not holders:
         return []

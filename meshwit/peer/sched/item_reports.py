@@ -52,7 +52,7 @@ class ItemReports:
             # A returned item is pending, though its batch may continue.
             batch = ledger.run_of(item, holder.peer) if ledger.states[item] == ItemState.HELD else None
             if batch is None:
-                if not self._welcome(holder, item, now, effects):
+                if not self._accept_late_result(holder, item, now, effects):
                     continue
                 ledger.states[item] = state  # at once, since a report may name the item twice
                 fresh.append(item)
@@ -77,7 +77,7 @@ class ItemReports:
         ledger.settle(fresh, state)
         return fresh
 
-    def _welcome(self, holder: Holder, item: int, now: float, effects: list[Effect]) -> bool:
+    def _accept_late_result(self, holder: Holder, item: int, now: float, effects: list[Effect]) -> bool:
         """True if a result is accepted although the peer no longer owned the item: it woke up, or kept a recalled
         item."""
         ledger = self._ledger

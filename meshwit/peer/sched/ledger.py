@@ -232,7 +232,7 @@ class StepLedger:
             batch.owner.running.pop(batch.number, None)
             batch.owner.queue.pop(batch.number, None)
 
-    def left_of(self, batch: GivenBatch) -> list[int]:
+    def unsettled_items(self, batch: GivenBatch) -> list[int]:
         """The unsettled items of a batch, in order."""
         number, states = batch.number, self.states
         if batch.left == len(batch.items):
@@ -292,7 +292,7 @@ class StepLedger:
         assert self.unsettled == pending_count + held
         primaries = 0
         for batch in self.batches.values():
-            left = self.left_of(batch)
+            left = self.unsettled_items(batch)
             assert len(left) == batch.left > 0, (batch.number, left, batch.left)
             assert (batch.number in batch.owner.running) != (batch.number in batch.owner.queue)
             primaries += sum(self.primary[item] == batch.number for item in left)

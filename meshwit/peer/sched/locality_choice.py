@@ -181,7 +181,7 @@ class LocalityChoice(BatchChoice):
         return self._groups.take_these([position])
 
 
-def near_opening(
+def take_local_batches(
     forecast: Forecast, pending: GroupedPending, now: float
 ) -> Iterator[tuple[Holder, Sequence[int], float]]:
     """Take all pending items: each peer's share by rate, if possible of items whose data it has.

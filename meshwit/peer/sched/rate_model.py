@@ -68,7 +68,7 @@ class ObservedPace(msgspec.Struct, frozen=True, array_like=True):
     precision: float
 
 
-class _Whole:
+class _SampleStats:
     """All samples of a peer in the step, including those that the model forgets, cuts or clips: mean and squares
     (Welford)."""
 
@@ -103,7 +103,7 @@ class PeerRate:
         self.median_s = math.exp(self.prior)
         self.up = self.down = 0.0
         self.up_count = self.up_sum = self.down_count = self.down_sum = 0.0
-        self.whole = _Whole()
+        self.whole = _SampleStats()
 
     def cusum(self, deviation: float, count: int, mean: float) -> bool:
         """Add a deviation in standard deviations; True if the peer's speed has changed. Then only the samples since the

@@ -109,17 +109,17 @@ class Stragglers:
         for holder in forecast.working():
             for end, batch in forecast.queued_ends(holder, now):
                 if not batch.asked and batch.twin < 0:
-                    yield end, batch, ledger.left_of(batch)
+                    yield end, batch, ledger.unsettled_items(batch)
             if not holder.queue:
                 for batch in holder.running.values():
                     remaining = forecast.remaining_s(batch, now) if batch.left > 1 else 0.0
                     if not batch.asked and batch.twin < 0 and remaining > 2 * forecast.config.batch_min_s:
-                        left = ledger.left_of(batch)
+                        left = ledger.unsettled_items(batch)
                         yield now + remaining, batch, left[(len(left) + 1) // 2 :]
 
     def _begin_anew(self, taker: Holder, batch: GivenBatch, moving: float, now: float) -> list[Effect]:
         ledger, work = self._ledger, batch.left_work
-        items = ledger.left_of(batch)
+        items = ledger.unsettled_items(batch)
         self.wasted += self.run_work(batch, now)
         ledger.release(batch, batch.left, work)
         self.forget(batch)
@@ -162,7 +162,7 @@ class Stragglers:
         length = batch.left_work * pace
         if batch.left == 1:
             length = forecast.rates.elsewhere_s(taker.rate, batch.owner.rate, batch.left_work, elapsed)
-        moving = forecast.moving_s(taker, self._ledger.left_of(batch)) if forecast.moves else 0.0
+        moving = forecast.moving_s(taker, self._ledger.unsettled_items(batch)) if forecast.moves else 0.0
         moving += batch.left * forecast.config.send_s
         sooner = max(now, forecast.free_at(taker, now)[0]) + moving + length
         if sooner + 2 * forecast.delay_s + _MARGIN * length >= end:
@@ -170,7 +170,7 @@ class Stragglers:
         room = self._bound() - self.wasted - self.at_stake(now)
         lost = elapsed / owner_pace
         if min(lost + length / owner_pace, length / pace) <= room:
-            items = self._ledger.left_of(batch)
+            items = self._ledger.unsettled_items(batch)
             copy = self._ledger.give(taker, items, batch.left_work, Reason.DUPLICATE, moving + length, now)
             copy.ready_at = now + moving
             copy.twin, batch.twin = batch.number, copy.number
@@ -206,7 +206,7 @@ class Stragglers:
             )
             original = self._ledger.batches[copy.twin]
             loser = copy if self.run_work(copy, now) <= self.run_work(original, now) else original
-            items = self._ledger.left_of(loser)
+            items = self._ledger.unsettled_items(loser)
             self.lose(loser, items, loser.left_work, now)
             effects.append(Drop(loser.owner.peer, items))
         return effects
@@ -268,7 +268,7 @@ class Stragglers:
         waiting: list[int] = []
         lost: list[int] = []
         for batch in holder.batches():
-            items = ledger.left_of(batch)
+            items = ledger.unsettled_items(batch)
             running = batch.started
             if running:
                 lost.append(items[0])
@@ -293,7 +293,7 @@ class Stragglers:
         ledger = self._ledger
         lost: list[int] = []
         for batch in holder.batches():
-            items = ledger.left_of(batch)
+            items = ledger.unsettled_items(batch)
             ledger.release(batch, batch.left, batch.left_work)
             self.forget(batch)
             ledger.settle(items, ItemState.ASIDE)

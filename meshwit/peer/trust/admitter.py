@@ -23,7 +23,7 @@ from meshwit.peer.trust.certificates import (
     DEPTH_MAX,
     CertificateKind,
     Chain,
-    chain_fault,
+    chain_error,
     clean_name,
     decode_chain,
     encode_chain,
@@ -62,7 +62,7 @@ from meshwit.peer.trust.join_proofs import (
     mesh_hash,
     token_message,
 )
-from meshwit.peer.trust.join_tokens import Address, maker_for_own
+from meshwit.peer.trust.join_tokens import Address, same_owner_issuer
 from meshwit.peer.trust.keys import Entropy, verify
 from meshwit.peer.trust.membership import Membership
 from meshwit.records import Signer
@@ -303,13 +303,13 @@ class Admitter:
         except ValueError as error:
             return self._refuse(RefusalKind.PROTOCOL, f"the invite is damaged: {error}")
         key = chain[-1].subject if chain else b""
-        fault = chain_fault(chain, membership.mesh, key, now, membership.expelled, kind=CertificateKind.INVITE)
+        fault = chain_error(chain, membership.mesh, key, now, membership.expelled, kind=CertificateKind.INVITE)
         if fault:
             return self._refuse(RefusalKind.INVITE, f"the invite is not valid: {fault}", "ask a member for another one")
         signed = token_message(self.name, self._other, self._nonce, self)
         if not verify(key, signed, message.signature):
             return self._refuse(RefusalKind.PROTOCOL, "the other device does not hold the key of its invite")
-        return self._admit(JoinMethod.TOKEN, now, maker_for_own(chain))
+        return self._admit(JoinMethod.TOKEN, now, same_owner_issuer(chain))
 
     # --- outcome -------------------------------------------------------------------------------------------------
 

@@ -101,7 +101,7 @@ def issue(
     kind: CertificateKind = CertificateKind.MEMBER,
 ) -> Certificate:
     """Makes a certificate for the subject's key. Raises ValueError if the name is invalid."""
-    fault = name_fault(name)
+    fault = name_error(name)
     if fault:
         raise ValueError(f"{name[:80]!r} is not a valid name for a device: {fault}")
     issued, expires = int(issued_at), int(expires_at)
@@ -109,7 +109,7 @@ def issue(
     return Certificate(mesh, subject, name, signer.public_key, issued, expires, kind, signer.sign(message))
 
 
-def chain_fault(
+def chain_error(
     chain: Chain,
     mesh: MeshId,
     subject: bytes,
@@ -136,7 +136,7 @@ def chain_fault(
         return "the certificate is for another device"
     for index, certificate in enumerate(chain):
         last = index == len(chain) - 1
-        fault = _link_fault(
+        fault = _certificate_error(
             certificate, mesh, chain[index - 1] if index else None, kind if last else CertificateKind.MEMBER
         )
         if not fault and certificate.expires_at and now > certificate.expires_at + CLOCK_TOLERANCE_S:
@@ -197,7 +197,7 @@ def decode_chain(raw: bytes) -> Chain:
     return tuple(chain)
 
 
-def name_fault(name: str) -> str:
+def name_error(name: str) -> str:
     """Why a device or mesh name is invalid; empty if valid. Names are used on terminals and in commands."""
     if not 0 < len(name) <= NAME_LENGTH_MAX:
         return f"a name has 1 to {NAME_LENGTH_MAX} characters"
@@ -219,7 +219,9 @@ def unique_name(wanted: str, taken: Collection[str]) -> str:
     return next(each for each in (name, *candidates) if each.lower() not in lower)
 
 
-def _link_fault(certificate: Certificate, mesh: MeshId, before: Certificate | None, kind: CertificateKind) -> str:
+def _certificate_error(
+    certificate: Certificate, mesh: MeshId, before: Certificate | None, kind: CertificateKind
+) -> str:
     """Why a certificate is invalid at its position in the chain, ignoring signature and expiry."""
     if certificate.mesh != mesh:
         return f"the certificate of {short(certificate.id)} belongs to another mesh"
@@ -229,7 +231,7 @@ def _link_fault(certificate: Certificate, mesh: MeshId, before: Certificate | No
         return "a certificate holds no key or no signature"
     if not (0 <= certificate.issued_at < _TIME_MAX and 0 <= certificate.expires_at < _TIME_MAX):
         return "a certificate has an invalid date"
-    if name_fault(certificate.name):
+    if name_error(certificate.name):
         return "a certificate has an invalid name"
     if (certificate.kind is CertificateKind.INVITE) != (kind is CertificateKind.INVITE):
         return (

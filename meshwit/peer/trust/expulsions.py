@@ -28,13 +28,13 @@ from meshwit.ids import ID_BYTES, MeshId, PeerId, id_bytes, id_text, is_id
 from meshwit.peer.trust.certificates import (
     CertificateKind,
     Chain,
-    chain_fault,
+    chain_error,
     decode_chain,
     encode_chain,
     expelled_in,
-    name_fault,
+    name_error,
 )
-from meshwit.records import RECORD_BYTES_MAX, Record, Signer, Verifier, record_fault, signed_record
+from meshwit.records import RECORD_BYTES_MAX, Record, Signer, Verifier, record_error, signed_record
 
 TOPIC: Final = "expel:"
 EXPULSIONS_MAX: Final = 512
@@ -42,7 +42,7 @@ EXPULSIONS_MAX: Final = 512
 peers."""
 
 
-class Sentence(msgspec.Struct, frozen=True, array_like=True):
+class ExpulsionEntry(msgspec.Struct, frozen=True, array_like=True):
     """The expulsion of one peer, with the peers that stay members.
 
     Attributes:
@@ -67,10 +67,10 @@ class Expulsion(msgspec.Struct, frozen=True, array_like=True):
         taken_over: earlier expulsions by the target, which would lapse with it.
     """
 
-    verdict: Sentence
+    verdict: ExpulsionEntry
     at: int
     chain: bytes
-    taken_over: tuple[Sentence, ...] = ()
+    taken_over: tuple[ExpulsionEntry, ...] = ()
 
 
 _decoder: Final = msgspec.msgpack.Decoder(Expulsion)
@@ -96,16 +96,16 @@ def read_expulsion(record: Record) -> Expulsion:
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
         raise ValueError("this is not an expulsion") from None
     for each in (expulsion.verdict, *expulsion.taken_over):
-        if not is_id(each.target) or name_fault(each.name) or len(each.kept) % ID_BYTES:
+        if not is_id(each.target) or name_error(each.name) or len(each.kept) % ID_BYTES:
             raise ValueError("this expulsion is malformed")
     if record.topic != f"{TOPIC}{expulsion.verdict.target}":
         raise ValueError("this expulsion is filed under another topic")
     return expulsion
 
 
-def expulsion_fault(record: Record, mesh: MeshId, verify: Verifier) -> str:
+def expulsion_error(record: Record, mesh: MeshId, verify: Verifier) -> str:
     """Why a record is not a valid expulsion by a member; empty if valid, though not necessarily in force."""
-    fault = record_fault(record, verify)
+    fault = record_error(record, verify)
     if fault:
         return fault
     if record.expires_at:
@@ -118,7 +118,7 @@ def expulsion_fault(record: Record, mesh: MeshId, verify: Verifier) -> str:
     if record.owner == expulsion.verdict.target:
         return "a peer cannot expel itself"
     # Judged without a clock: a record that is valid today must be valid on every device at all times.
-    return chain_fault(chain, mesh, record.key, 0, {}, verify=verify)
+    return chain_error(chain, mesh, record.key, 0, {}, verify=verify)
 
 
 def merge_expulsions(records: Iterable[Record], more: Iterable[Record]) -> tuple[Record, ...]:
@@ -161,12 +161,14 @@ def _in_force(records: tuple[Record, ...]) -> tuple[Mapping[PeerId, frozenset[Pe
     return MappingProxyType(expelled), MappingProxyType(times)
 
 
-def lapsing_expulsions(records: tuple[Record, ...], record: Record, free: Collection[PeerId]) -> tuple[Sentence, ...]:
+def lapsing_expulsions(
+    records: tuple[Record, ...], record: Record, free: Collection[PeerId]
+) -> tuple[ExpulsionEntry, ...]:
     """Expulsions in force that would lapse with a new record, except of its signer and of the peers in `free`."""
     before, after = expelled_peers(records), expelled_peers(merge_expulsions(records, (record,)))
     names = {v.target: v.name for r in records for e in (read_expulsion(r),) for v in (e.verdict, *e.taken_over)}
     lost = sorted(set(before) - set(after) - {record.owner, *free})
-    return tuple(Sentence(each, names[each], pack_ids(before[each])) for each in lost)
+    return tuple(ExpulsionEntry(each, names[each], pack_ids(before[each])) for each in lost)
 
 
 def next_version(records: Iterable[Record], owner: PeerId, target: PeerId, now: float) -> int:
@@ -194,12 +196,14 @@ def members_to_keep(target: PeerId, members: Mapping[PeerId, Chain]) -> frozense
     return frozenset(staying)
 
 
-def expulsion_of(target: PeerId, name: str, kept: Iterable[PeerId]) -> Sentence:
-    """Makes a `Sentence`."""
-    return Sentence(target, name, pack_ids(kept))
+def expulsion_of(target: PeerId, name: str, kept: Iterable[PeerId]) -> ExpulsionEntry:
+    """Makes a `ExpulsionEntry`."""
+    return ExpulsionEntry(target, name, pack_ids(kept))
 
 
-def expulsion_by(chain: Chain, verdict: Sentence, now: float, taken_over: tuple[Sentence, ...] = ()) -> Expulsion:
+def expulsion_by(
+    chain: Chain, verdict: ExpulsionEntry, now: float, taken_over: tuple[ExpulsionEntry, ...] = ()
+) -> Expulsion:
     """Makes the expulsion by the member with that chain."""
     return Expulsion(verdict, int(now), encode_chain(chain), taken_over)
 

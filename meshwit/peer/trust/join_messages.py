@@ -14,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from meshwit.peer.trust.certificates import name_fault
+from meshwit.peer.trust.certificates import name_error
 from meshwit.peer.trust.join_effects import JoinMethod, JoinRefused, RefusalKind
 from meshwit.peer.trust.join_tokens import Address
 from meshwit.peer.trust.membership import MeshSecret
@@ -178,7 +178,7 @@ def plain(text: str) -> str:
 
 def shown_name(name: str) -> str:
     """An untrusted name, or a question mark if it is invalid."""
-    return "?" if name_fault(name) else name
+    return "?" if name_error(name) else name
 
 
 def valid_addresses(addresses: tuple[Address, ...]) -> tuple[Address, ...]:

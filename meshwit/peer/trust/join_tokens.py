@@ -22,11 +22,11 @@ from meshwit.peer.trust.certificates import (
     CLOCK_TOLERANCE_S,
     CertificateKind,
     Chain,
-    chain_fault,
+    chain_error,
     decode_chain,
     encode_chain,
     issue,
-    name_fault,
+    name_error,
 )
 from meshwit.peer.trust.keys import KEY_BYTES, DeviceKey, Entropy
 from meshwit.peer.trust.membership import Membership
@@ -111,7 +111,7 @@ def make_token(
     return _text(_Content(membership.mesh_name, tuple(addresses[:ADDRESSES_MAX]), seed, chain))
 
 
-def maker_for_own(chain: Chain) -> PeerId | None:
+def same_owner_issuer(chain: Chain) -> PeerId | None:
     """The issuer of the token with this chain, if the token is for same-owner devices."""
     return chain[-2].id if len(chain) > 1 and chain[-1].name == _NAME_OF_OWN else None
 
@@ -131,13 +131,13 @@ def read_token(text: str, now: float) -> Token:
         key = DeviceKey(content.seed).public_key
     except ValueError:
         raise ValueError("the invite is damaged: ask for another one") from None
-    if not chain or name_fault(content.mesh_name) or len(content.addresses) > ADDRESSES_MAX:
+    if not chain or name_error(content.mesh_name) or len(content.addresses) > ADDRESSES_MAX:
         raise ValueError("the invite is damaged: ask for another one")
     token = Token(content.mesh_name, content.addresses, content.seed, chain)
     expires = token.expires_at
     if expires and now > expires + CLOCK_TOLERANCE_S:
         raise ValueError(f"the invite to {token.mesh_name} expired {_ago(now - expires)} ago: ask for another one")
-    fault = chain_fault(chain, token.mesh, key, now, {}, kind=CertificateKind.INVITE)
+    fault = chain_error(chain, token.mesh, key, now, {}, kind=CertificateKind.INVITE)
     if fault:
         raise ValueError(f"the invite is not valid ({fault}): ask for another one")
     return token

@@ -18,7 +18,7 @@ from typing import Final
 
 from meshwit.ids import MeshId, mesh_id
 from meshwit.peer.trust.admitter import APPROVAL_S, STEP_S
-from meshwit.peer.trust.certificates import chain_fault, clean_name, decode_chain, encode_chain, name_fault
+from meshwit.peer.trust.certificates import chain_error, clean_name, decode_chain, encode_chain, name_error
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.join_effects import (
     AskCode,
@@ -63,7 +63,7 @@ from meshwit.peer.trust.join_proofs import (
 )
 from meshwit.peer.trust.join_tokens import Token
 from meshwit.peer.trust.keys import KEY_BYTES, Entropy, verify
-from meshwit.peer.trust.membership import Membership, admits, secret_fault, with_expulsions
+from meshwit.peer.trust.membership import Membership, admits, secret_error, with_expulsions
 from meshwit.peer.trust.words import code_number, read_code
 from meshwit.records import Signer
 
@@ -262,7 +262,7 @@ class Joiner:
             chain = decode_chain(message.chain)
         except ValueError as error:
             return self._refuse(RefusalKind.PROTOCOL, f"the member's certificates are damaged: {error}")
-        fault = chain_fault(chain, self._token.mesh, self.admitter_key, now, {})
+        fault = chain_error(chain, self._token.mesh, self.admitter_key, now, {})
         if fault or len(message.nonce) != NONCE_BYTES:
             return self._refuse(
                 RefusalKind.WRONG_MESH,
@@ -302,7 +302,7 @@ class Joiner:
         """The membership from a welcome. Raises ValueError if the welcome is inconsistent."""
         if body.way != way:
             raise ValueError("it is for another way of joining")
-        if len(body.mesh_key) != KEY_BYTES or name_fault(body.mesh_name):
+        if len(body.mesh_key) != KEY_BYTES or name_error(body.mesh_name):
             raise ValueError("the mesh has no key or no name")
         mesh: MeshId = mesh_id(body.mesh_key)
         if self._token is not None and mesh != self._token.mesh:
@@ -310,7 +310,7 @@ class Joiner:
         chain = decode_chain(body.chain)
         if not chain or chain[-1].issuer != self.admitter_key:
             raise ValueError("the certificate was not issued by the member at the other end")
-        if not body.secrets or any(secret_fault(each) for each in body.secrets):
+        if not body.secrets or any(secret_error(each) for each in body.secrets):
             raise ValueError("it holds no secret of the mesh")
         bare = Membership(body.mesh_key, body.mesh_name, chain, body.secrets[:1], (), way is JoinMethod.OPEN, int(now))
         membership = with_expulsions(bare, body.expulsions, verify)

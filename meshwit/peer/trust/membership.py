@@ -14,12 +14,12 @@ from typing import Final
 import msgspec
 
 from meshwit.ids import MeshId, PeerId, mesh_id, short
-from meshwit.peer.trust.certificates import Chain, chain_fault, decode_chain, issue, name_fault
+from meshwit.peer.trust.certificates import Chain, chain_error, decode_chain, issue, name_error
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.expulsions import (
     expelled_peers,
     expulsion_by,
-    expulsion_fault,
+    expulsion_error,
     expulsion_of,
     expulsion_record,
     lapsing_expulsions,
@@ -117,8 +117,8 @@ def found_mesh(
     Raises:
         ValueError: a name is invalid.
     """
-    if name_fault(name):
-        raise ValueError(f"{name[:80]!r} is not a valid name for a mesh: {name_fault(name)}")
+    if name_error(name):
+        raise ValueError(f"{name[:80]!r} is not a valid name for a mesh: {name_error(name)}")
     founding = DeviceKey(entropy(KEY_BYTES))
     mesh = mesh_id(founding.public_key)
     first = issue(founding, mesh, device_key.public_key, device_name or name, now)
@@ -132,7 +132,7 @@ def admits(membership: Membership, chain: Chain | bytes, key: bytes, now: float)
         links = decode_chain(chain) if isinstance(chain, bytes) else chain
     except ValueError as error:
         return str(error)
-    return chain_fault(links, membership.mesh, key, now, membership.expelled)
+    return chain_error(links, membership.mesh, key, now, membership.expelled)
 
 
 def expel(
@@ -186,7 +186,7 @@ def expel(
 
 def with_expulsion(membership: Membership, record: Record, verify: Verifier) -> Membership:
     """Adds one expulsion; no change if it is invalid or known. The order of records does not matter."""
-    if record in membership.expulsions or expulsion_fault(record, membership.mesh, verify):
+    if record in membership.expulsions or expulsion_error(record, membership.mesh, verify):
         return membership
     merged = merge_expulsions(membership.expulsions, (record,))
     return msgspec.structs.replace(membership, expulsions=merged)
@@ -241,7 +241,7 @@ def merge_secrets(membership: Membership, raw: bytes, now: float) -> Membership:
         received = _secrets_decoder.decode(raw)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
         raise ValueError("these are not valid mesh secrets") from None
-    if len(received) > SECRETS_MAX or any(secret_fault(each) for each in received):
+    if len(received) > SECRETS_MAX or any(secret_error(each) for each in received):
         raise ValueError("these are not valid mesh secrets")
     for each in received:
         if each.created_at <= max(now, *(stored.created_at for stored in membership.secrets)) + SECRET_AHEAD_MAX_S:
@@ -249,7 +249,7 @@ def merge_secrets(membership: Membership, raw: bytes, now: float) -> Membership:
     return membership
 
 
-def secret_fault(secret: MeshSecret) -> str:
+def secret_error(secret: MeshSecret) -> str:
     """Why a secret is invalid; empty if valid."""
     sound = (
         len(secret.id) == SECRET_ID_BYTES and len(secret.key) == SECRET_BYTES and len(secret.covers) <= SECRET_ID_BYTES

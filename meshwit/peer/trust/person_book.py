@@ -28,7 +28,7 @@ from meshwit.peer.trust.persons import (
     PersonOffer,
     Voucher,
     accepted,
-    claim_fault,
+    claim_error,
     new_person,
     vouch,
 )
@@ -97,7 +97,7 @@ class PersonBook:
         if peer == self.me:
             return self._own
         claim = self._claims.get(peer, NOBODY)
-        return claim if self._counts(peer, claim) else NOBODY
+        return claim if self._is_valid_claim(peer, claim) else NOBODY
 
     def stated_by(self, peer: PeerId) -> PersonClaim:
         """A member's claim, including another owner's claim that passes through an expelled device."""
@@ -143,7 +143,7 @@ class PersonBook:
             return ""
         before = self._claims.get(peer, NOBODY)
         claim = _without_lists(before) if claim is None else claim
-        fault = claim_fault(claim, self.mesh, peer, self._verify)
+        fault = claim_error(claim, self.mesh, peer, self._verify)
         if fault:
             return fault
         if before.person != claim.person:
@@ -153,7 +153,7 @@ class PersonBook:
         self._claims[peer] = claim
         if self.is_own(peer):
             self._note_left(claim.left)
-            if self._own.vouchers and not self._counts(self.me, self._own):
+            if self._own.vouchers and not self._is_valid_claim(self.me, self._own):
                 self.release(now)
         others = [each for each in self._claims if not self.is_own(each)]
         for each in others[: max(0, len(self._claims) - CLAIMS_MAX)]:
@@ -174,7 +174,7 @@ class PersonBook:
     def accept(self, claim: PersonClaim, offer: PersonOffer, now: float) -> str:
         """Adopt the owner of a device that vouched for this one. Return the error if it did not."""
         own = accepted(claim, self._signer.public_key, offer)
-        fault = claim_fault(own, self.mesh, self.me, self._verify)
+        fault = claim_error(own, self.mesh, self.me, self._verify)
         if not fault:
             self._become(own, now)
         return fault
@@ -199,7 +199,7 @@ class PersonBook:
         persons = {self.claim_of(each).person for each in self._own.offers}
         for peer, claim in self._offers().items():
             is_alike = claim.person in persons or not self._own.offers.keys().isdisjoint(claim.devices)
-            is_meant = peer in self._own.offers or (is_alike and self._counts(peer, claim))
+            is_meant = peer in self._own.offers or (is_alike and self._is_valid_claim(peer, claim))
             follows = claim.person and is_meant and _weight(self._own) < _weight(claim)
             if follows and not self.accept(claim, claim.offers[self.me], now):
                 return
@@ -227,13 +227,13 @@ class PersonBook:
     def _note(self, now: float) -> None:
         """Record when each claim became valid."""
         for peer, claim in self._claims.items():
-            if claim.person and peer not in self._since and self._counts(peer, claim):
+            if claim.person and peer not in self._since and self._is_valid_claim(peer, claim):
                 self._since[peer] = int(now)
 
     def _holds(self, peer: PeerId, claim: PersonClaim) -> bool:
-        return not claim_fault(claim, self.mesh, peer, self._verify)
+        return not claim_error(claim, self.mesh, peer, self._verify)
 
-    def _counts(self, peer: PeerId, claim: PersonClaim) -> bool:
+    def _is_valid_claim(self, peer: PeerId, claim: PersonClaim) -> bool:
         """True if no vouching device in a claim was expelled, or a later device in it was known before the
         expulsion."""
         return peer not in self._expelled and all(

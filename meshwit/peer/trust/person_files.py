@@ -21,7 +21,7 @@ _MAGIC: Final = b"meshwit persons 1\n"
 _decoder: Final = msgspec.msgpack.Decoder(PersonMemory)
 
 
-def load_persons(folder: Path, mesh: MeshId) -> PersonMemory:
+def load_ownership(folder: Path, mesh: MeshId) -> PersonMemory:
     """Load a profile's ownership state for a mesh. Raises TrustError if others can read it.
 
     A corrupt file counts as missing: the device becomes unowned, and its owner can claim it again.
@@ -34,15 +34,15 @@ def load_persons(folder: Path, mesh: MeshId) -> PersonMemory:
     return memory if memory is not None and memory.mesh == mesh else PersonMemory(mesh)
 
 
-def save_persons(folder: Path, memory: PersonMemory) -> None:
+def save_ownership(folder: Path, memory: PersonMemory) -> None:
     """Write the ownership state atomically. Raises TrustError."""
     write_private(folder / PERSONS_FILE, _MAGIC + msgspec.msgpack.encode(memory))
 
 
-def persons_beside(folder: Path, mesh: MeshId) -> Iterator[tuple[DeviceKey, PersonMemory]]:
+def load_sibling_owners(folder: Path, mesh: MeshId) -> Iterator[tuple[DeviceKey, PersonMemory]]:
     """This user's other local peers that have an owner, with their keys. Raises TrustError."""
     for other in sorted(folder.parent.iterdir()):
         if other != folder and (other / PERSONS_FILE).exists():
-            memory, key = load_persons(other, mesh), DeviceKey.load(other)
+            memory, key = load_ownership(other, mesh), DeviceKey.load(other)
             if key is not None and memory.own.person:
                 yield key, memory

@@ -17,7 +17,7 @@ from typing import Final
 import msgspec
 
 from meshwit.ids import MeshId, PeerId, is_id, peer_id, short
-from meshwit.peer.trust.certificates import DEPTH_MAX, clean_name, name_fault
+from meshwit.peer.trust.certificates import DEPTH_MAX, clean_name, name_error
 from meshwit.peer.trust.keys import KEY_BYTES, DeviceKey, Entropy
 from meshwit.records import Signer, Verifier
 
@@ -109,11 +109,11 @@ def accepted(claim: PersonClaim, key: bytes, offer: PersonOffer) -> PersonClaim:
     return PersonClaim(claim.person, claim.name, vouchers, tuple(known)[:KNOWN_MAX], left=claim.left)
 
 
-def claim_fault(claim: PersonClaim, mesh: MeshId, owner: PeerId, verify: Verifier) -> str:
+def claim_error(claim: PersonClaim, mesh: MeshId, owner: PeerId, verify: Verifier) -> str:
     """Why a device's claim is invalid; empty if it is valid or claims nothing."""
     if not claim.person:
         return ""
-    if name_fault(claim.name):
+    if name_error(claim.name):
         return "the name of the person is invalid"
     if not 0 < len(claim.vouchers) <= DEPTH_MAX:
         return f"a claim has 1 to {DEPTH_MAX} vouchers"

@@ -37,7 +37,7 @@ def write_private(path: Path, content: bytes, *, replace: bool = True) -> None:
         if replace:
             replace_file(temporary, path)
         else:
-            _take_name(temporary, path)
+            _rename_exclusive(temporary, path)
     except FileExistsError:
         raise
     except OSError as error:
@@ -75,7 +75,7 @@ def _write_new(path: Path, content: bytes) -> None:
         os.fsync(file.fileno())
 
 
-def _take_name(temporary: Path, path: Path) -> None:
+def _rename_exclusive(temporary: Path, path: Path) -> None:
     """Rename the file unless the name is taken. Without hard links, a brief race remains."""
     if not SYSTEM.rename_exclusive(temporary, path):
         if path.exists():

@@ -31,7 +31,7 @@ from meshwit.peer.system.home import (
 from meshwit.peer.trust.certificates import (
     DEPTH_MAX,
     CertificateKind,
-    chain_fault,
+    chain_error,
     clean_name,
     expelled_in,
     issue,
@@ -255,7 +255,7 @@ class Home:
             key = DeviceKey.load(folder)
             if membership is None or key is None or len(membership.chain) >= DEPTH_MAX:
                 continue
-            if not chain_fault(membership.chain, membership.mesh, key.public_key, now, membership.expelled):
+            if not chain_error(membership.chain, membership.mesh, key.public_key, now, membership.expelled):
                 yield key, membership
 
     def _first_free(self, entropy: Entropy) -> Profile:

@@ -147,7 +147,7 @@ class Connection(asyncio.BufferedProtocol):
         before = self.traffic.messages_in
         self.parser.filled(nbytes)
         self._deliver()
-        self._slow_down(nbytes, self.traffic.messages_in - before)
+        self._throttle_input(nbytes, self.traffic.messages_in - before)
 
     def eof_received(self) -> None:
         self._lost(LinkEnd("closed", "the connection was closed without notice"))
@@ -322,7 +322,7 @@ class Connection(asyncio.BufferedProtocol):
         finally:
             self._delivering = False
 
-    def _slow_down(self, size: int, messages: int) -> None:
+    def _throttle_input(self, size: int, messages: int) -> None:
         """Pauses reading until the received data fits the allowed rate."""
         settings, now = self._settings, self._loop.time()
         cost_s = size / settings.input_bytes_per_s + messages / settings.input_messages_per_s

@@ -72,10 +72,10 @@ async def open_tcp(
         return winner
     if deadline is not None:
         raise next(each for each in failures if each.kind == "refused")
-    raise most_telling(failures)
+    raise pick_failure(failures)
 
 
-def most_telling(failures: Iterable[LinkError]) -> LinkError:
+def pick_failure(failures: Iterable[LinkError]) -> LinkError:
     """Pick the failure to report: prefer one that reached a peer, and use `refused` only if all refused."""
     ranked = sorted(failures, key=lambda failure: _TELLING.index(failure.kind))
     return ranked[0] if ranked else LinkError("unreachable", "no address of the peer is known")
@@ -101,7 +101,7 @@ async def _attempt(address: Address) -> socket.socket | LinkError:
             return await _connected(family, target)
         except OSError as error:
             failures.append(_mapped(error, address))
-    return most_telling(failures)
+    return pick_failure(failures)
 
 
 async def _resolved(address: Address) -> list[tuple[int, SocketAddress]]:

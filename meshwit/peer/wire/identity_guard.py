@@ -15,7 +15,7 @@ from meshwit.ids import PeerId
 from meshwit.peer.wire.link import ANSWER_S, Link
 from meshwit.peer.wire.link_errors import CHECKING, DOUBLED
 
-TELL_EVERY_S: Final = 600.0
+REPORT_EVERY_S: Final = 600.0
 """Interval between duplicate-identity warnings to a linked device: each briefly drops its link."""
 PLACE_KEPT_S: Final = 2 * ANSWER_S
 """Time for that device to link again."""
@@ -39,7 +39,7 @@ class IdentityGuard:
         self._doubled = doubled
         self._told: dict[PeerId, _ToldInstance] = {}
 
-    def objection(self, peer: PeerId, instance: bytes) -> str:
+    def refusal_reason(self, peer: PeerId, instance: bytes) -> str:
         """The reason to refuse this instance of a member for now; empty if none."""
         now = asyncio.get_running_loop().time()
         link, told = self._links.get(peer), self._told.get(peer)
@@ -49,7 +49,7 @@ class IdentityGuard:
         answers = link.info.instance != instance and link.answers()
         if not answers:
             return CHECKING if answers is None else ""
-        if told is None or told.instance != link.info.instance or now - told.at >= TELL_EVERY_S:
+        if told is None or told.instance != link.info.instance or now - told.at >= REPORT_EVERY_S:
             self._told[peer] = _ToldInstance(link.info.instance, now)
             self._doubled(peer)
             link.close(DOUBLED)

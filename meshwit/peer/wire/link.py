@@ -53,7 +53,7 @@ _SMOOTHING: Final = 0.25
 class LinkOwner(Protocol):
     """The object that holds all links."""
 
-    def second_may_come(self, link: Link) -> bool:
+    def expects_second_connection(self, link: Link) -> bool:
         """True if a second, outgoing connection to the same peer may still authenticate."""
 
     def link_ended(self, link: Link, end: LinkEnd) -> None:
@@ -294,13 +294,13 @@ class Link:
             self._retire(connection)
         elif self._retiring is not None:
             self.fail("it ended the connection that stays")
-        elif not self._owner.second_may_come(self):
+        elif not self._owner.expects_second_connection(self):
             self.no_second_comes()
 
     def _switched(self, connection: Connection) -> None:
         if connection is not self._current or self._waiting or self._retired_count:
             return
-        if self._retiring is not None or self._owner.second_may_come(self):
+        if self._retiring is not None or self._owner.expects_second_connection(self):
             self._waiting = True
             connection.hold()
 

@@ -20,7 +20,7 @@ from meshwit.peer.wire.connection import Connection
 from meshwit.peer.wire.handshake import ClientHandshake, Proved
 from meshwit.peer.wire.handshake_factory import HandshakeFactory
 from meshwit.peer.wire.handshake_runner import HandshakeRunner
-from meshwit.peer.wire.happy_eyeballs import most_telling
+from meshwit.peer.wire.happy_eyeballs import pick_failure
 from meshwit.peer.wire.join_stream import JoinStream
 from meshwit.peer.wire.link import Link
 from meshwit.peer.wire.link_errors import DOUBLED, LinkError
@@ -100,7 +100,7 @@ class LinkDialer:
         certificate, key = self._transport.server(connection)
         who = peer_id(key)
         if who == self._handshakes.me:
-            if _is_elsewhere(connection):
+            if _is_other_host(connection):
                 raise LinkError("identity", f"{DOUBLED}: it answers at {address_text(connection.remote)}")
             raise LinkError("identity", "the address leads to this device itself")
         if peer is not None and who != peer:
@@ -175,7 +175,7 @@ class LinkDialer:
                         left.remove(address)
         except TimeoutError:
             failures.append(LinkError("timeout", f"there was no link within {settings.connect_s:g} s"))
-        raise most_telling(failures)
+        raise pick_failure(failures)
 
     async def _open(
         self, dialled: Any, address: Address, result: asyncio.Future[T], begin: Callable[[Connection], None]
@@ -199,7 +199,7 @@ class LinkDialer:
                 connection.abort()
 
 
-def _is_elsewhere(connection: Connection) -> bool:
+def _is_other_host(connection: Connection) -> bool:
     """True if the other end is a different host on the same network: a connection to this host would originate from
     the dialled address.
 

@@ -38,7 +38,7 @@ class LinkError(Exception):
         self.local = local
 
     @property
-    def shuts_out(self) -> bool:
+    def is_expelled_by_peer(self) -> bool:
         """True if the other side considers this device expelled."""
         return self.kind == "expelled" and not self.local
 

@@ -152,7 +152,7 @@ class Links:
         """As `on_message` without a copy: the payload is overwritten after the call."""
         self._handlers[channel] = handler
 
-    def on_long_frame(self, channel: int, finder: TargetFinder) -> None:
+    def on_large_frame(self, channel: int, finder: TargetFinder) -> None:
         """Offer large frames as they start: `finder(link, begun, missing)`. A frame with a target skips the handler."""
         self._finders[channel] = finder
 
@@ -193,7 +193,7 @@ class Links:
         return await self._dialer.join(address)
 
     def keep(self, peer: PeerId, addresses: Sequence[Address]) -> None:
-        """Stays linked to a peer: dials whenever there is no link, with growing pauses, until `unkeep`.
+        """Stays linked to a peer: dials whenever there is no link, with growing pauses, until `stop_redialing`.
 
         A further call replaces the addresses; if they changed, it dials at once.
         """
@@ -214,7 +214,7 @@ class Links:
         if peer in self._links:
             redialer.link_up(self._links[peer].address)
 
-    def unkeep(self, peer: PeerId) -> None:
+    def stop_redialing(self, peer: PeerId) -> None:
         """Stop redialling the peer; an existing link stays up."""
         redialer = self._redialers.pop(peer, None)
         if redialer is not None:
@@ -231,7 +231,7 @@ class Links:
             if link.local_host and link.local_host.split("%")[0] not in bare:
                 link.close("this device has another address now", goodbye=False)
         for redialer in self._redialers.values():
-            redialer.hurry()
+            redialer.reset_backoff()
 
     def stats(self) -> Traffic:
         """Bytes and messages of all connections so far, both ways, without TLS (22 bytes a write) and TCP."""
@@ -294,7 +294,7 @@ class Links:
         def ready(connection: Connection) -> None:
             HandshakeRunner(
                 connection,
-                self._handshakes.server(self._joins_now(), self._guard.objection),
+                self._handshakes.server(self._joins_now(), self._guard.refusal_reason),
                 self._settings.handshake_s,
                 proved,
                 failed,
@@ -333,7 +333,7 @@ class Links:
         self._report(lambda observer: observer.link_up(link))
         return link
 
-    def second_may_come(self, link: Link) -> bool:
+    def expects_second_connection(self, link: Link) -> bool:
         """For `Link`: True if a second, outgoing connection may still authenticate."""
         return self._dialer.proof_sent(link.peer)
 

@@ -47,9 +47,9 @@ class Redialer:
         """Sets the addresses to dial; new ones are tried at once."""
         if list(addresses) != self._addresses:
             self._addresses = list(addresses)
-            self.hurry()
+            self.reset_backoff()
 
-    def hurry(self) -> None:
+    def reset_backoff(self) -> None:
         """Dial immediately if there is no link, and reset the backoff."""
         self._pause_s = 0.0
         self._changed.set()

@@ -32,7 +32,7 @@ class AwaitedBlobs:
         self._fetches[key] = (step, waiting)
         return FetchBlobs(key, blobs, [PeerId(each) for each in (*holders, step.leader)])
 
-    def fetch_anew(self, step: HostedStep, needed: Sequence[tuple[str, int]]) -> list[Effect]:
+    def refetch_missing(self, step: HostedStep, needed: Sequence[tuple[str, int]]) -> list[Effect]:
         """Fetch again what a step still misses, since the running fetches may ask a leader that is gone.
 
         Args:

@@ -37,7 +37,7 @@ def hand_over(job: str, term: Term, orphans: OrphanedSteps, retained: RetainedRe
             ),
             each.buffers,
         )
-        for each in retained.take_unheard(job, term)
+        for each in retained.take_undelivered(job, term)
     ]
     return [*held, *results, SendToLeader(leader, HandoverDone(job, term.epoch))]
 

@@ -55,7 +55,7 @@ class RetainedResult:
         self.mark = mark
         self.done = done
         self.heard_by = heard_by
-        self.buffers = [owned(buffer) for buffer in buffers]
+        self.buffers = [detach_buffer(buffer) for buffer in buffers]
         self.size = _size(key, done) + sum(memoryview(buffer).nbytes for buffer in self.buffers)
 
 
@@ -105,7 +105,7 @@ class RetainedResults:
         """All results of a job, those of a step in their order."""
         return [result for results in self._jobs.get(job, {}).values() for result in results]
 
-    def take_unheard(self, job: str, term: Term) -> list[RetainedResult]:
+    def take_undelivered(self, job: str, term: Term) -> list[RetainedResult]:
         """Results of a job that the leader of this term has not got; they count as sent to it from now on."""
         unheard = [result for result in self.of(job) if result.heard_by != term]
         for result in unheard:
@@ -151,7 +151,7 @@ class RetainedResults:
                 del self._jobs[job]
 
 
-def owned(buffer: Buffer) -> Buffer:
+def detach_buffer(buffer: Buffer) -> Buffer:
     """Copy a buffer out of shared memory, which is scarce, unless copying would block the loop."""
     view = memoryview(buffer)
     return buffer if isinstance(view.obj, bytes) or view.nbytes > _COPIED_BYTES_MAX else view.tobytes()

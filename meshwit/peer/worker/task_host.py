@@ -293,7 +293,7 @@ class TaskHost:
             self._effects.append(PreparePoolStep(step.number, leader, opened, buffers))
             step.missing = bool(needed)
         self._effects += unwanted  # after the step is known: the pool may ask for more at once
-        self._effects += self._fetching.fetch_anew(step, needed)
+        self._effects += self._fetching.refetch_missing(step, needed)
 
     # --- the pool ----------------------------------------------------------------------------------------------
 

@@ -15,7 +15,7 @@ from meshwit.codec import Buffer, Codec
 from meshwit.peer.protocol.software import unlike
 from meshwit.peer.protocol.tasks import OpenStep
 from meshwit.plugins.registry import Registry
-from meshwit.surroundings import Surroundings
+from meshwit.surroundings import CallerEnvironment
 
 SURROUNDED_MAX: Final = 1000
 """Number of jobs whose environment is kept; those that opened a step most recently stay."""
@@ -68,14 +68,16 @@ class TaskPrograms:
         self._pickles = pickles
         self._bytes_of = bytes_of
         self._package_change = package_change
-        self._surroundings: dict[str, Surroundings] = {}
+        self._caller_environment: dict[str, CallerEnvironment] = {}
 
-    def surround(self, job: str, surroundings: Surroundings) -> None:
+    def set_environment(self, job: str, surroundings: CallerEnvironment) -> None:
         """Apply a command's environment to later steps of a job led here, overriding earlier ones."""
-        earlier = self._surroundings.pop(job, surroundings)
-        self._surroundings[job] = Surroundings(earlier.variables | surroundings.variables, surroundings.umask)
-        if len(self._surroundings) > SURROUNDED_MAX:
-            del self._surroundings[next(iter(self._surroundings))]
+        earlier = self._caller_environment.pop(job, surroundings)
+        self._caller_environment[job] = CallerEnvironment(
+            earlier.variables | surroundings.variables, surroundings.umask
+        )
+        if len(self._caller_environment) > SURROUNDED_MAX:
+            del self._caller_environment[next(iter(self._caller_environment))]
 
     def make(self, opened: OpenStep, buffers: Sequence[Buffer], *, own: bool, same_person: bool = False) -> TaskProgram:
         """Build a step's program.
@@ -107,8 +109,8 @@ class TaskPrograms:
             calling = calling if fields["pickles"] else calling.by_name_only()
             fields["calling"] = msgspec.structs.asdict(calling if own else calling.elsewhere(same_person=same_person))
             return TaskProgram(fields, activity, calling.tenant, calling.tasks_max)
-        if own and opened.job in self._surroundings:
-            surroundings = self._surroundings[opened.job] = self._surroundings.pop(opened.job)
+        if own and opened.job in self._caller_environment:
+            surroundings = self._caller_environment[opened.job] = self._caller_environment.pop(opened.job)
             fields["surroundings"] = msgspec.structs.asdict(surroundings)
         return TaskProgram(fields, activity)
 

@@ -24,8 +24,8 @@ from meshwit.peer.protocol.tasks import (
     PrintedLines,
     ResultsDurable,
     ReturnItems,
+    TaskProgress,
     TaskResults,
-    ToldFraction,
     ToPeer,
     WorkerHeartbeat,
     WorkerProcessDied,
@@ -199,7 +199,7 @@ class WorkerService:
     def beat(self) -> None:
         """Send heartbeats to leaders and redistribute the slots."""
         leaders = self.host.leaders()
-        told = self._told_fractions() if leaders != [self._me] else {}
+        told = self._progress_by_leader() if leaders != [self._me] else {}
         printed: dict[PeerId, list[PrintedLines]] = {}
         for number, item, slot, text in self._early.news(self._loop.time()):
             if (step := self.host.hosted(number)) is not None:
@@ -209,14 +209,14 @@ class WorkerService:
         self._perform(self.host.tick(self._loop.time()))
         self.feed()
 
-    def _told_fractions(self) -> dict[PeerId, list[ToldFraction]]:
+    def _progress_by_leader(self) -> dict[PeerId, list[TaskProgress]]:
         """Progress reported by running tasks, by leader."""
-        found: dict[PeerId, list[ToldFraction]] = {}
+        found: dict[PeerId, list[TaskProgress]] = {}
         for lane in self._pool.lanes(str):
             step = self.host.hosted(int(lane.activity)) if lane.fraction is not None else None
             if step is not None and lane.item is not None and lane.fraction is not None:
                 activity = self._activities.get(step.number, "")
-                told = ToldFraction(step.opened.step, lane.item, activity, lane.fraction)
+                told = TaskProgress(step.opened.step, lane.item, activity, lane.fraction)
                 found.setdefault(step.leader, []).append(told)
         return found
 

@@ -37,7 +37,7 @@ def version_in(file: IO[bytes], name: str) -> tuple[int, int]:
     try:
         with _plain(file) as plain:
             found = _HEAD.match(plain.read(_HEAD_BYTES))
-    except _damages():
+    except _corruption_errors():
         found = None
     if found is None:
         raise ValueError(f"{name} is not a .blend file, or a damaged one")
@@ -45,13 +45,13 @@ def version_in(file: IO[bytes], name: str) -> tuple[int, int]:
     return int(major), int(minor)
 
 
-def texts_in(blends: Iterable[Path], texts: Collection[str]) -> set[str]:
+def find_strings(blends: Iterable[Path], texts: Collection[str]) -> set[str]:
     """The given strings that occur in any of these files. Raises OSError."""
     wanted = {text: text.encode() for text in texts if text}
     longest = max(map(len, wanted.values()), default=0)
     found: set[str] = set()
     for blend in blends:
-        with blend.open("rb") as file, contextlib.suppress(*_damages()), _plain(file) as plain:
+        with blend.open("rb") as file, contextlib.suppress(*_corruption_errors()), _plain(file) as plain:
             before = b""
             while chunk := plain.read(_CHUNK_BYTES):
                 chunk = before + chunk
@@ -73,7 +73,7 @@ def _plain(file: IO[bytes]) -> IO[bytes]:
     return cast("IO[bytes]", gzip.GzipFile(fileobj=file)) if head.startswith(b"\x1f\x8b") else file  # until 2.93
 
 
-def _damages() -> tuple[type[Exception], ...]:
+def _corruption_errors() -> tuple[type[Exception], ...]:
     """The exceptions raised when reading a corrupt file."""
     libraries = {"zstandard": zstandard, "compression.zstd": _standard_zstd}
     return EOFError, gzip.BadGzipFile, *(each.ZstdError for name, each in libraries.items() if is_installed(name))

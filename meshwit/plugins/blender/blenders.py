@@ -23,11 +23,11 @@ from meshwit.extras import install_command
 from meshwit.plugins.blender.blend_file import version_of
 from meshwit.plugins.blender.colour_config import environment_for
 from meshwit.plugins.programs.open_program import OpenProgram, ProgramEndedError
-from meshwit.plugins.programs.places import Command, ProgramPlaces, installed_commands, is_wrapper
+from meshwit.plugins.programs.places import Command, ProgramLocations, installed_commands, is_wrapper
 from meshwit.plugins.programs.surveys import surveyed
 
 _MAC: Final = "Blender*.app/Contents/MacOS/Blender"
-PLACES: Final = ProgramPlaces(
+PLACES: Final = ProgramLocations(
     "blender",
     "MESHWIT_BLENDER",
     folders={
@@ -127,7 +127,7 @@ def version_for(blend: Path) -> str:
     return "" if found is None else "{}.{}".format(*found.version)
 
 
-def ask_blender(
+def call_blender(
     blend: Path | None,
     call: str,
     version: tuple[int, ...] | None = None,

@@ -14,7 +14,7 @@ from meshwit.lazy import lazy_module
 from meshwit.plugins.annotations import Blob, BlobCollection, Bool, Double, Int, String
 from meshwit.plugins.blender import engine
 from meshwit.plugins.blender import results as rendered
-from meshwit.plugins.blender.blenders import ask_blender, blender_capabilities, installed_blenders, version_for
+from meshwit.plugins.blender.blenders import blender_capabilities, call_blender, installed_blenders, version_for
 from meshwit.plugins.blender.types import (
     BLEND_MEDIA_TYPE,
     BLEND_MODES,
@@ -102,7 +102,7 @@ class Render(Controller):
         _checked(samples=samples, width=width, height=height)
         with tempfile.TemporaryDirectory(dir=context.scratch) as folder:
             path = Path(folder) / "demo.blend"
-            ask_blender(
+            call_blender(
                 None, "demo.build_demo_scene", path=str(path), frames=frames, width=width, height=height,
                 samples=samples,
             )  # fmt: skip
@@ -280,7 +280,7 @@ class Render(Controller):
 
 
 def _output(blend: Path, root: Path) -> Any:
-    return ask_blender(blend, "opened.scene_output", root=root)
+    return call_blender(blend, "opened.scene_output", root=root)
 
 
 def _one_of(name: str, value: str, allowed: tuple[str, ...]) -> str:

@@ -12,7 +12,7 @@ from functools import lru_cache
 from pathlib import Path
 from typing import NamedTuple
 
-from meshwit.plugins.blender.blenders import ask_blender
+from meshwit.plugins.blender.blenders import call_blender
 from meshwit.plugins.renderer.tiles import Tile, checked_tile
 
 SIZE_MAX = 16384
@@ -49,13 +49,13 @@ class SceneInfo(NamedTuple):
 
 
 def scene_info(blend: Path, root: Path | None = None) -> SceneInfo:
-    """Frame range, size, speed, engine and samples set in the file. Raises as `ask_blender`."""
+    """Frame range, size, speed, engine and samples set in the file. Raises as `call_blender`."""
     return _scene_info(blend, root, blend.stat().st_mtime_ns)
 
 
 @lru_cache(8)
 def _scene_info(blend: Path, root: Path | None, _changed: int) -> SceneInfo:
-    return SceneInfo(*ask_blender(blend, "opened.scene_info", root=root))
+    return SceneInfo(*call_blender(blend, "opened.scene_info", root=root))
 
 
 def render(
@@ -82,7 +82,7 @@ def render(
         seed: of Cycles' noise, which then also varies by frame; the file's own if None.
         denoise: denoise a whole frame of Cycles, whatever the file says.
         threads: at most so many; 0 for what the file says.
-        root: as for `ask_blender`.
+        root: as for `call_blender`.
 
     Returns:
         A PNG of the tile's size, 8 bits per channel: RGB, or RGBA if the scene's background is transparent.
@@ -106,7 +106,7 @@ def render(
     tile = None if task.tile is None else checked_tile(task.tile, width, height)
     with tempfile.TemporaryDirectory(prefix="meshwit-blender-") as folder:
         target = Path(folder) / "frame.png"
-        ask_blender(
+        call_blender(
             blend, "pictures.picture", root=root, target=str(target), frame=task.frame, tile=tile, engine=engine.value,
             width=width, height=height, samples=samples, seed=seed, denoise=denoise, threads=threads,
         )  # fmt: skip

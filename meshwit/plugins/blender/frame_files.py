@@ -17,7 +17,7 @@ _LIST: Final = "files"
 """Member with folder, name and media type of each file; the files are named by their positions."""
 
 
-def as_one(files: Sequence[SceneFileValue], blobs: BlobSource, *, named: bool = False) -> Blob:
+def bundle_files(files: Sequence[SceneFileValue], blobs: BlobSource, *, named: bool = False) -> Blob:
     """Bundle the files; `named` forces an archive, which keeps their names. Raises OSError."""
     if len(files) == 1 and not named:
         picture: Blob = files[0].content
@@ -31,7 +31,7 @@ def as_one(files: Sequence[SceneFileValue], blobs: BlobSource, *, named: bool = 
         return blobs.put_file(target, ARCHIVE)
 
 
-def taken_apart(one: Blob, folder: str, name: str, blobs: BlobSource) -> list[SceneFileValue]:
+def unbundle_files(one: Blob, folder: str, name: str, blobs: BlobSource) -> list[SceneFileValue]:
     """Unbundle a frame's files; a bare image gets the given folder and name. Raises ValueError and OSError."""
     if one.media_type != ARCHIVE:
         return [SceneFileValue(folder, name, one)]

@@ -23,7 +23,7 @@ _PICTURE: Final = re.compile(rf"[^.].*(\.({'|'.join(_FORMATS.split())})|\d[^.]*)
 _DRIVE: Final = re.compile(r"[A-Za-z]:[\\/]")
 
 
-class FramePlaces:
+class FramePaths:
     """Local paths for the files that other devices send.
 
     Args:
@@ -65,7 +65,7 @@ class FramePlaces:
         return self._home / plain[2:] if plain.startswith("//") else Path(folder)
 
 
-class MadeFrames:
+class RenderedFrames:
     """Previously rendered frames in a folder, and their sources.
 
     Args:

@@ -36,13 +36,13 @@ def frames(results: Sequence[RenderResultValue | None], blobs: BlobSource) -> li
         ValueError: there are no results, one is NULL, or a frame is given twice, lacks a tile, or has one too many.
     """
     by_frame: dict[int, list[RenderResultValue]] = {}
-    tell_of_versions(present(results))
+    warn_mixed_versions(present(results))
     for result in present(results):
         by_frame.setdefault(result.frame, []).append(result)
     return [frame(parts, blobs) for _, parts in sorted(by_frame.items())]
 
 
-def tell_of_versions(results: Iterable[RenderResultValue]) -> None:
+def warn_mixed_versions(results: Iterable[RenderResultValue]) -> None:
     """Warn if several Blender versions rendered the frames: their pixels may differ."""
     versions = sorted({result.blender for result in results} - {""})
     if len(versions) > 1:

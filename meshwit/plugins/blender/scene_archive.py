@@ -19,8 +19,8 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
-from meshwit.plugins.blender.blend_file import texts_in, version_in, version_of
-from meshwit.plugins.blender.blenders import ask_blender, blender_for, close_blender, installed_blenders
+from meshwit.plugins.blender.blend_file import find_strings, version_in, version_of
+from meshwit.plugins.blender.blenders import blender_for, call_blender, close_blender, installed_blenders
 from meshwit.plugins.blender.colour_config import PLACE as COLOURS
 from meshwit.plugins.blender.colour_config import find_colour_config, is_built_in
 from meshwit.plugins.blender.inside.file_names import caches_of, files_at, is_hidden, place
@@ -67,7 +67,7 @@ def used_by(blend: Path, scene: str = "", *, ignore_missing: bool) -> UsedFiles:
         ValueError: files are missing or hidden, and that is not to be ignored; or Blender cannot open the scene.
         RuntimeError: there is no Blender here, or it failed.
     """
-    used = ask_blender(blend.resolve(), "used_files.used_files", scene=scene)
+    used = call_blender(blend.resolve(), "used_files.used_files", scene=scene)
     if used["missing"] and not ignore_missing:
         raise ValueError(_named(blend, used["missing"]))
     if used["hidden"] and not ignore_missing:
@@ -96,7 +96,7 @@ def copies_of(used: UsedFiles, folder: Path) -> dict[str, str]:
     """Copies, by path, of the scene and those libraries whose paths would mean nothing on other devices."""
     copies = {file: str(folder / f"{number}.blend") for number, file in enumerate(used.absolute)}
     for file, copy in copies.items():
-        ask_blender(Path(file), "used_files.save_for_others", copy=copy)
+        call_blender(Path(file), "used_files.save_for_others", copy=copy)
     return copies
 
 
@@ -120,13 +120,13 @@ def pack_scene(blend: Path, target: Path, *, ignore_missing: bool = False) -> bo
 
 
 def bake_archive(archive: Path, target: Path, lay_out: Callable[[str, Path], None], scene: str = "") -> None:
-    """Write an archive of a scene with its simulations baked, see `unpacked_scene`. Raises as `ask_blender`."""
+    """Write an archive of a scene with its simulations baked, see `unpacked_scene`. Raises as `call_blender`."""
     with tempfile.TemporaryDirectory(dir=target.parent) as name:
         folder = Path(name) / "scene"
         blend = unpacked_scene(archive, folder, lay_out)
         if (folder / CACHES).exists():
             raise ValueError("the caches of the scene are sent per frame: bake it first")
-        ask_blender(blend, "baking.bake", root=folder, scene=scene)
+        call_blender(blend, "baking.bake", root=folder, scene=scene)
         close_blender()  # it may have files open
         caches = caches_of(blend).relative_to(folder.resolve()).as_posix()
         listed = json.loads((folder / APART).read_bytes())
@@ -138,7 +138,7 @@ def bake_archive(archive: Path, target: Path, lay_out: Callable[[str, Path], Non
                     add_file(packed, place_there, file)
 
 
-def named_beside(blend: Path) -> list[Path]:
+def find_referenced_files(blend: Path) -> list[Path]:
     """Find files below a scene's folder whose names occur in it, without Blender. Raises OSError.
 
     A scene names one file of a sequence, or the common name of tiles; the others differ only in digits.
@@ -149,7 +149,7 @@ def named_beside(blend: Path) -> list[Path]:
     for each in islice(shown, BESIDE_MAX):
         alike.setdefault(each.with_name(re.sub(r"\d+", "0", each.name)), []).append(each)
     names = {each: {each.name, re.sub(r"1\d{3}", "<UDIM>", each.name)} for some in alike.values() for each in some}
-    known = texts_in([blend], set().union(*names.values()))
+    known = find_strings([blend], set().union(*names.values()))
     used = {each for some in alike.values() if any(names[one] & known for one in some) for each in some}
     return sorted(used | {*files_at(caches_of(blend))})
 

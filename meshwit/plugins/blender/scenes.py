@@ -17,7 +17,7 @@ from meshwit.bench.cores import ALL_CORES
 from meshwit.blob import SUFFIXES
 from meshwit.lazy import lazy_module
 from meshwit.plugins.annotations import Blob, BlobCollection, Bool, Int, IntCollection, String
-from meshwit.plugins.blender.blenders import INSTALL, ask_blender, commands
+from meshwit.plugins.blender.blenders import INSTALL, call_blender, commands
 from meshwit.plugins.blender.scene_types import (
     SCENE_TYPES,
     SceneFileCollection,
@@ -68,7 +68,7 @@ class Scenes(Controller):
             if not commands():
                 print(f"of the files that {file.name} uses only those below its folder are sent. For all: {INSTALL}")
                 colours, used = scene_archive.external_settings(file)
-                used += scene_archive.named_beside(file.resolve())
+                used += scene_archive.find_referenced_files(file.resolve())
                 if used or colours:
                     scene_archive.write_archive([file.resolve(), *used], whole, colours=colours)
             else:
@@ -122,7 +122,7 @@ class Scenes(Controller):
         files: BlobCollection | None = None,
     ) -> Blob:
         """The output of `Render.SceneFrame` as one file: the image, or an archive if there are several."""
-        return frame_files.as_one(self.SceneFrame(context, scene, frame, settings, files), context.blobs)
+        return frame_files.bundle_files(self.SceneFrame(context, scene, frame, settings, files), context.blobs)
 
     @activity(requires="blender", cores=ALL_CORES)
     def ScenePart(
@@ -184,7 +184,7 @@ class Scenes(Controller):
         missing = [number for number, each in enumerate(parts) if each is None]
         if missing:
             raise ValueError(f"part {missing[0]} of the frame could not be made")
-        return frame_files.as_one(
+        return frame_files.bundle_files(
             self.SceneOfParts(context, scene, frame, parts, settings, files, samples), context.blobs, named=True
         )
 
@@ -215,7 +215,7 @@ class Scenes(Controller):
             pictures = [Path(folder) / f"{number:06}.png" for number in range(len(frames))]
             for picture, frame in zip(pictures, frames, strict=True):
                 shutil.copyfile(frame.path, picture)
-            made = ask_blender(
+            made = call_blender(
                 blend, "film.film", root=root, folder=str(here), scene=name, first=first, step=step,
                 pictures=[str(each) for each in pictures],
             )  # fmt: skip
@@ -265,7 +265,7 @@ def _ask(
     needs, scripts = wanted.pop("needs"), wanted.pop("scripts")
     if scripts and not context.own:
         raise RuntimeError("Python code of a scene runs only on devices of its owner")
-    return ask_blender(
+    return call_blender(
         blend, call, version, root, needs, scripts=scripts, threads=context.cores, settings=wanted, **arguments
     )
 
@@ -273,8 +273,8 @@ def _ask(
 def planned(
     blend: Path, name: str = "", frames: Sequence[int] = (), camera: str = "", root: Path | None = None
 ) -> ScenePlanValue:
-    """The plan of a scene, from the Blender of this device. Raises as `ask_blender`."""
-    plan = ask_blender(blend, "plan.scene_plan", root=root, scene=name, frames=list(frames), camera=camera)
+    """The plan of a scene, from the Blender of this device. Raises as `call_blender`."""
+    plan = call_blender(blend, "plan.scene_plan", root=root, scene=name, frames=list(frames), camera=camera)
     return msgspec.convert(plan, ScenePlanValue)
 
 

@@ -104,7 +104,7 @@ def store_whole(
         return store_scene([blend.resolve(), *used.files], blobs, copies, reads, used.colours)
 
 
-def divided(stored: StoredScene, blobs: BlobSource, reads: Sequence[CacheReadValue]) -> StoredScene:
+def split_caches(stored: StoredScene, blobs: BlobSource, reads: Sequence[CacheReadValue]) -> StoredScene:
     """Split a stored scene's caches by frame, as `store_scene` does. Raises OSError."""
     if not reads or not is_archive(stored.scene.path):
         return stored
@@ -119,7 +119,7 @@ def divided(stored: StoredScene, blobs: BlobSource, reads: Sequence[CacheReadVal
 
 
 def baked(stored: StoredScene, scene: str, blobs: BlobSource, scratch: Path) -> Blob:
-    """A scene with its simulations baked, as another archive, which needs the same files. Raises as `ask_blender`."""
+    """A scene with its simulations baked, as another archive, which needs the same files. Raises as `call_blender`."""
     archive = checked_blend(stored.scene).path
     with tempfile.TemporaryDirectory(dir=scratch) as folder:
         target = Path(folder) / "baked.zip"

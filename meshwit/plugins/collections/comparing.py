@@ -51,7 +51,7 @@ def in_order(items: Sequence[Any], keys: Sequence[Any], *, descending: bool = Fa
         places = sorted(given, key=lambda at: (made[at],), reverse=descending)
     except TypeError:
         message = "only values of one kind can be sorted, such as numbers, dates or strings"
-        raise ValueError(message + two_kinds([keys[at] for at in given])) from None
+        raise ValueError(message + describe_mixed_types([keys[at] for at in given])) from None
     return [items[at] for part in (places, missing) for at in part]
 
 
@@ -118,10 +118,10 @@ def extreme(values: Sequence[Any], choose: Callable[..., Any], name: str) -> Any
         return given[choose(range(len(given)), key=lambda at: (keys[at],))]
     except TypeError:
         message = f"{name} needs values of one kind, such as numbers, dates or strings"
-        raise ValueError(message + two_kinds(given)) from None
+        raise ValueError(message + describe_mixed_types(given)) from None
 
 
-def two_kinds(values: Sequence[Any]) -> str:
+def describe_mixed_types(values: Sequence[Any]) -> str:
     """A message suffix naming two values of different types; empty if all have the same type."""
     kinds: dict[type, Any] = {}
     for each in values:

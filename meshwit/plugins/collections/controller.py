@@ -18,7 +18,7 @@ from meshwit.lang.offer import Gives
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, describe
 from meshwit.lazy import lazy_module
 from meshwit.plugins.annotations import Array, Arrow, Bool, Double, Each, Int, Object, Test
-from meshwit.plugins.collections.comparing import are_equal, extreme, has_nan, identity, in_order, two_kinds
+from meshwit.plugins.collections.comparing import are_equal, describe_mixed_types, extreme, has_nan, identity, in_order
 from meshwit.plugins.controller import Controller, activity, composite
 
 if TYPE_CHECKING:
@@ -254,7 +254,7 @@ def _sum(values: Sequence[Any]) -> Any:
         return sum(islice(given, 1, None), start=given[0]) if given else 0
     except TypeError:
         message = "Transform.Sum takes values of one kind: a Decimal or TimeSpan can only be added to the same type"
-        raise ValueError(message + two_kinds(given)) from None
+        raise ValueError(message + describe_mixed_types(given)) from None
 
 
 def _average(values: Sequence[Any]) -> float:

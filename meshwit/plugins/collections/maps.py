@@ -89,7 +89,7 @@ class Json(Controller):
     @activity(light=True)
     def Text(self, value: Object, indent: Int = 0) -> String:
         """A value as JSON; dates and the like become strings. With `indent`, it spans several lines."""
-        return json.dumps(value, ensure_ascii=False, indent=indent or None, default=_written, allow_nan=False)
+        return json.dumps(value, ensure_ascii=False, indent=indent or None, default=_json_default, allow_nan=False)
 
 
 def _name(entry: Sequence[Any]) -> str:
@@ -100,7 +100,7 @@ def _name(entry: Sequence[Any]) -> str:
     return entry[0]
 
 
-def _written(value: Any) -> object:
+def _json_default(value: Any) -> object:
     """The JSON representation of a value that JSON does not support."""
     if isinstance(value, Blob):
         raise ValueError("a file cannot be stored in JSON: write its path, its hash or its text")

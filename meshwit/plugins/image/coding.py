@@ -30,12 +30,12 @@ from meshwit.plugins.image.metadata import (
     dots_per_inch,
     for_same_pixels,
     is_camera_raw,
-    lasting_info,
     orientation_of,
+    preserved_info,
     tiff_tags,
 )
 from meshwit.plugins.image.profiles import in_ordinary_colors, in_srgb, profile_of, srgb_profile
-from meshwit.plugins.image.tiff_planes import with_its_planes
+from meshwit.plugins.image.tiff_planes import open_planar
 
 if TYPE_CHECKING:
     import numpy as np
@@ -111,7 +111,7 @@ def opened_image(source: Blob | Path | BinaryIO, name: str = "") -> Iterator[Pic
             with _reading(shown):
                 if _is_heic(file):
                     _read_heic(shown)
-                image = with_its_planes(lambda: stack.enter_context(Image.open(file, formats=_readable())))
+                image = open_planar(lambda: stack.enter_context(Image.open(file, formats=_readable())))
         except PIL.UnidentifiedImageError:
             raise ValueError(f"{shown} is not a readable image: {_content(file)}") from None
         checked_size(*image.size, what=shown)
@@ -169,23 +169,23 @@ def load_image(source: Blob | Path, scale_to: int | None = None) -> Picture:
             pixels = in_srgb(pixels, profile) if profile else in_ordinary_colors(pixels, image)
         turn = _ORIENTATIONS.get(orientation_of(image))
         pixels = pixels.copy() if turn is None else pixels.transpose(Image.Transpose[turn])
-        pixels.info = dict(lasting_info(image))
+        pixels.info = dict(preserved_info(image))
     return pixels
 
 
 def load_edited_image(source: Blob) -> Picture:
     """Like `load_image`, for editing an image; warns about what is lost."""
     with opened_image(source) as image:
-        losses.tell_of_bits(image)
-        losses.tell_of_colors(image)
-        losses.tell_of_fields(image)
+        losses.warn_lost_depth(image)
+        losses.warn_lost_colors(image)
+        losses.warn_lost_fields(image)
     return load_image(source)
 
 
 def load_placed_image(source: Blob, scale_to: int | None = None) -> Picture:
     """Like `load_image`, for an image placed in another; warns about lost colours."""
     with opened_image(source) as image:
-        losses.tell_of_colors(image)
+        losses.warn_lost_colors(image)
     return load_image(source, scale_to)
 
 
@@ -207,7 +207,7 @@ def load_deep_image(source: Blob, scale_to: int | None = None) -> Picture | Deep
         colors, grey = deep.has_deep_colors(image), image.mode.startswith("I;16")
         if colors or grey:
             turn = _ORIENTATIONS.get(orientation_of(image))
-            info = lasting_info(image)
+            info = preserved_info(image)
             if profile := profile_of(image):
                 info["icc_profile"] = profile
                 if exif := info.get("exif"):
@@ -219,12 +219,12 @@ def load_deep_image(source: Blob, scale_to: int | None = None) -> Picture | Deep
                     pixels = None if "transparency" in image.info else deep.deep_grey(image)
                 turn = _ORIENTATIONS.get(orientation_of(image))  # Pillow may have turned it
             if pixels is not None:
-                losses.tell_of_fields(image)
+                losses.warn_lost_fields(image)
                 found = DeepImage.of(pixels, info)
                 return found if turn is None else found.transpose(Image.Transpose[turn])
             print(f"{label_of(source)} is read with 8 of its 16 bits per channel", file=sys.stderr)
-        losses.tell_of_colors(image)
-        losses.tell_of_fields(image)
+        losses.warn_lost_colors(image)
+        losses.warn_lost_fields(image)
     return load_image(source, scale_to)
 
 
@@ -295,7 +295,7 @@ def _content(file: BinaryIO) -> str:
     return f"it is empty, {size} bytes" if not head else f"{size_text(size)} that begin with {head!r}"
 
 
-def is_picture(value: object) -> bool:
+def is_image_value(value: object) -> bool:
     """True if `store_image` accepts the value.
 
     Imports neither Pillow nor numpy: without them loaded it cannot be one.
@@ -311,7 +311,7 @@ def is_picture(value: object) -> bool:
 def picture_of(value: Any) -> Picture:
     """A Pillow image, or a uint8 array of shape (h, w), (h, w, 3) or (h, w, 4), as an image in mode L, RGB or RGBA."""
     if isinstance(value, Image.Image):
-        picture, info = _eight_bits(value, f"a Pillow image of mode {value.mode}"), lasting_info(value)
+        picture, info = _eight_bits(value, f"a Pillow image of mode {value.mode}"), preserved_info(value)
         if any(info.get(name) != picture.info.get(name) for name in ("exif", "xmp")):
             picture = picture.copy()
             picture.info = dict(info)

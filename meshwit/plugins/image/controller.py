@@ -43,7 +43,7 @@ from meshwit.plugins.image.deep import DeepImage
 from meshwit.plugins.image.filters import apply_filter, with_contrast
 from meshwit.plugins.image.keywords import without_position
 from meshwit.plugins.image.making import joined, overlaid, padded, picture_of
-from meshwit.plugins.image.metadata import only_dots, upright_size, without_gps
+from meshwit.plugins.image.metadata import keep_only_dpi, upright_size, without_gps
 from meshwit.plugins.image.photo_facts import photo_facts
 from meshwit.plugins.image.placing import middle_part
 from meshwit.plugins.image.sheet import contact_sheet, write_text
@@ -113,7 +113,7 @@ class Images(Controller):
     def Open(self, context: Context, path: String) -> Image:
         """The image in a file on the leading device, unchanged; the file must be in an allowed folder."""
         file = existing_file(context, path)
-        dates.tell_of_sidecar(file, path)
+        dates.warn_about_sidecar(file, path)
         with file.open("rb") as content:
             media_type = identify(content, str(file))
         return context.blobs.put_file(file, media_type, path)
@@ -161,7 +161,7 @@ class Images(Controller):
         so that the two stay together.
         """
         file = existing_file(context, path)
-        dates.tell_of_sidecar(file, path)
+        dates.warn_about_sidecar(file, path)
         return dates.when_taken(dates.photo_of(file))
 
     @activity(work=_bytes_of)
@@ -248,7 +248,7 @@ class Images(Controller):
         """
         if not 1 <= dots <= _DOTS_MAX:
             raise ValueError(f"dots per inch must be from 1 to {_DOTS_MAX:,}, got {dots:g}")
-        return relabelling.relabelled(context, image, dots)
+        return relabelling.update_metadata(context, image, dots)
 
     @activity(work=_bytes_of)
     def WithMetadata(self, context: Context, image: Image, facts: Map) -> Image:
@@ -260,17 +260,17 @@ class Images(Controller):
         `City` and `Location` also remove IPTC's locations shown and created.
         """
         written = written_facts.WrittenFacts(facts)
-        return relabelling.relabelled(context, image, exif=written.in_exif, xmp=written.in_xmp)
+        return relabelling.update_metadata(context, image, exif=written.in_exif, xmp=written.in_xmp)
 
     @activity(work=_bytes_of)
     def WithoutGps(self, context: Context, image: Image) -> Image:
         """The image without its GPS position. Place names in captions and other fields are kept."""
-        return relabelling.relabelled(context, image, exif=without_gps, xmp=without_position)
+        return relabelling.update_metadata(context, image, exif=without_gps, xmp=without_position)
 
     @activity(work=_bytes_of)
     def WithoutMetadata(self, context: Context, image: Image) -> Image:
         """The image without date, place, camera, author, copyright, keywords and all other XMP, such as a 360° mark."""
-        return relabelling.relabelled(context, image, is_bare=True, exif=only_dots, xmp=lambda _: b"")
+        return relabelling.update_metadata(context, image, is_bare=True, exif=keep_only_dpi, xmp=lambda _: b"")
 
     @activity(work=_bytes_of)
     def Convert(self, context: Context, image: Image, format: String, quality: Int | None = None) -> Image:
@@ -429,7 +429,7 @@ class Images(Controller):
             raise ValueError(f'"{path}" does not have the extension of a writable image format: {", ".join(_FORMATS)}')
         is_ready = image.media_type == MEDIA_TYPES[kind] and quality is None
         content = image if is_ready else encode_image(_loaded_for(kind, image), kind, quality)
-        save(context, path, content, lambda file, was: originals.spare_photo(file, path, image, was))
+        save(context, path, content, lambda file, was: originals.preserve_photo(file, path, image, was))
 
 
 def _size(image: BlobHandle) -> tuple[int, int]:

@@ -9,17 +9,17 @@ from meshwit.plugins.image.keywords import credits_in_xmp, generated_in_xmp, ter
 from meshwit.plugins.image.metadata import (
     common_info,
     credits_in_exif,
-    has_only_dots,
+    has_only_dpi,
     printed_dots,
     with_credit,
-    with_dots,
+    with_dpi,
 )
 
 if TYPE_CHECKING:
     from meshwit.plugins.image.coding import Picture
 
 PictureInfo: TypeAlias = Mapping[Any, Any]
-"""`exif` and `xmp`, as returned by `lasting_info`."""
+"""`exif` and `xmp`, as returned by `preserved_info`."""
 _PLAIN_COLORS_MAX: Final = 4096
 _NAMED_MAX: Final = 4
 _FRAMED_PART: Final = 0.1
@@ -59,7 +59,7 @@ def _printed_dots(info: PictureInfo) -> float:
 
 def _is_photo(info: PictureInfo) -> bool:
     """False for a template or a strip, which has no more than the date of its export and its resolution."""
-    return not has_only_dots(info.get("exif", b"")) or bool(credit_of(info))
+    return not has_only_dpi(info.get("exif", b"")) or bool(credit_of(info))
 
 
 def joined_info(parts: Sequence[PictureInfo]) -> dict[Any, bytes]:
@@ -69,7 +69,7 @@ def joined_info(parts: Sequence[PictureInfo]) -> dict[Any, bytes]:
     for kind, kept in _credits_by_kind(info).items():  # one photo has it in EXIF, another in XMP
         if not kept and credits[0][kind] and all(each[kind] == credits[0][kind] for each in credits):
             info["exif"] = with_credit(info.get("exif", b""), kind, credits[0][kind])
-    tell_of_lost_credit(parts, info, "its images differ in that")
+    warn_lost_credit(parts, info, "its images differ in that")
     if not _printed_dots(info) and any(map(_printed_dots, parts)):
         print("the result has no dpi, since its images differ in them: `Image.WithDpi` sets its size in print")
     return info
@@ -81,14 +81,14 @@ def overlaid_info(ground: Picture, front: Picture, front_area: float) -> dict[An
     is_frame = is_large and not _is_photo(ground.info) and bool(front.info) and _is_plain(ground)
     info = front.info if is_frame else ground.info
     if is_frame and (dots := _printed_dots(ground.info)):
-        info = {**info, "exif": with_dots(info.get("exif", b""), dots)}
+        info = {**info, "exif": with_dpi(info.get("exif", b""), dots)}
     if _printed_dots(front.info) and not _printed_dots(info) and not _is_photo(info) and _is_plain(ground):
         print("the result has no dpi, since the image below has none: `Image.WithDpi` sets its size in print")
-    tell_of_lost_credit([front.info], info, "it has the metadata of the image below")
+    warn_lost_credit([front.info], info, "it has the metadata of the image below")
     return info
 
 
-def tell_of_lost_credit(parts: Sequence[PictureInfo], result: PictureInfo, why: str) -> None:
+def warn_lost_credit(parts: Sequence[PictureInfo], result: PictureInfo, why: str) -> None:
     """Warn about credits, terms of use and marks that the parts have and the result lacks."""
     given = [*map(_notices, parts)]
     for what, kept in _notices(result).items():

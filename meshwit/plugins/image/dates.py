@@ -12,7 +12,7 @@ from meshwit.plugins.image.coding import label_of, opened_image
 from meshwit.plugins.image.keywords import dates_in_xmp
 from meshwit.plugins.image.metadata import taken_at
 from meshwit.plugins.owned_files import media_type_of, sidecar_of
-from meshwit.plugins.video.decoding import filmed_at
+from meshwit.plugins.video.decoding import recorded_at
 
 _WITH_SIDECARS: Final = (
     "", ".cr2", ".cr3", ".nef", ".arw", ".dng", ".raf", ".orf", ".rw2", ".pef", ".jpg", ".jpeg", ".heic", ".tif",
@@ -24,7 +24,7 @@ _YEAR_OR_MONTH: Final = re.compile(r"\d{4}(?:-\d\d)?")
 def when_taken(source: Blob | Path) -> datetime:
     """The time by the clock of the camera, else that of the last edit. Raises ValueError."""
     if isinstance(source, Path) and media_type_of(source.name).startswith("video/"):
-        found = filmed_at(source)
+        found = recorded_at(source)
     else:
         with opened_image(source) as image:
             found = taken_at(image)
@@ -48,7 +48,7 @@ def photo_of(file: Path) -> Path:
     return next((each for each in beside if each.is_file() and not each.is_symlink()), file)
 
 
-def tell_of_sidecar(file: Path, path: str) -> None:
+def warn_about_sidecar(file: Path, path: str) -> None:
     """Warn that a photo has keywords, ratings or a corrected date in a sidecar file."""
     if name := sidecar_of(file):
         print(f'"{name}" beside "{path}" is not read: have its program write the metadata into the photo')

@@ -51,7 +51,7 @@ def apply_filter(image: Picture, name: str) -> Picture:
         return change(image)
     alpha = image.getchannel("A")
     of_visible = _OF_VISIBLE.get(name.lower())
-    colors = _continued(image)
+    colors = _extend_edge_colors(image)
     changed = (change(colors) if of_visible is None else of_visible(colors, alpha)).convert("RGB")
     changed.putalpha(alpha)
     return changed
@@ -67,7 +67,7 @@ def with_contrast(image: Picture, factor: float) -> Picture:
     return enhancer.enhance(factor)
 
 
-def _continued(image: Picture) -> Picture:
+def _extend_edge_colors(image: Picture) -> Picture:
     """Fill a cut-out's invisible pixels with neighbouring colours, so that they do not bleed into its edge."""
     around = image.convert("RGBa").filter(ImageFilter.BoxBlur(3 * _blur_radius(image))).convert("RGBA")
     return Image.composite(image, around, image.getchannel("A").point(lambda value: 255 * bool(value))).convert("RGB")

@@ -43,14 +43,14 @@ def font_for(text: str, size: int, given: bytes = b"") -> Font:
             own: Font = ImageFont.truetype(io.BytesIO(given), size)
         except OSError:
             raise ValueError("the font is not a TrueType or OpenType file") from None
-        if lacking := _lacking(text, own):
+        if lacking := _missing_glyphs(text, own):
             raise ValueError(f"the font has no {lacking}")
         return own
     best: Font = ImageFont.load_default(size)
-    lacking = _lacking(text, best)
+    lacking = _missing_glyphs(text, best)
     for name in USUAL:
         found = _installed(name, size) if lacking else None
-        if found is not None and len(missing := _lacking(text, found)) < len(lacking):
+        if found is not None and len(missing := _missing_glyphs(text, found)) < len(lacking):
             best, lacking = found, missing
     if lacking:
         print(f'no standard font on this device has {lacking}: pass another, font: Files.Read("name.ttf")')
@@ -65,7 +65,7 @@ def _installed(name: str, size: int) -> Font | None:
         return None
 
 
-def _lacking(text: str, font: Font) -> str:
+def _missing_glyphs(text: str, font: Font) -> str:
     """The letters that the font lacks; empty if it has all."""
     box = _shape(_LACKING, font)
     return "".join(each for each in dict.fromkeys(text) if each.isprintable() and _shape(each, font) == box)

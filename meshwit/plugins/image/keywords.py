@@ -123,12 +123,12 @@ _DAY, _TIME = (2, 55), (2, 60)
 _ANY_LANGUAGE: Final = {"{http://www.w3.org/XML/1998/namespace}lang": "x-default"}
 
 
-def lasting_xmp(image: Image.Image) -> bytes:
+def preserved_xmp(image: Image.Image) -> bytes:
     """The XMP to preserve in an edited photo; empty if missing or corrupt."""
-    return _lasting(image)[0]
+    return _build_packet(image)[0]
 
 
-def _lasting(image: Image.Image) -> tuple[bytes, list[str]]:
+def _build_packet(image: Image.Image) -> tuple[bytes, list[str]]:
     """The packet, and the names of the longest fields, dropped to make it fit."""
     made = _empty_description()
     for description in _descriptions(image):
@@ -150,7 +150,7 @@ def _lasting(image: Image.Image) -> tuple[bytes, list[str]]:
 
 
 def with_panorama(packet: bytes, image: Image.Image) -> bytes:
-    """The result of `lasting_xmp` for the very same pixels."""
+    """The result of `preserved_xmp` for the very same pixels."""
     if not (fields := _panorama(image)):
         return packet
     made = next(iter(_parsed(packet)), _empty_description())
@@ -174,7 +174,7 @@ def _empty_description() -> ElementTree.Element:
 
 
 def without_position(packet: bytes) -> bytes:
-    """The result of `lasting_xmp` without coordinates, also those within fields of IPTC."""
+    """The result of `preserved_xmp` without coordinates, also those within fields of IPTC."""
     descriptions = _parsed(packet)
     for each in [part for made in descriptions for part in made.iter()]:
         each.attrib = {name: text for name, text in each.attrib.items() if not name.startswith(_POSITION)}
@@ -183,7 +183,7 @@ def without_position(packet: bytes) -> bytes:
 
 
 def with_fields(packet: bytes, texts: Mapping[str, Sequence[str]]) -> bytes:
-    """The result of `lasting_xmp` with these fields; one without texts is removed. Raises ValueError."""
+    """The result of `preserved_xmp` with these fields; one without texts is removed. Raises ValueError."""
     made, kept = _empty_description(), dict(_fields(_parsed(packet)))
     for short, given in texts.items():
         prefix, form = _WRITTEN[short]
@@ -197,7 +197,7 @@ def with_fields(packet: bytes, texts: Mapping[str, Sequence[str]]) -> bytes:
 
 
 def common_xmp(packets: Sequence[bytes]) -> bytes:
-    """XMP with the fields common to all these `lasting_xmp` packets."""
+    """XMP with the fields common to all these `preserved_xmp` packets."""
     made = _empty_description()
     fields = [dict(_fields(_parsed(packet))) for packet in dict.fromkeys(packets)]
     made.extend(
@@ -218,13 +218,13 @@ def texts_in_xmp(packet: bytes) -> dict[str, list[str]]:
 
 
 def credits_in_xmp(packet: bytes) -> dict[str, str]:
-    """`Copyright` and `Author` in the result of `lasting_xmp`; each may be empty."""
+    """`Copyright` and `Author` in the result of `preserved_xmp`; each may be empty."""
     texts = texts_in_xmp(packet)
     return {"Copyright": "".join(texts.get("rights", [])[:1]), "Author": "; ".join(texts.get("creator", []))}
 
 
 def terms_in_xmp(packet: bytes) -> list[str]:
-    """The terms of use and the instructions in the result of `lasting_xmp`."""
+    """The terms of use and the instructions in the result of `preserved_xmp`."""
     fields = dict(_fields(_parsed(packet)))
     return [*filter(None, (" ".join(_words(fields[name])) for name in _TERMS if name in fields))]
 
@@ -236,8 +236,8 @@ def generated_in_xmp(packet: bytes) -> list[str]:
     return [kind for kind in kinds if kind.casefold().endswith(("algorithmicmedia", "synthetic"))]
 
 
-def passing_fields(image: Any) -> list[str]:
-    """Names of user-entered fields that `lasting_xmp` drops."""
+def dropped_fields(image: Any) -> list[str]:
+    """Names of user-entered fields that `preserved_xmp` drops."""
     try:
         given = IptcImagePlugin.getiptcinfo(image) or {}
     except Exception:
@@ -253,10 +253,10 @@ def passing_fields(image: Any) -> list[str]:
     comment = image.info.get("comment") or image.info.get("Comment") or ""
     comment = _text(comment) if isinstance(comment, bytes) else str(comment)
     names += ["comment"] * bool(comment.strip() and not _OF_ENCODERS.search(comment))
-    return names + [f"{name} (too long)" for name in _lasting(image)[1][-3:]]
+    return names + [f"{name} (too long)" for name in _build_packet(image)[1][-3:]]
 
 
-def has_open_edits(image: Image.Image) -> bool:
+def has_unapplied_edits(image: Image.Image) -> bool:
     """True if Lightroom or Camera Raw has noted edits in a file, and not applied them to its pixels."""
     flags = {name.removeprefix(_RAW) for name, text in _plain_fields(image, _RAW).items() if text.lower() == "true"}
     return "AlreadyApplied" not in flags and not flags.isdisjoint(("HasSettings", "HasCrop"))

@@ -5,20 +5,20 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from meshwit.plugins.image.deep import has_deep_colors, has_further_channels
-from meshwit.plugins.image.keywords import has_open_edits, passing_fields
+from meshwit.plugins.image.keywords import dropped_fields, has_unapplied_edits
 from meshwit.plugins.image.profiles import print_space_of
 
 if TYPE_CHECKING:
     from PIL import Image
 
 
-def tell_of_bits(image: Image.Image) -> None:
+def warn_lost_depth(image: Image.Image) -> None:
     """Warn if the image has more than 8 bits per channel."""
     if has_deep_colors(image) or image.mode.startswith("I;16"):
         print("an image of 16 bits per channel keeps 8 of them")
 
 
-def tell_of_colors(image: Image.Image) -> None:
+def warn_lost_colors(image: Image.Image) -> None:
     """Warn if the image uses print colours or an intentionally wider gamut than sRGB."""
     if image.mode == "CMYK":
         print("an image in CMYK is converted to sRGB")
@@ -26,10 +26,10 @@ def tell_of_colors(image: Image.Image) -> None:
         print(f"an image in {name} is converted to sRGB, which lacks its strongest colours")
 
 
-def tell_of_fields(image: Image.Image, kept: str = "") -> None:
+def warn_lost_fields(image: Image.Image, kept: str = "") -> None:
     """Warn about user-entered metadata that is dropped."""
-    if has_open_edits(image):
+    if has_unapplied_edits(image):
         print("an image has edits from Lightroom or Camera Raw, which are neither applied nor kept: export it there")
-    passing = [name for name in passing_fields(image) if name != kept]
+    passing = [name for name in dropped_fields(image) if name != kept]
     if names := passing + ["further channels"] * has_further_channels(image):
         print(f"a changed image lacks this metadata of its original: {', '.join(names)}")

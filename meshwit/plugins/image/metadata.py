@@ -13,7 +13,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from meshwit.lazy import lazy_module
-from meshwit.plugins.image.keywords import common_xmp, dates_in_xmp, lasting_xmp
+from meshwit.plugins.image.keywords import common_xmp, dates_in_xmp, preserved_xmp
 
 if TYPE_CHECKING:
     from email import utils as mail
@@ -50,13 +50,13 @@ _XMP, _BYTES = 700, 1
 _KIND, _REDUCED, _PARTS, _DNG_VERSION = 254, 1, 330, 50706
 
 
-def lasting_info(image: Image.Image) -> dict[Any, bytes]:
+def preserved_info(image: Image.Image) -> dict[Any, bytes]:
     """The `info` to preserve in an edited photo: `exif` and `xmp`, if present."""
-    found = {"exif": lasting_exif(image), "xmp": lasting_xmp(image)}
+    found = {"exif": preserved_exif(image), "xmp": preserved_xmp(image)}
     return {name: data for name, data in found.items() if data}
 
 
-def lasting_exif(image: Image.Image) -> bytes:
+def preserved_exif(image: Image.Image) -> bytes:
     """The EXIF to preserve in an edited photo; empty if missing or corrupt."""
     try:
         found = image.getexif()
@@ -100,19 +100,19 @@ def common_info(infos: Sequence[Mapping[Any, Any]]) -> dict[Any, bytes]:
 
 
 def credits_in_exif(exif: bytes) -> dict[str, str]:
-    """`Copyright` and `Author` in the result of `lasting_exif`; each may be empty."""
+    """`Copyright` and `Author` in the result of `preserved_exif`; each may be empty."""
     found = Image.Exif()
     found.load(exif)
     return {name: text_of_tag(found.get(_PNG_TEXTS[name], "")) for name in ("Copyright", "Author")}
 
 
 def with_credit(exif: bytes, kind: str, text: str) -> bytes:
-    """The result of `lasting_exif` with the copyright or author set."""
+    """The result of `preserved_exif` with the copyright or author set."""
     return _with_tags(exif, {_PNG_TEXTS[kind]: text.encode()}, parts=(_EXIF, _GPS))
 
 
 def with_texts(exif: bytes, texts: Mapping[int, str]) -> bytes:
-    """The result of `lasting_exif` with these tags; an empty text removes one. Raises ValueError."""
+    """The result of `preserved_exif` with these tags; an empty text removes one. Raises ValueError."""
     made = _with_tags(exif, {tag: text.encode() or None for tag, text in texts.items()}, parts=(_EXIF, _GPS))
     if not made and any(texts.values()):
         raise ValueError(f"the metadata is too long: a photo holds {EXIF_BYTES_MAX:,} bytes of EXIF")
@@ -146,7 +146,7 @@ def new_exif(taken: datetime | None, artist: str, copyright: str, place: tuple[f
 
 
 def without_gps(exif: bytes) -> bytes:
-    """The result of `lasting_exif` without a position."""
+    """The result of `preserved_exif` without a position."""
     return _with_tags(exif, {}, parts=(_EXIF,))
 
 
@@ -156,26 +156,26 @@ def printed_dots(exif: bytes) -> tuple[float, float] | None:
     return None if dots is None or round(dots[0]) in _USUAL_DOTS else dots
 
 
-def only_dots(exif: bytes) -> bytes:
-    """Reduce the result of `lasting_exif` to its DPI; empty for screen defaults."""
+def keep_only_dpi(exif: bytes) -> bytes:
+    """Reduce the result of `preserved_exif` to its DPI; empty for screen defaults."""
     dots = printed_dots(exif)
     return b"" if dots is None else _with_tags(b"", {_ACROSS: dots[0], _DOWN: dots[1], _UNIT: _INCH}, ())
 
 
-def has_only_dots(exif: bytes) -> bool:
-    """True if the result of `lasting_exif` holds only the DPI."""
+def has_only_dpi(exif: bytes) -> bool:
+    """True if the result of `preserved_exif` holds only the DPI."""
     found = Image.Exif()
     found.load(exif)
     return set(found) <= {_ACROSS, _DOWN, _UNIT, _PROCESSED_BY}
 
 
-def with_dots(exif: bytes, dots: float) -> bytes:
-    """The result of `lasting_exif` with the given DPI."""
+def with_dpi(exif: bytes, dots: float) -> bytes:
+    """The result of `preserved_exif` with the given DPI."""
     return _with_tags(exif, {_ACROSS: dots, _DOWN: dots, _UNIT: _INCH}, parts=(_EXIF, _GPS))
 
 
 def for_same_pixels(exif: bytes, image: Image.Image, *, are_upright: bool = False) -> bytes:
-    """The result of `lasting_exif` for pixels with the colours of an opened image, and with its orientation."""
+    """The result of `preserved_exif` for pixels with the colours of an opened image, and with its orientation."""
     tags = {} if are_upright or (orientation := orientation_of(image)) == 1 else {ORIENTATION: orientation}
     colors: dict[int, Any] = {}
     with suppress(Exception):  # the image is usable even with damaged metadata

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Final
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import Picture, opened_image
-from meshwit.plugins.image.metadata import is_original, lasting_exif, taken_at
-from meshwit.plugins.owned_files import spare_camera_file
+from meshwit.plugins.image.metadata import is_original, preserved_exif, taken_at
+from meshwit.plugins.owned_files import preserve_camera_file
 from meshwit.plugins.saved_files import Replaced
 
 if TYPE_CHECKING:
@@ -23,7 +23,7 @@ _ALIKE_FROM: Final = 0.8
 """Threshold for the brightness correlation of two thumbnails. Resizing, recolouring and watermarks stay above it."""
 
 
-def spare_photo(file: Path, path: str, image: Blob, was: Replaced, *, keeps: bool = True) -> bool:
+def preserve_photo(file: Path, path: str, image: Blob, was: Replaced, *, keeps: bool = True) -> bool:
     """Handle a photo that is about to be replaced; see `owned_files.Spare`.
 
     Args:
@@ -37,7 +37,7 @@ def spare_photo(file: Path, path: str, image: Blob, was: Replaced, *, keeps: boo
             taken, is_of_camera = taken_at(there), is_original(there, is_result=was is Replaced.RESULT)
             if is_of_camera:
                 is_other = taken_at(new) not in (None, taken) or (
-                    lasting_exif(there) != lasting_exif(new) and not _look_alike(there, new)
+                    preserved_exif(there) != preserved_exif(new) and not _look_alike(there, new)
                 )
             elif taken and taken != taken_at(new):
                 moment = taken.isoformat(" ", "milliseconds" if taken.microsecond else "seconds")
@@ -47,7 +47,7 @@ def spare_photo(file: Path, path: str, image: Blob, was: Replaced, *, keeps: boo
     except (ValueError, OSError):
         return False
     if is_of_camera:
-        spare_camera_file(file, path, "photo", is_other=is_other, keeps=keeps)
+        preserve_camera_file(file, path, "photo", is_other=is_other, keeps=keeps)
     return is_of_camera
 
 

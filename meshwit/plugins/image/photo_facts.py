@@ -7,8 +7,8 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from meshwit.lazy import lazy_module
-from meshwit.plugins.image.keywords import lasting_xmp, texts_in_xmp
-from meshwit.plugins.image.metadata import lasting_exif, text_of_tag
+from meshwit.plugins.image.keywords import preserved_xmp, texts_in_xmp
+from meshwit.plugins.image.metadata import preserved_exif, text_of_tag
 from meshwit.plugins.owned_files import composed
 
 if TYPE_CHECKING:
@@ -41,9 +41,9 @@ LEVELS: Final = {"hierarchicalSubject": "|", "TagsList": "/", "LastKeywordXMP": 
 def photo_facts(image: Image.Image) -> dict[str, Any]:
     """The result of `Image.Metadata`."""
     exif = Image.Exif()
-    exif.load(lasting_exif(image))
+    exif.load(preserved_exif(image))
     tags: dict[Any, Any] = {**exif.get_ifd(_EXIF), **exif}
-    fields = texts_in_xmp(lasting_xmp(image))
+    fields = texts_in_xmp(preserved_xmp(image))
     facts: dict[str, Any] = {name: text_of_tag(tags.get(tag, "")) for name, tag in _OF_CAMERA.items()}
     facts |= {name: facts[name] or "".join(fields.get(field, ())) for name, field in _OF_MAKER.items()}
     facts |= {name: _number(tags.get(tag)) for name, tag in _MEASURES.items()}

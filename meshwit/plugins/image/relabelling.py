@@ -11,10 +11,10 @@ from meshwit.plugins.image import jpeg_segments, losses
 from meshwit.plugins.image.coding import MEDIA_TYPES, Picture, load_deep_image, opened_image
 from meshwit.plugins.image.deep import DeepImage
 from meshwit.plugins.image.keywords import PANORAMA, with_panorama
-from meshwit.plugins.image.metadata import for_same_pixels, lasting_info, with_dots
+from meshwit.plugins.image.metadata import for_same_pixels, preserved_info, with_dpi
 
 
-def relabelled(
+def update_metadata(
     context: Context,
     source: Blob,
     dots: float | None = None,
@@ -28,7 +28,7 @@ def relabelled(
         is_bare: fields are removed on purpose, so do not warn about those a JPEG loses.
     """
     if dots is not None:
-        changes["exif"] = partial(with_dots, dots=dots)
+        changes["exif"] = partial(with_dpi, dots=dots)
 
     def changed(info: dict[str, bytes]) -> dict[str, bytes]:
         made = {name: change(info.get(name, b"")) for name, change in changes.items()}
@@ -36,9 +36,9 @@ def relabelled(
 
     with opened_image(source) as image:
         if image.format in ("JPEG", "MPO"):
-            info = changed(lasting_info(image))
+            info = changed(preserved_info(image))
             if not is_bare:
-                losses.tell_of_fields(image, kept=PANORAMA)
+                losses.warn_lost_fields(image, kept=PANORAMA)
                 info["xmp"] = with_panorama(info.get("xmp", b""), image)
             info["exif"] = for_same_pixels(info.get("exif", b""), image)
             info["icc_profile"] = image.info.get("icc_profile") or b""

@@ -23,7 +23,7 @@ _PLANES: Final = 284
 _SWITCH: Final = threading.Lock()
 
 
-def with_its_planes(opened: Callable[[], Image.Image]) -> Image.Image:
+def open_planar(opened: Callable[[], Image.Image]) -> Image.Image:
     """Open an image with the given function, reopening a planar TIFF with libtiff. Raises Pillow's errors."""
     with suppress(PIL.UnidentifiedImageError):
         image = opened()

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 from meshwit.blob import Blob as BlobHandle
 from meshwit.lang.types import ScriptType
 from meshwit.plugins.annotations import Script
-from meshwit.plugins.image.coding import is_picture, put_image_bytes, store_image
+from meshwit.plugins.image.coding import is_image_value, put_image_bytes, store_image
 from meshwit.plugins.variables.simple import BlobType
 
 Image = Annotated[Any, Script("Image")]
@@ -34,7 +34,7 @@ class ImageType(BlobType):
             return self.coerce(value)
         if isinstance(value, (bytes, bytearray, memoryview)):
             return put_image_bytes(value, blobs)
-        if is_picture(value):
+        if is_image_value(value):
             return store_image(value, blobs)
         return self.coerce(value)
 

@@ -45,12 +45,12 @@ class WrittenFacts:
         self._texts = {_PLACES[name.capitalize()]: _texts_of(name.capitalize(), fact) for name, fact in facts.items()}
 
     def in_exif(self, exif: bytes) -> bytes:
-        """Apply the fields to the result of `lasting_exif`."""
+        """Apply the fields to the result of `preserved_exif`."""
         written = {places.tag: "; ".join(texts) for places, texts in self._texts.items() if places.tag}
         return with_texts(exif, written | {tag: "" for places in self._texts for tag in places.others})
 
     def in_xmp(self, packet: bytes) -> bytes:
-        """Apply the fields to the result of `lasting_xmp`. Retained keywords keep their hierarchy, as in
+        """Apply the fields to the result of `preserved_xmp`. Retained keywords keep their hierarchy, as in
         `Dogs|Terrier`."""
         fields = {places.field: texts for places, texts in self._texts.items()}
         if "subject" in fields:

@@ -129,7 +129,7 @@ def divided(value: Value, divisor: float) -> Value:
     return _on_values(value, lambda numbers: numbers / float(divisor))
 
 
-def multiplied_values(left: Floats, right: Floats) -> Floats:
+def multiply_elementwise(left: Floats, right: Floats) -> Floats:
     """The elementwise product. Raises ValueError if the shapes differ."""
     if left.shape != right.shape:
         raise ValueError(f"{named(left)} and {named(right)} have no element-wise product: their shapes differ")
@@ -148,7 +148,7 @@ def solution(matrix: Floats, right: Floats) -> Floats:
         raise ValueError(f"{named(matrix)} has no inverse: it needs as many rows as columns")
     _check_equations(matrix, right)
     # Equations with known solutions show how many digits are lost, at a small part of the cost of a condition number.
-    known = np.random.default_rng(0).uniform(1, 2, (len(matrix), _PROBES)) / _units(matrix)[:, None]
+    known = np.random.default_rng(0).uniform(1, 2, (len(matrix), _PROBES)) / _column_scales(matrix)[:, None]
     try:
         with np.errstate(all="ignore"):
             found = np.linalg.solve(matrix, np.column_stack([matrix @ known, right]))
@@ -164,14 +164,14 @@ def fit(matrix: Floats, right: Floats) -> Floats:
     _check_equations(matrix, right)
     if not (np.isfinite(matrix).all() and np.isfinite(right).all()):
         raise ValueError("NaN and infinite numbers cannot be fitted: leave out their rows")
-    units = _units(matrix)
+    units = _column_scales(matrix)
     found, _, rank, _ = np.linalg.lstsq(matrix / units, right, rcond=None)
     if rank < len(units):
         print(f"a column of {named(matrix)} depends linearly on the others, so other coefficients fit as well as these")
     return np.asarray(found / units, np.float64)
 
 
-def _units(matrix: Floats) -> Floats:
+def _column_scales(matrix: Floats) -> Floats:
     """The largest magnitude in each column, or 1, so that columns in euros and in millions weigh the same."""
     largest = np.abs(matrix).max(axis=0, initial=0)
     return np.where(largest > np.finfo(float).tiny, largest, 1.0)

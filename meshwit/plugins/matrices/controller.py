@@ -296,7 +296,7 @@ class Matrices(Controller):
     @forms("Matrix, Matrix -> Matrix", "Vector, Vector -> Vector")
     def MultiplyValues(self, left: Floats, right: Floats) -> Floats:
         """The elementwise product of two matrices or vectors of the same shape."""
-        return arithmetic.multiplied_values(left, right)
+        return arithmetic.multiply_elementwise(left, right)
 
     @activity(work=arithmetic.inverse_work)
     def Inverse(self, matrix: Matrix) -> Matrix:

@@ -103,7 +103,7 @@ class SparseVector:
     def as_row(self) -> Any:
         """The vector as scipy's `csr_array` of one row, which shares the arrays: only for reading."""
         ends = np.array([0, len(self.indices)], self.indices.dtype)
-        return _marked(sp.csr_array((self.values, self.indices, ends), shape=(1, self.length)))
+        return _mark_sorted(sp.csr_array((self.values, self.indices, ends), shape=(1, self.length)))
 
     def as_column(self) -> Any:
         """The vector as scipy's `csc_array` of one column, which shares the arrays: only for reading."""
@@ -198,7 +198,7 @@ class SparseMatrix:
     def csr(self) -> Any:
         """The matrix as scipy's `csr_array`, which shares the arrays: only for reading."""
         made = sp.csr_array((self.data, self.indices, self.indptr), shape=(self.rows, self.columns))
-        return _marked(made)
+        return _mark_sorted(made)
 
     @property
     def shape(self) -> tuple[int, int]:
@@ -261,7 +261,7 @@ def _listed(shown: list[str], count: int) -> str:
     return f", {count} not zero: " + ", ".join(shown) + (", …" if count > len(shown) else "")
 
 
-def _marked(made: Any) -> Any:
+def _mark_sorted(made: Any) -> Any:
     """Tells scipy that the indices are sorted. Otherwise it would sort in place, and the arrays may be read-only."""
     made.has_sorted_indices = True
     made.has_canonical_format = True

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from meshwit.plugins.programs.open_program import ProgramEndedError, how_it_ended
+from meshwit.plugins.programs.open_program import ProgramEndedError, describe_exit_code
 from meshwit.plugins.programs.places import command_of
 
 _COMPLAINT_CHARS: Final = 2_000
@@ -36,7 +36,7 @@ def run_program(command: Sequence[str | Path], folder: Path, given: str | bytes 
         raise ProgramEndedError(f"{name} failed to start: {reason.strerror or reason}") from None
     if ended.returncode:
         said = (ended.stderr.strip() or ended.stdout.strip()).decode("utf-8", "replace")[-_COMPLAINT_CHARS:]
-        raise ProgramEndedError(f"{name} ended {how_it_ended(ended.returncode)}" + (f": {said}" if said else ""))
+        raise ProgramEndedError(f"{name} ended {describe_exit_code(ended.returncode)}" + (f": {said}" if said else ""))
     try:
         return ended.stdout.decode()
     except UnicodeDecodeError:

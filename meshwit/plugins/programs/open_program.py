@@ -95,10 +95,10 @@ class OpenProgram:
         code = self._process.wait()
         self._printed.seek(max(0, self._printed.seek(0, os.SEEK_END) - _COMPLAINT_BYTES))
         said = (chatter + self._printed.read()).replace(b"\0", b"").decode("utf-8", "replace").strip()
-        raise ProgramEndedError(f"{self.name} ended {how_it_ended(code)}" + (f": {said}" if said else ""))
+        raise ProgramEndedError(f"{self.name} ended {describe_exit_code(code)}" + (f": {said}" if said else ""))
 
 
-def how_it_ended(code: int) -> str:
+def describe_exit_code(code: int) -> str:
     """Describe an exit code."""
     if code >= 0:
         return f"with code {code}"

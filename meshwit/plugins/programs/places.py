@@ -23,7 +23,7 @@ _STEAM: Final = {
 }
 
 
-class ProgramPlaces(NamedTuple):
+class ProgramLocations(NamedTuple):
     """Where a program may be installed.
 
     Attributes:
@@ -42,7 +42,7 @@ class ProgramPlaces(NamedTuple):
     flatpak: str = ""
 
 
-def installed_commands(places: ProgramPlaces) -> list[Command]:
+def installed_commands(places: ProgramLocations) -> list[Command]:
     """Commands for a program's installed versions, without duplicate files. Does not run them."""
     named = os.environ.get(places.variable)
     if named is not None:
@@ -69,7 +69,7 @@ def installed_commands(places: ProgramPlaces) -> list[Command]:
 def command_of(name: str) -> Command | None:
     """The command for a program, if installed. A variable such as `MESHWIT_FFMPEG` overrides it."""
     variable = f"MESHWIT_{re.sub(r'[^A-Za-z0-9]', '_', name).upper()}"
-    return next(iter(installed_commands(ProgramPlaces(name, variable))), None)
+    return next(iter(installed_commands(ProgramLocations(name, variable))), None)
 
 
 def file_of(command: Command) -> Path:
@@ -92,7 +92,7 @@ def is_wrapper(command: Command) -> bool:
         return False
 
 
-def _files(places: ProgramPlaces) -> Iterator[str]:
+def _files(places: ProgramLocations) -> Iterator[str]:
     on_path = shutil.which(places.name)
     if on_path:
         yield on_path

@@ -13,8 +13,8 @@ from contextlib import suppress
 from typing import Any
 
 from meshwit.lang.time_texts import parse_span
-from meshwit.plugins.tables.column import Column, Spelling
-from meshwit.plugins.tables.column_dates import ORDERS, YEAR_FIRST, dates_of, orders_of, tell_of_borrowed_orders
+from meshwit.plugins.tables.column import Column, ValueFormat
+from meshwit.plugins.tables.column_dates import ORDERS, YEAR_FIRST, dates_of, orders_of, warn_inferred_order
 from meshwit.plugins.tables.column_notes import (
     tell_of_codes,
     tell_of_currency,
@@ -35,28 +35,28 @@ _DAY_ZERO, _LEAP_DAY = datetime.datetime(1899, 12, 31), datetime.datetime(1900, 
 _NEGATIVE_SPAN = re.compile(r"-(\d{1,5}\.)?([01]\d|2[0-3]):[0-5]\d:[0-5]\d")
 
 
-def spelling_of(decimal: str, dates: str, texts: Iterable[str] = ()) -> Spelling:
+def spelling_of(decimal: str, dates: str, texts: Iterable[str] = ()) -> ValueFormat:
     """The number and date format given by an activity's arguments. Raises ValueError."""
     if decimal not in ("", ".", ","):
         raise ValueError(f'a decimal point is "." or ",", not "{decimal}"')
     if dates and dates not in (*ORDERS, YEAR_FIRST):
         raise ValueError(f'the order of dates is "{ORDERS[0]}", "{ORDERS[1]}" or "{YEAR_FIRST}", not "{dates}"')
-    return Spelling(decimal, dates, texts=frozenset(texts))
+    return ValueFormat(decimal, dates, texts=frozenset(texts))
 
 
-def read_columns(columns: Sequence[Column], given: Spelling) -> list[Sequence[object]]:
+def read_columns(columns: Sequence[Column], given: ValueFormat) -> list[Sequence[object]]:
     """Parse all columns. Raises ValueError if a format is ambiguous."""
     points = {given.decimal} - {""} or {column.points[0] for column in columns if len(column.points) == 1}
     shown = {} if given.dates else {order: text for each in columns for order, text in orders_of(each).items()}
     read = [_read(column, given, points, set(shown) or {given.dates} - {""}) for column in columns]
-    tell_of_borrowed_orders(columns, read, shown.values())
+    warn_inferred_order(columns, read, shown.values())
     converted = (column for column, cells in zip(columns, read, strict=True) if cells is not column.cells)
     for sign in sorted({sign for column in converted for sign in column.currencies}):
         tell_of_currency(sign)
     return read
 
 
-def _read(column: Column, given: Spelling, points: set[str], orders: set[str]) -> Sequence[object]:
+def _read(column: Column, given: ValueFormat, points: set[str], orders: set[str]) -> Sequence[object]:
     if (spans := _as_spans(column)) is not None:
         return spans
     tell_of_early_dates(column)
@@ -64,7 +64,7 @@ def _read(column: Column, given: Spelling, points: set[str], orders: set[str]) -
     if not column.texts or column.name in given.texts:
         return column.cells
     if column.kinds:
-        return _among_values(column, given, points, orders)
+        return _parse_mixed_column(column, given, points, orders)
     if {text.casefold() for text in column.texts} <= {"true", "false"}:
         return [None if text is None else text.casefold() == "true" for text in column.cells]
     numbers = numbers_of(column, given, points)
@@ -108,7 +108,7 @@ def _as_spans(column: Column) -> list[object] | None:
     return cells
 
 
-def _among_values(column: Column, given: Spelling, points: set[str], orders: set[str]) -> Sequence[object]:
+def _parse_mixed_column(column: Column, given: ValueFormat, points: set[str], orders: set[str]) -> Sequence[object]:
     """Parse a spreadsheet column of numbers or dates with some entered as text, and report how those were read."""
     if not column.written:
         if not column.kinds <= {int, float, datetime.datetime, datetime.timedelta}:

@@ -58,7 +58,7 @@ class Column:
     def written(self) -> dict[str, str]:
         """The strings normalized to bare numbers with any minus in front, excluding missing-value markers."""
         behind = "% \u00a0" if self.is_percent else ""
-        found = {text: _without_dress(text.rstrip(behind)) for text in self.texts if not NOTHING.fullmatch(text)}
+        found = {text: _normalize_number(text.rstrip(behind)) for text in self.texts if not NOTHING.fullmatch(text)}
         if any(map(_SIGNED_FRACTION.match, self.texts)):
             found = {text: _ZEROS.sub(r"\1", each) for text, each in found.items()}
         if any(text[:1] == "+" for text in self.texts) and any(map(_MEASURED.match, self.texts)):
@@ -89,7 +89,7 @@ class Column:
         return f'{self.what}, line {self.lines[self.cells.index(cell)]}, column "{self.name}"'
 
 
-class Spelling(NamedTuple):
+class ValueFormat(NamedTuple):
     """A table's number and date formats, where specified.
 
     Attributes:
@@ -112,7 +112,7 @@ def has_currency(text: str) -> bool:
     return _CURRENCY.search(text) is not None
 
 
-def _without_dress(text: str) -> str:
+def _normalize_number(text: str) -> str:
     """Normalize a number: no currency, plain digits, a digit before the point, and a leading minus for brackets or a
     trailing one."""
     if not text.isascii():

@@ -83,14 +83,14 @@ def dates_of(column: Column, orders: set[str], *, is_told: bool) -> dict[str, An
         except ValueError:
             continue
         if not is_told:
-            _tell_of_years(column, written, dates.values())
+            _warn_year_first(column, written, dates.values())
         elif order not in orders:
             _check_order(column, order, *orders)
         return dates
     return None
 
 
-def tell_of_borrowed_orders(columns: Sequence[Column], read: Sequence[Sequence[object]], clear: Iterable[str]) -> None:
+def warn_inferred_order(columns: Sequence[Column], read: Sequence[Sequence[object]], clear: Iterable[str]) -> None:
     """Warn that ambiguous dates took their order from `clear` ones with different separators."""
     marks = {text.lstrip("0123456789")[:1] for text in clear}
     for column, values in zip(columns, read, strict=True) if marks else ():
@@ -112,7 +112,7 @@ def _check_order(column: Column, own: str, told: str) -> None:
         )
 
 
-def _tell_of_years(column: Column, dates: Sequence[re.Match[str]], read: Iterable[datetime.datetime]) -> None:
+def _warn_year_first(column: Column, dates: Sequence[re.Match[str]], read: Iterable[datetime.datetime]) -> None:
     """Warn that `26/11/01`, `26/11/15` and `26/11/30` are more likely days in one year than one day in several."""
     if all(each.day == monthrange(each.year, each.month)[1] for each in read):  # ends of months
         return

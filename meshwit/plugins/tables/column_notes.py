@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable
 from typing import Any
 
-from meshwit.plugins.tables.column import NUMBERS, Column, Spelling, has_currency
+from meshwit.plugins.tables.column import NUMBERS, Column, ValueFormat, has_currency
 from meshwit.plugins.tables.column_dates import may_be_code, stray_date
 
 _MONTH = re.compile(r"(?:19|20)\d\d\.[0-5]\d|[01]?\d\.(?:19|20)\d\d")
@@ -40,7 +40,7 @@ def _tell_as_read(column: Column, text: str, value: object, kind: str = "") -> N
     print(f'{column.place(text)}: {kind}"{text}" is read as {value}: `texts: ["{column.name}"]` keeps it')
 
 
-def tell_of_keys(column: Column, numbers: dict[str, Any], given: Spelling, points: set[str]) -> None:
+def tell_of_keys(column: Column, numbers: dict[str, Any], given: ValueFormat, points: set[str]) -> None:
     """Prints that keys such as `1.10` beside `1.3`, or `12E3`, are read as numbers."""
     keys = [text for find in (_with_meant_zeros, _with_letters, _with_last_zeros, _addresses) for text in find(numbers)]
     if _NAME_OF_KEYS.fullmatch(column.name):
@@ -78,7 +78,7 @@ def _with_meant_zeros(numbers: dict[str, Any]) -> list[str]:
     return [text for text in filled if lengths.get(text, 0) > shortest]
 
 
-def _with_other_signs(column: Column, numbers: dict[str, Any], given: Spelling, points: set[str]) -> list[str]:
+def _with_other_signs(column: Column, numbers: dict[str, Any], given: ValueFormat, points: set[str]) -> list[str]:
     """Texts whose marks may mean something else: `(38)`, `"1,3"` among commas, a lone `£200`, `9.10` beside `4,50`."""
     odd = [text for text, number in numbers.items() if number < 0 and text[-1] in ")-" and text[0] != "-"]
     if not given.decimal and _may_be_lists(column, given, points):
@@ -90,7 +90,7 @@ def _with_other_signs(column: Column, numbers: dict[str, Any], given: Spelling, 
     return odd
 
 
-def _may_be_lists(column: Column, given: Spelling, points: set[str]) -> bool:
+def _may_be_lists(column: Column, given: ValueFormat, points: set[str]) -> bool:
     """True for commas that may stand between numbers: `1,3`, `101,102,105`, or `14,27` beside a column with `1.5`."""
     if column.points == ["."]:
         return all(map(_TRIPLES.fullmatch, column.written))
@@ -112,8 +112,8 @@ def tell_of_typed_texts(column: Column, numbers: dict[str, Any]) -> None:
 
 def tell_of_errors(column: Column) -> None:
     """Prints that a formula's error, such as `#DIV/0!`, is read as an empty cell; also `none`, which may mean 0."""
-    doubtful = (text for text in column.texts if text not in column.written)
-    if text := min((text for text in doubtful if text[:1] == "#" or text.casefold() == "none"), default=""):
+    uncertain = (text for text in column.texts if text not in column.written)
+    if text := min((text for text in uncertain if text[:1] == "#" or text.casefold() == "none"), default=""):
         print(f'{column.place(text)}: "{text}" is read as an empty cell')
 
 
@@ -124,7 +124,7 @@ def tell_of_nulls(column: Column) -> None:
         print(f'{column.place(text)}: "{text}" is no empty cell, since its column counts as text')
 
 
-def tell_of_codes(column: Column, dates: dict[str, Any], given: Spelling) -> None:
+def tell_of_codes(column: Column, dates: dict[str, Any], given: ValueFormat) -> None:
     """Prints that keys such as `1.2.10` or `10-12-14` are read as dates, unless somebody has named their order."""
     text = min((text for text in dates if may_be_code(text)), default=None)
     if text is not None and not given.dates:
@@ -165,7 +165,7 @@ def tell_of_numbers_among_dates(column: Column) -> None:
         print(f"{column.place(number)}: {number} is a number among dates: give its cell the format of a date")
 
 
-def tell_of_strays(column: Column, given: Spelling) -> None:
+def tell_of_strays(column: Column, given: ValueFormat) -> None:
     """Prints why a column of numbers is one of texts: few cells are no numbers, or have another decimal point."""
     spellings = [pattern for point, pattern in NUMBERS.items() if given.decimal in ("", point)]
     strays = min(

@@ -7,14 +7,14 @@ import math
 import re
 from typing import Any, Final
 
-from meshwit.plugins.tables.column import GROUPS, Column, Spelling
+from meshwit.plugins.tables.column import GROUPS, Column, ValueFormat
 
 _UNGROUPED: Final = {".": str.maketrans("", "", f",{GROUPS}"), ",": str.maketrans(",", ".", f".{GROUPS}")}
 _OPEN = re.compile(r"-?[1-9]\d{0,2}[.,]\d{3}")
 """Ambiguous numbers: `1.234` may use a thousands or a decimal separator."""
 
 
-def numbers_of(column: Column, given: Spelling, points: set[str]) -> dict[str, Any] | None:
+def numbers_of(column: Column, given: ValueFormat, points: set[str]) -> dict[str, Any] | None:
     """Parse the strings as numbers; None if any is not a number."""
     fitting = [point for point in column.points if given.decimal in ("", point)]
     if not fitting:
@@ -45,7 +45,7 @@ def numbers_of(column: Column, given: Spelling, points: set[str]) -> dict[str, A
     if None in found.values():
         return None
     if len(fitting) == 1 and unclear is not None:
-        _tell_of_thousands(column, found, given, point)
+        _warn_thousands(column, found, given, point)
     if column.is_percent:
         return {text: float(decimal.Decimal(str(value)) / 100) for text, value in found.items()}
     # A column has one type: otherwise `row.Price / 4` would cut the fraction in some rows only.
@@ -53,7 +53,7 @@ def numbers_of(column: Column, given: Spelling, points: set[str]) -> dict[str, A
     return {text: _as_double(value) for text, value in found.items() if value is not None} if with_fractions else found
 
 
-def _tell_of_thousands(column: Column, numbers: dict[str, Any], given: Spelling, point: str) -> None:
+def _warn_thousands(column: Column, numbers: dict[str, Any], given: ValueFormat, point: str) -> None:
     """Warn that `24.998` is read as thousands, because of a `25,01` or a `decimal` unusual for the file."""
     grouped = {text for text, each in column.written.items() if point not in each and _OPEN.fullmatch(each)}
     if not grouped:

@@ -18,7 +18,7 @@ from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
 from meshwit.plugins.owned_files import existing_file, inside, save
 from meshwit.plugins.tables.joining import joined_rows
-from meshwit.plugins.tables.writing import cells_of, columns_of, json_cell, named_alike, table_text, without_nan
+from meshwit.plugins.tables.writing import cells_of, columns_of, json_cell, table_text, unify_column_names, without_nan
 from meshwit.plugins.text import TEXT_BYTES_MAX, decode_text
 
 if TYPE_CHECKING:
@@ -123,7 +123,7 @@ class Tables(Controller):
         """
         kind = Path(path).suffix.lower()
         given = columns_of(rows)
-        rows = without_nan(rows if kind in (*_LINES, ".json") else named_alike(rows))
+        rows = without_nan(rows if kind in (*_LINES, ".json") else unify_column_names(rows))
         names = columns_of(rows)
         for name in sorted({*given} - {*names}):
             print(f'"{path}": the column "{name}" is written as part of "{known_name(dict.fromkeys(names), name)}"')
@@ -132,7 +132,7 @@ class Tables(Controller):
         if kind == ".xlsx":
             book = io.BytesIO()
             sheets.write_sheet(book, names, cells_of(names, rows), sheet, inside(context, path))
-            return save(context, path, book.getvalue(), lambda file, _: sheets.spare_workbook(file, path, sheet))
+            return save(context, path, book.getvalue(), lambda file, _: sheets.preserve_workbook(file, path, sheet))
         if kind in _LINES:
             return save(context, path, "".join(f"{_json(row)}\n" for row in rows).encode())
         if kind == ".json":
@@ -150,7 +150,7 @@ class Tables(Controller):
     @activity(inline=True, gives=Gives.COLLECTION)
     def Select(self, rows: Rows, columns: StringCollection) -> Rows:
         """The rows with these columns only, in this order."""
-        rows = named_alike(rows, columns)
+        rows = unify_column_names(rows, columns)
         missing = next((name for name in columns if rows and all(name not in row for row in rows)), None)
         if missing is not None:
             raise ValueError(f'the table has no column "{missing}": it has {", ".join(columns_of(rows))}')

@@ -11,8 +11,8 @@ from typing import Any, Final, NamedTuple
 
 from meshwit.lang.map_names import known_name
 from meshwit.plugins.tables.cells import read_columns
-from meshwit.plugins.tables.column import NOTHING, Column, Spelling
-from meshwit.plugins.tables.total_rows import tell_of_totals
+from meshwit.plugins.tables.column import NOTHING, Column, ValueFormat
+from meshwit.plugins.tables.total_rows import warn_total_rows
 
 EXAMINED_ROWS: Final = 200
 TITLE_ROWS_MAX: Final = 12
@@ -34,7 +34,7 @@ class Row(NamedTuple):
 
 
 def named_rows(
-    rows: Sequence[Row], what: str, spelling: Spelling, *, header: bool, gaps: Sequence[int] = ()
+    rows: Sequence[Row], what: str, spelling: ValueFormat, *, header: bool, gaps: Sequence[int] = ()
 ) -> list[dict[str, Any]]:
     """Key rows by column name. Skips empty rows, except the lines in `gaps`, and titles above the header. Raises
     ValueError."""
@@ -45,7 +45,7 @@ def named_rows(
     width = Counter(len(cells) for _, cells in reversed(filled)).most_common(1)[0][0]
     first = next(at for at, row in enumerate(filled) if len(row.cells) > 1 or width == 1)
     if header:
-        first = _row_of_names(filled, first, what)
+        first = _find_header_row(filled, first, what)
     body = filled[first + 1 :] if header else filled[first:]
     if header and len(body) > 1 and _are_units(body[0].cells) and heads_values(body[:EXAMINED_ROWS]):
         units = ", ".join(each for each in body[0].cells if each)
@@ -70,7 +70,7 @@ def named_rows(
         below = f"; the columns are {', '.join(names)}" if header else ""
         print(f'{what}, line {filled[0].line}: "{filled[0].cells[0]}" is treated as a title, and left out{below}')
     if header:
-        _tell_of_odd_rows(filled[first], body, what, has_title=first > 0)
+        _warn_odd_header(filled[first], body, what, has_title=first > 0)
     wide = next((row for row in body if len(row.cells) > len(names)), None)
     if wide is not None:
         is_next_table = all(len(row.cells) > len(names) for row in body[body.index(wide) :][:3]) and wide != body[-1]
@@ -85,7 +85,7 @@ def named_rows(
     padded = [cells + [None] * (len(names) - len(cells)) for _, cells in body]
     read = [Column(name, cells, lines, what) for name, cells in zip(names, zip(*padded, strict=True), strict=False)]
     values = read_columns(read, spelling)
-    tell_of_totals(read, values)
+    warn_total_rows(read, values)
     return [dict(zip(names, row, strict=True)) for row in zip(*values, strict=True)]
 
 
@@ -98,7 +98,7 @@ def _without_repeated_names(names: Row, body: list[Row], what: str) -> list[Row]
     return [row for row in body if row.cells != names.cells]
 
 
-def _tell_of_odd_rows(names: Row, body: Sequence[Row], what: str, *, has_title: bool) -> None:
+def _warn_odd_header(names: Row, body: Sequence[Row], what: str, *, has_title: bool) -> None:
     """Warn if the header looks like data or a title."""
     if _look_like_values(names.cells, body[:EXAMINED_ROWS], has_title=has_title):
         print(f"{what}, line {names.line}: these values are treated as column names: `header: false` keeps them")
@@ -133,7 +133,7 @@ def _is_written_as(name: object, below: Sequence[Any]) -> bool:
     return 2 * shapes.count(shape) > len(shapes) if shapes else not any(map(str.isalpha, shape))
 
 
-def _row_of_names(rows: Sequence[Row], first: int, what: str) -> int:
+def _find_header_row(rows: Sequence[Row], first: int, what: str) -> int:
     """Find the header row; rows before `first` have one cell. Warns if uncertain."""
     if first == 1 and has_values(rows[1].cells) and rows[1].cells[0] is not None:  # else the corner of a grid
         first = 0  # a header with only one name
@@ -142,7 +142,7 @@ def _row_of_names(rows: Sequence[Row], first: int, what: str) -> int:
             print(f"{what}, line {rows[first].line} is treated as a title, since an empty line follows, and left out")
         first += 1
     below = range(first + 1, min(len(rows), TITLE_ROWS_MAX))
-    later = next((at for at in below if _are_names(rows, at) or _are_periods(rows, at)), None)
+    later = next((at for at in below if _is_header(rows, at) or _are_periods(rows, at)), None)
     if later is None or rows[later].cells == rows[first].cells:  # see `_without_repeated_names`
         return first
     above = rows[first:later]
@@ -171,7 +171,7 @@ def _may_be_title(rows: Sequence[Row]) -> bool:
     return all(str(cells[0]).endswith(":") or not has_values(cells) for _, cells in rows[1:])
 
 
-def _are_names(rows: Sequence[Row], at: int) -> bool:
+def _is_header(rows: Sequence[Row], at: int) -> bool:
     """True for a row of strings, one of which has only numbers or dates below it."""
     if at + 1 >= len(rows) or has_values(rows[at].cells) or _are_units(rows[at].cells):
         return False

@@ -10,7 +10,7 @@ from typing import Any, TypeAlias
 
 from meshwit.lang.value_text import text_of
 from meshwit.plugins.collections.comparing import identity
-from meshwit.plugins.tables.writing import columns_of, named_alike
+from meshwit.plugins.tables.writing import columns_of, unify_column_names
 
 _Rows: TypeAlias = list[dict[str, Any]]
 
@@ -19,7 +19,7 @@ def joined_rows(left: _Rows, right: _Rows, columns: Sequence[str], *, keeps_all:
     """Implement `Table.Join`. Empty cells never match. Raises ValueError."""
     if not columns:
         raise ValueError("tables are joined on at least one column")
-    left, right = named_alike(left, columns), named_alike(right, columns)
+    left, right = unify_column_names(left, columns), unify_column_names(right, columns)
     for side, rows in (("left", left), ("right", right)):
         for column in columns if rows else ():
             if not any(column in row for row in rows):
@@ -37,11 +37,11 @@ def joined_rows(left: _Rows, right: _Rows, columns: Sequence[str], *, keeps_all:
     for row, key in zip(left, keys, strict=False):
         found = partners.get(key, ())
         own = {column: row[column] for column in columns} if found else {}  # "8010" stays a string alongside "0101"
-        joined += [row | partner | own for partner in found] or ([row | _nothing(names, row)] if keeps_all else [])
+        joined += [row | partner | own for partner in found] or ([row | _null_fields(names, row)] if keeps_all else [])
     return joined
 
 
-def _nothing(names: Iterable[str], row: dict[str, Any]) -> dict[str, None]:
+def _null_fields(names: Iterable[str], row: dict[str, Any]) -> dict[str, None]:
     """NULL for each name that the row does not have."""
     return {name: None for name in names if name not in row}
 

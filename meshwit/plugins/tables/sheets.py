@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Final
 from meshwit.extras import install_command
 from meshwit.files.written_files import set_aside
 from meshwit.lazy import is_installed, lazy_module
-from meshwit.plugins.tables.column import Spelling
+from meshwit.plugins.tables.column import ValueFormat
 from meshwit.plugins.tables.headings import Row, named_rows
 from meshwit.plugins.tables.sheet_notes import tell_of_sheet
-from meshwit.plugins.tables.writing import cell_text, clocked
+from meshwit.plugins.tables.writing import cell_text, columns_with_time
 
 if TYPE_CHECKING:
     import python_calamine as calamine
@@ -51,7 +51,7 @@ def _need(module: str) -> None:
 
 
 def read_sheet(
-    file: Path, sheet: str, what: str, spelling: Spelling, *, header: bool, skip: int = 0
+    file: Path, sheet: str, what: str, spelling: ValueFormat, *, header: bool, skip: int = 0
 ) -> list[dict[str, Any]]:
     """A sheet's rows, keyed by column name. Defaults to the first visible sheet with values.
 
@@ -120,7 +120,7 @@ def _cell(value: Any) -> Any:
     return value
 
 
-def spare_workbook(file: Path, what: str, title: str) -> bool:
+def preserve_workbook(file: Path, what: str, title: str) -> bool:
     """Rename a workbook saved by another program, since a table cannot keep its titles, formulas or comments.
 
     Warns that its sheet is lost if the new one has a different `title`.
@@ -179,7 +179,7 @@ def write_sheet(file: BinaryIO, names: Sequence[str], rows: Sequence[Sequence[An
     stopped = book.add_format({"num_format": "[h]:mm:ss.000"})
     digits = book.add_format({"num_format": "0"})
     sheet.freeze_panes(1, 0)
-    clocks = clocked(rows)
+    clocks = columns_with_time(rows)
     spans = ((at, each) for row in rows for at, each in enumerate(row) if type(each) is datetime.timedelta)
     fractions = {at for at, each in spans if each.microseconds}
     measured = rows[:: len(rows) // _MEASURED_ROWS + 1]

@@ -14,7 +14,7 @@ from typing import Any, Final
 from meshwit.lang.gc_pause import without_collecting
 from meshwit.lang.types import STRING_CHARS_MAX
 from meshwit.plugins.tables.aligned import is_aligned, with_tabs
-from meshwit.plugins.tables.column import Spelling
+from meshwit.plugins.tables.column import ValueFormat
 from meshwit.plugins.tables.drawn import barred_rows, without_count
 from meshwit.plugins.tables.headings import EXAMINED_ROWS, TITLE_ROWS_MAX, Row, has_values, heads_values, named_rows
 
@@ -29,7 +29,9 @@ _GUARDED = re.compile(r"'+[=+\-@\t\r]")
 """A formula-like string escaped with a leading quote; see `writing`."""
 
 
-def read_text(text: str, what: str, spelling: Spelling, *, header: bool = True, skip: int = 0) -> list[dict[str, Any]]:
+def read_text(
+    text: str, what: str, spelling: ValueFormat, *, header: bool = True, skip: int = 0
+) -> list[dict[str, Any]]:
     """Parse delimited text into rows keyed by column name.
 
     Args:
@@ -48,7 +50,7 @@ def read_text(text: str, what: str, spelling: Spelling, *, header: bool = True, 
     text = without_count(text)
     if (drawn := barred_rows(text)) is not None:
         return named_rows(drawn, what, spelling, header=header)
-    text = _without_comments(_without_zeros(text, what), what) if header else _without_zeros(text, what)
+    text = _without_comments(_strip_nuls(text, what), what) if header else _strip_nuls(text, what)
     lines, hinted = text, _HINT.match(text)
     skipped = 0
     if hinted is not None and hinted.end() == len(text.split("\n", 1)[0]) + 1:
@@ -61,11 +63,11 @@ def read_text(text: str, what: str, spelling: Spelling, *, header: bool = True, 
         print(f"{what}: the first line has no comma, so each line counts as one text")
         separator = "\t"
     else:
-        separator = _separator(lines, spelling.decimal, header=header)
+        separator = _detect_separator(lines, spelling.decimal, header=header)
     with without_collecting():  # a large table would take twice as long
         rows = list(_rows(lines, separator, what, skipped))
-        _tell_of_quoted_rows(rows, separator, what)
-        _tell_of_uneven_rows(rows, what, is_open=not lines.endswith(("\n", "\r")))
+        _warn_quoted_rows(rows, separator, what)
+        _warn_uneven_rows(rows, what, is_open=not lines.endswith(("\n", "\r")))
         gaps = _written_gaps(rows, lines, skipped)
         return named_rows(rows, what, spelling._replace(plain=separator in ",\t"), header=header, gaps=gaps)
 
@@ -79,7 +81,7 @@ def _written_gaps(rows: Sequence[Row], text: str, skipped: int) -> list[int]:
     return [row.line for row in rows if lines[row.line - skipped - 1].strip() == '""']
 
 
-def _without_zeros(text: str, what: str) -> str:
+def _strip_nuls(text: str, what: str) -> str:
     """Remove the NULs that a power cut leaves in a log, and the partial lines before them; report their location."""
     text = _PADDING.sub("", text) if "\0" in text else text
     if (at := text.find("\0")) < 0:
@@ -130,7 +132,7 @@ def _rows(text: str, separator: str, what: str, skipped: int = 0) -> Iterator[Ro
         csv.field_size_limit(limit)
 
 
-def _tell_of_quoted_rows(rows: Sequence[Row], separator: str, what: str) -> None:
+def _warn_quoted_rows(rows: Sequence[Row], separator: str, what: str) -> None:
     """Warn if a cell seems to contain rows, as between two inch marks."""
     for row, later in zip_longest(rows, rows[1:]):
         if len(row.cells) > 1 and (later is None or later.line > row.line + 1):
@@ -140,7 +142,7 @@ def _tell_of_quoted_rows(rows: Sequence[Row], separator: str, what: str) -> None
                 return
 
 
-def _tell_of_uneven_rows(rows: Sequence[Row], what: str, *, is_open: bool) -> None:
+def _warn_uneven_rows(rows: Sequence[Row], what: str, *, is_open: bool) -> None:
     """Warn if a row's separator count differs from the previous row's and most others': its values may be shifted.
     If the text `is_open` (has no final newline), it may be truncated."""
     widths = Counter(len(cells) for _, cells in rows if cells)
@@ -163,7 +165,7 @@ def _cell(text: str) -> str | None:
     return (text[1:] if text[:1] == "'" and _GUARDED.match(text) else text) or None
 
 
-def _separator(text: str, decimal: str, *, header: bool) -> str:
+def _detect_separator(text: str, decimal: str, *, header: bool) -> str:
     """The character that splits the most rows into equal cell counts. A comma found only in numbers is a decimal
     separator if another character splits the rows or none splits the header."""
 

@@ -21,7 +21,7 @@ _CHANCE_BELOW: Final = 100
 _ADDED_MIN: Final = 4
 
 
-def tell_of_totals(columns: Sequence[Column], values: Sequence[Sequence[object]]) -> None:
+def warn_total_rows(columns: Sequence[Column], values: Sequence[Sequence[object]]) -> None:
     """Warn about rows that look like totals: the last by its label alone, others if they sum the rows above.
 
     Args:

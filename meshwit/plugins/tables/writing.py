@@ -28,7 +28,7 @@ def columns_of(rows: Sequence[dict[str, Any] | None]) -> list[str]:
     return list(dict.fromkeys(name for row in rows for name in row or ()))
 
 
-def named_alike(rows: list[Any], wanted: Sequence[str] = ()) -> list[Any]:
+def unify_column_names(rows: list[Any], wanted: Sequence[str] = ()) -> list[Any]:
     """Unify column spellings that `row.Name` treats as equal, such as `SKU` and `Sku` in concatenated tables. Uses
     the wanted spelling, or else the first. Names in the same row stay distinct."""
     names = columns_of(rows)
@@ -75,7 +75,7 @@ def is_day(value: Any) -> bool:
     return isinstance(value, datetime.datetime) and value.time() == datetime.time() and value.tzinfo is None
 
 
-def clocked(rows: Sequence[Sequence[Any]]) -> list[bool]:
+def columns_with_time(rows: Sequence[Sequence[Any]]) -> list[bool]:
     """For each column, whether any date has a time of day; if so, all are written with one, even midnight."""
     return [
         any(isinstance(value, datetime.datetime) and not is_day(value) for value in column)
@@ -102,7 +102,7 @@ def table_text(
     text = io.StringIO()
     writer = csv.writer(text, delimiter=separator)
     writer.writerow(map(guarded, names))
-    clocks = clocked(rows)
+    clocks = columns_with_time(rows)
     for row in rows:
         writer.writerow(
             [

@@ -21,7 +21,7 @@ from meshwit.lang.value_text import text_of
 from meshwit.lang.whole_arrays import whole_text
 from meshwit.plugins.annotations import Array, Blob, Bool, Int, Object, String, StringCollection, TupleCollection
 from meshwit.plugins.controller import Controller, activity
-from meshwit.plugins.text.patterns import compiled, replaced, replacement_parts, tell_of_line_ends
+from meshwit.plugins.text.patterns import compiled, replaced, replacement_parts, warn_line_endings
 from meshwit.plugins.text.words import merged, ranked, words
 
 PATTERN_TIMEOUT_S = 60.0
@@ -72,7 +72,7 @@ class Text(Controller):
         With `(?m)`, `$` matches before a line feed only: write `\r?$` for texts from Windows.
         """
         found = compiled(pattern, ignoreCase)
-        tell_of_line_ends(text, found)
+        warn_line_endings(text, found)
         return [match[0] for match in found.finditer(text)]
 
     @activity(timeout_s=PATTERN_TIMEOUT_S)
@@ -82,7 +82,7 @@ class Text(Controller):
         In the replacement `\1` is the first group, `\g<name>` a named one, `\\` a backslash.
         """
         found = compiled(pattern, ignoreCase)
-        tell_of_line_ends(text, found)
+        warn_line_endings(text, found)
         return _assembled(replaced(text, found, replacement_parts(replacement, found)))
 
     # --- joining and splitting ---------------------------------------------------------------------------------

@@ -34,7 +34,7 @@ def compiled(pattern: str, ignore_case: bool) -> re.Pattern[str]:
         raise ValueError(f"the pattern {describe(pattern)} is too large") from None
 
 
-def tell_of_line_ends(text: str, pattern: re.Pattern[str]) -> None:
+def warn_line_endings(text: str, pattern: re.Pattern[str]) -> None:
     """Warn if `$` is meant to match line ends but misses Windows ones."""
     is_at_ends = pattern.flags & re.MULTILINE and "$" in _LITERAL.sub("", pattern.pattern)
     if is_at_ends and not _SEES_RETURN.search(pattern.pattern) and "\r\n" in text:

@@ -89,7 +89,7 @@ def _between(text: str) -> str:
     return " +".join(map(re.escape, re.split(" +", text)))
 
 
-def _small(pattern: str) -> str:
+def _lowercase_fields(pattern: str) -> str:
     """Lowercase the day and year fields, unless it is a `strftime` pattern."""
     return pattern if "%" in pattern else pattern.replace("D", "d").replace("Y", "y")
 
@@ -106,8 +106,8 @@ def _read(pattern: str) -> tuple[str | _Part, ...]:
             parts.append(found[2] or "'")
         elif found[0] in _PARTS:
             parts.append(_PARTS[found[0]])
-        elif (meant := _OTHER.sub(lambda each: _MEANT.get(each[1], each[0]), _small(pattern))) != pattern:
-            raise ValueError(f'"{pattern}" is written "{_in_place(meant)}" here')
+        elif (meant := _OTHER.sub(lambda each: _MEANT.get(each[1], each[0]), _lowercase_fields(pattern))) != pattern:
+            raise ValueError(f'"{pattern}" is written "{_fix_month_minute(meant)}" here')
         else:
             raise ValueError(
                 f'"{found[0]}" in "{pattern}" is not a format code: choose from {", ".join(_PARTS)}; other '
@@ -116,12 +116,12 @@ def _read(pattern: str) -> tuple[str | _Part, ...]:
     named = {part.field for part in parts if not isinstance(part, str)}
     if "minute" in named and not named & {"hour", "clock hour"}:
         raise ValueError(f'"mm" in "{pattern}" stands for minutes: a month is "MM"')
-    if (meant := _in_place(pattern)) != pattern:
+    if (meant := _fix_month_minute(pattern)) != pattern:
         raise ValueError(f'"{pattern}" is written "{meant}" here: "MM" is the month, "mm" the minute')
     return (*parts, pattern[end:])
 
 
-def _in_place(pattern: str) -> str:
+def _fix_month_minute(pattern: str) -> str:
     """Correct the easily confused month and minute fields: months go next to days and years, minutes after hours."""
     found = [each for each in _LETTERS.finditer(pattern) if each[0] in _PARTS]
     fields = [_PARTS[each[0]].field for each in found]

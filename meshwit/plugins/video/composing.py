@@ -10,7 +10,7 @@ from pathlib import Path
 from meshwit.blob import Blob
 from meshwit.plugins.context import Context
 from meshwit.plugins.image.coding import Picture, load_image
-from meshwit.plugins.video.encoding import checked_fps, encode_film
+from meshwit.plugins.video.encoding import checked_fps, encode_video
 
 _MISSING = ("Fail", "Hold", "Skip")
 
@@ -26,13 +26,13 @@ def compose(
 ) -> Blob:
     """An MP4 of the images in their order; the arguments are those of `Video.Compose`. Raises ValueError."""
     pictures = _pictures(images, missing)
-    with new_film(context) as path:
-        encode_film(pictures, path, checked_fps(fps), crf, width, height)
+    with new_video(context) as path:
+        encode_video(pictures, path, checked_fps(fps), crf, width, height)
         return context.blobs.put_file(path, "video/mp4")
 
 
 @contextlib.contextmanager
-def new_film(context: Context) -> Iterator[Path]:
+def new_video(context: Context) -> Iterator[Path]:
     """A temporary path for a new video: the MP4 writer seeks back to the start, so it cannot write to memory."""
     with tempfile.TemporaryDirectory(dir=context.scratch) as folder:
         yield Path(folder) / "film.mp4"

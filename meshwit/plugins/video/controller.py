@@ -116,11 +116,11 @@ class Videos(Controller):
         if not videos or None in videos:
             what = f"videos[{videos.index(None)}] is NULL" if videos else "there are none"
             raise ValueError(f"these videos cannot be joined: {what}")
-        with composing.new_film(context) as path:
+        with composing.new_video(context) as path:
             if decoding.alike(videos):
-                encoding.join_films([video.path for video in videos], path, transcoding.joined_metadata(videos))
+                encoding.join_videos([video.path for video in videos], path, transcoding.joined_metadata(videos))
             else:
-                transcoding.encode_again(videos, path, crf=18)
+                transcoding.transcode_videos(videos, path, crf=18)
             return context.blobs.put_file(path, "video/mp4")
 
     @activity(work=_bytes_of)
@@ -138,8 +138,8 @@ class Videos(Controller):
         `bars` keeps the aspect ratio within `width` and `height` and fills the rest with black, so that a portrait
         clip can be joined with landscape ones.
         """
-        with composing.new_film(context) as path:
-            transcoding.encode_again([video], path, crf, width, height, bars=bars)
+        with composing.new_video(context) as path:
+            transcoding.transcode_videos([video], path, crf, width, height, bars=bars)
             return context.blobs.put_file(path, "video/mp4")
 
     @activity(work=_bytes_of)
@@ -151,8 +151,8 @@ class Videos(Controller):
         if not 0 <= start < (math.inf if stop is None else stop) or stop == math.inf:
             raise ValueError(f"a part begins at 0 s or later and ends after that, not from {start} to {stop}")
         part = fractions.Fraction(str(start)), None if stop is None else fractions.Fraction(str(stop))
-        with composing.new_film(context) as path:
-            transcoding.encode_again([video], path, crf, part=part)
+        with composing.new_video(context) as path:
+            transcoding.transcode_videos([video], path, crf, part=part)
             return context.blobs.put_file(path, "video/mp4")
 
     @activity(work=_bytes_of)
@@ -161,8 +161,8 @@ class Videos(Controller):
 
         Place names in the title, description and keywords are kept.
         """
-        with composing.new_film(context) as path:
-            transcoding.encode_again([video], path, crf, has_place=False)
+        with composing.new_video(context) as path:
+            transcoding.transcode_videos([video], path, crf, has_place=False)
             return context.blobs.put_file(path, "video/mp4")
 
     @activity(work=_bytes_of)
@@ -173,11 +173,11 @@ class Videos(Controller):
         Existing audio is replaced. An untrimmed MP4's frames are copied losslessly; others are re-encoded. Longer
         audio is cut, and shorter audio is not repeated.
         """
-        with composing.new_film(context) as path:
+        with composing.new_video(context) as path:
             images = video.path
             if not decoding.can_be_copied(video):
                 images = path.with_name("images.mp4")
-                transcoding.encode_again([video], images, crf=18)
+                transcoding.transcode_videos([video], images, crf=18)
             sound_tracks.add_sound(images, sound, path)
             return context.blobs.put_file(path, "video/mp4")
 
@@ -204,4 +204,4 @@ class Videos(Controller):
             raise ValueError(
                 f'"{path}" does not have the extension of a file of type {video.media_type}: {", ".join(endings)}'
             )
-        save(context, path, video, lambda file, was: originals.spare_film(file, path, video, was))
+        save(context, path, video, lambda file, was: originals.preserve_video(file, path, video, was))

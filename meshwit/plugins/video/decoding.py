@@ -20,7 +20,7 @@ from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import Picture, label_of
 from meshwit.plugins.video.containers import open_container
 from meshwit.plugins.video.display import Display, is_mirrored
-from meshwit.plugins.video.metadata import FilmMetadata
+from meshwit.plugins.video.metadata import VideoMetadata
 from meshwit.plugins.video.splices import packets
 from meshwit.plugins.video.types import VideoInfo
 
@@ -52,7 +52,7 @@ _HEAD, _SECTOR = 16, bytes(512)
 
 
 @contextlib.contextmanager
-def opened_film(source: Blob | Path) -> Iterator[tuple[Any, Any]]:
+def open_video(source: Blob | Path) -> Iterator[tuple[Any, Any]]:
     """Opens a container and its video track. Raises ValueError for bad data, also inside the `with` block."""
     path = source.path if isinstance(source, Blob) else source
     try:
@@ -83,7 +83,7 @@ def _tracks(container: Any) -> str:
 
 def identify(source: Blob | Path) -> str:
     """The media type of a video, whose first frame is decoded as a check. Raises ValueError."""
-    with opened_film(source) as (container, stream):
+    with open_video(source) as (container, stream):
         first_frame(source, container, stream)
         kind = str(container.format.name).split(",", 1)[0]
         if kind == "matroska":
@@ -108,7 +108,7 @@ def frame_rate(container: Any, stream: Any) -> Fraction | None:
 
 def probe(source: Blob) -> VideoInfo:
     """The properties of a video. Frames are counted, not taken from the header. Raises ValueError."""
-    with opened_film(source) as (container, stream):
+    with open_video(source) as (container, stream):
         width, height = Display(stream).size(first_frame(source, container, stream))
         codec = str(stream.codec_context.name)
         rate, time_base = frame_rate(container, stream), stream.time_base
@@ -173,7 +173,7 @@ def frame_times(source: Blob) -> FrameTimes:
     """Read all frame times, warning about a partly copied file. Raises ValueError if there are no frames."""
     shown: list[tuple[Any, int]] = []
     starts: list[tuple[int, int]] = []
-    with opened_film(source) as (container, stream):
+    with open_video(source) as (container, stream):
         kind = str(container.format.name)
         end, blank = 0.0, 0
         is_coded = _codec_name(stream) in _MP4_CODECS  # plain pixels may well be zeros
@@ -219,9 +219,9 @@ def frames(source: Blob, wanted: range, times: FrameTimes | None = None) -> Iter
         raise ValueError(f"{label_of(source)} has the frames 0 to {len(times) - 1}, there is no frame {number}")
     if not times.are_even(wanted):
         print(f"{label_of(source)} shows some frames longer than others: a video made of them has different timing")
-    with opened_film(source) as (container, stream):
-        left, display, metadata = iter(wanted), Display(stream), FilmMetadata(container)
-        metadata.tell_of_utc()
+    with open_video(source) as (container, stream):
+        left, display, metadata = iter(wanted), Display(stream), VideoMetadata(container)
+        metadata.warn_utc()
         number = next(left)
         start = times.start_before(times.shown[number][0]) if times.exact else None
         if start is not None:
@@ -241,7 +241,7 @@ def frames(source: Blob, wanted: range, times: FrameTimes | None = None) -> Iter
                 )
             picture = display.picture(frame)
             seconds = (frame.time or 0.0) - float((stream.start_time or 0) * stream.time_base)
-            if exif := metadata.of_still(seconds):
+            if exif := metadata.frame_exif(seconds):
                 picture.info["exif"] = exif
             yield picture
             following = next(left, None)
@@ -251,17 +251,17 @@ def frames(source: Blob, wanted: range, times: FrameTimes | None = None) -> Iter
     raise ValueError(f"{label_of(source)} is broken: frame {number} cannot be decoded")
 
 
-def filmed_at(file: Path) -> datetime | None:
+def recorded_at(file: Path) -> datetime | None:
     """The recording time written by the camera; None if missing. Raises ValueError for non-video files."""
-    with opened_film(file) as (container, _):
-        metadata = FilmMetadata(container)
-    metadata.tell_of_utc()
+    with open_video(file) as (container, _):
+        metadata = VideoMetadata(container)
+    metadata.warn_utc()
     return metadata.started_at
 
 
 def can_be_copied(source: Blob) -> bool:
     """True if a video can be remuxed to MP4 unchanged: no packet is missing, corrupt or trimmed off."""
-    with opened_film(source) as (container, stream):
+    with open_video(source) as (container, stream):
         if not str(container.format.name).startswith("mov") or _codec_name(stream) not in _MP4_CODECS:
             return False
         codec, filled = _codec_name(stream), (packet for packet in container.demux(stream) if packet.size)
@@ -273,7 +273,7 @@ def alike(sources: list[Blob]) -> bool:
     """True if the videos come from one encoder with the same settings, so that they can be joined without encoding."""
     seen = set()
     for source in sources:
-        with opened_film(source) as (container, stream):
+        with open_video(source) as (container, stream):
             if len(container.streams) > 1 or not can_be_copied(source):
                 return False
             context, first = stream.codec_context, first_frame(source, container, stream)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import Picture, checked_size
 from meshwit.plugins.image.tone_mapping import color_table
-from meshwit.plugins.video.encoding import film_frame, is_film_frame
+from meshwit.plugins.video.encoding import encoder_frame, is_encoder_frame
 
 if TYPE_CHECKING:
     import av
@@ -52,12 +52,12 @@ class Display:
             picture = picture.transpose(Image.Transpose.FLIP_TOP_BOTTOM)
         return picture.rotate(rotation, expand=True) if rotation % 360 else picture
 
-    def for_film(self, frame: Any, size: tuple[int, int], *, bars: bool) -> Any:
-        """Like `film_frame` on the frame's image, but copies a frame that needs no change: an RGB round trip is
+    def for_encoder(self, frame: Any, size: tuple[int, int], *, bars: bool) -> Any:
+        """Like `encoder_frame` on the frame's image, but copies a frame that needs no change: an RGB round trip is
         slower than encoding and blurs colour edges. Raises ValueError."""
         is_upright = not (frame.rotation % 360 or is_mirrored(frame))
-        if not (is_upright and self._pixel_aspect == 1 and is_film_frame(frame, size)):
-            return film_frame(self.picture(frame), size, bars=bars)
+        if not (is_upright and self._pixel_aspect == 1 and is_encoder_frame(frame, size)):
+            return encoder_frame(self.picture(frame), size, bars=bars)
         self._tell_of_losses(frame)
         copy = av.VideoFrame.from_ndarray(frame.to_ndarray(), "yuv420p")  # without its kind and side data
         copy.colorspace, copy.color_range = frame.colorspace, frame.color_range

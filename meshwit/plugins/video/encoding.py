@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import Picture, checked_size, flattened, stretch_note
-from meshwit.plugins.image.credits import PictureInfo, has_credit, tell_of_lost_credit
+from meshwit.plugins.image.credits import PictureInfo, has_credit, warn_lost_credit
 from meshwit.plugins.video.containers import open_container
 
 if TYPE_CHECKING:
@@ -58,7 +58,7 @@ def checked_fps(fps: float) -> Fraction:
     return Fraction(fps).limit_denominator(1000)
 
 
-def encode_film(
+def encode_video(
     pictures: Iterable[tuple[str, Picture]],
     path: Path,
     fps: Fraction,
@@ -92,8 +92,8 @@ def encode_film(
         for name, picture in pictures:
             if first is None:
                 first = picture.size
-                size = film_size(picture.size, width, height)
-                stream = film_stream(container, fps, crf, size)
+                size = video_size(picture.size, width, height)
+                stream = video_stream(container, fps, crf, size)
             if len(credited) < _CREDITED_MAX and has_credit(picture.info):
                 credited.append(picture.info)
             if picture.size != first:
@@ -101,20 +101,20 @@ def encode_film(
                     f"{name} has {picture.width} x {picture.height} pixels, the first has {first[0]} x {first[1]}: "
                     "all images of a video must have the same size, which `Image.Pad` gives them"
                 )
-            frame = film_frame(picture, size)
+            frame = encoder_frame(picture, size)
             frame.pts, frame.time_base = count, 1 / fps
             container.mux(stream.encode(frame))
             count += 1
         if first is None:
             raise ValueError("a video without images: at least 1 is needed")
         container.mux(stream.encode(None))
-    tell_of_lost_credit(credited, {}, "a video does not take that of its images")
+    warn_lost_credit(credited, {}, "a video does not take that of its images")
     if stretch := stretch_note(first, size):
         print(f"each image {stretch}: `width` or `height` alone keeps the proportions")
     return count
 
 
-def film_size(size: tuple[int, int], width: int | None, height: int | None) -> tuple[int, int]:
+def video_size(size: tuple[int, int], width: int | None, height: int | None) -> tuple[int, int]:
     """The size of a video of images of that size; one given side keeps the proportions. Raises ValueError."""
     if width is None and height is None:
         width, height = size
@@ -128,7 +128,7 @@ def film_size(size: tuple[int, int], width: int | None, height: int | None) -> t
     return width, height or 0
 
 
-def film_stream(
+def video_stream(
     container: Any, fps: Fraction, crf: int, size: tuple[int, int], time_base: Fraction | None = None
 ) -> Any:
     """A new track of H.264 images in a container.
@@ -137,7 +137,7 @@ def film_stream(
         container: open for writing.
         fps: images per second.
         crf: 0 (best) to 51 (smallest).
-        size: of the images, see `film_size`.
+        size: of the images, see `video_size`.
         time_base: unit of the images' times in seconds, by default the time of one image.
 
     Raises:
@@ -172,7 +172,7 @@ def film_stream(
     return stream
 
 
-def film_frame(picture: Picture, size: tuple[int, int], *, bars: bool = False) -> Any:
+def encoder_frame(picture: Picture, size: tuple[int, int], *, bars: bool = False) -> Any:
     """The image as a frame for the encoder, scaled to `size` or between black `bars` in it, with even sides."""
     opaque = flattened(picture, 0, 0, 0).convert("RGB")
     if opaque.size != size:
@@ -194,14 +194,14 @@ def film_frame(picture: Picture, size: tuple[int, int], *, bars: bool = False) -
     )
 
 
-def is_film_frame(frame: Any, size: tuple[int, int]) -> bool:
-    """True if a decoded frame already has the format that `film_frame` produces."""
+def is_encoder_frame(frame: Any, size: tuple[int, int]) -> bool:
+    """True if a decoded frame already has the format that `encoder_frame` produces."""
     colors = {int(frame.colorspace), int(frame.color_primaries), int(frame.color_trc)}
     has_size = (frame.width, frame.height) == size and not (size[0] % 2 or size[1] % 2)
     return has_size and frame.format.name == "yuv420p" and colors == {_BT709} and int(frame.color_range) == _LIMITED
 
 
-def join_films(sources: list[Path], path: Path, metadata: dict[str, str]) -> None:
+def join_videos(sources: list[Path], path: Path, metadata: dict[str, str]) -> None:
     """Concatenate videos without re-encoding; they must be compatible (`decoding.alike`)."""
     with av.open(str(path), "w", format="mp4", container_options=MUXING) as target:
         target.metadata.update(metadata)

@@ -11,7 +11,7 @@ from meshwit.plugins.image.keywords import texts_in_xmp
 from meshwit.plugins.image.metadata import new_exif
 
 _APPLE: Final = "com.apple.quicktime."
-_LASTING: Final = {
+_PRESERVED: Final = {
     "creation_time": (("creation_time",), ()),
     "date": ((f"{_APPLE}creationdate", "date"), ("DateTimeOriginal", "DateCreated")),
     "location": ((f"{_APPLE}location.iso6709", "location"), ("place",)),
@@ -42,7 +42,7 @@ _AVCHD: Final = re.compile(rb"\x0c\x9a\x66MDPM.(?:[\0-\x17].{4})*\x18.(..)(.)\x1
 _HEAD_BYTES: Final = 1 << 20
 
 
-class FilmMetadata:
+class VideoMetadata:
     """Metadata of a video opened with `WITH_XMP`.
 
     Attributes:
@@ -58,7 +58,7 @@ class FilmMetadata:
         fields |= {name: [", ".join(fields.get(name, ()))] for name in ("subject", "creator")}
         fields["place"] = [_place_in(fields)]
         self._texts: dict[str, str] = {}
-        for name, (keys, of_xmp) in _LASTING.items():
+        for name, (keys, of_xmp) in _PRESERVED.items():
             texts = [*map(told.get, keys), *(text for each in of_xmp for text in fields.get(each, ()))]
             if text := next(filter(None, texts), ""):
                 self._texts[name] = text
@@ -69,14 +69,14 @@ class FilmMetadata:
         self.started_at = local or _moment(self._texts.get("creation_time", ""))
         self.is_in_utc = self.started_at is not None and local is None
         self._zone = None if local is None else datetime.fromisoformat(self._texts["date"]).tzinfo
-        self._passing = _passing_parts(container, {*told, *fields})
+        self._passing = _dropped_parts(container, {*told, *fields})
 
-    def tell_of_losses(self) -> None:
+    def warn_losses(self) -> None:
         """Warn about what a new video loses. Omits the file name, so that a whole folder gets one warning."""
         if self._passing:
             print(f"a changed video lacks this metadata of its original: {', '.join(self._passing)}")
 
-    def tell_of_utc(self) -> None:
+    def warn_utc(self) -> None:
         """Warn that `started_at` may not be local time."""
         if self.is_in_utc:
             print("a video records its time in UTC, or by a camera without time zones: photos may differ by hours")
@@ -85,7 +85,7 @@ class FilmMetadata:
         """The metadata for a new video, with meshwit's marker unless empty."""
         return self._texts and {**self._texts, "encoding_tool": _OWN_NAME}
 
-    def of_still(self, seconds: float) -> bytes:
+    def frame_exif(self, seconds: float) -> bytes:
         """The EXIF of the frame that is shown after `seconds`: date, place and author; may be empty."""
         taken = self.started_at and self.started_at.replace(tzinfo=self._zone) + timedelta(seconds=seconds)
         degrees = _DEGREES.match(self._texts.get("location", ""))
@@ -93,7 +93,7 @@ class FilmMetadata:
         return new_exif(taken, self._texts.get("artist", ""), self._texts.get("copyright", ""), place)
 
 
-def _passing_parts(container: Any, names: set[str]) -> list[str]:
+def _dropped_parts(container: Any, names: set[str]) -> list[str]:
     """The parts of a video that a new one drops; `names` lists its tags and XMP fields."""
     names = names | {name.lower() for stream in container.streams for name in stream.metadata}
     parts = [part for part, keys in _PASSING.items() if not names.isdisjoint(keys)]

@@ -5,13 +5,13 @@ from __future__ import annotations
 from pathlib import Path
 
 from meshwit.blob import Blob
-from meshwit.plugins.owned_files import spare_camera_file
+from meshwit.plugins.owned_files import preserve_camera_file
 from meshwit.plugins.saved_files import Replaced
-from meshwit.plugins.video.decoding import opened_film
-from meshwit.plugins.video.metadata import FilmMetadata
+from meshwit.plugins.video.decoding import open_video
+from meshwit.plugins.video.metadata import VideoMetadata
 
 
-def spare_film(file: Path, path: str, video: Blob, was: Replaced, *, keeps: bool = True) -> bool:
+def preserve_video(file: Path, path: str, video: Blob, was: Replaced, *, keeps: bool = True) -> bool:
     """Rename a camera original before a video replaces it; False if the file is not an original.
 
     Args:
@@ -21,14 +21,14 @@ def spare_film(file: Path, path: str, video: Blob, was: Replaced, *, keeps: bool
         OSError: it cannot be renamed.
     """
     try:
-        with opened_film(file) as (there, _), opened_film(video) as (new, _):
-            old = FilmMetadata(there)
+        with open_video(file) as (there, _), open_video(video) as (new, _):
+            old = VideoMetadata(there)
             if old.started_at is None or old.is_made_here:
                 if was is Replaced.RESULT:
                     print(f'"{path}" was an earlier result of {(there.duration or 0) / 1e6:.1f} s, and is replaced')
                 return False
-            is_other = old.started_at != FilmMetadata(new).started_at
+            is_other = old.started_at != VideoMetadata(new).started_at
     except (ValueError, OSError):
         return False
-    spare_camera_file(file, path, "video", is_other=is_other, keeps=keeps)
+    preserve_camera_file(file, path, "video", is_other=is_other, keeps=keeps)
     return True

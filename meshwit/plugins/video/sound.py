@@ -16,7 +16,7 @@ from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import label_of
 from meshwit.plugins.video.containers import READABLE, open_container
 from meshwit.plugins.video.encoding import MUXING
-from meshwit.plugins.video.metadata import FilmMetadata
+from meshwit.plugins.video.metadata import VideoMetadata
 from meshwit.plugins.video.splices import packets
 
 if TYPE_CHECKING:
@@ -104,7 +104,7 @@ class SoundTrack:
             self._coded += part.shape[1]
 
 
-class HeardTime:
+class AudibleSpan:
     """The span in which a video has audible sound, in seconds from its first frame."""
 
     def __init__(self) -> None:
@@ -115,7 +115,7 @@ class HeardTime:
         if _is_audible(samples):
             self._first, self._last = min(self._first, time), max(self._last, time)
 
-    def tell_of_cuts(self, source: Blob, length: Fraction) -> None:
+    def warn_cut_audio(self, source: Blob, length: Fraction) -> None:
         """Report how much audio falls before or after a video of this length."""
         for seconds, where in ((-self._first, "before its first"), (self._last - length, "after its last")):
             if seconds > _CUT_S_MIN:
@@ -161,8 +161,8 @@ def add_sound(film: Path, sound: Blob, path: Path) -> None:
             av.open(str(path), "w", format="mp4", container_options=MUXING) as target,
             contextlib.closing(_sound_of(sound, Fraction(images.duration or 0, av.time_base) or None)) as parts,
         ):
-            metadata = FilmMetadata(images)
-            metadata.tell_of_losses()
+            metadata = VideoMetadata(images)
+            metadata.warn_losses()
             target.metadata.update(metadata.lasting())
             stream: Any = images.streams.video[0]
             out, track = target.add_stream_from_template(stream), SoundTrack(target)
@@ -191,7 +191,7 @@ def add_sound(film: Path, sound: Blob, path: Path) -> None:
         raise ValueError(f"the images cannot be copied ({reason.strerror}): use Video.Convert first") from None
 
 
-def heard_track(source: Blob) -> int | None:
+def select_audio_track(source: Blob) -> int | None:
     """The number of the audio track to use, or None. Warns about other tracks. Raises ValueError."""
     with _opened(source) as container:
         channels = {int(each.index): getattr(each.codec_context, "channels", 0) for each in container.streams.audio}
@@ -240,7 +240,7 @@ def _is_audible(samples: Samples) -> bool:
 def _sound_of(source: Blob, used: Fraction | None) -> Generator[tuple[Fraction, Samples]]:
     """Timed audio from a sound file, or from a video's first frame onward; `used` is the seconds needed. Raises
     ValueError."""
-    track = heard_track(source)
+    track = select_audio_track(source)
     if track is None:
         raise ValueError(f"{label_of(source)} has no sound")
     gain = gain_for(source, track, stop=used)

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image.coding import label_of, stretch_note
-from meshwit.plugins.video.decoding import FrameTimes, first_frame, frame_rate, frame_times, opened_film
+from meshwit.plugins.video.decoding import FrameTimes, first_frame, frame_rate, frame_times, open_video
 from meshwit.plugins.video.display import Display
-from meshwit.plugins.video.encoding import MUXING, film_size, film_stream
-from meshwit.plugins.video.metadata import FilmMetadata
-from meshwit.plugins.video.sound import RATE, HeardTime, Resampler, SoundTrack, gain_for, heard_track
+from meshwit.plugins.video.encoding import MUXING, video_size, video_stream
+from meshwit.plugins.video.metadata import VideoMetadata
+from meshwit.plugins.video.sound import RATE, AudibleSpan, Resampler, SoundTrack, gain_for, select_audio_track
 from meshwit.plugins.video.splices import packets
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ _SHAPE_OFF = 0.02
 """Aspect ratio tolerance. A recorded stream may change size, and is scaled to its initial size."""
 
 
-def encode_again(
+def transcode_videos(
     sources: Sequence[Blob],
     path: Path,
     crf: int,
@@ -53,7 +53,7 @@ def encode_again(
     Args:
         sources: the videos, all of the same size.
         path: the MP4 to write.
-        crf: as for `encode_film`.
+        crf: as for `encode_video`.
         width: output width; None for the first video's, or to keep the aspect ratio.
         height: likewise.
         bars: change the aspect ratio with black bars instead of stretching.
@@ -66,15 +66,15 @@ def encode_again(
     sizes, rates = zip(*map(_format_of, sources), strict=True)
     first, rate = sizes[0], max(rates)  # the rate tells players what they must support
     metadata = {name: text for name, text in joined_metadata(sources).items() if has_place or name != "location"}
-    tracks = [heard_track(source) for source in sources]
-    size = film_size(first, width, height)
+    tracks = [select_audio_track(source) for source in sources]
+    size = video_size(first, width, height)
     if not bars and (stretch := stretch_note(first, size)):
         print(f"{label_of(sources[0])} {stretch}: `bars: true` keeps its proportions")
     with av.open(str(path), "w", format="mp4", container_options=MUXING) as target:
-        stream = film_stream(target, rate, crf, size, Fraction(1, TICKS))
+        stream = video_stream(target, rate, crf, size, Fraction(1, TICKS))
         target.metadata.update(metadata)
         has_slivers = part is not None and 2 * _SLIVER_S * rate < 1
-        if has_slivers or not _has_one_pace(sources):  # an MP4 has durations in the order of decoding: no B-frames
+        if has_slivers or not _has_constant_rate(sources):  # an MP4 has durations in the order of decoding: no B-frames
             stream.codec_context.max_b_frames = 0
         sound = SoundTrack(target) if any(track is not None for track in tracks) else None
         begin, ticks = Fraction(0), -1
@@ -86,7 +86,7 @@ def encode_again(
                 target.mux(packet)
 
         for position, source in enumerate(sources):
-            end, heard, own = begin, HeardTime(), None
+            end, heard, own = begin, AudibleSpan(), None
             gain = gain_for(source, tracks[position], *part or ())
             for time, lasts, piece in _pieces(source, tracks[position], part):
                 if lasts is None:
@@ -109,7 +109,7 @@ def encode_again(
                     )
                 own = own or across / down
                 ticks = max(ticks + 1, round((begin + time) * TICKS))
-                frame = display.for_film(decoded, size, bars=bars)
+                frame = display.for_encoder(decoded, size, bars=bars)
                 frame.pts, frame.time_base, durations[ticks] = ticks, Fraction(1, TICKS), round(lasts * TICKS)
                 write(stream.encode(frame))
                 end = max(end, begin + time + lasts)
@@ -121,7 +121,7 @@ def encode_again(
                 print(f"{label_of(source)} ends after {float(part[0] + end - begin):.1f} s, so the part is shorter")
             if sound is not None:
                 sound.finish_part(end)
-                heard.tell_of_cuts(source, end - begin)
+                heard.warn_cut_audio(source, end - begin)
             begin = end
         write(stream.encode(None))
         if sound is not None:
@@ -132,9 +132,9 @@ def joined_metadata(sources: Sequence[Blob]) -> dict[str, str]:
     """The metadata of the first video that has any (a title card has none). Warns about losses and ambiguities."""
     found = []
     for source in sources:
-        with opened_film(source) as (container, _):
-            found.append(FilmMetadata(container))
-        found[-1].tell_of_losses()
+        with open_video(source) as (container, _):
+            found.append(VideoMetadata(container))
+        found[-1].warn_losses()
     position = next((at for at, each in enumerate(found) if each.lasting()), 0)
     metadata, start = found[position].lasting(), found[position].started_at
     if position and "location" in metadata:
@@ -146,17 +146,17 @@ def joined_metadata(sources: Sequence[Blob]) -> dict[str, str]:
 
 def _format_of(source: Blob) -> tuple[tuple[int, int], Fraction]:
     """The upright frame size and the frame rate."""
-    with opened_film(source) as (container, stream):
+    with open_video(source) as (container, stream):
         rate = frame_rate(container, stream) or Fraction(25)
         size = Display(stream).size(first_frame(source, container, stream))
         return size, Fraction(rate)
 
 
-def _has_one_pace(sources: Sequence[Blob]) -> bool:
+def _has_constant_rate(sources: Sequence[Blob]) -> bool:
     """True if all frames of the videos have about the same duration."""
     seconds: set[Fraction] = set()
     for source in sources:
-        with opened_film(source) as (_, stream):
+        with open_video(source) as (_, stream):
             times = frame_times(source)
             gaps = [later[0] - one[0] for one, later in pairwise(times.shown)] if times.exact else []
             seconds |= {each * stream.time_base for each in (*gaps, *(lasts for _, lasts in times.shown)) if each}
@@ -169,7 +169,7 @@ def _pieces(source: Blob, track: int | None, part: TimeRange | None) -> Iterator
         yield from _parts(source, track)
         return
     times = frame_times(source)
-    start, stop = _at_images(source, times, part)
+    start, stop = _snap_to_frames(source, times, part)
     for time, lasts, piece in _parts(source, track, (start, times) if start else None):
         if stop is not None and lasts is not None and time > stop + _APART_S:  # slides come long after their sound
             return
@@ -179,9 +179,9 @@ def _pieces(source: Blob, track: int | None, part: TimeRange | None) -> Iterator
             yield begin - start, None if lasts is None else min(end, stop or end) - begin, piece
 
 
-def _at_images(source: Blob, times: FrameTimes, part: TimeRange) -> TimeRange:
+def _snap_to_frames(source: Blob, times: FrameTimes, part: TimeRange) -> TimeRange:
     """Snap a range to nearby frame boundaries: a sliver of a frame would change the frame rate."""
-    with opened_film(source) as (_, stream):
+    with open_video(source) as (_, stream):
         begin, unit = stream.start_time or 0, stream.time_base
     if not times.exact:
         return part
@@ -203,7 +203,7 @@ def _parts(
     A frame comes with the seconds that it lasts and its `Display`, sound with None.
     Much of what precedes `since` is skipped.
     """
-    with opened_film(source) as (container, stream):
+    with open_video(source) as (container, stream):
         rate = Fraction(frame_rate(container, stream) or 25)
         begin = (stream.start_time or 0) * stream.time_base
         stamped = container.format.name != "avi"  # AVI has only decoding timestamps

@@ -56,7 +56,7 @@ def test_old_pages_are_shut_out_by_new_ones_and_the_owner_never():
 
 def test_a_ticket_opens_its_one_address_for_reading():
     access = Access("owner")
-    path, _, query = access.ticketed("/v1/files/ab?size=3").partition("?")
+    path, _, query = access.add_ticket("/v1/files/ab?size=3").partition("?")
 
     assert access.admits(asked(path, query))
     assert not access.admits(asked(path, query, method="POST"))
@@ -93,7 +93,7 @@ def test_attack_the_page_of_others_gets_nothing(client):
     assert "script-src 'self'" in headers["content-security-policy"]
     assert "set-cookie" not in headers
 
-    code = client.page_address().partition("#code=")[2]
+    code = client.dashboard_url().partition("#code=")[2]
     for other in ({"Host": "evil.example"}, {"Origin": "http://evil.example"}, {"Sec_Fetch_Site": "cross-site"}):
         assert request(client, "GET", "/page/", **other)[0] == 403
         assert request(client, "POST", "/page/token", {"code": code}, **other)[0] == 403
@@ -120,7 +120,7 @@ def test_the_page_is_reached_through_a_proxy_that_the_owner_names(client):
     """The proxy passes the host and the origin of the browser on."""
     hub = {"Host": "hub.example", "Origin": "https://hub.example"}
     assert request(client, "GET", "/page/", **hub)[0] == 403
-    address = client.page_address("https://hub.example/user/ann/proxy/1/")
+    address = client.dashboard_url("https://hub.example/user/ann/proxy/1/")
     place, _, code = address.partition("#code=")
     assert place == "https://hub.example/user/ann/proxy/1/page/"
     assert request(client, "GET", "/page/", **hub)[0] == 200
@@ -131,4 +131,4 @@ def test_the_page_is_reached_through_a_proxy_that_the_owner_names(client):
     assert request(client, "GET", "/v1/mesh", **{**hub, "Origin": "https://evil.example"}, **given)[0] == 403
     assert request(client, "GET", "/v1/mesh", Host="example", **given)[0] == 403
     with pytest.raises(PeerError, match="not a proxy"):
-        client.page_address("hub.example")
+        client.dashboard_url("hub.example")

@@ -33,11 +33,11 @@ def test_every_route_is_described_with_the_type_of_its_answer(tmp_path: Path, mo
         )
         schemas = document["components"]["schemas"]
         for path, ways in document["paths"].items():
-            for method, deed in ways.items():
-                assert deed["summary"] and deed["responses"]["200"]["content"], path
-                named = {each["name"] for each in deed["parameters"] if each["in"] == "path"}
+            for method, action in ways.items():
+                assert action["summary"] and action["responses"]["200"]["content"], path
+                named = {each["name"] for each in action["parameters"] if each["in"] == "path"}
                 assert all(f"{{{name}}}" in path for name in named) and path.count("{") == len(named)
-                content = deed["responses"]["200"]["content"].get("application/json")
+                content = action["responses"]["200"]["content"].get("application/json")
                 if method == "get" and not named and content is not None:
                     check(asked(served, path), content["schema"], schemas)
 

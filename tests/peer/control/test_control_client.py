@@ -18,7 +18,7 @@ from meshwit.peer.control.api import MeshEvent, MeshView, PeerError
 from meshwit.peer.control.client import ControlClient, NoAnswerError, find_all
 from meshwit.peer.control.event_reader import MESH_EVENTS, WAITING_BYTES_MAX, EventReader
 from meshwit.peer.control.event_stream import as_text
-from meshwit.peer.control.runtime_file import TELL_AFTER_S, RuntimeFile
+from meshwit.peer.control.runtime_file import REPORT_AFTER_S, RuntimeFile
 from meshwit.peer.control.server import ControlServer
 from meshwit.peer.system.home import default_folder
 from tests.fake_peer import DEN, OTTER, OTTO, FakePeer, ServedPeer
@@ -136,7 +136,7 @@ def test_who_looks_for_a_peer_that_starts_waits_for_it(tmp_path, caplog):
         runtime_file.write(folder, starting)
         assert runtime_file.read(folder) is None
 
-        threading.Timer(TELL_AFTER_S + 0.5, runtime_file.write, (folder, content)).start()
+        threading.Timer(REPORT_AFTER_S + 0.5, runtime_file.write, (folder, content)).start()
         assert list(runtime_file.running(tmp_path)) == [(folder, content)]
         assert caplog.messages == ["waiting for the peer of this device to start"]
 

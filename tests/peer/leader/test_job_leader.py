@@ -11,8 +11,6 @@ from meshwit import events
 from meshwit.bench.cores import ALL_CORES
 from meshwit.ids import PeerId
 from meshwit.lang.limits import JobLimits
-from meshwit.peer.leader import job_leader
-from meshwit.peer.leader.script import made_wishes
 from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.sched.rate_model import RatePrior
 
@@ -132,18 +130,6 @@ def test_a_long_loop_lets_others_have_a_turn():
         job.hears(job.leader.turn(0.0))
     assert turns > 2
     assert (job.state, job.variables) == ("completed", {"n": 300})
-
-
-def test_a_long_step_begins_and_ends_in_turns_of_its_own(monkeypatch):
-    monkeypatch.setattr(job_leader, "LONG", 4)
-    monkeypatch.setattr(made_wishes, "LONG", 4)
-    job = LedJob(grid(4) + " Trace(ys.Count);")
-    assert job.takes() == [] and job.leader.wants_turn
-    job.hears(job.leader.turn(0.0))
-    job.returns(*job.takes())
-    assert job.leader.trace == [] and job.leader.wants_turn
-    job.hears(job.leader.turn(0.0))
-    assert (job.state, job.leader.trace) == ("completed", ["4"])
 
 
 def test_only_so_many_traces_are_kept():

@@ -69,11 +69,11 @@ def test_an_intent_without_a_result_is_a_doubt_until_it_is_decided():
     journal.intend((1, 1), [0, 1, 2, 3], "den")
     journal.intend((1, 1), [3], "attic")
     journal.record_items((1, 1), [1], ["done"])
-    assert journal.doubtful((1, 1)) == {0: "den", 2: "den", 3: "attic"}
+    assert journal.uncertain((1, 1)) == {0: "den", 2: "den", 3: "attic"}
     assert journal.undecided() == [((1, 1), [0, 2], "den"), ((1, 1), [3], "attic")]
     journal.decide((1, 1), [0], again=True)
     journal.decide((1, 1), [2], again=False)
-    assert (journal.doubtful((1, 1)), journal.skipped((1, 1))) == ({3: "attic"}, [2])
+    assert (journal.uncertain((1, 1)), journal.skipped((1, 1))) == ({3: "attic"}, [2])
 
 
 def test_a_decision_holds_for_what_was_intended_before_it():
@@ -81,7 +81,7 @@ def test_a_decision_holds_for_what_was_intended_before_it():
     journal.intend((1, 1), [0], "den")
     journal.decide((1, 1), [0], again=True)
     journal.intend((1, 1), [0], "attic")
-    assert journal.doubtful((1, 1)) == {0: "attic"}
+    assert journal.uncertain((1, 1)) == {0: "attic"}
 
 
 def test_nothing_is_in_doubt_of_a_wish_that_has_its_answer():

@@ -184,7 +184,7 @@ def with_a_second_run() -> tuple[StepRun, int]:
     one = step(60)
     held = {A: [], B: []}
     for batch in [*one.scheduler.ledger.batches.values()]:
-        held[batch.owner.peer] += one.scheduler.ledger.left_of(batch)
+        held[batch.owner.peer] += one.scheduler.ledger.unsettled_items(batch)
         one.scheduler.batch_started(batch.owner.peer, batch.number, 0.0)
     item = held[B].pop()
     for peer in (B, A):

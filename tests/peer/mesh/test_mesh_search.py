@@ -12,7 +12,7 @@ import pytest
 from meshwit.peer.control.options import UpError, UpOptions
 from meshwit.peer.mesh.membership import mesh_search
 from meshwit.peer.mesh.membership.mesh_search import MeshSearch, enter_open_mesh
-from meshwit.peer.trust.certificates import name_fault
+from meshwit.peer.trust.certificates import name_error
 from tests.peer.mesh.small_peers import Owner, Wired, alone_on_this_device, in_a_mesh, until
 from tests.peer.mesh.test_admissions import Door
 
@@ -68,7 +68,7 @@ def test_where_nobody_is_a_mesh_is_founded_and_kept(tmp_path):
         found = await Newcomer(bob).enter()
         membership = found.membership
         assert bob.profile.load_membership() == membership and not membership.open
-        assert membership.name == "bob" and not name_fault(membership.mesh_name) and "@" in membership.mesh_name
+        assert membership.name == "bob" and not name_error(membership.mesh_name) and "@" in membership.mesh_name
         assert membership.mesh_name in found.told and found.contacts == ()
         assert door.events == []
 

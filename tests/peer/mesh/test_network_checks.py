@@ -14,7 +14,7 @@ import pytest
 
 from meshwit.ids import mesh_id
 from meshwit.peer.control.api import Finding, MeshView, PeerView
-from meshwit.peer.mesh.diagnosis import CLOCK_MIN_S, DialOutcome, Observations, SightedPeer, judge
+from meshwit.peer.mesh.diagnosis import CLOCK_MIN_S, DialOutcome, Observations, SightedPeer, diagnose_network
 from meshwit.peer.mesh.lan.interfaces import VARIABLE, Interface, InterfaceKind
 from meshwit.peer.mesh.lan.sightings import Sighting, mesh_hash
 from meshwit.peer.mesh.network_checks import diagnose, observe
@@ -51,12 +51,12 @@ def seen(dialled: DialOutcome, mesh: str = OWN) -> tuple[SightedPeer, ...]:
 
 
 def troubles(observed: Observations) -> list[Finding]:
-    return [each for each in judge(observed) if each.state != "ok"]
+    return [each for each in diagnose_network(observed) if each.state != "ok"]
 
 
 def test_a_device_that_is_well_has_nothing_to_do():
     assert troubles(WELL) == []
-    assert [each.what.split(":")[0] for each in judge(WELL)] == [
+    assert [each.what.split(":")[0] for each in diagnose_network(WELL)] == [
         *("peer", "configuration", "interfaces", "multicast", "port", "other device", "clock"),
     ]
 
@@ -125,13 +125,13 @@ def test_other_meshes_patch_versions_ports_and_missing_ipv6_are_no_trouble():
         interfaces=(Interface("eth0", InterfaceKind.REAL, ("192.168.1.7/24",)),),
     )
     assert troubles(observed) == []
-    texts = [each.what for each in judge(observed)]
+    texts = [each.what for each in diagnose_network(observed)]
     for part in ("bob's", "den has 0.1.7", "7724 instead of 7723", "IPv6: not available"):
         assert any(part in text for text in texts)
 
 
 def test_what_fails_comes_first():
-    states = [each.state for each in judge(changed(home_fault="full", versions={"den": "9.0"}))]
+    states = [each.state for each in diagnose_network(changed(home_fault="full", versions={"den": "9.0"}))]
     assert states == sorted(states, key=("fail", "warn", "ok").index)
 
 

@@ -22,7 +22,7 @@ from meshwit.peer.mesh.profile import (
     encode,
     plain,
 )
-from meshwit.peer.trust.certificates import name_fault
+from meshwit.peer.trust.certificates import name_error
 
 ANYTHING = st.recursive(
     st.none() | st.booleans() | st.integers(-(2**63), 2**64 - 1) | st.floats() | st.text(max_size=300) | st.binary(),
@@ -65,7 +65,7 @@ def is_fit_for_a_terminal(text: str, length_max: int = TEXT_LENGTH_MAX) -> bool:
 def assert_is_sane(member: MemberProfile) -> None:
     texts = (member.device, member.meshwit, member.system, member.when, *member.addresses)
     assert all(map(is_fit_for_a_terminal, texts))
-    assert not name_fault(member.name)
+    assert not name_error(member.name)
     assert 0 <= member.port < 65536 and 0 <= member.slots < 100_000
     assert len(member.capabilities) <= CAPABILITIES_MAX and len(member.controllers) <= CONTROLLERS_MAX
     assert len(member.addresses) <= ADDRESSES_MAX
@@ -135,7 +135,7 @@ def test_too_many_of_anything_are_cut():
 @pytest.mark.parametrize("name", ["--yes", "a b", "\x1b[31mred", "x\u202e", " den ", "ü" * 90])
 def test_names_that_would_mislead_a_terminal_or_a_command_are_made_plain(name):
     found = decode(encode(MemberProfile(name=name, chain=b"")), MemberProfile)
-    assert not name_fault(found.name)
+    assert not name_error(found.name)
 
 
 @given(LOADS)

@@ -10,7 +10,7 @@ from meshwit.bench.scores import Measured, encode_scores, scores_of
 from meshwit.bench.work_permission import may_work
 from meshwit.ids import PeerId
 from meshwit.peer.mesh import profile
-from meshwit.peer.mesh.load_reports import is_worth_telling
+from meshwit.peer.mesh.load_reports import should_announce
 from meshwit.peer.mesh.peer_views import peer_views
 from meshwit.peer.mesh.profile import LoadProfile, MemberProfile, encode
 from meshwit.peer.mesh.roster import Roster
@@ -124,5 +124,5 @@ def test_that_a_peer_begins_to_rest_is_told_at_once_and_that_its_battery_drains_
     """Peers that would send it work must know; the charge in the reason changes all the time."""
     works, rests = LoadProfile(free_slots=4), LoadProfile(free_slots=0, resting="it runs on battery (42%)")
 
-    assert is_worth_telling(works, rests, age_s=2.0)
-    assert not is_worth_telling(rests, msgspec.structs.replace(rests, resting="it runs on battery (41%)"), age_s=2.0)
+    assert should_announce(works, rests, age_s=2.0)
+    assert not should_announce(rests, msgspec.structs.replace(rests, resting="it runs on battery (41%)"), age_s=2.0)

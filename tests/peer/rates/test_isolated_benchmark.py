@@ -8,7 +8,7 @@ import psutil
 import pytest
 
 from meshwit.peer.rates.activity_rates import RateError
-from meshwit.peer.rates.isolated_benchmark import measure_apart
+from meshwit.peer.rates.isolated_benchmark import measure_in_subprocess
 from meshwit.plugins.discovery import installed
 from meshwit.plugins.registry import controller_versions
 
@@ -25,7 +25,7 @@ def measured(activity, limit_s=60.0):
 
     async def main():
         async with asyncio.timeout(90):
-            return await measure_apart(activity, limit_s)
+            return await measure_in_subprocess(activity, limit_s)
 
     before = processes()
     try:

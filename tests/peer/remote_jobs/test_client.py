@@ -176,11 +176,11 @@ def test_a_follower_counts_as_untold_until_it_has_the_outcome():
     async def scene(mesh: Mesh) -> None:
         first, second = (mesh.remote_jobs.follow("job", lambda _event: None) for _ in range(2))
         await asyncio.gather(first.found(), second.found())
-        assert mesh.remote_jobs.untold == 0
+        assert mesh.remote_jobs.undelivered == 0
         first.set_outcome(JobScript("text", "job.wit", "Main"), Outcome(JobState.COMPLETED, {}, [], []))
-        assert mesh.remote_jobs.untold == 1
+        assert mesh.remote_jobs.undelivered == 1
         first.detach()
-        assert mesh.remote_jobs.untold == 0
+        assert mesh.remote_jobs.undelivered == 0
         second.detach()
 
     play(scene)

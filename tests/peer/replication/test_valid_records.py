@@ -284,8 +284,8 @@ def test_consistency_is_as_it_is_defined(mesh, part):
     line = dict(told.lineage())
     for each, recorded in held.items():
         for number, record in enumerate(recorded):
-            wished = isinstance(record, AnswerRecord | ResultsRecord | StepEndRecord | IntentRecord | SleepRecord)
-            expected = wished and defined(held, line, each, record.since)
+            issued = isinstance(record, AnswerRecord | ResultsRecord | StepEndRecord | IntentRecord | SleepRecord)
+            expected = issued and defined(held, line, each, record.since)
             assert told.consistent(each, number) == expected
             assert ((each, number) in told.extras()) == (expected and number >= line.get(each, 0))
 

@@ -168,7 +168,7 @@ def test_every_item_ends_once_whatever_was_held(strategy, held, estimated):
                 story.perform(story.scheduler.batch_started(PeerId(name), batch, story.now))
             if holder.running and not story.done:
                 batch = next(iter(holder.running.values()))
-                items = story.scheduler.ledger.left_of(batch)
+                items = story.scheduler.ledger.unsettled_items(batch)
                 story.perform(story.scheduler.finished(PeerId(name), items, [1.0] * len(items), story.now))
     assert story.done
     assert story.scheduler.ledger.finished == 20

@@ -15,12 +15,12 @@ from meshwit.peer.trust.certificates import (
     DEPTH_MAX,
     NAME_LENGTH_MAX,
     CertificateKind,
-    chain_fault,
+    chain_error,
     clean_name,
     decode_chain,
     encode_chain,
     issue,
-    name_fault,
+    name_error,
     unique_name,
 )
 
@@ -29,7 +29,7 @@ CHAINS = grown(HOME, ("ada", "bob"), ("bob", "cid"))
 
 
 def fault(chain, name="cid", *, now=NOW, expelled=None, mesh=HOME.mesh, kind=CertificateKind.MEMBER):
-    return chain_fault(chain, mesh, device(name).public_key, now, expelled or {}, kind=kind)
+    return chain_error(chain, mesh, device(name).public_key, now, expelled or {}, kind=kind)
 
 
 def changed(chain, index, **fields):
@@ -183,7 +183,7 @@ def test_the_longest_chain_fits():
 @given(st.binary(max_size=300))
 def test_any_bytes_are_a_chain_or_a_value_error(raw):
     with contextlib.suppress(ValueError):
-        assert chain_fault(decode_chain(raw), HOME.mesh, device("cid").public_key, NOW, {})
+        assert chain_error(decode_chain(raw), HOME.mesh, device("cid").public_key, NOW, {})
 
 
 @settings(deadline=None)
@@ -210,7 +210,7 @@ def test_the_mesh_is_the_hash_of_its_key():
     "name", ["", "two words", "tab\tbed", "\x1b[31mred", "x" * 65, "-rf", "\N{RIGHT-TO-LEFT OVERRIDE}x"]
 )
 def test_names_that_would_confuse_a_terminal_or_a_command_are_none(name):
-    assert name_fault(name)
+    assert name_error(name)
     with pytest.raises(ValueError, match="not a valid name"):
         issue(device("ada"), HOME.mesh, device("bob").public_key, name, NOW)
 
@@ -219,7 +219,7 @@ def test_names_that_would_confuse_a_terminal_or_a_command_are_none(name):
 @given(st.text(max_size=100))
 def test_every_text_can_be_made_a_name(text):
     name = clean_name(text)
-    assert name_fault(name) == "" and clean_name(name) == name
+    assert name_error(name) == "" and clean_name(name) == name
 
 
 @settings(deadline=None)
@@ -228,7 +228,7 @@ def test_unique_names_are_unique(wanted, taken):
     names = set(taken)
     for _ in range(4):
         name = unique_name(wanted, names)
-        assert name_fault(name) == "" and name.lower() not in {each.lower() for each in names}
+        assert name_error(name) == "" and name.lower() not in {each.lower() for each in names}
         names.add(name)
 
 

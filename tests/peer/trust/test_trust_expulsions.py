@@ -14,7 +14,7 @@ from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.expulsions import (
     EXPULSIONS_MAX,
     expulsion_by,
-    expulsion_fault,
+    expulsion_error,
     expulsion_of,
     expulsion_record,
     is_expulsion,
@@ -121,7 +121,7 @@ def record_by(signer, chain, target="bob", **changes):
 
 def fault(record):
     assert with_expulsion(HOME, record, verify) is HOME
-    return expulsion_fault(record, HOME.mesh, verify)
+    return expulsion_error(record, HOME.mesh, verify)
 
 
 def test_attack_an_expulsion_by_a_stranger():
@@ -160,7 +160,7 @@ def test_an_expulsion_under_another_topic_or_with_an_end_is_none():
 @settings(deadline=None)
 @given(st.binary(max_size=200))
 def test_any_payload_is_handled(payload):
-    assert expulsion_fault(signed_record(device("ada"), f"expel:{device('bob').id}", 1, payload), HOME.mesh, verify)
+    assert expulsion_error(signed_record(device("ada"), f"expel:{device('bob').id}", 1, payload), HOME.mesh, verify)
 
 
 # --- who prevails ------------------------------------------------------------------------------------------------

@@ -396,7 +396,7 @@ def test_a_kept_peer_is_dialled_again_until_it_is_back(tmp_path):
                 await a.until(lambda: a.ups() == 2)
                 assert a.links.links[b.id].info.instance
             finally:
-                a.links.unkeep(b.id)
+                a.links.stop_redialing(b.id)
                 await again.links.close()
 
     run(main)

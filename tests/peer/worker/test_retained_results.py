@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from meshwit.peer.exec.messages import TaskFailure
 from meshwit.peer.protocol.tasks import TaskResults, span
-from meshwit.peer.worker.retained_results import RetainedResults, owned
+from meshwit.peer.worker.retained_results import RetainedResults, detach_buffer
 
 STEP, OTHER = ("job", (1, 2)), ("job", (3,))
 
@@ -111,10 +111,10 @@ def test_a_view_of_memory_of_others_is_copied_and_memory_of_its_own_is_not():
     """Shared memory is scarce, so a retained result must not occupy it."""
     whole = b"x" * 100
     view = memoryview(whole)[10:20]
-    assert owned(whole) is whole
-    assert owned(view) is view
+    assert detach_buffer(whole) is whole
+    assert detach_buffer(view) is view
     shared = array.array("d", [1.0, 2.0])
-    copied = owned(memoryview(shared).cast("B"))
+    copied = detach_buffer(memoryview(shared).cast("B"))
     shared[0] = 5.0
     assert array.array("d", copied).tolist() == [1.0, 2.0]
 

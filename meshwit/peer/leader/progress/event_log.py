@@ -18,7 +18,7 @@ from meshwit.peer.protocol.event_encoding import fitted, shortened, text_chars
 EVENTS_MAX: Final = 10_000
 TEXT_CHARS_MAX: Final = 4 * 1024 * 1024
 """For what tasks printed and the script traced; the oldest events go first."""
-LASTING_BYTES_MAX: Final = 128 * 1024
+PRESERVED_BYTES_MAX: Final = 128 * 1024
 """For events that outlive the leader."""
 PASSING: Final = (events.Progressed, events.StatementReached, events.FilesMade)
 """Events that are irrelevant once the job has finished."""
@@ -77,7 +77,7 @@ class EventLog:
 
     def _lasting(self) -> list[tuple[events.JobEvent, bytes]]:
         found: list[tuple[events.JobEvent, bytes]] = []
-        room = LASTING_BYTES_MAX
+        room = PRESERVED_BYTES_MAX
         for event in reversed(self._kept.values()):
             if not isinstance(event, PASSING):
                 event, encoded = fitted(event, room // 2)

@@ -59,7 +59,7 @@ class ProgressReporter:
         self._calls_by: Counter[str] = Counter()
         self._program = program
         self._line = 0
-        self._tell = tell
+        self._notify = tell
         self._elapsed = elapsed
         self._name_of = name_of
         self._places = itertools.count(1)
@@ -72,7 +72,7 @@ class ProgressReporter:
         if line != self._line:
             self._line = line
             text = self._program.text[span[0] : span[1]].split("\n", 1)[0][:200]
-            self._tell(events.StatementReached(at=self._elapsed(now), line=line, text=text))
+            self._notify(events.StatementReached(at=self._elapsed(now), line=line, text=text))
 
     # --- steps -------------------------------------------------------------------------------------------------
 
@@ -89,7 +89,7 @@ class ProgressReporter:
             del self.explanations[next(iter(self.explanations))]
         at, line = self._elapsed(now), self._program.line_of(span)
         planned = dict(itertools.islice(planned.items(), PLANNED_MAX))
-        self._tell(
+        self._notify(
             events.StepStarted(at=at, step=place, activity=step.activity, line=line, total=step.total, planned=planned)
         )
         self.left_out(step, now)
@@ -109,13 +109,13 @@ class ProgressReporter:
         if files:
             at, place = self._elapsed(now), self._progress[step.number].number
             for first in range(0, len(files), FILES_MAX):
-                self._tell(events.FilesMade(at=at, step=place, files=tuple(files[first : first + FILES_MAX])))
+                self._notify(events.FilesMade(at=at, step=place, files=tuple(files[first : first + FILES_MAX])))
 
     def left_out(self, step: StepRun, now: float) -> None:
         """Report the peers that are left out of a Grid step."""
         if step.left_out and not step.single:
             peers = dict(itertools.islice(step.left_out.items(), LEFT_OUT_MAX))
-            self._tell(events.PeersLeftOut(at=self._elapsed(now), activity=step.activity, peers=peers))
+            self._notify(events.PeersLeftOut(at=self._elapsed(now), activity=step.activity, peers=peers))
 
     def item_failed(
         self,
@@ -132,7 +132,7 @@ class ProgressReporter:
         if not step.single:
             failure = step.failure(item, fault, peer)
             at = self._elapsed(now)
-            self._tell(events.ItemFailed(at=at, failure=failure, retried=retried, repeated=repeated))
+            self._notify(events.ItemFailed(at=at, failure=failure, retried=retried, repeated=repeated))
 
     def over(self, step: StepRun) -> None:
         """Stop reporting a step."""
@@ -180,4 +180,4 @@ class ProgressReporter:
         progress = self._progress.get(step.number)
         if progress is not None:
             done_by = {self._name_of(peer): count for peer, count in step.done_by.items()}
-            self._tell(progress.event(step, done_by, self._elapsed(now), now))
+            self._notify(progress.event(step, done_by, self._elapsed(now), now))

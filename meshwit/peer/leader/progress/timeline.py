@@ -108,7 +108,7 @@ class Timeline:
         number = self._activities.setdefault(activity, len(self._activities)) & 0xFFFF
         self._rows += _PACKED.pack(*times, item & _TIME_MAX, count, lane, number, kind)
         if len(self._rows) > ROWS_MAX * _PACKED.size:
-            self._rows = bytearray(_coarser(self._bars(), ROWS_MAX // 2).tobytes())
+            self._rows = bytearray(_merge_bars(self._bars(), ROWS_MAX // 2).tobytes())
             self._told = self._told[0], len(self._rows)
 
     def news(self) -> bytes:
@@ -164,7 +164,7 @@ class Timeline:
     def record(self) -> TimelineRecord:
         """The timeline to be kept, coarser if it is long."""
         is_long = len(self._rows) > KEPT_ROWS_MAX * _PACKED.size
-        rows = _coarser(self._bars(), KEPT_ROWS_MAX).tobytes() if is_long else self._rows
+        rows = _merge_bars(self._bars(), KEPT_ROWS_MAX).tobytes() if is_long else self._rows
         return self._about(max(self._ends, default=0.0), zlib.compress(rows, 1))  # others take 30 ms
 
 
@@ -186,7 +186,7 @@ def _unpacked(data: bytes) -> _Bars:
     return bars
 
 
-def _coarser(rows: _Bars, rows_max: int) -> _Bars:
+def _merge_bars(rows: _Bars, rows_max: int) -> _Bars:
     """Reduce to `rows_max` bars by merging neighbours of the same lane and kind."""
     while len(rows) > rows_max:
         rows = rows[np.lexsort((rows["begin"], rows["lane"]))]

@@ -14,7 +14,7 @@ import msgspec
 
 from meshwit.ids import PeerId
 from meshwit.lang.control import Failure
-from meshwit.lang.runtime.wishes import CallWish, Path, StepWish
+from meshwit.lang.runtime.wishes import CallCommand, Path, StepCommand
 from meshwit.lang.value_sizes import NO_SIZE, ValueSize
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.progress.plan_preview import planned_shares
@@ -22,7 +22,7 @@ from meshwit.peer.leader.progress.progress_reporter import ProgressReporter
 from meshwit.peer.leader.script.journal import Answer
 from meshwit.peer.leader.script.journal_effects import JournalEffects
 from meshwit.peer.leader.script.questions import SKIPPED
-from meshwit.peer.leader.script.wish_answers import WishAnswers
+from meshwit.peer.leader.script.wish_answers import CommandResults
 from meshwit.peer.leader.steps.dispatcher import Dispatcher
 from meshwit.peer.leader.steps.ineligibility_messages import no_eligible_worker, none_left
 from meshwit.peer.leader.steps.item_estimates import ItemEstimates
@@ -53,7 +53,7 @@ class JobSteps:
         self,
         peer: str,
         dispatcher: Dispatcher,
-        answers: WishAnswers,
+        answers: CommandResults,
         journal_effects: JournalEffects,
         reporter: ProgressReporter,
         numbers: itertools.count[int],
@@ -84,11 +84,11 @@ class JobSteps:
 
     # --- opening -----------------------------------------------------------------------------------------------
 
-    def open(self, wish: CallWish | StepWish, now: float) -> StepAnswer | None:
+    def open(self, command: CallCommand | StepCommand, now: float) -> StepAnswer | None:
         """Open a command's step; return its result if already finished."""
-        step = self._made(wish)
-        step.since = self._journal_effects.since(wish.path)
-        activities = activities_of(wish)
+        step = self._made(command)
+        step.since = self._journal_effects.since(command.path)
+        activities = activities_of(command)
         self._skip(step, now)
         eligible = self._dispatcher.eligible(step, activities)
         if not eligible and not step.ended:
@@ -97,17 +97,17 @@ class JobSteps:
                 step, no_eligible_worker(workers, activities, step.settings.requires, step.left_out)
             )  # fmt: skip
         if not step.single:
-            self._reporter.began(step, wish.span, dict(planned_shares(eligible, step.activity)), now)
-            self._tell_given_up(step, now)
+            self._reporter.began(step, command.span, dict(planned_shares(eligible, step.activity)), now)
+            self._report_given_up(step, now)
         self._by_path[step.path] = step.number
         self._dispatcher.open(step, activities, eligible, now)
         return self._end(step, now) if step.ended else None
 
-    def _made(self, wish: CallWish | StepWish) -> StepRun:
-        if isinstance(wish, CallWish):
-            return call_step(wish, next(self._numbers), self._defaults)
-        recorded, recovered = self._answers.take_results(wish)
-        step = grid_step(wish, next(self._numbers), self._defaults, self._estimates, recorded | recovered)
+    def _made(self, command: CallCommand | StepCommand) -> StepRun:
+        if isinstance(command, CallCommand):
+            return call_step(command, next(self._numbers), self._defaults)
+        recorded, recovered = self._answers.take_results(command)
+        step = grid_step(command, next(self._numbers), self._defaults, self._estimates, recorded | recovered)
         self._answers.record_recovered(step, list(recovered))
         return step
 
@@ -119,7 +119,7 @@ class JobSteps:
             for item in skipped:
                 self._reporter.item_failed(step, item, SKIPPED, "", now, retried=False)
 
-    def _tell_given_up(self, step: StepRun, now: float) -> None:
+    def _report_given_up(self, step: StepRun, now: float) -> None:
         """Report items abandoned by earlier leaders, for newer followers."""
         for item, reason in self._answers.journal.given_up(step.path).items():
             if 0 <= item < step.total and step.settled(item) and step.values[item] is None:

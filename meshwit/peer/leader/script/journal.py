@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 
 from meshwit.lang.control import Failure
-from meshwit.lang.runtime.wishes import Path, StepWish, Wish
+from meshwit.lang.runtime.wishes import Path, ScriptCommand, StepCommand
 
 
 class Answer(msgspec.Struct, frozen=True):
@@ -46,12 +46,12 @@ class Journal:
         """A command's result; for a Grid step that was only concluded, see `conclusion`."""
         return self._answers.get(path)
 
-    def answer_to(self, wish: Wish) -> Answer | None:
+    def answer_to(self, command: ScriptCommand) -> Answer | None:
         """The result of any kind of command; an empty Grid step needs no record."""
-        assert wish.path not in self._spent, "a command was issued twice"
-        answer = self._answers.get(wish.path)
-        if answer is None and isinstance(wish, StepWish):
-            return self.conclusion(wish.path, len(wish.items)) if wish.items else Answer([])
+        assert command.path not in self._spent, "a command was issued twice"
+        answer = self._answers.get(command.path)
+        if answer is None and isinstance(command, StepCommand):
+            return self.conclusion(command.path, len(command.items)) if command.items else Answer([])
         return answer
 
     def record(self, path: Path, answer: Answer) -> None:
@@ -166,7 +166,7 @@ class Journal:
         results = self.items(path)
         return sorted(number for number in self._intents.get(path, {}) if number not in results)
 
-    def doubtful(self, path: Path) -> dict[int, str]:
+    def uncertain(self, path: Path) -> dict[int, str]:
         """Items that may have run, with the name of the peer: neither a result nor a decision is known."""
         if self.settled(path):
             return {}
@@ -178,7 +178,7 @@ class Journal:
         """All items that may have run: path, items, and the name of the peer."""
         found: dict[tuple[Path, str], list[int]] = {}
         for path in self._intents:
-            for number, peer in sorted(self.doubtful(path).items()):
+            for number, peer in sorted(self.uncertain(path).items()):
                 found.setdefault((path, peer), []).append(number)
         return [(path, numbers, peer) for (path, peer), numbers in found.items()]
 

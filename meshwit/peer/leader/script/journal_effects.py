@@ -34,7 +34,7 @@ class JournalEffects:
 
     # --- open wishes -------------------------------------------------------------------------------------------
 
-    def wished(self, path: Path, since: int) -> None:
+    def issued(self, path: Path, since: int) -> None:
         """Add a command with no journal result, issued after `since` results."""
         self._since[path] = since
 

@@ -8,15 +8,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TypeAlias
 
-from meshwit.lang.runtime.wishes import CallWish, Path, SleepWish, Wish
+from meshwit.lang.runtime.wishes import CallCommand, Path, ScriptCommand, SleepCommand
 from meshwit.peer.leader.script.recovered_work import RecoveredWork
 from meshwit.peer.leader.steps.step_queue import StepQueue
 
-CountedWish: TypeAlias = tuple[Wish, int]
+CountedCommand: TypeAlias = tuple[ScriptCommand, int]
 """A command, and the number of results recorded when it was issued."""
 
 
-class MadeWishes:
+class PendingCommands:
     """One job's pending commands; its length counts the new ones.
 
     Args:
@@ -25,36 +25,36 @@ class MadeWishes:
     """
 
     def __init__(self, slots_of: Callable[[Path], int], recovered: RecoveredWork) -> None:
-        self._new: dict[Path, CountedWish] = {}
+        self._new: dict[Path, CountedCommand] = {}
         self._queue = StepQueue(slots_of)
         self._recovered = recovered
 
     def __len__(self) -> int:
         return len(self._new)
 
-    def add(self, wish: Wish, since: int) -> None:
+    def add(self, command: ScriptCommand, since: int) -> None:
         """Add a command issued after `since` results."""
-        self._new[wish.path] = wish, since
+        self._new[command.path] = command, since
 
     @property
-    def new(self) -> list[Wish]:
+    def new(self) -> list[ScriptCommand]:
         """Commands issued since the last `take`."""
-        return [wish for wish, _ in self._new.values()]
+        return [command for command, _ in self._new.values()]
 
     @property
     def due(self) -> bool:
         """True if there are new commands, or a waiting step may start."""
         return bool(self._new) or self._queue.due
 
-    def take(self) -> Iterator[CountedWish]:
+    def take(self) -> Iterator[CountedCommand]:
         """Yield the commands to start now; each must be open or finished before the next is taken."""
         made = list(self._new.values())
         self._new.clear()
-        for wish, since in made:
-            if isinstance(wish, SleepWish) or is_inline(wish) or self._recovered.holders(wish.path):
-                yield wish, since
+        for command, since in made:
+            if isinstance(command, SleepCommand) or is_inline(command) or self._recovered.holders(command.path):
+                yield command, since
             else:
-                self._queue.add(wish, since)
+                self._queue.add(command, since)
                 yield from self._queue.take_due()
         yield from self._queue.take_due()
 
@@ -69,6 +69,6 @@ class MadeWishes:
         self._queue.clear()
 
 
-def is_inline(wish: Wish) -> bool:
+def is_inline(command: ScriptCommand) -> bool:
     """True for a call handled in this process, such as reading the time."""
-    return isinstance(wish, CallWish) and wish.call.activity.inline
+    return isinstance(command, CallCommand) and command.call.activity.inline

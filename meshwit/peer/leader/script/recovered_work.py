@@ -114,7 +114,7 @@ class RecoveredWork:
         """True if a call or wait has a result."""
         return path in self._answers
 
-    def take_answer(self, path: Path) -> Answer | None:
+    def handle_response(self, path: Path) -> Answer | None:
         """Remove and return the result of a call or wait; that of a call's only item counts too."""
         answer, results = self._answers.pop(path, None), self.take_results(path)
         return Answer(results[0]) if answer is None and 0 in results else answer

@@ -15,7 +15,7 @@ import msgspec
 from meshwit.lang.diagnostics import Diagnostic, Severity
 from meshwit.lang.runtime.file_uses import FileAccess, FileUse, changed_inputs, file_uses, targets_of
 from meshwit.lang.runtime.retracing import Retracer, Trail
-from meshwit.lang.runtime.wishes import CallWish, Path, SleepWish, StepWish, Wish
+from meshwit.lang.runtime.wishes import CallCommand, Path, ScriptCommand, SleepCommand, StepCommand
 from meshwit.lang.syntax.tree import Span
 from meshwit.peer.leader.script.journal import Answer, Journal
 from meshwit.peer.leader.script.recovered_work import KeptWork
@@ -78,38 +78,40 @@ class _EndedRun:
         self._targets: set[str] = set()
         self._calls: set[Path] = set()
         self._spans: dict[Path, Span] = {}
-        self._lists: list[tuple[CallWish, list[str]]] = []
+        self._lists: list[tuple[CallCommand, list[str]]] = []
         self._once: dict[Path, list[str]] = {}
-        for wish in script.requests():
-            if isinstance(wish, CallWish):  # even without a result: it may have been in flight
-                written = (file for how, file in file_uses(wish, files.folder) if how not in _READING)
-                self._targets.update(written, targets_of(wish))
-            if isinstance(wish, Wish) and (answer := journal.answer_to(wish)) is not None:
-                self._note(wish, answer, journal)
-                script.answer(wish.path, answer.value, answer.failure)
+        for command in script.requests():
+            if isinstance(command, CallCommand):  # even without a result: it may have been in flight
+                written = (file for how, file in file_uses(command, files.folder) if how not in _READING)
+                self._targets.update(written, targets_of(command))
+            if isinstance(command, ScriptCommand) and (answer := journal.answer_to(command)) is not None:
+                self._note(command, answer, journal)
+                script.answer(command.path, answer.value, answer.failure)
 
-    def _note(self, wish: Wish, answer: Answer, journal: Journal) -> None:
-        path = wish.path
+    def _note(self, command: ScriptCommand, answer: Answer, journal: Journal) -> None:
+        path = command.path
         self.answered.add(path)
         if answer.failure is not None:
             self.failures[path] = answer.failure.message
-        if not isinstance(wish, SleepWish) and (once := [each.name for each in activities_of(wish) if each.once]):
+        if not isinstance(command, SleepCommand) and (
+            once := [each.name for each in activities_of(command) if each.once]
+        ):
             self._once[path] = once
-        if isinstance(wish, StepWish):
+        if isinstance(command, StepCommand):
             results, reasons = journal.items(path), journal.given_up(path)
             missing = {item for item in reasons if results.get(item) is None}
             if missing and answer.failure is None:
                 self.given_up[path] = sorted(missing)
             if missing or answer.failure is not None:  # only the other items have done their work
-                done = [each for item, each in enumerate(wish.items) if item in results and item not in missing]
-                wish = msgspec.structs.replace(wish, items=done)
-        elif isinstance(wish, SleepWish) or answer.failure is not None:
+                done = [each for item, each in enumerate(command.items) if item in results and item not in missing]
+                command = msgspec.structs.replace(command, items=done)
+        elif isinstance(command, SleepCommand) or answer.failure is not None:
             return
-        elif wish.call.activity.name == "Files.Glob":
-            self._lists.append((wish, answer.value))
-        if uses := file_uses(wish, self._files.folder):
-            self._uses[path], self._spans[path] = uses, wish.span
-            self._calls.update([path] if isinstance(wish, CallWish) else ())
+        elif command.call.activity.name == "Files.Glob":
+            self._lists.append((command, answer.value))
+        if uses := file_uses(command, self._files.folder):
+            self._uses[path], self._spans[path] = uses, command.span
+            self._calls.update([path] if isinstance(command, CallCommand) else ())
 
     @cached_property
     def _own(self) -> set[str]:
@@ -145,15 +147,19 @@ class _EndedRun:
                 message = f'"{changed[0]}"{more} has changed since the job began, and counts as it was read here'
                 help = "to read it again, run the script again"
                 yield Diagnostic("WIT906", message, span, help=help, severity=Severity.WARNING)
-        latest = {(wish.span, wish.arguments[0]): (wish, found) for wish, found in self._lists if wish.path in kept}
-        others = {wish.span: each for wish, found in latest.values() for each in self._other(wish, found)}
+        latest = {
+            (command.span, command.arguments[0]): (command, found)
+            for command, found in self._lists
+            if command.path in kept
+        }
+        others = {command.span: each for command, found in latest.values() for each in self._other(command, found)}
         for span, message in others.items():
             help = "to list the files again, run the script again"
             yield Diagnostic("WIT906", message, span, help=help, severity=Severity.WARNING)
 
-    def _other(self, wish: CallWish, found: list[str]) -> Iterator[str]:
+    def _other(self, command: CallCommand, found: list[str]) -> Iterator[str]:
         """How the files of a pattern differ by now, except by what the job did itself."""
-        now = {*self._files.matching(wish.arguments[0])}
+        now = {*self._files.matching(command.arguments[0])}
         if gone := {*found} - now - self._own:
             yield f'"{min(gone)}" is gone since it was listed here, and still counts'
         if new := [file for file in now - {*found} if self._is_changed(file)]:
@@ -212,17 +218,17 @@ def plan_resume(
 def _keep(script: Retracer, journal: Journal, plan: ResumePlan) -> None:
     """Add the preserved work to the plan."""
     kept = plan.kept
-    for wish in script.requests():
-        if not isinstance(wish, Wish):
+    for command in script.requests():
+        if not isinstance(command, ScriptCommand):
             continue
-        path = wish.path
+        path = command.path
         is_withheld = path in plan.failed or path in plan.stale or path in plan.skipped
-        answer = None if is_withheld else journal.answer_to(wish)
-        if isinstance(wish, StepWish):
+        answer = None if is_withheld else journal.answer_to(command)
+        if isinstance(command, StepCommand):
             again = set(plan.skipped.get(path, ()))
             kept.results[path] = {item: value for item, value in journal.items(path).items() if item not in again}
             kept.given_up[path] = {item: why for item, why in journal.given_up(path).items() if item not in again}
         if answer is not None:
-            if answer.failure is not None or not isinstance(wish, StepWish):
+            if answer.failure is not None or not isinstance(command, StepCommand):
                 kept.answers[path] = answer
             script.answer(path, answer.value, answer.failure)

@@ -12,14 +12,14 @@ from meshwit.lang.diagnostics import Diagnostic
 from meshwit.lang.program import Program
 from meshwit.lang.runtime.file_uses import EditsInPlace, InputFiles, OutputsAmongInputs, RewrittenFiles, file_uses
 from meshwit.lang.runtime.filled_folders import FilledFolders
-from meshwit.lang.runtime.wishes import CallWish, StepWish
+from meshwit.lang.runtime.wishes import CallCommand, StepCommand
 
 NAMED_MAX: Final = 100
 _SEARCHED_CHARS_MAX: Final = 20_000
 """A longer script would hold up the loop while it is searched."""
 
 
-class ScriptRemarks:
+class ScriptWarnings:
     """The warnings for one job."""
 
     def __init__(self, program: Program, job: str) -> None:
@@ -35,15 +35,15 @@ class ScriptRemarks:
         line = self._program.line_of(found.span)
         return events.WarningFound(found.code, found.message, found.help, line, found.span, at=at)
 
-    def called(self, wish: CallWish | StepWish, at: float) -> None:
+    def called(self, command: CallCommand | StepCommand, at: float) -> None:
         """Note a call or a step."""
-        if isinstance(wish, StepWish):
-            self._inputs.stepped(wish, at)
-        elif wish.call.activity.local:  # others touch no files
-            uses = file_uses(wish)
+        if isinstance(command, StepCommand):
+            self._inputs.stepped(command, at)
+        elif command.call.activity.local:  # others touch no files
+            uses = file_uses(command)
             for watcher in (self._rewritten, self._outputs, self._edits, self._folders):
-                watcher.called(wish, uses)
-            self._inputs.called(wish, uses, at)
+                watcher.called(command, uses)
+            self._inputs.called(command, uses, at)
 
     def at_end(self, at: float) -> Iterator[events.JobEvent]:
         """The events that can be determined only after all calls."""

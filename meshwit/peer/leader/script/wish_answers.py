@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from meshwit.ids import PeerId
 from meshwit.lang import program as ir
-from meshwit.lang.runtime.wishes import Path, SleepWish, StepWish
+from meshwit.lang.runtime.wishes import Path, SleepCommand, StepCommand
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.script.journal import Answer, Journal
 from meshwit.peer.leader.script.journal_effects import JournalEffects
@@ -22,7 +22,7 @@ REASON_CHARS_MAX: Final = 1_000
 """Length limit for a skipped item's failure reason."""
 
 
-class WishAnswers:
+class CommandResults:
     """One job's command results.
 
     Attributes:
@@ -55,38 +55,38 @@ class WishAnswers:
         self._recovered.forget(path)
         self._effects.withdrawn(path)
 
-    def may_be_wished(self, path: Path) -> bool:
+    def may_be_issued(self, path: Path) -> bool:
         """True if the script may still issue the command: it is not withdrawn, pending or completed."""
         return not (path in self._withdrawn or self._effects.waits(path) or self.journal.settled(path))
 
-    def end_of_wait(self, wish: SleepWish, at: float) -> float:
+    def end_of_wait(self, command: SleepCommand, at: float) -> float:
         """Record and return a wait's end, in seconds since job start. It counts from the previous wait's scheduled
         end, not when that was noticed, so all leaders agree."""
-        since = None if wish.since is None else self.journal.until(wish.since)
-        latest = max(at, (at if since is None else since) + wish.duration_ms / 1000)
-        until = self.journal.until(wish.path)
+        since = None if command.since is None else self.journal.until(command.since)
+        latest = max(at, (at if since is None else since) + command.duration_ms / 1000)
+        until = self.journal.until(command.path)
         if until is None:
             until = latest
-            self.journal.sleep(wish.path, until)
-            self._effects.slept(wish.path, until)
+            self.journal.sleep(command.path, until)
+            self._effects.slept(command.path, until)
         return min(latest, until)
 
     # --- Grid steps --------------------------------------------------------------------------------------------
 
-    def take_results(self, wish: StepWish) -> tuple[dict[int, Any], dict[int, Any]]:
+    def take_results(self, command: StepCommand) -> tuple[dict[int, Any], dict[int, Any]]:
         """Results of a Grid step by item: those in the journal, and recovered ones, which are still to be recorded."""
-        count = len(wish.items)
-        recorded = self._single_answers(wish)
-        recorded |= {item: value for item, value in self.journal.items(wish.path).items() if 0 <= item < count}
-        recovered = self._recovered.take_results(wish.path).items()
+        count = len(command.items)
+        recorded = self._single_answers(command)
+        recorded |= {item: value for item, value in self.journal.items(command.path).items() if 0 <= item < count}
+        recovered = self._recovered.take_results(command.path).items()
         return recorded, {item: value for item, value in recovered if 0 <= item < count and item not in recorded}
 
-    def _single_answers(self, wish: StepWish) -> dict[int, Any]:
+    def _single_answers(self, command: StepCommand) -> dict[int, Any]:
         """Results that release 2eb2695 recorded as answers to single calls: there, `local` activities made no step."""
-        task = wish.task
+        task = command.task
         if not isinstance(task, ir.Invoke) or not task.activity.local:
             return {}
-        answers = ((item, self.journal.answer((*wish.path, item, task.site))) for item in range(len(wish.items)))
+        answers = ((item, self.journal.answer((*command.path, item, task.site))) for item in range(len(command.items)))
         return {item: answer.value for item, answer in answers if answer is not None and answer.failure is None}
 
     def record_results(self, step: StepRun, items: Sequence[int], peer: PeerId) -> None:

@@ -112,7 +112,7 @@ class Dispatcher:
 
         return [min(eligible, key=wait)]
 
-    def add_other(self, step: StepRun, peer: PeerId, now: float) -> None:
+    def add_fallback_peer(self, step: StepRun, peer: PeerId, now: float) -> None:
         """Add a fallback for a call whose peer fails or rests: the leader's device, whose failure is final, or any
         peer."""
         failed_at = self.workers.get(peer)
@@ -180,7 +180,7 @@ class Dispatcher:
                 if before is not None and before.slots != worker.slots:
                     self.granted(step.number, worker.id, worker.slots, now)
                     if step.single and not worker.slots:
-                        self.add_other(step, worker.id, now)
+                        self.add_fallback_peer(step, worker.id, now)
             elif worker in self.eligible(step, self._activities[step.number]):
                 self._join(step, worker, now)
             self.replace_resting(step, now)

@@ -32,7 +32,7 @@ def eligible_workers(
     eligible: list[WorkerPeer] = []
     left_out: dict[str, str] = {}
     for worker in workers:
-        reason = _why_not(worker, activities, settings, owners)
+        reason = _ineligibility_reason(worker, activities, settings, owners)
         if reason:
             left_out[worker.name] = reason
         else:
@@ -46,7 +46,7 @@ def eligible_workers(
     return eligible, left_out
 
 
-def _why_not(
+def _ineligibility_reason(
     worker: WorkerPeer, activities: Sequence[Activity], settings: StepSettings, owners: Mapping[str, ControllerVersion]
 ) -> str:
     """Why a peer cannot run a step; empty if it can."""

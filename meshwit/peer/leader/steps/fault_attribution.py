@@ -29,7 +29,7 @@ _DIFFERENT: Final = re.compile(r"0x[0-9a-fA-F]+|\d+|(?:[A-Za-z]:)?(?:[\\/][^\s'\
 """Parts of an error that differ from device to device: numbers, addresses, paths."""
 
 
-class FaultAttribution:
+class FailureAttribution:
     """Item failures of one step, by device.
 
     Attributes:
@@ -62,9 +62,11 @@ class FaultAttribution:
             return self.judge not in errors
         if fault.kind not in ELSEWHERE_KINDS or len(errors) >= DEVICES_MAX:
             return False
-        text = _common(fault.message.split("\n", 1)[0][:200])
+        text = _normalize_error(fault.message.split("\n", 1)[0][:200])
         if len(self._seen) < TEXTS_MAX or text in self._seen:
-            self._seen.setdefault(text, set()).update(peer for peer, error in errors.items() if _common(error) == text)
+            self._seen.setdefault(text, set()).update(
+                peer for peer, error in errors.items() if _normalize_error(error) == text
+            )
         alike = self._seen.get(text, set())
         return len(alike) < 2 or not any(done_by.get(peer) for peer in alike)
 
@@ -89,6 +91,6 @@ class FaultAttribution:
         self._seen.clear()
 
 
-def _common(error: str) -> str:
+def _normalize_error(error: str) -> str:
     """Strip the device-specific parts from an error."""
     return _DIFFERENT.sub("…", error)

@@ -41,7 +41,7 @@ def no_eligible_worker(
 def none_left(activity: str, refusals: Mapping[str, str]) -> str:
     """Say that all workers of a step have refused it, with their reasons by name; the last ones are named."""
     last = list(refusals.items())[-PEERS_NAMED_MAX:]
-    each = (f"{_shown(name or 'this device', _NAME_CHARS_MAX)} refuses it: {reason}" for name, reason in last)
+    each = (f"{_sanitize_text(name or 'this device', _NAME_CHARS_MAX)} refuses it: {reason}" for name, reason in last)
     return f"no peer can run `{activity}`; {'; '.join(each)}"
 
 
@@ -62,7 +62,8 @@ def no_capable_peer(
         return ""
     lacking = sorted(lacks_by_peer.items(), key=lambda each: len(each[1]))
     named = [
-        f"{_shown(name or 'this peer', _NAME_CHARS_MAX)} {_joined(lacks)}" for name, lacks in lacking[:PEERS_NAMED_MAX]
+        f"{_sanitize_text(name or 'this peer', _NAME_CHARS_MAX)} {_joined(lacks)}"
+        for name, lacks in lacking[:PEERS_NAMED_MAX]
     ]
     if len(lacking) > PEERS_NAMED_MAX:
         named.append(f"and {len(lacking) - PEERS_NAMED_MAX} more")
@@ -80,10 +81,10 @@ def _culprit(activities: Sequence[Activity], peers: Mapping[str, Mapping[str, ob
 
 
 def _joined(lacks: Sequence[str]) -> str:
-    return _shown(" and ".join(lacks), _LACKS_CHARS_MAX)
+    return _sanitize_text(" and ".join(lacks), _LACKS_CHARS_MAX)
 
 
-def _shown(text: str, chars_max: int) -> str:
+def _sanitize_text(text: str, chars_max: int) -> str:
     """Strip control characters from a remote peer's string and truncate it."""
     shown = "".join(one if one.isprintable() else "?" for one in text[:chars_max])
     return shown if len(text) <= chars_max else f"{shown}…"

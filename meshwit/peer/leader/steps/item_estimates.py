@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from meshwit.lang import program as ir
-from meshwit.lang.runtime.wishes import StepWish
+from meshwit.lang.runtime.wishes import StepCommand
 from meshwit.peer.sched.data_locality import DataLocality
 
 
@@ -30,19 +30,19 @@ class ItemEstimates:
         return None
 
 
-def expected_works(estimates: ItemEstimates, activity: str, wish: StepWish) -> list[float] | None:
+def expected_works(estimates: ItemEstimates, activity: str, command: StepCommand) -> list[float] | None:
     """Work of each item of a step, estimated or learned; None if neither is known. Long tasks must not start last."""
-    return _estimated_works(estimates, wish) or estimates.learned_works(activity, wish.items)
+    return _estimated_works(estimates, command) or estimates.learned_works(activity, command.items)
 
 
-def _estimated_works(estimates: ItemEstimates, wish: StepWish) -> list[float] | None:
-    if not isinstance(wish.task, ir.Invoke):
+def _estimated_works(estimates: ItemEstimates, command: StepCommand) -> list[float] | None:
+    if not isinstance(command.task, ir.Invoke):
         return None
-    if not (len(wish.task.arguments) == 1 and isinstance(wish.task.arguments[0], ir.Load)):
+    if not (len(command.task.arguments) == 1 and isinstance(command.task.arguments[0], ir.Load)):
         return None
     works: list[float] = []
-    for item in wish.items:
-        work = estimates.work(wish.task, item)
+    for item in command.items:
+        work = estimates.work(command.task, item)
         if work is None or not 0 < work < float("inf"):
             return None
         works.append(work)

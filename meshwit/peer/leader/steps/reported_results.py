@@ -10,7 +10,7 @@ import msgspec
 
 from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.joined_output import split_streams
-from meshwit.lang.fault_messages import fault_message
+from meshwit.lang.fault_messages import exception_message
 from meshwit.lang.value_sizes import NO_SIZE, ValueSize, size_of
 from meshwit.outcome import TaskFault
 from meshwit.peer.protocol.tasks import TaskResults
@@ -59,7 +59,7 @@ def read_results(
 
 def _fault_of(report: TaskResults, number: int) -> TaskFault:
     failure = report.failures[number]
-    message = fault_message(failure.type, failure.message)
+    message = exception_message(failure.type, failure.message)
     output = "".join(split_streams(report.outputs.get(number, "")))[-2000:]
     return TaskFault(
         failure.kind,

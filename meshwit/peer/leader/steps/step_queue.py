@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Final, TypeAlias
 
-from meshwit.lang.runtime.wishes import CallWish, Path, StepWish
+from meshwit.lang.runtime.wishes import CallCommand, Path, StepCommand
 from meshwit.peer.leader.steps.step_factory import activities_of
 
 OPEN_MIN: Final = 16
@@ -18,7 +18,7 @@ OPEN_MIN: Final = 16
 OPEN_PER_SLOT: Final = 4
 """Open steps of a kind for each slot: one runs, one is at the worker process, and two are on their way."""
 
-MadeWish: TypeAlias = tuple[CallWish | StepWish, int]
+QueuedCommand: TypeAlias = tuple[CallCommand | StepCommand, int]
 """A command, and the number of results recorded when the script issued it."""
 StepKind: TypeAlias = tuple[str, str, int]
 """Outermost activity, requirement and priority of a step."""
@@ -35,19 +35,19 @@ class StepQueue:
         self._slots_of = slots_of
         self._kinds: dict[Path, StepKind] = {}
         self._open: dict[StepKind, dict[Path, None]] = {}
-        self._waiting: dict[StepKind, dict[Path, MadeWish]] = {}
+        self._waiting: dict[StepKind, dict[Path, QueuedCommand]] = {}
 
-    def add(self, wish: CallWish | StepWish, since: int) -> None:
+    def add(self, command: CallCommand | StepCommand, since: int) -> None:
         """Add a step requested by the script."""
-        kind = self._kinds[wish.path] = _kind_of(wish)
-        self._waiting.setdefault(kind, {})[wish.path] = wish, since
+        kind = self._kinds[command.path] = _kind_of(command)
+        self._waiting.setdefault(kind, {})[command.path] = command, since
 
     @property
     def due(self) -> bool:
         """True if a waiting step may start."""
         return any(self._has_room(kind) for kind in self._waiting)
 
-    def take_due(self) -> Iterator[MadeWish]:
+    def take_due(self) -> Iterator[QueuedCommand]:
         """Yield the steps that may start now; each must be open or finished before the next is taken."""
         for kind in list(self._waiting):
             while kind in self._waiting and self._has_room(kind):
@@ -74,7 +74,7 @@ class StepQueue:
 
     @staticmethod
     def _drop(
-        steps: dict[StepKind, dict[Path, None]] | dict[StepKind, dict[Path, MadeWish]], kind: StepKind, path: Path
+        steps: dict[StepKind, dict[Path, None]] | dict[StepKind, dict[Path, QueuedCommand]], kind: StepKind, path: Path
     ) -> None:
         """Remove a step from the open or the waiting ones."""
         of_kind = steps.get(kind)
@@ -84,8 +84,8 @@ class StepQueue:
                 del steps[kind]
 
 
-def _kind_of(wish: CallWish | StepWish) -> StepKind:
-    if isinstance(wish, CallWish):
-        return wish.call.activity.name, "", 0
-    activities = activities_of(wish)
-    return activities[0].name if activities else "", wish.options.requires, wish.options.priority
+def _kind_of(command: CallCommand | StepCommand) -> StepKind:
+    if isinstance(command, CallCommand):
+        return command.call.activity.name, "", 0
+    activities = activities_of(command)
+    return activities[0].name if activities else "", command.options.requires, command.options.priority

@@ -25,7 +25,7 @@ from meshwit.lang.value_text import short_text
 from meshwit.lazy import lazy_pattern
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.progress.time_left import TimeLeft
-from meshwit.peer.leader.steps.fault_attribution import FaultAttribution
+from meshwit.peer.leader.steps.fault_attribution import FailureAttribution
 from meshwit.peer.leader.steps.retries import Retries
 from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.sched.config import SchedulerConfig
@@ -112,7 +112,7 @@ class StepRun:
         self.refused: dict[PeerId, str] = {}
         self.judge = PeerId("")
         self._retries = Retries(settings)
-        self._attribution = FaultAttribution()
+        self._attribution = FailureAttribution()
         noted = LENGTHS_ITEMS_MAX if works is None and complete and not single else 0
         self.size = NO_SIZE  # of the results that workers have reported
         self._took: list[tuple[PeerId, float] | None] = [None] * len(items) if len(items) <= noted else []
@@ -254,7 +254,7 @@ class StepRun:
         final: list[int] = []
         for number in fresh:
             if number in faults:
-                (retried if self._tried_again(number, peer, faults[number]) else final).append(number)
+                (retried if self._should_retry(number, peer, faults[number]) else final).append(number)
         barred = self._attribution.finished(peer, [number for number, _ in good], self.done_by)
         self._done_on(peer, len(good) + len(final))
         effects: list[Effect] = []
@@ -269,7 +269,7 @@ class StepRun:
             self._give_up(final, faults)
         return StepOutcomes([number for number, _ in good], retried, final, effects, barred)
 
-    def _tried_again(self, number: int, peer: PeerId, fault: TaskFault) -> bool:
+    def _should_retry(self, number: int, peer: PeerId, fault: TaskFault) -> bool:
         """Decide whether an item that failed on a peer is tried again, by the step's retries or on another device."""
         # even during a duplicate run, or two peers would pass it back and forth
         self._attribution.failed(number, peer, fault)

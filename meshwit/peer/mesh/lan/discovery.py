@@ -24,7 +24,7 @@ from meshwit.peer.mesh.lan.interfaces import (
     ip_address,
     reachable_addresses,
 )
-from meshwit.peer.mesh.lan.mdns_responder import Family, Responder, group_fault
+from meshwit.peer.mesh.lan.mdns_responder import Family, Responder, check_group_join
 from meshwit.peer.mesh.lan.sightings import Sighting, Sightings
 
 MULTICAST_VARIABLE: Final = "MESHWIT_MULTICAST"
@@ -36,7 +36,7 @@ TRY_AGAIN_S: Final = 30.0
 ASK_AFTER_S: Final = (0.2, 0.3)
 ASK_AGAIN_S: Final = 15.0
 """Query interval until a peer is seen: responses may have been lost."""
-TOLD_MAX: Final = 12
+REPORTED_MAX: Final = 12
 """Addresses in an announcement, which has to fit into one datagram."""
 SLEPT_S: Final = 20.0
 """A check delayed by this much means that the device slept."""
@@ -187,7 +187,9 @@ class Discovery:
             return
         mesh_hash, port = self._announced
         hosts = [*announced_hosts(self.interfaces), *self._vpn_hosts]
-        hosts = sorted(dict.fromkeys(hosts), key=lambda host: (ip_address(host).is_link_local, ":" in host))[:TOLD_MAX]
+        hosts = sorted(dict.fromkeys(hosts), key=lambda host: (ip_address(host).is_link_local, ":" in host))[
+            :REPORTED_MAX
+        ]
         await asyncio.gather(*(each.announce(self.instance, mesh_hash, port, hosts) for each in self._responders))
 
     async def _let_go(self) -> None:
@@ -263,9 +265,9 @@ def _view(survey: Survey) -> _View:
     used = tuple(each for each in found if not each.skipped)
     silent = os.environ.get(MULTICAST_VARIABLE, "").strip().lower() == "off"
     speaking = () if silent else used
-    hosts4, hosts6 = (tuple(h for each in speaking if (h := _speaker(each, family))) for family in FAMILIES)
-    refused4 = {host: fault for host in hosts4 if (fault := group_fault(4, host))}
-    refused6 = {host: fault for host in hosts6 if (fault := group_fault(6, host))}
+    hosts4, hosts6 = (tuple(h for each in speaking if (h := _source_address(each, family))) for family in FAMILIES)
+    refused4 = {host: fault for host in hosts4 if (fault := check_group_join(4, host))}
+    refused6 = {host: fault for host in hosts6 if (fault := check_group_join(6, host))}
     return _View(
         used=used,
         vpn_hosts=tuple(reachable_addresses(each for each in found if each.kind is InterfaceKind.VPN)),
@@ -277,7 +279,7 @@ def _view(survey: Survey) -> _View:
     )
 
 
-def _speaker(interface: Interface, family: Family) -> str:
+def _source_address(interface: Interface, family: Family) -> str:
     """The address of an interface from which mDNS is sent: a link-local one for IPv6, as RFC 6762 requires."""
     hosts = [host for host in interface.hosts if ip_address(host).version == family]
     if family == 6:

@@ -138,16 +138,16 @@ class Responder:
             return
         info = AsyncServiceInfo(service_type, name)
         if info.load_from_cache(zeroconf):
-            self._tell(info)
+            self._notify(info)
         elif len(self._tasks) < LOOKUPS_MAX:
             self._spawn(self._look_up(zeroconf, info))
 
     async def _look_up(self, zeroconf: Zeroconf, info: AsyncServiceInfo) -> None:
         with contextlib.suppress(Error):
             if await info.async_request(zeroconf, LOOKUP_MS, DNSQuestionType.QM):
-                self._tell(info)
+                self._notify(info)
 
-    def _tell(self, info: AsyncServiceInfo) -> None:
+    def _notify(self, info: AsyncServiceInfo) -> None:
         hosts = info.parsed_scoped_addresses(IPVersion.All)
         sighting = read_sighting(info.name, info.properties, info.port, hosts)
         if sighting is not None:
@@ -160,7 +160,7 @@ class Responder:
         task.add_done_callback(self._tasks.discard)
 
 
-def group_fault(family: Family, host: str) -> str:
+def check_group_join(family: Family, host: str) -> str:
     """The reason why the interface with that address cannot join the mDNS group; empty if it can. Sends nothing."""
     try:
         kind = socket.AF_INET if family == 4 else socket.AF_INET6

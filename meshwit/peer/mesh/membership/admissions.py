@@ -144,7 +144,7 @@ class Admissions:
             if self._waiting.get(joiner) is mine:
                 del self._waiting[joiner]
                 gave_up = admitter.state is AdmitterState.PENDING
-                self._tell("gone", f"{admitter.name} is no longer waiting" if gave_up else "")
+                self._notify("gone", f"{admitter.name} is no longer waiting" if gave_up else "")
 
     @property
     def admitted_lately(self) -> bool:
@@ -162,7 +162,7 @@ class Admissions:
         for each in theirs[: max(0, len(theirs) - PER_HOST_MAX + 1)]:
             each.conversation.close()
 
-    def _tell(self, kind: str, text: str) -> None:
+    def _notify(self, kind: str, text: str) -> None:
         if kind != "admitted" and not self._reports.spend("", time.monotonic()):
             text = ""
         if not self._closed:
@@ -172,14 +172,14 @@ class Admissions:
         name = self._waiting[joiner].admitter.name if joiner in self._waiting else ""
         match effect:
             case Show(words=words):
-                self._tell("pending", f"{name} asks to join: {words}")
+                self._notify("pending", f"{name} asks to join: {words}")
             case Admit(certificate=certificate, way=way, host=host):
                 self._admitted_at = time.monotonic()
-                self._tell("admitted", f"{certificate.name} is admitted {_HOW[way]}")
+                self._notify("admitted", f"{certificate.name} is admitted {_HOW[way]}")
                 if host is not None:
                     self._on_own(certificate.id, host)
             case JoinRefused(reason=reason):
-                self._tell("refused", f"{name or 'a device'} is not admitted: {reason}")
+                self._notify("refused", f"{name or 'a device'} is not admitted: {reason}")
             case SendMessage() | AskCode() | Confirm() | Joined():
                 raise AssertionError(f"an admitter does not want {type(effect).__name__}")
             case _:

@@ -41,7 +41,7 @@ from meshwit.peer.trust.joiner import Joiner
 from meshwit.peer.trust.keys import DeviceKey
 from meshwit.peer.trust.membership import Membership, found_mesh
 from meshwit.peer.trust.person_book import PersonMemory
-from meshwit.peer.trust.person_files import save_persons
+from meshwit.peer.trust.person_files import save_ownership
 from meshwit.peer.trust.persons import PersonClaim, PersonOffer, new_person
 from meshwit.peer.trust.profile_store import Home, Profile
 from meshwit.peer.trust.words import read_code
@@ -156,7 +156,7 @@ class MeshSearch:
     async def _by_search(self) -> MeshPlace:
         options = self._options
         if options.new:
-            return self._found_mesh()
+            return self._create_mesh()
         await self._name_members(options.peers)
         discovery = Discovery(self._sighted)
         try:
@@ -170,12 +170,12 @@ class MeshSearch:
                 if options.peers:
                     asked = ", ".join(address_text(each) for each in options.peers)
                     raise UpError(f"nobody answers at {asked}", "is `meshwit up` running there? run: meshwit doctor")
-                return self._found_mesh()
-            return await self._ask_to_be_let_in()
+                return self._create_mesh()
+            return await self._request_admission()
         finally:
             await discovery.close()
 
-    def _found_mesh(self) -> MeshPlace:
+    def _create_mesh(self) -> MeshPlace:
         """Create a mesh named after the user and host, and an owner identity for this device."""
         user = account_name()
         mesh = clean_name(f"{user}@{clean_name(SYSTEM.host_name().split('.')[0])}")
@@ -189,10 +189,12 @@ class MeshSearch:
         )
         self._profile.save_membership(membership)
         first = new_person(self._profile.key, membership.mesh, user, os.urandom, time.time())
-        save_persons(self._profile.folder, PersonMemory(membership.mesh, first, changed_at=time.time_ns() // 1_000_000))
+        save_ownership(
+            self._profile.folder, PersonMemory(membership.mesh, first, changed_at=time.time_ns() // 1_000_000)
+        )
         return MeshPlace(membership, (), f"created the mesh {mesh}")
 
-    async def _ask_to_be_let_in(self) -> MeshPlace:
+    async def _request_admission(self) -> MeshPlace:
         """Waits until a member approves, a valid code is typed, or the user gives up."""
         waiting = asyncio.create_task(self._wait_for_approval())
         typing = asyncio.create_task(self._prompt.code())
@@ -319,7 +321,7 @@ class MeshSearch:
         host = None if is_open else host or membership.chain[-2]
         return MeshPlace(membership, joined.addresses, told, host, joined.way, joined.own)
 
-    async def ask_whose(self, place: MeshPlace) -> None:
+    async def confirm_ownership(self, place: MeshPlace) -> None:
         """Ask the user to confirm the admitting member's claim that both devices have the same owner.
 
         Confirming lets that member run any code here. `--mine` therefore does not apply to approvals, which an
@@ -336,7 +338,7 @@ class MeshSearch:
             if not place.own:
                 self._prompt.say(f"{place.host.name} must confirm: run `meshwit mine` there")
             claim = PersonClaim(offers={place.host.id: PersonOffer()})
-            save_persons(self._profile.folder, PersonMemory(place.membership.mesh, claim))
+            save_ownership(self._profile.folder, PersonMemory(place.membership.mesh, claim))
 
     # --- members to ask ----------------------------------------------------------------------------------------
 

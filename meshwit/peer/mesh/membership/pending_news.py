@@ -31,7 +31,7 @@ class PendingNews:
     ) -> None:
         self._waiting = waiting
         self._publish = publish
-        self._tell = tell
+        self._notify = tell
         self._shown: dict[PeerId, frozenset[str]] = {}
         """Waiting devices, by the member they contacted."""
         self._published = b""
@@ -45,14 +45,14 @@ class PendingNews:
         """Schedule publishing the waiting devices, and show the event if it has a message."""
         self._publishing.request()
         if text:
-            self._tell(kind, text, "")
+            self._notify(kind, text, "")
 
     def waiting_at(self, holder: PeerId, waiting: list[PendingView]) -> None:
         """Show devices newly waiting at another member."""
         before, self._shown[holder] = self._shown.get(holder, frozenset()), frozenset(each.id for each in waiting)
         for each in waiting:
             if each.id not in before:
-                self._tell("pending", f"{each.name} is waiting to join: {each.words}", each.id)
+                self._notify("pending", f"{each.name} is waiting to join: {each.words}", each.id)
 
     def _publish_own(self) -> None:
         waiting = tuple((each.id, each.name, each.words) for each in self._waiting())

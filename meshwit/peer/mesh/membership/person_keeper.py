@@ -21,7 +21,7 @@ from meshwit.peer.trust.expulsions import expulsion_times
 from meshwit.peer.trust.keys import verify
 from meshwit.peer.trust.membership import Membership
 from meshwit.peer.trust.person_book import PersonBook
-from meshwit.peer.trust.person_files import load_persons, persons_beside, save_persons
+from meshwit.peer.trust.person_files import load_ownership, load_sibling_owners, save_ownership
 from meshwit.peer.trust.persons import NOBODY, TOPIC, decode_claim, encode_claim, vouch
 
 SAVE_AFTER_S: Final = 1.0
@@ -50,11 +50,11 @@ class PersonKeeper:
     ) -> None:
         self._keeper = keeper
         self._publish = publish
-        self._tell = tell
+        self._notify = tell
         self._misbehaved = misbehaved
         self._name_of = name_of
         self._on_change = changed
-        self._memory = load_persons(keeper.folder, keeper.mesh)
+        self._memory = load_ownership(keeper.folder, keeper.mesh)
         self._book = PersonBook(
             keeper.signer, self._memory, expulsion_times(keeper.membership.expulsions), verify
         )  # fmt: skip
@@ -90,7 +90,7 @@ class PersonKeeper:
         if fault:
             self._misbehaved(owner, f"its ownership claim: {fault}")
         elif before.person and not self._book.own.person:
-            self._tell("own", f"{self._name_of(owner)} says that this device is not {before.name}'s any more")
+            self._notify("own", f"{self._name_of(owner)} says that this device is not {before.name}'s any more")
         elif claim is not None and claim.person != self._book.own.person:
             self._follow_home()
         self._changed()
@@ -148,7 +148,7 @@ class PersonKeeper:
     def _follow_home(self) -> None:
         """Adopt the owner of this user's other peers on this device; the latest, if it was changed."""
         with suppress(TrustError, OSError, ValueError):  # another profile's error is shown when that profile starts
-            beside = list(persons_beside(self._keeper.folder, self._keeper.mesh))
+            beside = list(load_sibling_owners(self._keeper.folder, self._keeper.mesh))
             if not beside:
                 return
             key, memory = max(beside, key=lambda each: each[1].changed_at)
@@ -177,7 +177,7 @@ class PersonKeeper:
         offers = self._book.offers()
         for device in offers.keys() - self._offers:  # once, however often it says so
             text = f"{self._name_of(device)} says that it and this device have the same owner: run meshwit mine if so"
-            self._tell("offered", text)
+            self._notify("offered", text)
         self._offers |= offers.keys()
         before, self._own = self._own, {peer: self._book.knows_me(peer) for peer in self._book.own.known}
         for peer in before.keys() | self._own.keys():
@@ -185,7 +185,7 @@ class PersonKeeper:
                 continue
             self._on_change(peer)
             if self._own.get(peer):
-                self._tell("own", f"{self._name_of(peer)} and this device are {self._book.own.name}'s")
+                self._notify("own", f"{self._name_of(peer)} and this device are {self._book.own.name}'s")
 
     def _save(self) -> None:
         if self._saving is not None:
@@ -193,4 +193,4 @@ class PersonKeeper:
             self._saving = None
         self._memory = self._book.memory
         with suppress(TrustError):  # a full disk leaves the last saved state
-            save_persons(self._keeper.folder, self._memory)
+            save_ownership(self._keeper.folder, self._memory)

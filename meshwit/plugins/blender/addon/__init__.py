@@ -150,7 +150,7 @@ class RENDER_PT_meshwit(bpy.types.Panel):  # type: ignore[misc] # noqa: N801
             layout.label(text=text)
         if RUNNING.frames:
             latest = RUNNING.frames[-1]
-            layout.template_icon(icon_value=_picture(latest), scale=10)
+            layout.template_icon(icon_value=_frame_icon(latest), scale=10)
             layout.label(text=os.path.basename(latest))
             layout.operator("wm.path_open", text="Open the Folder").filepath = os.path.dirname(latest)
 
@@ -178,7 +178,7 @@ def _host_prefix() -> list[str]:
     return prefix
 
 
-def _picture(path: str) -> int:
+def _frame_icon(path: str) -> int:
     """The icon of a finished frame."""
     if path not in _pictures:
         _pictures.load(path, path, "IMAGE")

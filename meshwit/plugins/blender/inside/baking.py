@@ -43,7 +43,7 @@ def unbaked(scene: Any) -> list[str]:
 def bake(blend: str, scene: str) -> None:
     """Bake all simulations and save the scene in place. It has its own folder, with all its files."""
     folder = caches_of(Path(blend))
-    _cut_links(folder)
+    _break_hard_links(folder)
     shown = shown_scenes(chosen_scene(opened(blend), scene))
     forget()
     for number, each in enumerate(shown):
@@ -105,7 +105,7 @@ def _bake_zones(scene: Any, folder: str) -> None:
         bpy.ops.object.simulation_nodes_cache_bake(selected=False)
 
 
-def _cut_links(folder: Path) -> None:
+def _break_hard_links(folder: Path) -> None:
     """Replace files that may be hard links with independent copies."""
     for file in folder.rglob("*"):
         if file.is_file() and file.stat().st_nlink > 1:

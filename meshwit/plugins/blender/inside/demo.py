@@ -49,7 +49,7 @@ def build_demo_scene(path: str, frames: int, width: int, height: int, samples: i
     scene.cycles.max_bounces = 4
     scene.cycles.caustics_reflective = False
     scene.view_settings.view_transform = "Standard"
-    _surroundings(scene)
+    _caller_environment(scene)
     _ring(frames)
     _balls(scene, frames)
     try:
@@ -58,7 +58,7 @@ def build_demo_scene(path: str, frames: int, width: int, height: int, samples: i
         raise ValueError(f"cannot write {path}: {plain(error)}") from error
 
 
-def _surroundings(scene: Any) -> None:
+def _caller_environment(scene: Any) -> None:
     world = bpy.data.worlds.new("sky")
     scene.world = world
     if world.node_tree is None:  # until 4.5

@@ -28,7 +28,7 @@ def film(blend: str, folder: str, scene: str, first: int, step: int, pictures: l
     forget()
     render = chosen.render
     chosen.frame_start, chosen.frame_end, chosen.frame_step = first, first + (len(pictures) - 1) * step, step
-    _cover(chosen, [each for each in pictures for _ in range(step)])
+    _overlay_frames(chosen, [each for each in pictures for _ in range(step)])
     size = bpy.data.images.load(pictures[0]).size
     render.resolution_x, render.resolution_y, render.resolution_percentage = size[0], size[1], 100
     render.use_sequencer, render.use_compositing, render.use_border, render.use_multiview = True, False, False, False
@@ -47,7 +47,7 @@ def film(blend: str, folder: str, scene: str, first: int, step: int, pictures: l
     return made[0]
 
 
-def _cover(scene: Any, pictures: list[str]) -> None:
+def _overlay_frames(scene: Any, pictures: list[str]) -> None:
     """Put images on top of all sequencer strips, keeping the audio."""
     editor = scene.sequence_editor_create()
     strips = editor.strips if hasattr(editor, "strips") else editor.sequences  # until 4.3

@@ -15,7 +15,7 @@ from typing import Any
 
 import bpy
 
-from .sent_files import keep_to
+from .sent_files import confine_to
 
 _open: object = None
 confined_to = ""
@@ -23,7 +23,7 @@ confined_to = ""
 runs_scripts = False
 """Whether the scene's Python code runs; set by `host`."""
 missing: list[str] = []
-"""Files that the open scene lacks, see `sent_files.keep_to`."""
+"""Files that the open scene lacks, see `sent_files.confine_to`."""
 
 
 def opened(blend: str, prepare: Callable[..., None] | None = None, **settings: Any) -> Any:
@@ -45,7 +45,7 @@ def opened(blend: str, prepare: Callable[..., None] | None = None, **settings: A
         except RuntimeError as error:
             version = bpy.app.version_string
             raise ValueError(f"{blend} is not a file that Blender {version} can open: {plain(error)}") from error
-        missing[:] = keep_to(confined_to) if confined_to else []
+        missing[:] = confine_to(confined_to) if confined_to else []
         if prepare is not None:
             prepare(bpy.context.scene, **settings)
         _open = wanted

@@ -59,7 +59,7 @@ def frame_files(blend: str, folder: str, frame: int, threads: int, settings: dic
     if not has_view(scene):
         raise ValueError(f"the scene {scene.name!r} has no camera")
     scene.frame_start = scene.frame_end = frame
-    wanted = _into(folder)
+    wanted = _redirect_outputs(folder)
     done = draw(scene, animation=True)
     found = [
         [place, os.path.relpath(os.path.join(above, name), here), os.path.join(above, name)]
@@ -161,7 +161,7 @@ def _attribute(writer: Any) -> str:
     return next(name for name in ("filepath", "directory", "base_path") if hasattr(writer, name))
 
 
-def _into(folder: str) -> dict[str, str]:
+def _redirect_outputs(folder: str) -> dict[str, str]:
     """Redirect all output below a folder. Return each new folder with the scene's original one."""
     wanted: dict[str, str] = {}
     for number, output in enumerate(_outputs):

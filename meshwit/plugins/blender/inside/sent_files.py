@@ -10,7 +10,7 @@ from .file_names import files_at, path_at_home, place
 from .used_paths import UsedPath, used_paths
 
 
-def keep_to(root: str) -> list[str]:
+def confine_to(root: str) -> list[str]:
     """Restrict the open scene to files below a folder.
 
     Returns:
