@@ -16,7 +16,7 @@ from pathlib import Path
 import psutil
 
 from benchmarks.ratio import Verdict, at_most, main
-from meshwit.plugins.blender.blenders import host_command, installed_blenders
+from meshwit.plugins.blender.installations import host_command, installed_blenders
 from tests.mesh.devices import Device, devices
 
 FRAMES = 20

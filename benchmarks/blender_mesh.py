@@ -29,7 +29,7 @@ from benchmarks.ratio import Verdict, at_most, main
 from meshwit.bench.fingerprint import hardware
 from meshwit.bench.score_cache import History
 from meshwit.bench.scores import Measured
-from meshwit.plugins.blender.blenders import installed_blenders
+from meshwit.plugins.blender.installations import installed_blenders
 from tests.mesh.devices import Device, devices, open_mesh
 
 SPEEDS = (850.0, 620.0, 340.0, 200.0)

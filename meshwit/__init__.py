@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from meshwit.client.task_errors import TaskError
     from meshwit.lang.diagnostics import Diagnostic, ScriptError
     from meshwit.lang.program import Program
+    from meshwit.model.parameters import ParameterError
     from meshwit.outcome import JobError, JobState, Outcome
-    from meshwit.parameters import ParameterError
     from meshwit.peer.control.api import PeerError
     from meshwit.peer.control.views import JobView, PeerView
 
@@ -36,7 +36,7 @@ _HOMES = {
     "JobError": "meshwit.outcome",
     "JobState": "meshwit.outcome",
     "Outcome": "meshwit.outcome",
-    "ParameterError": "meshwit.parameters",
+    "ParameterError": "meshwit.model.parameters",
     "PeerError": "meshwit.peer.control.api",
     "Program": "meshwit.lang.program",
     "ScriptError": "meshwit.lang.diagnostics",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Sequence
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.sched.effects import Assign, Effect, StepDone
 from meshwit.peer.sched.rate_model import RatePrior
 

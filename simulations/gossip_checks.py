@@ -23,7 +23,7 @@ from meshwit.gossip.effects import (
     SendGossip,
 )
 from meshwit.gossip.swim import Gossip
-from meshwit.ids import PeerId, short
+from meshwit.model.ids import PeerId, short
 from simulations.scenario import Run
 
 DATAGRAM_BYTES_MAX: Final = 1200

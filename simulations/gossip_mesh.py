@@ -8,7 +8,7 @@ import msgspec
 
 from meshwit.gossip.config import GossipConfig
 from meshwit.gossip.members import MemberState
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from simulations.formed_mesh import fill_views
 from simulations.gossip_checks import GossipChecks
 from simulations.gossip_peer import GossipPeer

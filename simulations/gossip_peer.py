@@ -25,7 +25,7 @@ from meshwit.gossip.effects import (
     SendGossip,
 )
 from meshwit.gossip.swim import Gossip
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from simulations.engine import Simulation
 from simulations.gossip_checks import GossipChecks
 from simulations.hosts import DialFailure, End, Host

@@ -18,7 +18,7 @@ from typing import Final, Protocol
 import numpy as np
 import numpy.typing as npt
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.sched.data_locality import DataLocality
 from meshwit.peer.sched.effects import Assign, Drop, Effect, Lost, StepDone, TakeBack
 from meshwit.peer.sched.rate_model import RatePrior

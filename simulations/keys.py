@@ -10,7 +10,7 @@ import hashlib
 import hmac
 from typing import Final
 
-from meshwit.ids import PeerId, peer_id
+from meshwit.model.ids import PeerId, peer_id
 
 SIGNATURE_BYTES: Final = 64
 

@@ -12,7 +12,7 @@ import random
 from collections.abc import Callable, Coroutine
 from typing import Any, Final, TypeVar
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 
 Address = tuple[str, int]
 T = TypeVar("T")

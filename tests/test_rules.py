@@ -23,17 +23,17 @@ SHARED = {
     "meshwit.lazy",
     "meshwit.events",
     "meshwit.outcome",
-    "meshwit.ids",
-    "meshwit.surroundings",
-    "meshwit.shown_texts",
-    "meshwit.records",
+    "meshwit.model.ids",
+    "meshwit.model.job_environment",
+    "meshwit.model.display_text",
+    "meshwit.model.records",
     "meshwit.version",
     "meshwit.files.encoding",
     "meshwit.files.written_files",
     "meshwit.files.atomic_write",
     "meshwit.system",
     "meshwit.extras",
-    "meshwit.joined_output",
+    "meshwit.model.joined_output",
 }
 """Names that every part may use."""
 FLOORS = {
@@ -72,7 +72,7 @@ FLOORS |= {
     for name, below in PEER_FLOORS.items()
 }
 FLOORS["meshwit.peer.sched"] = SHARED
-FLOORS["meshwit.peer"] = FLOORS["meshwit.peer"] | {"meshwit.parameters", "meshwit.parameter_texts"}
+FLOORS["meshwit.peer"] = FLOORS["meshwit.peer"] | {"meshwit.model.parameters", "meshwit.model.parameter_parsing"}
 SHARED_MAY = {"meshwit.lang.control", *SHARED}
 """What the shared names may import: `Failure` crosses between peers."""
 
@@ -105,7 +105,7 @@ CORE_MODULES = (
     *(
         f"meshwit/peer/blobs/{name}.py"
         for name in (
-            "messages", "effects", "manifest", "settings", "chunk_sources", "chunk_picker", "manifest_fetch",
+            "messages", "effects", "manifest", "settings", "chunk_sources", "chunk_picker",
             "blob_fetch", "uploads", "exchange",
         )
     ),
@@ -116,20 +116,20 @@ CORE_MODULES = (
         f"meshwit/peer/replication/{name}.py"
         for name in (
             "records", "effects", "settings", "failover_states", "tracked_job", "job_table",
-            "log_replication", "leadership", "valid_records", "record_builder", "record_batches", "durable_reports",
+            "log_replication", "leadership", "valid_records", "record_builder", "record_batches",
         )
     ),
     *(
         f"meshwit/peer/trust/{name}.py"
         for name in (
             "certificates", "expulsions", "membership", "join_tokens", "join_codes", "words", "joiner", "admitter",
-            "join_effects", "join_messages", "join_proofs", "joining", "persons", "person_book",
+            "join_effects", "join_messages", "join_proofs", "joining", "persons", "ownership_book",
         )
     ),
     *(
         f"meshwit/peer/wire/{name}.py"
         for name in (
-            "addresses", "frames", "handshake", "handshake_messages", "handshake_failures", "peer_info",
+            "addresses", "frames", "handshake/states", "handshake/messages", "handshake/failures", "peer_info",
             "session_messages", "sealing", "host_limits", "traffic", "link_errors", "settings",
         )
     ),
@@ -137,7 +137,7 @@ CORE_MODULES = (
         f"meshwit/peer/mesh/{name}.py"
         for name in (
             "roster", "peer_views", "profile", "load_reports", "neighbour_selection", "lan/sightings",
-            "benchmark_queue", "membership/merge_decision", "diagnosis", "clock_differences",
+            "benchmark_queue", "membership/merge_decision", "diagnosis", "clock_skew",
         )
     ),
 )  # fmt: skip

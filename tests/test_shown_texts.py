@@ -4,7 +4,7 @@ from pathlib import Path
 
 from meshwit.cli.job_names import reattach_hints
 from meshwit.cli.result_options import ResultOptions, result_flags
-from meshwit.shown_texts import one_line
+from meshwit.model.display_text import one_line
 
 
 def test_a_line_keeps_the_blanks_of_names():

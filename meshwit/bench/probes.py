@@ -5,22 +5,24 @@ Blocks, so call it on a thread of its own. Values that cannot be measured are 0;
 
 from __future__ import annotations
 
+import os
+import tempfile
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final
+from typing import IO, Final
 
 import psutil
 
 from meshwit.bench.cores import usable_cores
-from meshwit.bench.disk_probe import probe_disk
 from meshwit.bench.load import busy_share, cpu_seconds, visible_cores
 from meshwit.bench.memory import usable_memory_bytes
 from meshwit.bench.nvml import known_gpus
-from meshwit.bench.probe_crew import ProbePool, sum_rounds
+from meshwit.bench.probe_pool import ProbePool, sum_rounds
 from meshwit.bench.probe_process import Compute, Copy
 from meshwit.bench.probe_workload import Mix, unit_rounds
 from meshwit.bench.scores import Measured, corrected_rates, median_of_maxima
+from meshwit.system import SYSTEM
 
 SINGLE: Final = Compute(count=200, round_s=0.001, limit_s=0.5)
 """One unit per round: so short that many rounds run between two interruptions, even while others use all cores."""
@@ -35,6 +37,9 @@ COPY_S: Final = 0.2
 
 OnProbe = Callable[[str, float | None], None]
 """Called with a class and None when its probe begins, and with the measured value when it ends."""
+SIZES = tuple(size << 20 for size in (1, 1, 2, 4, 8, 16, 32))
+"""Chunk sizes in bytes, 64 MiB in total; each is flushed before the next. They grow so that early chunks show
+whether a slow disk (an SD card at 10 MB/s) can finish the next in time."""
 
 
 def measure(folder: Path, on_probe: OnProbe | None = None) -> Measured:
@@ -112,3 +117,58 @@ def copy_bytes() -> int:
 
 def _ignore(name: str, value: float | None) -> None:
     pass
+
+
+def probe_disk(folder: Path, limit_s: float = 0.6, clock: Callable[[], float] = time.perf_counter) -> float:
+    """Combined write, flush and read speed in MB/s; 0 if the folder is not writable.
+
+    The file is unnamed or deleted on last close, so it is never left behind. On Linux its cache is dropped, so reads
+    hit the disk. Elsewhere they hit the cache, and the result is up to twice the write speed. Chunks after the first
+    start only if they fit in `limit_s`.
+    """
+    try:
+        folder.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryFile(dir=folder, prefix="meshwit-probe-", buffering=0) as file:
+            began = clock()
+            written = _write(file, began + limit_s * 2 / 3, clock)
+            write_s = clock() - began
+            SYSTEM.drop_file_cache(file.fileno())
+            file.seek(0)
+            began = clock()
+            read = _read(file, written, began + limit_s / 3, clock)
+            read_s = clock() - began
+    except OSError:
+        return 0.0
+    # Both count equally, however much was read in the time.
+    seconds = write_s / max(1, written) + read_s / max(1, read)
+    return 2 / max(seconds, 1e-12) / 1e6
+
+
+def _write(file: IO[bytes], until: float, clock: Callable[[], float]) -> int:
+    piece = os.urandom(1 << 20)  # random, so that no file system can compress it
+    written, began = 0, clock()
+    for size in SIZES:
+        now = clock()
+        if written and now + size * (now - began) / written > until:
+            break
+        for _ in range(size // len(piece)):
+            _write_all(file, piece)
+        os.fsync(file.fileno())
+        written += size
+    return written
+
+
+def _write_all(file: IO[bytes], piece: bytes) -> None:
+    rest = memoryview(piece)
+    while rest:
+        rest = rest[file.write(rest) :]
+
+
+def _read(file: IO[bytes], size: int, until: float, clock: Callable[[], float]) -> int:
+    read = 0
+    while read < size and (read == 0 or clock() < until):
+        got = len(file.read(1 << 20))
+        if not got:
+            break
+        read += got
+    return read

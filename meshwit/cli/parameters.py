@@ -1,7 +1,7 @@
 """Parse job parameters from the command line (syntax only).
 
 `--name value`, `--name=value`, `--name value value …` and a repeated `--name` for collections.
-`meshwit.parameter_texts` parses the strings by parameter type. Values are type-checked at job start, using the
+`meshwit.model.parameter_parsing` parses the strings by parameter type. Values are type-checked at job start, using the
 language's conversions.
 """
 
@@ -21,7 +21,7 @@ from meshwit.cli.sources import decode_source
 from meshwit.lang.program import JobParameter
 from meshwit.lang.types import CollectionType, ScriptType
 from meshwit.lazy import lazy_module
-from meshwit.parameter_texts import (
+from meshwit.model.parameter_parsing import (
     NUMBERS,
     element_of,
     existing_file,

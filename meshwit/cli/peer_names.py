@@ -7,8 +7,8 @@ from typing import Protocol, TypeVar
 
 from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.output.terminal import one_line
-from meshwit.ids import short
 from meshwit.lang.hints.suggestions import did_you_mean
+from meshwit.model.ids import short
 from meshwit.peer.control.device_names import begins_name
 
 NAME_CHARS_MAX = 40

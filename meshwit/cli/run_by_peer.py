@@ -35,10 +35,10 @@ from meshwit.peer.trust.profile_marks import is_marked
 from meshwit.system import SYSTEM
 
 if TYPE_CHECKING:
-    from meshwit import parameters
     from meshwit.cli import compiling
     from meshwit.cli.hosting import up_table
     from meshwit.lang.check import job_analysis
+    from meshwit.model import parameters
     from meshwit.peer.blobs import store
     from meshwit.peer.blobs.store import BlobStore
     from meshwit.peer.control import client as control_client
@@ -54,7 +54,7 @@ if TYPE_CHECKING:
     from meshwit.peer.control.job_messages import Submit
     from meshwit.peer.control.watched_job import WatchedJob
 else:
-    parameters, compiling = lazy_module("meshwit.parameters"), lazy_module("meshwit.cli.compiling")
+    parameters, compiling = lazy_module("meshwit.model.parameters"), lazy_module("meshwit.cli.compiling")
     up_table = lazy_module("meshwit.cli.hosting.up_table")
     job_analysis, store = lazy_module("meshwit.lang.check.job_analysis"), lazy_module("meshwit.peer.blobs.store")
     control_client, watched_job, job_client, job_messages, job_outline, job_submission, peer_controllers = (

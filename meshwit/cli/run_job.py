@@ -36,13 +36,13 @@ from meshwit.outcome import Outcome
 from meshwit.peer.control.activity_notice import Notice, first_running
 
 if TYPE_CHECKING:
-    from meshwit import parameters
     from meshwit.cli import compiling
     from meshwit.client import session as local_session
     from meshwit.lang.check import job_analysis
+    from meshwit.model import parameters
 else:  # the bulk of the imports; not needed when the running peer checks and leads the job
     local_session, job_analysis = lazy_module("meshwit.client.session"), lazy_module("meshwit.lang.check.job_analysis")
-    parameters, compiling = lazy_module("meshwit.parameters"), lazy_module("meshwit.cli.compiling")
+    parameters, compiling = lazy_module("meshwit.model.parameters"), lazy_module("meshwit.cli.compiling")
 
 
 class FinishedJob(NamedTuple):

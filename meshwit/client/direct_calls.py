@@ -19,8 +19,8 @@ from typing import Any, Final, TypeAlias
 from meshwit.blob import Blob
 from meshwit.client import task_output
 from meshwit.client.streams import Entry, Stream
-from meshwit.joined_output import split_streams
-from meshwit.peer.exec.local_line import Listener, LocalConnection
+from meshwit.model.joined_output import split_streams
+from meshwit.peer.exec.local_connection import Listener, LocalConnection
 from meshwit.peer.exec.served_calls import serve
 from meshwit.plugins.python import pickled
 

@@ -10,10 +10,10 @@ from typing import Final
 from meshwit import events
 from meshwit.files.edited_inputs import edited_inputs, edited_lines
 from meshwit.files.older_files import JobFolder, older_files, older_lines
-from meshwit.incidents import JobIncidents
 from meshwit.lang.lines import LineIndex
 from meshwit.lang.program import Program
-from meshwit.shown_texts import harmless
+from meshwit.model.display_text import harmless
+from meshwit.model.incidents import JobIncidents
 
 PRINTED_MAX: Final = 100
 """Maximum activity messages logged; a job may have millions of items."""

@@ -27,6 +27,7 @@ from meshwit.client.job_notes import JobNotes
 from meshwit.events import JobEvent
 from meshwit.files.older_files import JobFolder
 from meshwit.lang.program import Program
+from meshwit.model.display_text import harmless
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control import job_submission
@@ -37,7 +38,6 @@ from meshwit.peer.control.views import JobView, PeerView
 from meshwit.peer.control.watched_job import RunningPeers, WatchedJob
 from meshwit.peer.protocol.job_script import JobScript
 from meshwit.plugins.discovery import installed
-from meshwit.shown_texts import harmless
 
 _log = logging.getLogger("meshwit")
 EVENTS_MAX: Final = 10_000

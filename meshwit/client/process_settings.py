@@ -20,7 +20,7 @@ from types import ModuleType
 from typing import Any, Final, NamedTuple
 
 from meshwit.client.task_output import logs_elsewhere, named_loggers
-from meshwit.peer.exec import program_settings, task_messages
+from meshwit.peer.exec import program_settings, task_logging
 from meshwit.plugins.by_value import dumps_by_value
 
 
@@ -66,7 +66,7 @@ _DECIMAL: Final = decimal.Context(
     [decimal.InvalidOperation, decimal.DivisionByZero, decimal.Overflow],
 )  # fmt: skip
 """What Python starts with; a program may change `DefaultContext`."""
-_MESSAGES: Final = task_messages.__name__
+_MESSAGES: Final = task_logging.__name__
 _SET: Final = "builtins.setattr"
 _OF_PROCESS: Final = ("backend", "interactive", "figure.hooks")
 """Parameters of matplotlib that choose a screen, which tasks do not have."""
@@ -105,7 +105,7 @@ def _of_locale(_: ModuleType) -> Iterator[Setting]:
 
 
 def _root_log() -> tuple[int, str | None, str | None] | int:
-    """Level and format with which tasks log, see `task_messages.log_like`."""
+    """Level and format with which tasks log, see `task_logging.log_like`."""
     if logs_elsewhere():
         return logging.root.level
     for handler in logging.root.handlers:

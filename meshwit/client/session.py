@@ -28,8 +28,8 @@ from meshwit.lang.check.checker import compile_script
 from meshwit.lang.program import Program
 from meshwit.lang.runtime.item_calls import item_call
 from meshwit.lazy import lazy_module
+from meshwit.model.parameters import bind_parameters, named_job
 from meshwit.outcome import Outcome
-from meshwit.parameters import bind_parameters, named_job
 from meshwit.peer.engine import JobEngine, PeerSettings
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.protocol.calling_program import CallingProgram

@@ -13,7 +13,7 @@ from meshwit.codec import Codec
 from meshwit.lang.check.job_analysis import names_used
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.program import Program
-from meshwit.parameters import ParameterError, bind_parameters, named_job
+from meshwit.model.parameters import ParameterError, bind_parameters, named_job
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control import job_submission
 from meshwit.peer.control.client import ControlClient, NoAnswerError, OtherVersionError, first_peer

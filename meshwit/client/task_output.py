@@ -10,7 +10,7 @@ from itertools import groupby
 
 from meshwit.client import progress_line
 from meshwit.lazy import lazy_pattern
-from meshwit.peer.exec.task_messages import HANDLED
+from meshwit.peer.exec.task_logging import HANDLED
 
 _told: set[tuple[str, str]] = set()
 _log = logging.getLogger("meshwit")
@@ -19,7 +19,7 @@ _FILES = lazy_pattern(r"\(((?:uses the file|starts another program|uses shared s
 _RECORD = lazy_pattern(
     r"^(DEBUG|INFO|WARNING|ERROR|CRITICAL):([\w. -]+!?):(.*(?:\nTraceback .*(?:\n .*)+\n.*)?)\n?", re.M
 )
-"""A record as `exec.task_messages` prints it, with its traceback."""
+"""A record as `exec.task_logging` prints it, with its traceback."""
 _OF_GROUP = lazy_pattern(r"^\[item (\d{1,18})\] (.*\n?)", re.M)
 """A line as `exec.grouped_calls` marks it."""
 _NUMBERS = lazy_pattern(r"\d+")

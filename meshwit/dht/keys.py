@@ -10,8 +10,8 @@ from __future__ import annotations
 import hashlib
 from typing import Final, NewType
 
-from meshwit.ids import ID_BYTES, PeerId, is_id
-from meshwit.records import TOPIC_LENGTH_MAX
+from meshwit.model.ids import ID_BYTES, PeerId, is_id
+from meshwit.model.records import TOPIC_LENGTH_MAX
 
 Key = NewType("Key", bytes)
 """20 bytes, in the same space as node ids."""

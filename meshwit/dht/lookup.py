@@ -21,8 +21,8 @@ from meshwit.dht.messages import FindNode, FindValue, NodeAddress, Value
 from meshwit.dht.protocol import DirectoryProtocol
 from meshwit.dht.record_validity import RecordValidator
 from meshwit.dht.routing import Contact
-from meshwit.ids import PeerId
-from meshwit.records import Record
+from meshwit.model.ids import PeerId
+from meshwit.model.records import Record
 
 SHORTLIST_FACTOR = 5
 """A shortlist holds this many times k nodes, since that many may turn out to be dead in a row."""

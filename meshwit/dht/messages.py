@@ -13,8 +13,8 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from meshwit.ids import ID_BYTES, peer_id
-from meshwit.records import Record
+from meshwit.model.ids import ID_BYTES, peer_id
+from meshwit.model.records import Record
 
 REQUEST: Final = 0
 ANSWER: Final = 1

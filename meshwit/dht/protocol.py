@@ -46,7 +46,7 @@ from meshwit.dht.routing import Address, Contact, ExactRoutingTable, node_id_of
 from meshwit.dht.rpc import RetryingProtocol
 from meshwit.dht.settings import DATAGRAM_BYTES_MAX, DirectorySettings
 from meshwit.dht.storage import RecordStorage, StoreOutcome
-from meshwit.ids import PeerId, id_bytes
+from meshwit.model.ids import PeerId, id_bytes
 
 REPORTED_BYTES: Final = 46
 """Maximum size of a node address in a response."""

@@ -13,7 +13,7 @@ from functools import lru_cache
 from kademlia.node import Node
 from kademlia.routing import KBucket, RoutingTable
 
-from meshwit.ids import PeerId, id_bytes, id_text
+from meshwit.model.ids import PeerId, id_bytes, id_text
 
 Address = tuple[str, int]
 ID_BITS = 160

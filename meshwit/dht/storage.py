@@ -21,8 +21,8 @@ from meshwit.dht.keys import Key
 from meshwit.dht.messages import Stored, StoreReply, encode_record
 from meshwit.dht.record_validity import RecordValidator
 from meshwit.dht.settings import DirectorySettings
-from meshwit.ids import PeerId
-from meshwit.records import Record
+from meshwit.model.ids import PeerId
+from meshwit.model.records import Record
 
 
 class StoreOutcome(IntEnum):

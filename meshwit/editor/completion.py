@@ -17,7 +17,7 @@ from lsprotocol.types import (
 )
 
 from meshwit.editor.cursor import CursorContext, TextCursor, cursor_after
-from meshwit.editor.descriptions import job_form
+from meshwit.editor.hover import job_form
 from meshwit.editor.positions import PositionMap
 from meshwit.editor.script_names import ScriptNames
 from meshwit.lang.check.argument_fitting import signature

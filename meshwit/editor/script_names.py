@@ -18,7 +18,7 @@ from meshwit.lang.check.expressions import ExpressionChecker
 from meshwit.lang.check.findings import Findings
 from meshwit.lang.check.scope import Variable
 from meshwit.lang.gc_pause import without_collecting
-from meshwit.lang.hints.lost_variables import ScriptJobs
+from meshwit.lang.hints.scope_hints import ScriptJobs
 from meshwit.lang.offer import Activity, Offer
 from meshwit.lang.syntax import tree
 from meshwit.lang.syntax.parser import DEFAULT_LIMITS, parse

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import inspect
+from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, BinaryIO, TypeAlias
@@ -18,9 +19,8 @@ from pygls.exceptions import JsonRpcInvalidParams
 from pygls.lsp.server import LanguageServer
 
 from meshwit.editor.completion import completions, signatures
-from meshwit.editor.descriptions import described
+from meshwit.editor.hover import described
 from meshwit.editor.positions import PositionMap
-from meshwit.editor.renaming import renamed
 from meshwit.editor.script_names import Meaning, ScriptNames
 from meshwit.lang.check.checker import find_diagnostics
 from meshwit.lang.check.scope import Variable
@@ -28,6 +28,9 @@ from meshwit.lang.diagnostics import Diagnostic, ScriptError, Severity
 from meshwit.lang.offer import Activity
 from meshwit.lang.syntax import tree
 from meshwit.lang.syntax.formatter import format_source
+from meshwit.lang.syntax.parser import DEFAULT_LIMITS
+from meshwit.lang.syntax.tokens import NAME, tokenize
+from meshwit.lang.syntax.tree import Span
 from meshwit.plugins.registry import Registry
 from meshwit.version import __version__
 
@@ -216,3 +219,22 @@ def _shown(fault: Diagnostic, places: PositionMap) -> lsp.Diagnostic:
     return lsp.Diagnostic(
         places.range(fault.span), text, _SEVERITIES[fault.severity], fault.code, source="meshwit", tags=tags
     )
+
+
+def renamed(names: ScriptNames, offset: int, name: str) -> list[Span]:
+    """The spans to rename. Raises ValueError if the script's meaning would change."""
+    found = names.at(offset)
+    if found is None or not isinstance(found[1], Variable | tree.JobNode):
+        raise ValueError("only variables and jobs of the script can be renamed")
+    if tokenize(name, DEFAULT_LIMITS).kinds[:2] != [NAME, "end"]:
+        raise ValueError(f"`{name}` is not a name: it has letters, digits and `_`, and starts with no digit")
+    spans = names.uses(found[1])
+    text = names.text
+    for start, end in reversed(spans):
+        text = f"{text[:start]}{name}{text[end:]}"
+    before = Counter(fault.code for fault in find_diagnostics(names.text, names.offer))
+    for fault in find_diagnostics(text, names.offer):
+        if not before[fault.code]:
+            raise ValueError(fault.message)
+        before[fault.code] -= 1
+    return spans

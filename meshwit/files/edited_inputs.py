@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from meshwit.events import FilesRead
 from meshwit.files.older_files import JobFolder, path_lines
-from meshwit.shown_texts import count_text
+from meshwit.model.display_text import count_text
 
 
 def edited_inputs(folder: JobFolder, read: FilesRead | None) -> list[str]:

@@ -8,9 +8,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-from meshwit.incidents import SHOWN_MAX
 from meshwit.lazy import lazy_module, lazy_pattern
-from meshwit.shown_texts import count_text, one_line
+from meshwit.model.display_text import count_text, one_line
+from meshwit.model.incidents import SHOWN_MAX
 from meshwit.system import SYSTEM
 
 if TYPE_CHECKING:

@@ -26,8 +26,8 @@ from meshwit.gossip.record_requests import ITEMS_BY_LINK, Item, RecordRequests
 from meshwit.gossip.record_store import MEMBER, RecordStore, is_shared
 from meshwit.gossip.shared_state import SharedState
 from meshwit.gossip.timers import Due
-from meshwit.ids import ID_BYTES, PeerId
-from meshwit.records import Record
+from meshwit.model.ids import ID_BYTES, PeerId
+from meshwit.model.records import Record
 
 LOWEST: Final = bytes(ID_BYTES)
 HIGHEST: Final = b"\xff" * ID_BYTES

@@ -7,8 +7,8 @@ from typing import TypeAlias
 
 import msgspec
 
-from meshwit.ids import PeerId
-from meshwit.records import Record
+from meshwit.model.ids import PeerId
+from meshwit.model.records import Record
 
 
 class Evidence(IntEnum):

@@ -12,8 +12,8 @@ from enum import IntEnum
 from typing import Final
 
 from meshwit.gossip.random_source import RandomSource
-from meshwit.ids import PeerId, id_bytes
-from meshwit.records import Record
+from meshwit.model.ids import PeerId, id_bytes
+from meshwit.model.records import Record
 
 NEVER: Final = float("-inf")
 ID_SPACE: Final = 2**160

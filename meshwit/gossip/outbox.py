@@ -9,7 +9,7 @@ from meshwit.gossip.messages import Ack, GossipRecord, MemberClaim, News, Ping, 
 from meshwit.gossip.rumors import Picked
 from meshwit.gossip.shared_state import SharedState
 from meshwit.gossip.timers import Due
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 
 HEAD_BYTES: Final = 48
 """Largest size of a message without its news."""

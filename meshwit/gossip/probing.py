@@ -22,7 +22,7 @@ from meshwit.gossip.outbox import Outbox
 from meshwit.gossip.record_store import RecordStore
 from meshwit.gossip.shared_state import LOST_BEFORE_LINK, SharedState, loses_datagrams
 from meshwit.gossip.timers import Due
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 
 RELAYS_MAX: Final = 256
 DATAGRAM_RETRY: Final = 0.125

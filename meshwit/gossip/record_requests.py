@@ -12,7 +12,7 @@ from meshwit.gossip.messages import WantRecords, raw_of
 from meshwit.gossip.record_store import RecordStore
 from meshwit.gossip.shared_state import SharedState
 from meshwit.gossip.timers import Due
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 
 REQUESTS_MAX: Final = 2048
 TRIES_MAX: Final = 4

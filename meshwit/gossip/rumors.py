@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import Final, TypeAlias
 
 from meshwit.gossip.messages import GossipRecord, MemberClaim, VersionNote, encode
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 
 SCAN_MAX: Final = 64
 KNOWN_MAX: Final = 64

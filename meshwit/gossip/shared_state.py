@@ -11,7 +11,7 @@ from meshwit.gossip.messages import MemberClaim, Message, encode
 from meshwit.gossip.random_source import RandomSource
 from meshwit.gossip.rumors import Rumors
 from meshwit.gossip.timers import Timers
-from meshwit.ids import PeerId, id_bytes
+from meshwit.model.ids import PeerId, id_bytes
 
 SECOND_MS: Final = 1000
 LOST_BEFORE_LINK: Final = 3

@@ -43,8 +43,8 @@ from meshwit.gossip.record_requests import Item, RecordRequests
 from meshwit.gossip.record_store import MEMBER, RecordStore, is_shared
 from meshwit.gossip.shared_state import SharedState
 from meshwit.gossip.timers import Due
-from meshwit.ids import PeerId
-from meshwit.records import Record, Signer, Verifier
+from meshwit.model.ids import PeerId
+from meshwit.model.records import Record, Signer, Verifier
 
 SWEEP_S: Final = 60.0
 LINKS_MAX: Final = 65536

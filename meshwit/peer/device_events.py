@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from meshwit.peer.control.api import Finding
-from meshwit.peer.mesh.clock_differences import ClockDifferences, format_duration
+from meshwit.peer.mesh.clock_skew import ClockDifferences, format_duration
 from meshwit.peer.mesh.lan.interfaces import Interface, InterfaceKind, reachable_addresses
 from meshwit.peer.mesh.notices import Notices
 from meshwit.peer.system.full_disk import FullDisk, full_disk

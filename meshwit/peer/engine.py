@@ -21,11 +21,11 @@ import msgspec
 import meshwit
 from meshwit.bench.allowed_functions import function_capabilities
 from meshwit.bench.capabilities import capabilities
-from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.check.checker import compile_script
 from meshwit.lang.runtime.task_packing import activities_in
 from meshwit.lazy import lazy_module
+from meshwit.model.ids import PeerId
 from meshwit.peer.blobs.service import BlobService
 from meshwit.peer.blobs.store import USER_BYTES_MAX, BlobStore, user_folder
 from meshwit.peer.exec.pool import WorkerPool
@@ -46,8 +46,8 @@ from meshwit.peer.protocol.route import RouteLink
 from meshwit.peer.protocol.software import ControllerVersion
 from meshwit.peer.protocol.stream_needs import StreamNeeds
 from meshwit.peer.replication.safety import Safety
+from meshwit.peer.system.buffer_pool import MAPPED_BYTES_MIN
 from meshwit.peer.system.home import PROMISED_FOLDER
-from meshwit.peer.system.spare_memory import MAPPED_BYTES_MIN
 from meshwit.peer.wire.frames import Channel, FrameTarget
 from meshwit.plugins.packages import first_package_change
 from meshwit.plugins.registry import Registry, controller_versions
@@ -55,10 +55,10 @@ from meshwit.system import SYSTEM
 
 if TYPE_CHECKING:
     from meshwit.peer.jobs.replicated_jobs import ReplicatedJobs
-    from meshwit.peer.replication import job_store, past_jobs
+    from meshwit.peer.replication.store import job_store, past_jobs
 else:  # a peer in no mesh stores no jobs
-    job_store = lazy_module("meshwit.peer.replication.job_store")
-    past_jobs = lazy_module("meshwit.peer.replication.past_jobs")
+    job_store = lazy_module("meshwit.peer.replication.store.job_store")
+    past_jobs = lazy_module("meshwit.peer.replication.store.past_jobs")
 
 HERE: Final = PeerId("here")
 """The id of a peer that is in no mesh."""

@@ -16,7 +16,7 @@ import msgspec
 import numpy  # noqa: F401  (loaded on first use, it would hold the loop of a running peer)
 
 from meshwit.gossip.members import NEVER, KnownMember, MemberState
-from meshwit.ids import PeerId, short
+from meshwit.model.ids import PeerId, short
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.api import (
     Finding,

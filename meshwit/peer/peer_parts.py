@@ -26,35 +26,35 @@ from meshwit.gossip.effects import (
     MemberSuspected,
 )
 from meshwit.gossip.swim import Gossip
-from meshwit.ids import PeerId, short
+from meshwit.model.ids import PeerId, short
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.options import UpOptions
 from meshwit.peer.device_events import DeviceEvents
 from meshwit.peer.device_watch import DeviceWatch, refresh_addresses
 from meshwit.peer.jobs.job_requests import JobRequests
-from meshwit.peer.mesh import benchmark_queue, job_news
+from meshwit.peer.mesh import benchmark_queue, job_announcements
 from meshwit.peer.mesh import profile as topics
 from meshwit.peer.mesh.address_book import AddressBookFile
 from meshwit.peer.mesh.benchmark_service import BenchmarkService
-from meshwit.peer.mesh.complaints import ProtocolViolations
 from meshwit.peer.mesh.directory_advertiser import WIDE, Advertiser, offers
 from meshwit.peer.mesh.event_feed import EventFeed
 from meshwit.peer.mesh.gossip_service import GossipService, MemberEvent
-from meshwit.peer.mesh.job_news import JobNews
+from meshwit.peer.mesh.job_announcements import JobNews
 from meshwit.peer.mesh.lan.discovery import Discovery
 from meshwit.peer.mesh.lan.interfaces import current_interfaces, networks
 from meshwit.peer.mesh.lan.sightings import Sighting, mesh_hash
 from meshwit.peer.mesh.member_contact import MemberContact
 from meshwit.peer.mesh.member_dialer import MemberDialer
 from meshwit.peer.mesh.membership.admissions import Admissions
+from meshwit.peer.mesh.membership.device_ownership import PersonKeeper
 from meshwit.peer.mesh.membership.membership_keeper import MembershipKeeper
-from meshwit.peer.mesh.membership.membership_news import MembershipNews
+from meshwit.peer.mesh.membership.membership_sync import MembershipNews
 from meshwit.peer.mesh.membership.merge_decision import NEW_S
 from meshwit.peer.mesh.membership.mesh_merger import MeshMerger
-from meshwit.peer.mesh.membership.pending_news import PendingNews
-from meshwit.peer.mesh.membership.person_keeper import PersonKeeper
+from meshwit.peer.mesh.membership.pending_announcements import PendingNews
 from meshwit.peer.mesh.notices import Notices
 from meshwit.peer.mesh.own_member import OwnMember
+from meshwit.peer.mesh.protocol_violations import ProtocolViolations
 from meshwit.peer.mesh.roster import Roster
 from meshwit.peer.mesh.saved_state import note_freed_name
 from meshwit.peer.remote_jobs.leader_lookup import LeaderLookup
@@ -372,7 +372,7 @@ class Parts:
                 self.directory.add_contact(owner, addresses[0])
         elif topic == topics.PENDING:
             self._pending.waiting_at(owner, [each for at, each in self.roster.pending() if at == owner])
-        elif topic == job_news.TOPIC:
+        elif topic == job_announcements.TOPIC:
             self._job_news.record_changed(owner, payload)
 
     def _show(self, kind: str, peer: PeerId, text: str) -> None:

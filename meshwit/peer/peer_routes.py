@@ -7,14 +7,14 @@ from functools import partial
 from pathlib import Path
 
 from meshwit.codec import Buffer
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.device.memory_transfer import MemoryTransfer
 from meshwit.peer.protocol.messages import PeerMessage
 from meshwit.peer.protocol.replication import LeaderHeartbeat
 from meshwit.peer.protocol.route import MessageRoute, RouteLink
 from meshwit.peer.protocol.tasks import WorkerHeartbeat
 from meshwit.peer.protocol.transfer import GoneError, Parcel, TransferError
-from meshwit.peer.system.spare_memory import SpareMemory
+from meshwit.peer.system.buffer_pool import SpareMemory
 from meshwit.peer.wire.frames import Channel, FrameTarget
 
 

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from meshwit.blob import size_text
 from meshwit.lazy import is_installed, lazy_module
-from meshwit.plugins import moved_files
+from meshwit.plugins import file_operations
 from meshwit.plugins.annotations import Blob, Bool, DateTime, Long, String, StringCollection
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
@@ -101,17 +101,17 @@ class Files(Controller):
         If the target is a folder or ends with `/`, the file keeps its name. Creates folders. Fails if the file
         already exists.
         """
-        return moved_files.copy(context, path, target)
+        return file_operations.copy(context, path, target)
 
     @activity(local=True, effect=True)
     def Move(self, context: Context, path: String, target: String) -> String:
         """Moves or renames a file and returns its new path; the target is as for `Files.Copy`, and never replaced."""
-        return moved_files.move(context, path, target)
+        return file_operations.move(context, path, target)
 
     @activity(local=True, effect=True)
     def Delete(self, context: Context, path: String) -> None:
         """Permanently deletes a file; folders and links are refused."""
-        moved_files.delete(context, path)
+        file_operations.delete(context, path)
 
     @activity(local=True, volatile=True)
     def Changed(self, context: Context, path: String) -> DateTime:
@@ -149,6 +149,6 @@ def _preserve_original(file: Path, path: str, blob: Blob, was: Replaced) -> bool
     """Preserve a camera photo or video, or warn that it is replaced; see `owned_files.Spare`."""
     keeps = was is not Replaced.RESULT
     if blob.media_type.startswith("image/"):
-        return is_installed("PIL") and photos.spare_photo(file, path, blob, was, keeps=keeps)
+        return is_installed("PIL") and photos.preserve_photo(file, path, blob, was, keeps=keeps)
     is_video = blob.media_type.startswith("video/") and is_installed("av")
-    return is_video and films.spare_film(file, path, blob, was, keeps=keeps)
+    return is_video and films.preserve_video(file, path, blob, was, keeps=keeps)

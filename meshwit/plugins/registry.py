@@ -17,7 +17,7 @@ from meshwit.lang.offer import Activity, Form, Offer, Operator, Parameter
 from meshwit.lang.types import CollectionType, ScriptType
 from meshwit.plugins.controller import Controller, Implementation, read_controller
 from meshwit.plugins.packages import ControllerPackage, installed_packages, package_of
-from meshwit.plugins.programs.places import command_of
+from meshwit.plugins.programs.locations import command_of
 from meshwit.plugins.requires import PROGRAM, programs_in
 from meshwit.plugins.structs import StructType, constructor, records_in
 

@@ -12,8 +12,8 @@ import zlib
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from meshwit.ids import PeerId
-from meshwit.lang.runtime.wishes import Path
+from meshwit.lang.runtime.commands import Path
+from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.protocol.replication import Term

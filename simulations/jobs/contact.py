@@ -12,7 +12,7 @@ from functools import partial
 from typing import Any
 
 from meshwit.gossip.effects import Effect
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.device_watch import LOOK_EVERY_S
 from meshwit.peer.jobs.job_mesh import NoMesh
 from meshwit.peer.mesh.address_book import AddressBook

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.mesh.address_book import AddressBook
 from meshwit.peer.protocol.software import Software, installed, unlike
 from simulations.hosts import Host

@@ -8,7 +8,7 @@ import random
 from collections.abc import Callable
 from typing import Final
 
-from meshwit.ids import MeshId
+from meshwit.model.ids import MeshId
 from meshwit.peer.mesh.lan.sightings import Sighting, Sightings, mesh_hash
 from simulations.hosts import Host
 from simulations.jobs.links import MESH

@@ -11,8 +11,8 @@ import msgspec
 from meshwit.codec import Buffer
 from meshwit.outcome import JobState
 from meshwit.peer.protocol.replication import LogId
-from meshwit.peer.replication.job_store import StoredJob, StoreError
 from meshwit.peer.replication.records import EndRecord, JobSpec, LogRecord, StartRecord
+from meshwit.peer.replication.store.job_store import StoredJob, StoreError
 from meshwit.peer.replication.valid_records import History
 
 

@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState
 from meshwit.peer.protocol.messages import PeerMessage
 from meshwit.peer.protocol.replication import (

@@ -17,7 +17,7 @@ import msgspec
 from meshwit.gossip.config import GossipConfig
 from meshwit.gossip.effects import Effect
 from meshwit.gossip.swim import Gossip
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.mesh import profile
 from meshwit.peer.mesh.gossip_service import GossipService, MemberEvent
 from meshwit.peer.mesh.profile import MemberProfile

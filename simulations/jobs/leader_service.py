@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from meshwit.lang import program as ir
-from meshwit.lang.runtime.wishes import Path as ScriptPath
+from meshwit.lang.runtime.commands import Path as ScriptPath
 from meshwit.peer.jobs.replicated_jobs import ReplicatedJobs
 from meshwit.peer.leader.effects import Effect, PrepareStep, RunInline, WorkerReport
 from meshwit.peer.leader.job_leader import JobLeader

@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Final, ParamSpec
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.wire.link import Handler
 from meshwit.peer.wire.links import LinkObserver, Links
 from meshwit.peer.wire.peer_info import PeerInfo

@@ -13,8 +13,8 @@ from typing import Final
 from meshwit.codec import Buffer
 from meshwit.gossip.effects import Effect, Misbehaved, SendGossip
 from meshwit.gossip.members import MemberState
-from meshwit.ids import PeerId
 from meshwit.lang.check.job_analysis import names_used
+from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState
 from meshwit.peer.protocol.messages import PeerMessage
 from meshwit.peer.protocol.software import Software, wanted_for

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
-from meshwit.ids import PeerId
-from meshwit.lang.runtime.wishes import Path
+from meshwit.lang.runtime.commands import Path
+from meshwit.model.ids import PeerId
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.tasks import OpenStep

@@ -11,7 +11,7 @@ import msgspec
 from meshwit.codec import Buffer
 from meshwit.gossip.effects import Effect
 from meshwit.gossip.swim import Gossip
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.jobs.job_peers import JobPeers
 from meshwit.peer.jobs.job_services import JobServices

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from meshwit.codec import Buffer
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.protocol.replication import LogId, StandbyRequest, Versions
 from meshwit.peer.replication import effects as do
 from meshwit.peer.replication.incoming_records import IncomingRecords, RecordsRefusedError

@@ -9,8 +9,8 @@ from typing import Any, Final
 
 from meshwit.codec import Buffer
 from meshwit.events import Lane
-from meshwit.ids import PeerId
 from meshwit.lang.runtime.task_unpacking import load_task
+from meshwit.model.ids import PeerId
 from meshwit.peer.exec.batches import BatchResults, EncodedItems, OnDeath, OnResults, OnStarted, TaskBatch
 from meshwit.peer.exec.messages import TaskFailure
 from meshwit.peer.protocol.replication import Term

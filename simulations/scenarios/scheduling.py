@@ -10,7 +10,7 @@ from typing import Final
 
 import numpy as np
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.sched.config import SchedulerConfig
 from meshwit.peer.sched.data_locality import DataLocality
 from meshwit.peer.sched.grid import STRATEGIES, GridScheduler

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from meshwit.gossip.members import MemberState
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.replication.settings import WAKE_S
 from simulations.jobs.faults import CRASHES, FAULTS, LIFE, Faults
 from simulations.jobs.mesh import DONE, JobsMesh

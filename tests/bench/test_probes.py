@@ -7,13 +7,12 @@ import itertools
 import psutil
 import pytest
 
-from meshwit.bench import probe_crew, probes
-from meshwit.bench.disk_probe import SIZES, probe_disk
+from meshwit.bench import probe_pool, probes
 from meshwit.bench.fingerprint import Hardware, cpu_model, hardware
-from meshwit.bench.probe_crew import ProbePool, sum_rounds
+from meshwit.bench.probe_pool import ProbePool, sum_rounds
 from meshwit.bench.probe_process import Compute, Copy
 from meshwit.bench.probe_workload import Mix, copy_rounds, unit_rounds
-from meshwit.bench.probes import copy_bytes, measure, others_share
+from meshwit.bench.probes import SIZES, copy_bytes, measure, others_share, probe_disk
 from meshwit.bench.scores import CLASSES, is_plausible
 from meshwit.system.linux import parse_cpu_model
 
@@ -38,7 +37,7 @@ def test_everything_is_measured_and_told_in_order(tmp_path, monkeypatch):
 
 def test_without_processes_one_core_stands_for_all(tmp_path, monkeypatch):
     monkeypatch.setattr(probes, "SINGLE", BRIEF)
-    monkeypatch.setattr(probe_crew.sys, "executable", str(tmp_path / "no such program"))
+    monkeypatch.setattr(probe_pool.sys, "executable", str(tmp_path / "no such program"))
     measured = measure(tmp_path)
     assert measured.single_per_s > 0
     assert measured.all_per_s >= measured.single_per_s

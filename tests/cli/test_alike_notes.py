@@ -2,7 +2,7 @@
 
 from meshwit.cli.output.progress_state import ProgressState
 from meshwit.events import Printed
-from meshwit.incidents import JobIncidents
+from meshwit.model.incidents import JobIncidents
 
 UNITS = [f"day{day}.csv, line 2: [{'ug' if day == 40 else 'mg'}/L] are units of the columns" for day in range(60)]
 PRINTED = [Printed(at=0.0, item=None, worker=0, text=f"{each}\n", activity="Table.Read") for each in UNITS]

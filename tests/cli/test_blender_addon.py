@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from meshwit.plugins.blender.blenders import installed_blenders
+from meshwit.plugins.blender.installations import installed_blenders
 from tests.plugins.blender_scenes import changed, new_scene, real_blender
 
 __all__ = ["real_blender"]

@@ -11,8 +11,8 @@ from meshwit import events
 from meshwit.cli.output.incidents import Incidents
 from meshwit.cli.output.plain_progress import PlainProgress
 from meshwit.cli.output.watching import QuietWatcher
-from meshwit.incidents import SHOWN_MAX
 from meshwit.lang.control import Failure
+from meshwit.model.incidents import SHOWN_MAX
 from meshwit.peer.protocol.software import unlike
 
 SKIPS = """

@@ -16,7 +16,7 @@ from meshwit.cli.parameters import list_parameters, read_parameters, read_parame
 from meshwit.lang.offer import Offer
 from meshwit.lang.program import JobParameter
 from meshwit.lang.types import CollectionType, ScriptType
-from meshwit.parameter_texts import usage_text
+from meshwit.model.parameter_parsing import usage_text
 from meshwit.plugins import Int, ScriptRecord, String
 from meshwit.plugins.structs import StructType
 from meshwit.plugins.variables import Variables

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from PIL import Image
 
-from meshwit.plugins.blender.blenders import installed_blenders
+from meshwit.plugins.blender.installations import installed_blenders
 from tests.plugins.blender_scenes import changed, inside, new_scene, real_blender
 from tests.plugins.test_scene_archive import picture, scene_with
 from tests.proof.table import frames

@@ -10,7 +10,7 @@ from rich.console import Console
 
 from meshwit.cli.hosting.up_table import LiveTable, other_meshes_text, pending_text, pending_texts, view_lines
 from meshwit.cli.output.columns import cut, format_table, text_width
-from meshwit.cli.output.peer_texts import gpu_text, load_text, peer_lines, power_text, round_trip_text, seen_text
+from meshwit.cli.output.peer_formatting import gpu_text, load_text, peer_lines, power_text, round_trip_text, seen_text
 from meshwit.peer.control.api import Finding, MeshEvent, MeshView, OfferView, PeerView, PendingView
 from tests.fake_peer import DEN, OTTER, OTTO
 

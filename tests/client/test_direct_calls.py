@@ -20,7 +20,7 @@ import meshwit
 from meshwit.client import direct_calls
 from meshwit.client.task_errors import TaskError
 from meshwit.peer.exec import served_calls
-from meshwit.peer.exec.local_line import Listener, connect
+from meshwit.peer.exec.local_connection import Listener, connect
 from meshwit.plugins.discovery import installed
 from tests.served_engine import ServedEngine
 

@@ -8,7 +8,7 @@ from kademlia.network import Server
 from kademlia.protocol import KademliaProtocol
 
 from meshwit.dht.routing import Address
-from meshwit.ids import PeerId, id_text
+from meshwit.model.ids import PeerId, id_text
 from simulations.virtual_loop import DatagramNetwork
 
 

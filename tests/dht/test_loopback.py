@@ -10,7 +10,7 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 
 from meshwit.dht.directory import Directory
-from meshwit.ids import PeerId, peer_id
+from meshwit.model.ids import PeerId, peer_id
 
 
 class Key:

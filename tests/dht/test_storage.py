@@ -10,8 +10,8 @@ from meshwit.dht.keys import key_of
 from meshwit.dht.record_validity import RecordValidator
 from meshwit.dht.settings import DirectorySettings
 from meshwit.dht.storage import RecordStorage, StoreOutcome
-from meshwit.ids import id_bytes
-from meshwit.records import Record, signed_record
+from meshwit.model.ids import id_bytes
+from meshwit.model.records import Record, signed_record
 from simulations.keys import SimulatedKey, verify
 
 NOW = 1_800_000_000.0

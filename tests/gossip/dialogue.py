@@ -44,8 +44,8 @@ from meshwit.gossip.messages import (
     id_of,
     to_wire,
 )
-from meshwit.ids import PeerId, id_bytes
-from meshwit.records import signed_record
+from meshwit.model.ids import PeerId, id_bytes
+from meshwit.model.records import signed_record
 
 from .small_mesh import EPOCH_MS, FakeSigner, core
 

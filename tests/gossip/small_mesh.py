@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Callable
 
 from meshwit.gossip import Connect, Effect, Evidence, Gossip, GossipConfig, MemberDied, MemberState, SendGossip
-from meshwit.ids import PeerId, peer_id
+from meshwit.model.ids import PeerId, peer_id
 
 DATAGRAM_OVERHEAD = 14 + 20 + 8 + 37 + 16
 FRAME_OVERHEAD = 14 + 20 + 32 + 22 + 5 + (14 + 20 + 32)

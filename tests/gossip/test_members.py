@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 
 from meshwit.gossip.members import MemberState, MemberTable, PeerPool
-from meshwit.ids import PeerId, id_bytes, peer_id
+from meshwit.model.ids import PeerId, id_bytes, peer_id
 
 IDS = [peer_id(number.to_bytes(32, "big")) for number in range(4000)]
 

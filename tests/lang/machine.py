@@ -10,10 +10,7 @@ from meshwit.lang.check.checker import compile_script
 from meshwit.lang.control import Failure
 from meshwit.lang.limits import DEFAULT_LIMITS, JobLimits
 from meshwit.lang.program import Program
-from meshwit.lang.runtime.interpreter import Interpreter, InterpreterState
-from meshwit.lang.runtime.task_packing import pack
-from meshwit.lang.runtime.task_unpacking import load_task
-from meshwit.lang.runtime.wishes import (
+from meshwit.lang.runtime.commands import (
     CallCommand,
     ItemFailure,
     Path,
@@ -23,6 +20,9 @@ from meshwit.lang.runtime.wishes import (
     Tracing,
     Withdrawal,
 )
+from meshwit.lang.runtime.interpreter import Interpreter, InterpreterState
+from meshwit.lang.runtime.task_packing import pack
+from meshwit.lang.runtime.task_unpacking import load_task
 from meshwit.plugins import Controller, Int, String, activity
 from meshwit.plugins.collections import Collections
 from meshwit.plugins.grid import Grid

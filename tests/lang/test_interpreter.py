@@ -8,9 +8,9 @@ import pytest
 from machine import Ending, Machine, answer, compiled, main
 
 from meshwit.lang.limits import JobLimits
+from meshwit.lang.runtime.commands import SleepCommand, StepCommand
 from meshwit.lang.runtime.interpreter import Interpreter, InterpreterState
 from meshwit.lang.runtime.statement_compiler import STATEMENTS_AT_ONCE
-from meshwit.lang.runtime.wishes import SleepCommand, StepCommand
 
 SQUARE = "Job:Square(Int:x) { Int:y = Work.Add(x, 0); Return(y * y % 97); }"
 SCRIPTS = {

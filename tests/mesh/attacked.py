@@ -23,7 +23,8 @@ from meshwit.bench.fingerprint import hardware
 from meshwit.bench.score_cache import History
 from meshwit.bench.scores import Measured
 from meshwit.gossip.messages import News, encode, to_wire
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
+from meshwit.model.records import Record, signed_record
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.options import UpOptions
 from meshwit.peer.mesh.membership.join_conversation import JoinConversation
@@ -36,15 +37,14 @@ from meshwit.peer.trust.joiner import Joiner
 from meshwit.peer.trust.keys import DeviceKey, verify
 from meshwit.peer.trust.membership import MeshSecret
 from meshwit.peer.wire.frames import Channel, frame_header
-from meshwit.peer.wire.handshake import ClientHandshake, Proved, SendPayload, ServerHandshake
-from meshwit.peer.wire.handshake_failures import HandshakeFailed
+from meshwit.peer.wire.handshake.failures import HandshakeFailed
+from meshwit.peer.wire.handshake.states import ClientHandshake, Proved, SendPayload, ServerHandshake
 from meshwit.peer.wire.link_errors import LinkError
 from meshwit.peer.wire.links import JoinStream, Links
 from meshwit.peer.wire.peer_info import PeerInfo
 from meshwit.peer.wire.sealing import Sealer
 from meshwit.peer.wire.tls import client_context, self_signed, server_certificate, server_context, server_key
 from meshwit.peer.wire.transport import TlsTransport
-from meshwit.records import Record, signed_record
 
 PATIENCE_S = 30.0
 HOST = "127.0.0.1"

@@ -23,12 +23,13 @@ import pytest
 from meshwit.bench.scores import CLASSES
 from meshwit.gossip.messages import MemberClaim, encode
 from meshwit.gossip.messages import News as GossipNews
-from meshwit.ids import PeerId, id_bytes, id_text
+from meshwit.model.ids import PeerId, id_bytes, id_text
+from meshwit.model.records import signed_record
 from meshwit.peer.control.options import UpError
 from meshwit.peer.mesh import profile
 from meshwit.peer.mesh.gossip_service import HEARD_MAX
 from meshwit.peer.mesh.lan.sightings import Sighting
-from meshwit.peer.mesh.membership.membership_news import Approve, Standing
+from meshwit.peer.mesh.membership.membership_sync import Approve, Standing
 from meshwit.peer.trust.expulsions import expulsion_by, expulsion_of, expulsion_record
 from meshwit.peer.trust.join_effects import Joined, JoinMethod, JoinRefused, RefusalKind
 from meshwit.peer.trust.join_messages import JoinRequest, decode
@@ -41,9 +42,8 @@ from meshwit.peer.trust.profile_store import read_membership
 from meshwit.peer.trust.words import code_number
 from meshwit.peer.wire.datagrams import DatagramKind
 from meshwit.peer.wire.frames import Channel
-from meshwit.peer.wire.handshake import Proved
-from meshwit.peer.wire.handshake_failures import HandshakeFailed
-from meshwit.records import signed_record
+from meshwit.peer.wire.handshake.failures import HandshakeFailed
+from meshwit.peer.wire.handshake.states import Proved
 from tests.mesh.attacked import (
     ELSEWHERE,
     GET_MESH,

@@ -9,7 +9,7 @@ import platformdirs
 import pytest
 from PIL import Image
 
-from meshwit.plugins.blender.blenders import installed_blenders
+from meshwit.plugins.blender.installations import installed_blenders
 from tests.mesh.devices import devices, open_mesh
 from tests.netlab import require_netlab
 from tests.plugins.blender_scenes import add_lit_plane, changed, inside, new_scene, real_blender

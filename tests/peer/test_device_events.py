@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer import device_events
 from meshwit.peer.device_events import DeviceEvents
 from meshwit.peer.mesh.lan.interfaces import Interface, InterfaceKind

@@ -8,7 +8,7 @@ import weakref
 from contextlib import AsyncExitStack
 from pathlib import Path
 
-from meshwit.ids import PeerId, peer_id
+from meshwit.model.ids import PeerId, peer_id
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import Submission
 from meshwit.peer.engine import JobEngine, PeerSettings

@@ -18,7 +18,8 @@ from meshwit.peer.control.api import PeerError
 from meshwit.peer.jobs.job_requests import JobRequests
 from meshwit.peer.leader import leader_service
 from meshwit.peer.mesh.roster import Roster
-from meshwit.peer.replication import job_store, log_recorder, replay
+from meshwit.peer.replication import log_recorder
+from meshwit.peer.replication.store import job_store, replay
 from tests.peer.worker.small_engines import Watched, small_mesh, until
 
 MATRIX = "Matrix:m = Matrix(100, 100, Random.Numbers(10000));"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.jobs.message_router import MessageRouter
 from meshwit.peer.protocol.replication import LeaderQuery, Term
 from meshwit.peer.protocol.tasks import OpenStep, StepRefused

@@ -20,7 +20,7 @@ from tests.peer.mesh.small_peers import alone_on_this_device, founded, in_a_lab
 @pytest.fixture(autouse=True)
 def _alone(monkeypatch, tmp_path):
     alone_on_this_device(monkeypatch, tmp_path)
-    monkeypatch.setattr("meshwit.peer.mesh.membership.person_keeper.account_name", lambda: "anna")
+    monkeypatch.setattr("meshwit.peer.mesh.membership.device_ownership.account_name", lambda: "anna")
     monkeypatch.setattr("meshwit.peer.mesh.membership.mesh_search.account_name", lambda: "anna")
 
 

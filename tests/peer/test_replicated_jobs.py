@@ -11,7 +11,7 @@ import pytest
 
 from meshwit import events
 from meshwit.codec import CodecError
-from meshwit.ids import PeerId, peer_id
+from meshwit.model.ids import PeerId, peer_id
 from meshwit.outcome import JobState
 from meshwit.peer.control.api import JobView, PeerError
 from meshwit.peer.engine import JobEngine, PeerSettings
@@ -19,9 +19,9 @@ from meshwit.peer.jobs import known_jobs, replicated_jobs
 from meshwit.peer.jobs.known_jobs import merged
 from meshwit.peer.jobs.replicated_jobs import ReplicatedJobs
 from meshwit.peer.protocol.replication import LeaderNotice, Term
-from meshwit.peer.replication import past_jobs, stored_jobs
 from meshwit.peer.replication.failover_states import FailoverState
 from meshwit.peer.replication.settings import GRACE_S
+from meshwit.peer.replication.store import past_jobs, stored_jobs
 from tests.peer.worker.small_engines import Watched, registry, small_mesh, until
 
 SCRIPT = """

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from meshwit import events
-from meshwit.ids import peer_id
+from meshwit.model.ids import peer_id
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.engine import JobEngine, PeerSettings

@@ -16,7 +16,7 @@ from typing import Any
 import av
 import pytest
 
-from meshwit.plugins.blender import blenders
+from meshwit.plugins.blender import installations as blenders
 from meshwit.plugins.programs.open_program import OpenProgram
 
 HOST = Path(__file__).with_name("blender_script_host.py")

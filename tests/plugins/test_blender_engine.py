@@ -7,7 +7,8 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from meshwit.plugins.blender import blenders, engine
+from meshwit.plugins.blender import engine
+from meshwit.plugins.blender import installations as blenders
 from meshwit.plugins.blender.engine import Engine, FrameTask
 from meshwit.plugins.renderer.tiles import Tile, assemble, tile_grid
 from tests.plugins.blender_scenes import changed, inside, real_blender

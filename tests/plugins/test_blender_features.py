@@ -9,9 +9,10 @@ import pytest
 from calling import Desk
 from PIL import Image
 
-from meshwit.plugins.blender import blenders, engine
+from meshwit.plugins.blender import engine
+from meshwit.plugins.blender import installations as blenders
 from meshwit.plugins.blender.controller import Render
-from meshwit.plugins.blender.frame_places import FramePaths
+from meshwit.plugins.blender.frame_paths import FramePaths
 from meshwit.plugins.blender.projects import find_project
 from meshwit.plugins.blender.scene_archive import pack_scene, used_by
 from meshwit.plugins.blender.scenes import Scenes

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from meshwit.plugins.blender import blenders
+from meshwit.plugins.blender import installations as blenders
 from meshwit.plugins.programs.surveys import surveyed
 
 pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="needs scripts and links as commands")

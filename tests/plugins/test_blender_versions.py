@@ -12,12 +12,13 @@ import pytest
 import zstandard
 
 from meshwit.bench.requirements import parse_requirement
-from meshwit.plugins.blender import blend_file, blenders
+from meshwit.plugins.blender import blend_file
+from meshwit.plugins.blender import installations as blenders
 from meshwit.plugins.blender.blend_file import find_strings, version_of
-from meshwit.plugins.blender.blenders import Blender, blender_for
-from meshwit.plugins.blender.choice import requirement, versions_for
+from meshwit.plugins.blender.installations import Blender, blender_for
 from meshwit.plugins.blender.results import warn_mixed_versions
 from meshwit.plugins.blender.types import RenderResultValue
+from meshwit.plugins.blender.version_choice import requirement, versions_for
 
 HEADS = {
     b"BLENDER-v304REND": (3, 4),

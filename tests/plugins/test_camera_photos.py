@@ -16,10 +16,10 @@ from meshwit.plugins.files import Files
 from meshwit.plugins.image import fonts, load_image, profiles, store_image
 from meshwit.plugins.image.coding import load_deep_image
 from meshwit.plugins.image.controller import Images
-from meshwit.plugins.image.credits import credit_of
 from meshwit.plugins.image.deep import DeepImage
 from meshwit.plugins.image.filters import FILTERS
-from meshwit.plugins.image.metadata import dots_per_inch
+from meshwit.plugins.image.metadata.credits import credit_of
+from meshwit.plugins.image.metadata.exif import dots_per_inch
 
 EXIF, INTEROPERABILITY, COLOR_SPACE = 0x8769, 0xA005, 0xA001
 

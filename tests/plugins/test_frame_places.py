@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from meshwit.plugins.blender.frame_places import RECORD, FramePaths, RenderedFrames
+from meshwit.plugins.blender.frame_paths import RECORD, FramePaths, RenderedFrames
 
 HOME = Path("/home/anna/shots")
 FOLDERS = ["//render/", "//..\\passes\\", "/srv/film/"]

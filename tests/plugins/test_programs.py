@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from meshwit.plugins.programs.locations import ProgramLocations, installed_commands
 from meshwit.plugins.programs.open_program import OpenProgram, ProgramEndedError
-from meshwit.plugins.programs.places import ProgramLocations, installed_commands
 from meshwit.plugins.programs.surveys import surveyed
 from meshwit.system import SYSTEM
 

@@ -14,8 +14,8 @@ from PIL import Image
 
 from meshwit.peer.blobs.store import BlobStore
 from meshwit.plugins.blender import engine
-from meshwit.plugins.blender.blenders import close_blender
 from meshwit.plugins.blender.engine import FrameTask
+from meshwit.plugins.blender.installations import close_blender
 from meshwit.plugins.blender.scene_archive import find_referenced_files, pack_scene, unpacked_scene, used_by
 from meshwit.plugins.blender.stored_scenes import APART_BYTES, store_whole, unpacked
 from tests.plugins.blender_scenes import add_lit_plane, changed, inside, new_scene, real_blender

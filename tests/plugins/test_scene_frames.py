@@ -8,9 +8,9 @@ import numpy as np
 import pytest
 from calling import Desk
 
-from meshwit.plugins.blender.blenders import installed_blenders
 from meshwit.plugins.blender.controller import Render
-from meshwit.plugins.blender.frame_places import FramePaths
+from meshwit.plugins.blender.frame_paths import FramePaths
+from meshwit.plugins.blender.installations import installed_blenders
 from meshwit.plugins.blender.scene_archive import pack_scene, used_by
 from meshwit.plugins.blender.scene_types import SceneFileValue, SceneSettingsValue
 from meshwit.plugins.blender.scenes import Scenes

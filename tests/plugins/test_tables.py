@@ -17,7 +17,7 @@ from calling import Desk
 
 from meshwit.plugins.tables import Tables
 from meshwit.plugins.tables.column import ValueFormat
-from meshwit.plugins.tables.texts import read_text
+from meshwit.plugins.tables.delimited import read_text
 from meshwit.plugins.tables.writing import cell_text, table_text
 
 ANN = {"Name": "Ann", "Age": 36, "Born": datetime.datetime(1990, 1, 31), "Share": 0.5}

@@ -14,7 +14,7 @@ from pathlib import Path
 import platformdirs
 import pytest
 
-from meshwit.plugins.blender.blenders import installed_blenders
+from meshwit.plugins.blender.installations import installed_blenders
 from tests.mesh.devices import Device, devices, open_mesh
 from tests.netlab import require_netlab
 from tests.plugins.blender_scenes import inside, real_blender

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from meshwit.gossip.config import GossipConfig
-from meshwit.ids import id_bytes
+from meshwit.model.ids import id_bytes
 from simulations.engine import Simulation
 from simulations.gossip_mesh import GossipMesh
 from simulations.scenario import Run

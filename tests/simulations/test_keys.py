@@ -9,8 +9,8 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from meshwit.ids import is_id, peer_id
-from meshwit.records import Record, Signer, Verifier, record_error, signed_record
+from meshwit.model.ids import is_id, peer_id
+from meshwit.model.records import Record, Signer, Verifier, record_error, signed_record
 from simulations.keys import SimulatedKey, verify
 
 

@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from simulations.virtual_loop import DatagramNetwork, LoopStuckError, run_virtually
 
 ONE, TWO = ("10.0.0.1", 7), ("10.0.0.2", 7)

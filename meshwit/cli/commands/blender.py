@@ -12,7 +12,7 @@ from typing import Annotated, Final
 
 from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.exit_codes import CommandError, ExitCode
-from meshwit.plugins.blender import blenders
+from meshwit.plugins.blender import installations as blenders
 
 app = CommandLine(no_args_is_help=True)
 

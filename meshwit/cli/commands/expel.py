@@ -10,7 +10,7 @@ from meshwit.cli.command_line import Argument, CommandLine
 from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.local_peer import AsJson, Home, On, Yes, confirmed, errors_reported, reach
 from meshwit.cli.peer_names import pick, shown
-from meshwit.ids import short
+from meshwit.model.ids import short
 
 app = CommandLine()
 

@@ -13,8 +13,8 @@ from meshwit.cli.job_names import JobName, find_job
 from meshwit.cli.job_peer import peer_for_jobs
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 from meshwit.cli.output.terminal import one_line
-from meshwit.incidents import earlier_run_text
 from meshwit.lang.control import Failure
+from meshwit.model.incidents import earlier_run_text
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.client import ControlClient
 from meshwit.peer.control.job_names import RUNS

@@ -17,7 +17,7 @@ from meshwit.cli.hosting.up_table import offer_texts
 from meshwit.cli.local_peer import AsJson, Home, On, confirmed, errors_reported, reach
 from meshwit.cli.output.terminal import is_terminal
 from meshwit.cli.peer_names import pick, shown
-from meshwit.ids import short
+from meshwit.model.ids import short
 from meshwit.peer.control.api import OfferView, PeerView
 
 app = CommandLine()

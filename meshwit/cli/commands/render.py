@@ -17,9 +17,9 @@ from meshwit.cli.rendering.frame_making import CUTS, RenderRun, Work
 from meshwit.cli.rendering.scene_finding import find_scene
 from meshwit.client.executor import Executor
 from meshwit.peer.control.api import PeerError
-from meshwit.plugins.blender.choice import requirement
 from meshwit.plugins.blender.scene_archive import SHOWN_MAX
 from meshwit.plugins.blender.scene_types import SceneSettingsValue
+from meshwit.plugins.blender.version_choice import requirement
 
 app = CommandLine()
 

@@ -15,13 +15,13 @@ import msgspec
 from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.commands.peers import print_table
 from meshwit.cli.exit_codes import CommandError
+from meshwit.cli.hosting.startup_lock import hold_startup_lock
 from meshwit.cli.hosting.up_background import BackgroundPeer, start_in_background
 from meshwit.cli.hosting.up_child import AskingChildPrompt, Child, ChildPrompt
 from meshwit.cli.hosting.up_join import PlainPrompt, TerminalPrompt
 from meshwit.cli.hosting.up_options import PORT_MAX, read_functions, read_host, read_properties
 from meshwit.cli.hosting.up_run import run_peer
 from meshwit.cli.hosting.up_screens import JsonScreen, LiveScreen, PlainScreen, Screen
-from meshwit.cli.hosting.up_waiting import hold_startup_lock
 from meshwit.cli.local_peer import Home, errors_reported
 from meshwit.cli.output.terminal import is_terminal
 from meshwit.cli.peer_names import shown

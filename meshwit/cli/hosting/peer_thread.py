@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from meshwit.peer.mesh_peer import MeshPeer
 
 TURN_FILE: Final = "turn"
-"""Locked in the folder of a member while a command is its peer, or `meshwit up` starts; see `hosting.up_waiting`."""
+"""Locked in the folder of a member while a command is its peer, or `meshwit up` starts; see `hosting.startup_lock`."""
 START_WITHIN_S: Final = 20.0
 """Limit for a busy device; usually the start takes one second."""
 MEET_WITHIN_S: Final = 2.0

@@ -11,7 +11,7 @@ from typing import Protocol
 import msgspec
 
 from meshwit.cli.hosting.up_table import OPEN, LiveTable
-from meshwit.cli.output.peer_texts import mesh_text
+from meshwit.cli.output.peer_formatting import mesh_text
 from meshwit.cli.output.terminal import colorize, harmless
 from meshwit.cli.peer_names import shown
 from meshwit.peer.control.api import MeshEvent, MeshView, PeerView

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from types import TracebackType
 from typing import TYPE_CHECKING, NamedTuple, TextIO
 
-from meshwit.cli.output.peer_texts import in_order, mesh_text, peer_lines
+from meshwit.cli.output.peer_formatting import in_order, mesh_text, peer_lines
 from meshwit.cli.output.terminal import count_text, harmless
 from meshwit.cli.peer_names import shown
 from meshwit.lazy import lazy_module

@@ -5,7 +5,7 @@ from __future__ import annotations
 from meshwit import events
 from meshwit.cli.output.terminal import one_line
 from meshwit.cli.output.watching import Watcher
-from meshwit.incidents import JobIncidents, earlier_run_text
+from meshwit.model.incidents import JobIncidents, earlier_run_text
 
 
 class Incidents(JobIncidents):

@@ -9,8 +9,8 @@ import msgspec
 
 from meshwit import events
 from meshwit.cli.output.terminal import duration_text, harmless, one_line
-from meshwit.incidents import gist_of
 from meshwit.lang.control import Failure
+from meshwit.model.incidents import gist_of
 
 _NOTE_CHARS = 2000
 _NAME_CHARS = 80

@@ -25,7 +25,7 @@ from meshwit.cli.rendering.frame_making import Calls, FrameDeliveryError, Render
 from meshwit.client import session
 from meshwit.client.executor import Executor
 from meshwit.client.mesh import MeshJob, running_peer
-from meshwit.parameters import bind_parameters, named_job
+from meshwit.model.parameters import bind_parameters, named_job
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control import job_submission
 from meshwit.peer.control.api import PeerError

@@ -22,8 +22,8 @@ from meshwit.cli.result_files import write_blob
 from meshwit.client.executor import Executor
 from meshwit.client.task_errors import TaskError
 from meshwit.peer.blobs.store import BlobStore, user_folder
-from meshwit.plugins.blender.blenders import close_blender
-from meshwit.plugins.blender.frame_places import FramePaths, RenderedFrames
+from meshwit.plugins.blender.frame_paths import FramePaths, RenderedFrames
+from meshwit.plugins.blender.installations import close_blender
 from meshwit.plugins.blender.scene_types import SceneFileValue, ScenePlanValue, SceneSettingsValue
 from meshwit.plugins.blender.stored_scenes import StoredScene
 

@@ -19,9 +19,8 @@ from meshwit.client.task_errors import StreamEndedError, TaskError
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control.client import first_peer
 from meshwit.plugins.blender.blend_file import find_strings, version_of
-from meshwit.plugins.blender.blenders import blender_capabilities, blender_for, installed_blenders
-from meshwit.plugins.blender.choice import Version, requirement, versions_for, versions_in
 from meshwit.plugins.blender.inside.file_names import caches_of, files_at, is_hidden
+from meshwit.plugins.blender.installations import blender_capabilities, blender_for, installed_blenders
 from meshwit.plugins.blender.projects import find_project
 from meshwit.plugins.blender.scene_archive import (
     SHOWN_MAX,
@@ -35,6 +34,7 @@ from meshwit.plugins.blender.scene_archive import (
 from meshwit.plugins.blender.scene_types import ScenePlanValue
 from meshwit.plugins.blender.scenes import planned
 from meshwit.plugins.blender.stored_scenes import StoredScene, split_caches, store_scene, store_whole
+from meshwit.plugins.blender.version_choice import Version, requirement, versions_for, versions_in
 
 
 class FoundScene(NamedTuple):

@@ -15,7 +15,7 @@ from meshwit.lang import program as ir
 from meshwit.lang.check.findings import Findings
 from meshwit.lang.hints.argument_advice import Advice, Given, advice
 from meshwit.lang.hints.corrections import Corrections
-from meshwit.lang.hints.lost_fractions import LostFractions
+from meshwit.lang.hints.integer_division import LostFractions
 from meshwit.lang.map_names import ENTRY
 from meshwit.lang.offer import Activity, Form, Offer, Parameter, Role
 from meshwit.lang.syntax import tree

@@ -25,8 +25,8 @@ from meshwit.lang.check.scope import Scopes, Variable
 from meshwit.lang.hints.activity_hints import ActivityHints
 from meshwit.lang.hints.corrections import choice
 from meshwit.lang.hints.foreign_words import type_for
-from meshwit.lang.hints.lost_variables import ScopeHints, ScriptJobs
-from meshwit.lang.hints.surprises import LiteralWarnings
+from meshwit.lang.hints.literal_warnings import LiteralWarnings
+from meshwit.lang.hints.scope_hints import ScopeHints, ScriptJobs
 from meshwit.lang.offer import Activity, Form, Gives, Offer, Parameter, Role, Shape
 from meshwit.lang.runtime.task_packing import task_arrow
 from meshwit.lang.syntax import tree

@@ -13,7 +13,7 @@ from meshwit.lang.check.findings import Findings
 from meshwit.lang.check.scope import Region
 from meshwit.lang.diagnostics import Diagnostic, ScriptError, Severity
 from meshwit.lang.gc_pause import without_collecting
-from meshwit.lang.hints.lost_variables import ScriptJobs
+from meshwit.lang.hints.scope_hints import ScriptJobs
 from meshwit.lang.lines import LineIndex
 from meshwit.lang.offer import Offer
 from meshwit.lang.runtime.job_tasks import leader_only_calls

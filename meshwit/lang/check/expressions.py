@@ -9,7 +9,7 @@ from meshwit.lang.check.findings import Findings
 from meshwit.lang.check.operators import OperatorChecker
 from meshwit.lang.check.scope import Variable
 from meshwit.lang.hints.foreign_words import Subject, activity_for, value_for
-from meshwit.lang.hints.lost_variables import ScriptJobs
+from meshwit.lang.hints.scope_hints import ScriptJobs
 from meshwit.lang.offer import Offer
 from meshwit.lang.syntax import tree
 from meshwit.lang.syntax.tree import Span

@@ -12,7 +12,7 @@ from typing import Any, Final, TypeAlias
 
 from meshwit.lang.hints.value_doubts import Doubt, date_as_text, number_in, shown, with_and_without_offset
 from meshwit.lang.map_names import bare_name, known_name
-from meshwit.lang.time_texts import try_parse_span
+from meshwit.lang.time_parsing import try_parse_span
 from meshwit.lang.value_text import text_of
 
 _Rows: TypeAlias = Sequence[dict[str, Any]]

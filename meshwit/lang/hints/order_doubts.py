@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
 
 from meshwit.lang.hints.value_doubts import PLACES_MAX, Doubt, shown
-from meshwit.lang.time_texts import MONTH_NAMES, parse_datetime, parse_reading, try_parse_span
+from meshwit.lang.time_parsing import MONTH_NAMES, parse_datetime, parse_reading, try_parse_span
 from meshwit.lang.value_text import MISSING_TEXTS
 from meshwit.lazy import lazy_pattern
 

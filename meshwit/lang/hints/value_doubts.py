@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final, TypeAlias
 
 from meshwit.lang.map_names import known_name
-from meshwit.lang.time_texts import parse_datetime, parse_reading
+from meshwit.lang.time_parsing import parse_datetime, parse_reading
 from meshwit.lang.types import describe
 from meshwit.lang.value_text import text_of
 

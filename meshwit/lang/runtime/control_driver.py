@@ -26,10 +26,7 @@ from meshwit.lang.control import (
     Spread,
     Text,
 )
-from meshwit.lang.runtime.expression_compiler import Code, fail_with
-from meshwit.lang.runtime.frames import YIELD_TURN, Branch, BranchGroup, Fork, Frame, Waiting
-from meshwit.lang.runtime.meter import Meter
-from meshwit.lang.runtime.wishes import (
+from meshwit.lang.runtime.commands import (
     ItemFailure,
     JobReturn,
     Path,
@@ -39,6 +36,9 @@ from meshwit.lang.runtime.wishes import (
     called_in,
     failed_at,
 )
+from meshwit.lang.runtime.expression_compiler import Code, fail_with
+from meshwit.lang.runtime.frames import YIELD_TURN, Branch, BranchGroup, Fork, Frame, Waiting
+from meshwit.lang.runtime.meter import Meter
 from meshwit.lang.syntax.tree import Span
 from meshwit.lang.value_text import short_text
 

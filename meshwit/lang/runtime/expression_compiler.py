@@ -20,9 +20,9 @@ from meshwit.lang.equality import same
 from meshwit.lang.hints.run_warnings import RunWarnings
 from meshwit.lang.map_names import changes_by_name, changing
 from meshwit.lang.offer import Offer
+from meshwit.lang.runtime.commands import failed_at
 from meshwit.lang.runtime.frames import YIELD_TURN, Frame, Waiting
 from meshwit.lang.runtime.meter import Meter
-from meshwit.lang.runtime.wishes import failed_at
 from meshwit.lang.syntax.tree import Span
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, OBJECT, ScriptType, describe
 from meshwit.lang.value_sizes import PLAIN_TYPES

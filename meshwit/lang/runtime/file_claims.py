@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import PurePath
 
 from meshwit.lang import program as ir
+from meshwit.lang.runtime.commands import failed_at
 from meshwit.lang.runtime.frames import Branch
-from meshwit.lang.runtime.wishes import failed_at
 from meshwit.lang.syntax.tree import Span
 
 

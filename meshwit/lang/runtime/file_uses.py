@@ -15,9 +15,9 @@ import msgspec
 
 from meshwit.lang import program as ir
 from meshwit.lang.diagnostics import Diagnostic, Severity
+from meshwit.lang.runtime.commands import CallCommand, StepCommand
 from meshwit.lang.runtime.file_claims import written_path
 from meshwit.lang.runtime.task_packing import activities_in
-from meshwit.lang.runtime.wishes import CallCommand, StepCommand
 from meshwit.lang.syntax.tree import Span
 
 

@@ -9,9 +9,9 @@ from collections.abc import Iterable, Sequence
 from typing import Final, TypeAlias
 
 from meshwit.lang import program as ir
+from meshwit.lang.runtime.commands import CallCommand
 from meshwit.lang.runtime.file_claims import written_path
 from meshwit.lang.runtime.file_uses import NOTED_MAX, FileAccess, FileUse, targets_of
-from meshwit.lang.runtime.wishes import CallCommand
 
 _PATTERNS_MAX: Final = 100
 _ANY_ENDING: Final = ".*"

@@ -12,7 +12,7 @@ from typing import Any, TypeAlias
 
 from meshwit.lang.control import Signal
 from meshwit.lang.program import UNSET, CheckedJob
-from meshwit.lang.runtime.wishes import Path
+from meshwit.lang.runtime.commands import Path
 
 Waiting: TypeAlias = Generator[Any, Any, Any]
 

@@ -17,6 +17,18 @@ from meshwit.lang import program as ir
 from meshwit.lang.control import Failed, Failure, Signal
 from meshwit.lang.limits import DEFAULT_LIMITS, JobLimits
 from meshwit.lang.offer import Offer
+from meshwit.lang.runtime.commands import (
+    CallCommand,
+    ItemFailure,
+    JobReturn,
+    LimitExceeded,
+    Path,
+    Request,
+    SleepCommand,
+    StepCommand,
+    Tracing,
+    Withdrawal,
+)
 from meshwit.lang.runtime.frames import (
     AwaitTurn,
     Branch,
@@ -30,18 +42,6 @@ from meshwit.lang.runtime.frames import (
 )
 from meshwit.lang.runtime.meter import Meter
 from meshwit.lang.runtime.statement_compiler import StatementCompiler
-from meshwit.lang.runtime.wishes import (
-    CallCommand,
-    ItemFailure,
-    JobReturn,
-    LimitExceeded,
-    Path,
-    Request,
-    SleepCommand,
-    StepCommand,
-    Tracing,
-    Withdrawal,
-)
 
 
 class InterpreterState(enum.Enum):

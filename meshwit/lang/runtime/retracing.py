@@ -13,9 +13,9 @@ import msgspec
 
 from meshwit.lang import program as ir
 from meshwit.lang.control import Failed, Failure
+from meshwit.lang.runtime.commands import CallCommand, ItemFailure, Path, Request, StepCommand
 from meshwit.lang.runtime.frames import BranchGroup, Strand
 from meshwit.lang.runtime.interpreter import Interpreter, InterpreterState
-from meshwit.lang.runtime.wishes import CallCommand, ItemFailure, Path, Request, StepCommand
 
 
 class Trail(NamedTuple):

@@ -12,15 +12,15 @@ from meshwit.lang.control import Arrow, Body, ClauseCall, Failed, Lazy
 from meshwit.lang.gc_pause import without_collecting
 from meshwit.lang.hints.run_warnings import RunWarnings, Tell
 from meshwit.lang.offer import Activity, Offer, Role
+from meshwit.lang.runtime.commands import CallCommand, JobReturn, LimitExceeded, called_in
 from meshwit.lang.runtime.control_driver import CompiledBody, ControlDriver, ControlParts
 from meshwit.lang.runtime.expression_compiler import Code, ExpressionCompiler, fail_with
 from meshwit.lang.runtime.file_claims import claim_file, written_path
 from meshwit.lang.runtime.frames import YIELD_TURN, AwaitTurn, Frame, Push, Waiting, job_frame
-from meshwit.lang.runtime.growing_values import added_parts, growing_store
+from meshwit.lang.runtime.inplace_append import added_parts, growing_store
 from meshwit.lang.runtime.job_tasks import step_task
 from meshwit.lang.runtime.meter import Meter
 from meshwit.lang.runtime.quick_calls import are_few, may_be_quick
-from meshwit.lang.runtime.wishes import CallCommand, JobReturn, LimitExceeded, called_in
 
 STATEMENTS_AT_ONCE: Final = 50
 """Statements of a block that are compiled in one piece, which takes up to 10 ms."""

@@ -6,8 +6,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, TypeAlias
 
-from meshwit.ids import PeerId
 from meshwit.lazy import lazy_module
+from meshwit.model.ids import PeerId
 from meshwit.peer.blobs.chunk_sources import ChunkSource, Mask
 from meshwit.peer.blobs.manifest import FetchRandom
 from meshwit.peer.blobs.settings import BlobSettings

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from meshwit.ids import PeerId, short
 from meshwit.lazy import lazy_module
+from meshwit.model.ids import PeerId, short
 from meshwit.peer.blobs.effects import Effect, SendBlobMessage
 from meshwit.peer.blobs.messages import HASH_BYTES, AskBlob, HasChunks
 from meshwit.peer.blobs.settings import BlobSettings

@@ -7,7 +7,7 @@ from typing import TypeAlias
 
 import msgspec
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.blobs.messages import Message
 
 

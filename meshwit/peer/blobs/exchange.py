@@ -14,8 +14,8 @@ from collections import OrderedDict
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Final, assert_never
 
-from meshwit.ids import PeerId, id_text
 from meshwit.lazy import lazy_module
+from meshwit.model.ids import PeerId, id_text
 from meshwit.peer.blobs.blob_fetch import UNASKED, BlobFetch
 from meshwit.peer.blobs.effects import (
     Effect,

@@ -12,8 +12,8 @@ from typing import Annotated, Final, TypeAlias
 import msgspec
 from msgspec import Meta
 
-from meshwit.ids import ID_BYTES
 from meshwit.lazy import lazy_object
+from meshwit.model.ids import ID_BYTES
 
 CHUNK_BYTES: Final = 256 * 1024
 """A frame holds 1 MiB. Smaller chunks need more messages; larger ones reach waiting peers later."""

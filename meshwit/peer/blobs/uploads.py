@@ -11,7 +11,7 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from meshwit.ids import PeerId, id_bytes
+from meshwit.model.ids import PeerId, id_bytes
 from meshwit.peer.blobs.effects import Effect, GiveChunk, SendBlobMessage
 from meshwit.peer.blobs.manifest import FetchRandom, Manifest
 from meshwit.peer.blobs.messages import FETCHERS_MAX, Denial, RefuseChunks

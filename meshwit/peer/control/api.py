@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import msgspec
 
+from meshwit.model.job_environment import CallerEnvironment
 from meshwit.peer.control.views import (
     Finding,
     InviteKind,
@@ -27,7 +28,6 @@ from meshwit.peer.control.views import (
     Sign,
 )
 from meshwit.peer.protocol.job_script import JobScript
-from meshwit.surroundings import CallerEnvironment
 
 if TYPE_CHECKING:  # every command imports this module, and few need the modules of jobs
     from meshwit.codec import Codec

@@ -16,6 +16,7 @@ from urllib.parse import quote
 import msgspec
 
 from meshwit.lazy import lazy_module
+from meshwit.model.job_environment import current_environment
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.api import (
     Finding,
@@ -31,7 +32,6 @@ from meshwit.peer.control.api import (
 from meshwit.peer.control.event_reader import MESH_EVENTS, EventReader
 from meshwit.peer.control.runtime_file import RuntimeFile
 from meshwit.peer.control.views import May, SharedLink, ShareView
-from meshwit.surroundings import current_environment
 
 if TYPE_CHECKING:
     from http import client as http_client

@@ -19,6 +19,7 @@ from meshwit.codec import Codec
 from meshwit.events import JobEvent
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.lazy import lazy_module
+from meshwit.model.job_environment import current_environment
 from meshwit.outcome import Outcome
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.client import ControlClient, NoAnswerError, OtherVersionError
@@ -48,7 +49,6 @@ from meshwit.peer.control.job_messages import (
     outcome_of,
 )
 from meshwit.peer.control.web_socket import OPEN_TIMEOUT_S, ClosedError, NotOpenedError, WebSocket
-from meshwit.surroundings import current_environment
 
 if TYPE_CHECKING:
     import logging

@@ -20,12 +20,12 @@ from meshwit.events import JobEvent
 from meshwit.lang.diagnostics import Diagnostic
 from meshwit.lang.value_text import short_text
 from meshwit.lazy import lazy_object
+from meshwit.model.job_environment import CallerEnvironment
 from meshwit.outcome import JobError, JobState, Outcome, TaskFault
 from meshwit.peer.control.job_outline import JobOutline
 from meshwit.peer.protocol.calling_program import CallingProgram
 from meshwit.peer.protocol.event_encoding import decode_event, encode_printable
 from meshwit.peer.protocol.job_script import JobScript
-from meshwit.surroundings import CallerEnvironment
 
 MESSAGE_BYTES_MAX: Final = 256 * 1024 * 1024
 PIECE_BYTES: Final = 512 * 1024

@@ -6,9 +6,9 @@ import time
 from collections.abc import Sequence
 from typing import Final, Protocol
 
+from meshwit.model.display_text import one_line
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import JobView, PeerView
-from meshwit.shown_texts import one_line
 
 
 class JobLister(Protocol):

@@ -12,8 +12,8 @@ from meshwit.lang.value_files import digits_of, file_stem, places
 from meshwit.lang.value_text import short_text
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control.api import JobsApi, PeerError
+from meshwit.peer.control.job_control import ignore_event
 from meshwit.peer.control.job_messages import RETURNED
-from meshwit.peer.control.job_steering import ignore_event
 from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.large_outcome import ScriptProcessError, convert_outcome
 from meshwit.peer.protocol.timeline import TimelineView, TimelineWindow

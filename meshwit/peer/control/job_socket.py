@@ -22,7 +22,6 @@ from meshwit.lang.diagnostics import ScriptError
 from meshwit.peer.control.api import JobRun, JobsApi, PeerError, Submission
 from meshwit.peer.control.brief_outcomes import requested_messages
 from meshwit.peer.control.guard import Receive, Scope, Send
-from meshwit.peer.control.job_ends import check_target
 from meshwit.peer.control.job_messages import (
     Accepted,
     Asked,
@@ -41,6 +40,7 @@ from meshwit.peer.control.job_messages import (
     encode,
     fragments,
 )
+from meshwit.peer.control.job_notifications import check_target
 from meshwit.peer.control.job_outbox import JobOutbox, ReaderTooSlow
 from meshwit.peer.control.stream_socket import OutcomeQueue, StreamProtocolError, serve_stream
 from meshwit.peer.protocol.job_script import JobScript

@@ -18,26 +18,26 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.routing import BaseRoute, WebSocketRoute
 
+from meshwit.model.job_environment import CallerEnvironment
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.access import Access
 from meshwit.peer.control.api import InviteKind, JobsApi, PeerApi
-from meshwit.peer.control.api_description import DescribedRoute, description_route
+from meshwit.peer.control.dashboard_routes import file_route, page_routes
 from meshwit.peer.control.event_stream import QUERIES, EventStream
 from meshwit.peer.control.guard import Guard, Scope
 from meshwit.peer.control.http_server import ControlLimits as ControlLimits
 from meshwit.peer.control.http_server import HttpServer, HttpSettings
-from meshwit.peer.control.job_ends import JobNotifier
+from meshwit.peer.control.job_control import cancel_job, pause_job, resume_job
 from meshwit.peer.control.job_event_source import job_events
+from meshwit.peer.control.job_notifications import JobNotifier
 from meshwit.peer.control.job_results import job_results, job_script, job_timeline
 from meshwit.peer.control.job_socket import JobSocket
-from meshwit.peer.control.job_steering import cancel_job, pause_job, resume_job
 from meshwit.peer.control.json_routes import NoRoute, get_route, job_get_route, job_route, no_route, post_route
 from meshwit.peer.control.metrics import metrics_route
-from meshwit.peer.control.page_routes import file_route, page_routes
+from meshwit.peer.control.openapi import DescribedRoute, description_route
 from meshwit.peer.control.shared_page import SharedPage
 from meshwit.peer.control.typed_jobs import TypedJob, TypedScript, check_script, plan_job, start_job
 from meshwit.peer.protocol.timeline import TimelineWindow
-from meshwit.surroundings import CallerEnvironment
 
 _log = logging.getLogger(__name__)
 A = TypeVar("A", bound=msgspec.Struct)

@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 
 from meshwit.peer.control.api import JobsApi
-from meshwit.peer.control.job_steering import ignore_event
+from meshwit.peer.control.job_control import ignore_event
 
 
 class TypedScript(msgspec.Struct, frozen=True):

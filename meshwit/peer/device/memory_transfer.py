@@ -25,7 +25,7 @@ import msgspec
 
 from meshwit.bench.memory import usable_memory_bytes
 from meshwit.codec import Buffer
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.device import shared_folder
 from meshwit.peer.device.messages import (
     NAMES_MAX,

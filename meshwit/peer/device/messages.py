@@ -12,8 +12,8 @@ from typing import Annotated, Final, TypeAlias
 import msgspec
 from msgspec import Meta
 
-from meshwit.ids import PeerId
 from meshwit.lazy import lazy_object
+from meshwit.model.ids import PeerId
 
 NONCE_BYTES: Final = 16
 SECRET_BYTES: Final = 32

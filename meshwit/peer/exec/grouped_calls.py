@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
-from meshwit.joined_output import split_streams
+from meshwit.model.joined_output import split_streams
 from meshwit.peer.exec.foreign_files import ForeignFiles
 from meshwit.peer.exec.output_capture import Capture
 from meshwit.plugins.fresh_callables import FIXED, fresh

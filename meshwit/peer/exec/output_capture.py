@@ -4,7 +4,7 @@ File descriptors 1 and 2 point at one file opened for appending. All duplicates 
 ``lseek`` alone shows whether anything was printed. A silent task costs one system call and no copy.
 
 A process that works for a Python program gives stderr a second file. The output of a task is still one string in
-messages: see `meshwit.joined_output`.
+messages: see `meshwit.model.joined_output`.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import sys
 from pathlib import Path
 from typing import ClassVar, Final
 
-from meshwit.joined_output import decode_output, join_streams
+from meshwit.model.joined_output import decode_output, join_streams
 
 OUTPUT_BYTES_MAX: Final = 64 * 1024
 """Limit for one stream of one task; further output is cut."""

@@ -26,8 +26,6 @@ from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.events import Lane
 from meshwit.peer.exec import pool_effects as do
 from meshwit.peer.exec.batches import OnDeath, OnResults, OnStarted, TaskBatch
-from meshwit.peer.exec.crew import WorkerSupervisor
-from meshwit.peer.exec.exit_causes import exit_cause
 from meshwit.peer.exec.frames import FrameError
 from meshwit.peer.exec.messages import (
     CUT_OFF,
@@ -46,12 +44,14 @@ from meshwit.peer.exec.open_batches import OpenBatch, OpenBatches
 from meshwit.peer.exec.outbox import WorkerOutbox
 from meshwit.peer.exec.pool_core import PoolCore
 from meshwit.peer.exec.pool_deaths import KILLS_MAX, Death
-from meshwit.peer.exec.process_activity import lane
+from meshwit.peer.exec.pool_ledger import RunRecord
+from meshwit.peer.exec.process_start import exit_cause
 from meshwit.peer.exec.progress_page import Progress
 from meshwit.peer.exec.shared_directory import ProcessDirectory, memory_root
 from meshwit.peer.exec.shared_memory import SegmentError, Segments, segments_max
 from meshwit.peer.exec.shielded import shielded
 from meshwit.peer.exec.worker_process import GRACE_S, WorkerProcess
+from meshwit.peer.exec.worker_supervisor import WorkerSupervisor
 
 MEMORY_SHARE_MAX: Final = 0.9
 """Share of the usable memory for a task without a limit of its own: the task should fail before the system kills
@@ -449,3 +449,31 @@ class WorkerPool:
         for seen in self._crew.look():
             effects += self._core.observed(*seen, self._loop.time())
         self._perform(effects)
+
+
+def lane(
+    slot: int,
+    worked: tuple[int, float],
+    run: RunRecord | None,
+    at: Progress | None,
+    activity: str,
+    numbers: Sequence[int],
+) -> Lane:
+    """The activity of one slot.
+
+    Args:
+        slot: index of the slot.
+        worked: number of tasks done so far, and the seconds that they took.
+        run: the unfinished run of its worker process, if any.
+        at: content of its progress page.
+        activity: the activity that the run applies.
+        numbers: the item numbers of the run's batch.
+    """
+    done, busy_s = worked
+    if run is None or at is None:
+        return Lane(slot, "idle", tasks_done=done, busy_s=busy_s)
+    item = None
+    if at.serial == run.serial and at.position < len(run.positions) and numbers:
+        item = numbers[run.positions[at.position]]
+    fraction = None if item is None else at.fraction
+    return Lane(slot, "running" if at.serial else "starting", activity, item, done, busy_s, fraction)

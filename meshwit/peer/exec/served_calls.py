@@ -10,7 +10,7 @@ import pickle
 from contextlib import suppress
 from typing import Final
 
-from meshwit.peer.exec.local_line import Address, connect
+from meshwit.peer.exec.local_connection import Address, connect
 from meshwit.peer.exec.output_capture import Capture
 from meshwit.plugins.python import answer_of
 

@@ -10,7 +10,7 @@ from typing import Final
 
 from meshwit.lang import control
 from meshwit.lang.control import Failure
-from meshwit.lang.fault_messages import type_name
+from meshwit.lang.exception_messages import type_name
 from meshwit.outcome import PickledError
 from meshwit.peer.exec.messages import FailureKind, TaskFailure
 

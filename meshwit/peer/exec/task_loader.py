@@ -22,6 +22,7 @@ import msgspec
 import meshwit
 from meshwit.codec import Codec, WireType
 from meshwit.lang.runtime.task_unpacking import load_task
+from meshwit.model.job_environment import CallerEnvironment
 from meshwit.peer.blobs.store import BlobStore
 from meshwit.peer.exec.foreign_files import ForeignFiles
 from meshwit.peer.exec.loaded_code import LoadedCode
@@ -38,7 +39,6 @@ from meshwit.plugins.controller import Controller
 from meshwit.plugins.package_versions import difference, loaded_packages
 from meshwit.plugins.packages import ControllerPackage, compatible, first_package_change, package_of
 from meshwit.plugins.registry import Registry, load_controller
-from meshwit.surroundings import CallerEnvironment
 from meshwit.system import SYSTEM
 
 

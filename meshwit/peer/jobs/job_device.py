@@ -13,8 +13,8 @@ import msgspec
 
 from meshwit.blob import Blob
 from meshwit.codec import Buffer, Codec
-from meshwit.ids import PeerId
 from meshwit.lang import program as ir
+from meshwit.model.ids import PeerId
 from meshwit.peer.leader.process.runtime import ScriptHost, ScriptRuntime
 from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.protocol.messages import PeerMessage
@@ -24,8 +24,8 @@ from meshwit.peer.worker.worker_service import TaskPool
 from meshwit.plugins.registry import Registry
 
 if TYPE_CHECKING:
-    from meshwit.peer.replication.job_store import JobStorage
-    from meshwit.peer.replication.past_jobs import PastJobs
+    from meshwit.peer.replication.store.job_store import JobStorage
+    from meshwit.peer.replication.store.past_jobs import PastJobs
 
 
 class JobBlobs(Protocol):

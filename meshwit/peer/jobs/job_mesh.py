@@ -6,7 +6,7 @@ import logging
 from collections.abc import Sequence
 from typing import Protocol
 
-from meshwit.ids import PeerId, short
+from meshwit.model.ids import PeerId, short
 
 _log = logging.getLogger(__name__)
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
-from meshwit.ids import PeerId, short
+from meshwit.model.ids import PeerId, short
 from meshwit.peer.jobs.job_services import JobServices
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.mesh import profile

@@ -11,21 +11,22 @@ import re
 import shutil
 from collections.abc import Callable, Collection
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
 from meshwit.bench.score_cache import default_folder, write_whole
 from meshwit.codec import Codec, CodecError
 from meshwit.events import JobEvent, PeersLeftOut, Printed, StreamEvent
-from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.check.checker import compile_script
 from meshwit.lang.check.job_analysis import activities_used
 from meshwit.lang.runtime.item_calls import item_call
 from meshwit.lang.runtime.job_tasks import grid_tasks
 from meshwit.lang.runtime.task_packing import activities_in
-from meshwit.outcome import Outcome
+from meshwit.model.ids import PeerId
+from meshwit.model.job_environment import CallerEnvironment
+from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control.api import JobView, PeerError, Submission
 from meshwit.peer.control.job_messages import OpenStream
 from meshwit.peer.control.job_outline import outline_of
@@ -36,11 +37,11 @@ from meshwit.peer.engine import JobEngine, PeerSettings
 from meshwit.peer.jobs.earlier_runs import expected_line, last_run
 from meshwit.peer.jobs.job_peers import JobPeers
 from meshwit.peer.jobs.known_jobs import HELD, INTERRUPTED
-from meshwit.peer.jobs.led_stream import LedStream
 from meshwit.peer.jobs.typed_scripts import checked, submission
+from meshwit.peer.leader.leader_service import LeaderService
 from meshwit.peer.leader.process.leader_proxy import ScriptLeader
 from meshwit.peer.leader.progress.plan_preview import intended_shares, plan_lines
-from meshwit.peer.leader.running_job import OnOutcomes
+from meshwit.peer.leader.running_job import OnOutcomes, RunningJob
 from meshwit.peer.leader.stream_leader import StreamLeader
 from meshwit.peer.mesh.profile import MEMBER
 from meshwit.peer.mesh.roster import Roster
@@ -50,12 +51,11 @@ from meshwit.peer.protocol.timeline import TimelineView, TimelineWindow
 from meshwit.peer.rates.item_durations import ActivityDurations
 from meshwit.peer.remote_jobs.followed_job import FollowedJob
 from meshwit.peer.remote_jobs.local_jobs import OutcomeTooLargeError
-from meshwit.peer.replication.job_store import StoreError
 from meshwit.peer.replication.safety import Safety
+from meshwit.peer.replication.store.job_store import StoreError
 from meshwit.peer.sched.rate_model import ObservedPace
 from meshwit.peer.wire.frames import Channel
 from meshwit.peer.wire.links import Link, Links
-from meshwit.surroundings import CallerEnvironment
 
 EXPERIENCE_FILE: Final = "seen_of_jobs.msgpack"
 _FILE_BYTES_MAX: Final = 16 * 1024 * 1024
@@ -424,3 +424,46 @@ def _read(file: Path) -> ObservedPerformance:
     except (OSError, msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         pass
     return ObservedPerformance()
+
+
+class LedStream:
+    """Handle to a stream led here; a `control.api.StreamRun`."""
+
+    def __init__(self, leader_service: LeaderService, job: RunningJob, leader: StreamLeader) -> None:
+        self.id = job.id
+        self._leader_service = leader_service
+        self._job = job
+        self._leader = leader
+
+    @property
+    def slots(self) -> int:
+        """Slots of all peers that work for the stream."""
+        return self._leader.slots
+
+    @property
+    def device(self) -> str:
+        """This device's name in output prefixes; empty if it is alone."""
+        return self._leader_service.name if len(self._leader_service.workers) > 1 else ""
+
+    def append(self, items: list[Any]) -> None:
+        """Add items to the stream."""
+        self._leader_service.append(self._job, items)
+
+    def count_direct(self, calls: int) -> None:
+        """Count calls that its tasks served without the leader."""
+        self._leader.direct += calls
+
+    def close(self) -> None:
+        """End the stream after its present items."""
+        self._leader_service.append(self._job, [], last=True)
+
+    def cancel(self) -> None:
+        """End the stream now."""
+        self._leader_service.cancel(self._job)
+
+    async def ended(self) -> str:
+        """Wait for the stream to end; returns why it failed, or an empty string."""
+        await self._job.ended.wait()
+        if self._leader.state is JobState.COMPLETED:
+            return ""
+        return self._leader.failure.message if self._leader.failure is not None else "the stream was cancelled"

@@ -29,10 +29,10 @@ from meshwit.peer.leader.script.resume_plan import JobFiles, ResumePlan, outdate
 from meshwit.peer.protocol.large_outcome import ScriptProcessError
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.tasks import span
-from meshwit.peer.replication.job_store import StoreError
 from meshwit.peer.replication.records import DecisionRecord, JobSpec
-from meshwit.peer.replication.replay import Replay
 from meshwit.peer.replication.replication_service import ReplicationService
+from meshwit.peer.replication.store.job_store import StoreError
+from meshwit.peer.replication.store.replay import Replay
 from meshwit.peer.replication.takeover_handler import CannotLeadError, TakenOverJob
 from meshwit.plugins import file_patterns
 from meshwit.plugins.context import Context

@@ -11,14 +11,13 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from meshwit.codec import Buffer
-from meshwit.ids import PeerId
 from meshwit.lazy import lazy_module
+from meshwit.model.ids import PeerId
 from meshwit.peer.jobs.job_device import JobDevice
 from meshwit.peer.jobs.job_mesh import JobMesh
-from meshwit.peer.jobs.job_pictures import JobThumbnails
 from meshwit.peer.jobs.known_jobs import KnownJobs
-from meshwit.peer.jobs.mailbox import Mailbox
-from meshwit.peer.jobs.message_router import MessageRouter
+from meshwit.peer.jobs.message_router import Mailbox, MessageRouter
+from meshwit.peer.jobs.thumbnails import JobThumbnails
 from meshwit.peer.leader.leader_service import LeaderService
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.leader.worker_peer import WorkerPeer

@@ -12,14 +12,14 @@ import msgspec
 
 from meshwit.codec import CodecError
 from meshwit.events import Cancelled, JobEvent, Progressed
-from meshwit.ids import PeerId
 from meshwit.lang.lines import LineIndex
 from meshwit.lazy import lazy_module
+from meshwit.model.ids import PeerId
 from meshwit.outcome import JobError, JobState, Outcome
 from meshwit.peer.control.api import JobView, PeerError, PictureView
 from meshwit.peer.control.job_names import OF_A_PROGRAM
-from meshwit.peer.jobs.job_pictures import JobThumbnails
 from meshwit.peer.jobs.program_runs import ProgramRuns
+from meshwit.peer.jobs.thumbnails import JobThumbnails
 from meshwit.peer.leader.leader_service import LeaderService
 from meshwit.peer.leader.process.leader_proxy import ScriptLeader
 from meshwit.peer.leader.progress.event_log import EventLog
@@ -32,12 +32,12 @@ from meshwit.peer.protocol.timeline import TimelineView, TimelineWindow
 
 if TYPE_CHECKING:
     from meshwit.peer.jobs.replicated_jobs import ReplicatedJobs
-    from meshwit.peer.replication import job_store
-    from meshwit.peer.replication.past_jobs import PastJob
     from meshwit.peer.replication.records import JobSpec
+    from meshwit.peer.replication.store import job_store
+    from meshwit.peer.replication.store.past_jobs import PastJob
     from meshwit.peer.replication.tracked_job import TrackedJob
 else:  # a peer in no mesh stores no jobs
-    job_store = lazy_module("meshwit.peer.replication.job_store")
+    job_store = lazy_module("meshwit.peer.replication.store.job_store")
 
 VIEWS_MAX: Final = 256
 """Limit for the ended jobs in a list; the latest ones are shown. Jobs that have not ended are always shown."""

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 from meshwit.blob import Blob
 from meshwit.codec import Buffer
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.blobs.service import BlobError, BlobService
 from meshwit.peer.protocol.tasks import BlobRef
 

@@ -15,7 +15,7 @@ from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.process.main import send
 from meshwit.peer.leader.script.recovered_work import KeptWork
 from meshwit.peer.protocol.tasks import KeptResults
-from meshwit.peer.replication.replay import DecodedHistory, RecordsTooLargeError, Replay
+from meshwit.peer.replication.store.replay import DecodedHistory, RecordsTooLargeError, Replay
 
 
 def pack_kept_work(codec: Codec, kept: KeptWork) -> bytes:

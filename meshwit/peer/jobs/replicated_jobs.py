@@ -20,10 +20,10 @@ import msgspec
 import meshwit
 from meshwit import events
 from meshwit.codec import Buffer, CodecError
-from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.check.job_analysis import names_used
 from meshwit.lang.diagnostics import ScriptError
+from meshwit.model.ids import PeerId
 from meshwit.outcome import Outcome
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.jobs import recovered_values
@@ -40,12 +40,12 @@ from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.software import installed, unlike, wanted_for
 from meshwit.peer.protocol.tasks import HeldBatches, KeptResults
-from meshwit.peer.replication.job_store import StoreError
 from meshwit.peer.replication.record_builder import content_of
 from meshwit.peer.replication.records import EndRecord, JobSpec
-from meshwit.peer.replication.replay import Replay
 from meshwit.peer.replication.replication_service import ReplicationService
 from meshwit.peer.replication.safety import Safety
+from meshwit.peer.replication.store.job_store import StoreError
+from meshwit.peer.replication.store.replay import Replay
 from meshwit.peer.replication.takeover_handler import CannotLeadError, TakenOverJob, TakeoverHandler
 
 SETTLE_S: Final = 0.1

@@ -26,10 +26,10 @@ from meshwit.peer.protocol.large_outcome import ScriptProcessError
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.software import unlike
 from meshwit.peer.remote_jobs.local_jobs import OutcomeTooLargeError
-from meshwit.peer.replication.job_store import StoreError
 from meshwit.peer.replication.records import JobSpec
-from meshwit.peer.replication.replay import RecordsTooLargeError, Replay
 from meshwit.peer.replication.replication_service import ReplicationService
+from meshwit.peer.replication.store.job_store import StoreError
+from meshwit.peer.replication.store.replay import RecordsTooLargeError, Replay
 
 SLOW_S: Final = 1.0
 KEPT_S: Final = 60.0

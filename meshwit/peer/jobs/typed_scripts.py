@@ -10,8 +10,8 @@ from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.lines import LineIndex
 from meshwit.lang.offer import Offer
 from meshwit.lang.program import Program
-from meshwit.parameter_texts import read_texts, usage_text
-from meshwit.parameters import bind_parameters, named_job
+from meshwit.model.parameter_parsing import read_texts, usage_text
+from meshwit.model.parameters import bind_parameters, named_job
 from meshwit.peer.blobs.store import BlobStore
 from meshwit.peer.control.api import PeerError, Submission
 from meshwit.peer.control.typed_jobs import CheckedScript, ParameterView, TypedJob, TypedJobView, TypedScript

@@ -13,11 +13,11 @@ from typing import Any
 import msgspec
 
 from meshwit import events
-from meshwit.ids import PeerId
-from meshwit.joined_output import split_streams
 from meshwit.lang.control import Failure
-from meshwit.lang.runtime.wishes import Path
+from meshwit.lang.runtime.commands import Path
 from meshwit.lang.value_sizes import NO_SIZE, ValueSize
+from meshwit.model.ids import PeerId
+from meshwit.model.joined_output import split_streams
 from meshwit.outcome import JobState, TaskFault
 from meshwit.peer.leader.effects import Effect, EmitEvent
 from meshwit.peer.leader.progress.timeline import Timeline

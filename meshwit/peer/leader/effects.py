@@ -9,10 +9,10 @@ import msgspec
 
 from meshwit.codec import Buffer, EncodedValue
 from meshwit.events import JobEvent
-from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.control import Failure
-from meshwit.lang.runtime.wishes import Path
+from meshwit.lang.runtime.commands import Path
+from meshwit.model.ids import PeerId
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.script.journal import Answer
 from meshwit.peer.leader.steps.step_settings import StepSettings

@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable
 from typing import TypeAlias
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.leader.effects import Effect, PrepareStep, SendToWorker
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.leader.worker_messenger import HEARD_S, WorkerMessenger

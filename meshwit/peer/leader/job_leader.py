@@ -6,19 +6,18 @@ dispatcher to distribute, and emits events. It makes no decisions about processe
 
 from __future__ import annotations
 
+import heapq
 import itertools
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from meshwit import events
-from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.argument_texts import all_argument_texts, argument_texts
 from meshwit.lang.control import Failure
 from meshwit.lang.diagnostics import Diagnostic
 from meshwit.lang.limits import DEFAULT_LIMITS, JobLimits
-from meshwit.lang.runtime.interpreter import Interpreter, InterpreterState
-from meshwit.lang.runtime.wishes import (
+from meshwit.lang.runtime.commands import (
     CallCommand,
     ItemFailure,
     Path,
@@ -29,21 +28,21 @@ from meshwit.lang.runtime.wishes import (
     Tracing,
     Withdrawal,
 )
+from meshwit.lang.runtime.interpreter import Interpreter, InterpreterState
 from meshwit.lang.value_text import short_text
+from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState, TaskFault
 from meshwit.peer.leader.common_leader import Leader
 from meshwit.peer.leader.effects import Effect, JobEnded, RunInline
 from meshwit.peer.leader.progress.progress_reporter import ProgressReporter
 from meshwit.peer.leader.progress.timeline import Timeline
+from meshwit.peer.leader.script.command_results import CommandResults
+from meshwit.peer.leader.script.hold_reasons import Question, files_elsewhere, may_have_run, uncertain_commands
 from meshwit.peer.leader.script.job_steps import JobSteps, StepAnswer
 from meshwit.peer.leader.script.journal import Answer, Journal
-from meshwit.peer.leader.script.made_wishes import PendingCommands, is_inline
-from meshwit.peer.leader.script.partial_results import partial_results
-from meshwit.peer.leader.script.questions import Question, files_elsewhere, may_have_run, uncertain_commands
+from meshwit.peer.leader.script.pending_commands import PendingCommands, is_inline
 from meshwit.peer.leader.script.recovered_work import KeptWork, RecoveredBatch
-from meshwit.peer.leader.script.script_remarks import ScriptWarnings
-from meshwit.peer.leader.script.script_waits import ScriptWaits
-from meshwit.peer.leader.script.wish_answers import CommandResults
+from meshwit.peer.leader.script.script_warnings import ScriptWarnings
 from meshwit.peer.leader.steps.item_estimates import ItemEstimates
 from meshwit.peer.leader.steps.step_run import StepOutcomes, StepRun
 from meshwit.peer.leader.steps.step_settings import StepSettings
@@ -443,3 +442,69 @@ class JobLeader(Leader):
 
     def _give_up(self, step: StepRun, faults: dict[int, TaskFault]) -> None:
         self._steps.give_up(step, faults)
+
+
+class ScriptWaits:
+    """Waits by command path."""
+
+    def __init__(self) -> None:
+        self._ends: list[tuple[float, int, Path]] = []
+        self._waiting: set[Path] = set()
+
+    def begin(self, path: Path, end: float, number: int) -> None:
+        """Add a wait that ends at a time; of those that end together the lower number comes first."""
+        self._waiting.add(path)
+        heapq.heappush(self._ends, (end, number, path))
+
+    def drop(self, path: Path) -> None:
+        """Drop a wait that nobody needs any more."""
+        self._waiting.discard(path)
+
+    def take_due(self, now: float) -> list[Path]:
+        """Remove and return the waits that have ended, in their order."""
+        due = []
+        while self._ends and self._ends[0][0] <= now:
+            _, _, path = heapq.heappop(self._ends)
+            if path in self._waiting:
+                self._waiting.discard(path)
+                due.append(path)
+        return due
+
+    def next_end(self) -> float | None:
+        """Time at which the next wait ends."""
+        return self._ends[0][0] if self._ends else None
+
+    def clear(self) -> None:
+        """Drop all."""
+        self._ends.clear()
+        self._waiting.clear()
+
+
+def partial_results(program: ir.Program, job: ir.CheckedJob, journal: Journal) -> dict[str, dict[int, Any]]:
+    """Collect the results of unfinished Grid steps: by variable or line, then by item.
+
+    If a loop left several at one place of the script, they are numbered from the second on: `line 4 #2`.
+    """
+    partial: dict[str, dict[int, Any]] = {}
+    unfinished = journal.unfinished()
+    names = _step_names(program, job) if unfinished else {}
+    for path, items in sorted(unfinished.items()):
+        name = names.get(path[0], f"step {path[0]}")
+        numbered = (f"{name} #{number}" for number in itertools.count(2))
+        unused = next(one for one in itertools.chain([name], numbered) if one not in partial)
+        partial[unused] = dict(sorted(items.items()))
+    return partial
+
+
+def _step_names(program: ir.Program, job: ir.CheckedJob) -> dict[int, str]:
+    """Names of a job's Grid steps in messages: the variable that takes the result, else the line."""
+    slots = {slot: name for name, slot, _ in job.results}
+    names: dict[int, str] = {}
+    for statement in job.body.statements:
+        expression = statement.value if isinstance(statement, ir.Store) else statement.call
+        while isinstance(expression, ir.Convert):
+            expression = expression.operand
+        if isinstance(expression, ir.InvokeControl):
+            line = f"line {program.line_of(statement.span)}"
+            names[expression.site] = slots.get(statement.slot, line) if isinstance(statement, ir.Store) else line
+    return names

@@ -17,9 +17,9 @@ import msgspec
 from meshwit.bench.memory import job_memory_bytes
 from meshwit.codec import Buffer, Codec
 from meshwit.events import Lane
-from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.limits import JobLimits
+from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.leader.effects import (
     DeliverOutcomes,

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from meshwit import events
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState, TaskFault
 from meshwit.peer.leader.effects import Effect, RecordEffect, WorkerReport
 from meshwit.peer.leader.process.leader_proxy import LeaderProxy, ScriptLeader

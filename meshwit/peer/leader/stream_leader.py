@@ -18,11 +18,11 @@ import msgspec
 
 from meshwit import events
 from meshwit.bench.allowed_functions import PICKLE, with_any_function
-from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.control import Failure
 from meshwit.lang.offer import Offer
 from meshwit.lang.runtime.task_packing import activities_in
+from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState, TaskFault
 from meshwit.peer.leader.common_leader import Leader
 from meshwit.peer.leader.effects import DeliverOutcomes, Effect, JobEnded

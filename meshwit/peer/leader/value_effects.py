@@ -2,19 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import array
+from collections.abc import Mapping, Sequence
+from typing import Any
 
-from meshwit.codec import Codec, EncodedValue
+import msgspec
+
+from meshwit.codec import Buffer, Codec, CodecError, EncodedValue
+from meshwit.lang.exception_messages import exception_message
 from meshwit.lang.offer import Offer
 from meshwit.lang.runtime.expression_compiler import fail_with
 from meshwit.lang.runtime.task_packing import activities_in, pack
+from meshwit.lang.value_sizes import NO_SIZE, ValueSize, size_of
+from meshwit.model.joined_output import split_streams
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.common_leader import Leader
 from meshwit.peer.leader.effects import Effect, EncodedTask, PrepareStep, RunInline, StepOver, WorkerReport
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.script.journal import Answer
 from meshwit.peer.leader.steps.activity_estimates import fingerprints
-from meshwit.peer.leader.steps.reported_results import read_results
+from meshwit.peer.protocol.tasks import TaskResults
 from meshwit.peer.rates.item_durations import ItemDurations
 from meshwit.peer.rates.peer_speeds import PeerSpeeds
 from meshwit.peer.sched.effects import Assign
@@ -86,3 +93,60 @@ def learn_from_step(codec: Codec, step: StepOver, speeds: PeerSpeeds, durations:
     if prints:
         durations.learn(step.activity, prints, step.lengths)
     return prints
+
+
+class ReportedResults(msgspec.Struct, frozen=True):
+    """Outcomes of items: a value (None if it failed) and a duration for each number.
+
+    Attributes:
+        faults: by item number.
+        unfit: the report could not be read, and its items count as failed.
+        size: of the values, if they were `measured`.
+    """
+
+    numbers: Sequence[int]
+    values: Sequence[Any]
+    seconds: Sequence[float]
+    faults: dict[int, TaskFault]
+    unfit: bool
+    size: ValueSize = NO_SIZE
+
+
+def read_results(
+    report: TaskResults,
+    buffers: Sequence[Buffer],
+    codec: Codec,
+    faults: Mapping[int, TaskFault],
+    *,
+    measured: bool = False,
+) -> ReportedResults:
+    """Parse a report with validated item numbers; `faults` overrides its errors, for results that are unusable here."""
+    numbers = report.items.numbers
+    seconds = array.array("f")
+    try:
+        seconds.frombytes(report.seconds)
+        values = codec.decode(report.header, buffers) if report.header else [None] * len(numbers)
+        if len(values) != len(numbers) or len(seconds) != len(numbers):
+            raise CodecError(f"{len(values)} values of {len(numbers)} items")
+    except (CodecError, ValueError, TypeError) as reason:
+        unreadable = TaskFault("unencodable", str(reason), worker=report.worker)
+        none = array.array("f", bytes(4 * len(numbers)))
+        return ReportedResults(numbers, [None] * len(numbers), none, dict.fromkeys(numbers, unreadable), True)
+    found = dict(faults) or {number: _fault_of(report, number) for number in report.failures}
+    return ReportedResults(numbers, values, seconds, found, bool(faults), size_of([values]) if measured else NO_SIZE)
+
+
+def _fault_of(report: TaskResults, number: int) -> TaskFault:
+    failure = report.failures[number]
+    message = exception_message(failure.type, failure.message)
+    output = "".join(split_streams(report.outputs.get(number, "")))[-2000:]
+    return TaskFault(
+        failure.kind,
+        message,
+        failure.traceback,
+        output,
+        report.worker,
+        pickled=failure.pickled,
+        span=failure.span,
+        called_in=failure.called_in,
+    )

@@ -16,7 +16,7 @@ import msgspec
 from meshwit.bench.allowed_functions import PICKLE
 from meshwit.blob import Blob
 from meshwit.codec import Buffer, Codec
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.leader.effects import PrepareStep
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.leader.value_effects import encode_batch, encode_task

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 
 import msgspec
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.sched.rate_model import RatePrior
 
 UNKNOWN_SPEED = RatePrior(1.0, 0.7)

@@ -8,7 +8,7 @@ from typing import Any, Final, Protocol, TypeAlias, assert_never
 
 from meshwit.codec import Buffer, Codec
 from meshwit.events import Lane
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.effects import Effect, WorkerReport
 from meshwit.peer.leader.process.leader_proxy import LeaderProxy

@@ -16,7 +16,7 @@ from typing import Final
 
 import msgspec
 
-from meshwit.ids import PeerId, is_id
+from meshwit.model.ids import PeerId, is_id
 from meshwit.peer.mesh.lan.interfaces import IpNetwork, ip_address
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.private_files import write_private

@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 
 from meshwit.dht.directory import Directory
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.wire.addresses import Address, normalised
 
 RARE: Final = ("gpu", "gpu.cuda", "gpu.metal", "gpu.opencl")

@@ -27,7 +27,7 @@ from meshwit.gossip.effects import (
     SendGossip,
 )
 from meshwit.gossip.swim import Gossip
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.wire import datagrams as udp
 from meshwit.peer.wire.addresses import Address
 from meshwit.peer.wire.datagrams import DatagramKind

@@ -9,7 +9,7 @@ import logging
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.wire.addresses import Address
 from meshwit.peer.wire.link_errors import LinkError
 from meshwit.peer.wire.links import Links

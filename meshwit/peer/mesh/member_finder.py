@@ -13,7 +13,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any, Final, Protocol
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.mesh.address_book import DEFAULT_PORT, AddressBook, resolve
 from meshwit.peer.mesh.lan.sightings import Sighting
 from meshwit.peer.wire.addresses import Address, address_text

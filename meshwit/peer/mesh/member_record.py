@@ -9,12 +9,12 @@ from typing import Final
 from meshwit.bench.allowed_functions import function_capabilities
 from meshwit.bench.capabilities import capabilities
 from meshwit.bench.cores import usable_cores
+from meshwit.model.records import RECORD_BYTES_MAX
 from meshwit.peer.control.options import UpOptions
 from meshwit.peer.mesh.profile import MemberProfile, encode, plain
-from meshwit.peer.wire.handshake_messages import PROTOCOL, PROTOCOL_MIN
+from meshwit.peer.wire.handshake.messages import PROTOCOL, PROTOCOL_MIN
 from meshwit.plugins.discovery import installed
 from meshwit.plugins.registry import controller_versions
-from meshwit.records import RECORD_BYTES_MAX
 from meshwit.system import SYSTEM
 from meshwit.version import __version__
 

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from functools import lru_cache
 from typing import Final
 
-from meshwit.ids import PeerId, id_bytes
+from meshwit.model.ids import PeerId, id_bytes
 
 LINKS_MAX: Final = 48
 """Lower: fewer descriptors, more dials before a job; higher: memory (up to 1 MB a link, mostly buffers of TLS)."""

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Final
 
 import meshwit
-from meshwit.ids import MeshId
+from meshwit.model.ids import MeshId
 from meshwit.peer.control.api import Finding, MeshView, PeerView
 from meshwit.peer.mesh.address_book import DEFAULT_PORT
 from meshwit.peer.mesh.diagnosis import DialOutcome, Observations, SightedPeer, diagnose_network

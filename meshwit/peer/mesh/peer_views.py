@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from meshwit.ids import PeerId, short
+from meshwit.model.ids import PeerId, short
 from meshwit.peer.control.api import PeerView
 from meshwit.peer.control.device_names import begins_name
 from meshwit.peer.mesh.profile import LoadProfile, MemberProfile

@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import Final
 
 from meshwit.bench.scores import decode_scores
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.control.api import PendingView
 from meshwit.peer.mesh import profile
 from meshwit.peer.mesh.peer_views import KnownPeer

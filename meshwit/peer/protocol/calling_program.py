@@ -44,7 +44,7 @@ class CallingProgram(msgspec.Struct, frozen=True, array_like=True):
         tasks_max: calls after which a worker process is replaced; 0 for never.
         sources: source of user modules as loaded, by name; other devices get it in `modules`.
         removed: deleted files of such modules, by module name.
-        separate_stderr: the caller reads stdout and stderr separately; see `meshwit.joined_output`.
+        separate_stderr: the caller reads stdout and stderr separately; see `meshwit.model.joined_output`.
         authkey: the `multiprocessing` key that its managers require; empty on other devices.
     """
 

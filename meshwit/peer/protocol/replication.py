@@ -13,7 +13,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from meshwit.codec import LargeBytes
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState
 from meshwit.peer.protocol.tasks import BlobRef
 

@@ -20,8 +20,8 @@ import msgspec
 
 from meshwit.bench.requirements import parse_requirement
 from meshwit.bench.score_cache import write_whole
+from meshwit.model.records import RECORD_BYTES_MAX
 from meshwit.plugins.registry import Registry, controller_versions
-from meshwit.records import RECORD_BYTES_MAX
 
 TOPIC: Final = "rates"
 FILE: Final = "rates.json"

@@ -12,7 +12,7 @@ from typing import Any
 
 from meshwit import events
 from meshwit.codec import Buffer, Codec
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.control.api import JobView
 from meshwit.peer.leader.process.runtime import ScriptHost
 from meshwit.peer.leader.running_job import RunningJob

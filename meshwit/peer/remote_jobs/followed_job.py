@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from meshwit import events
 from meshwit.codec import Buffer, CodecError
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.job_outline import JobOutline

@@ -10,8 +10,8 @@ from typing import Any, Final
 
 import msgspec
 
-from meshwit.ids import PeerId
 from meshwit.lazy import lazy_object
+from meshwit.model.ids import PeerId
 from meshwit.peer.control.api import JobView, PeerError
 from meshwit.peer.protocol.remote_jobs import (
     LINES_MAX,

@@ -14,7 +14,7 @@ from typing import Any, Final
 import msgspec
 
 from meshwit.dht.directory import Directory
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 
 TTL_S: Final = 3600
 FIND_S: Final = 3.0

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Protocol
 
 from meshwit.events import JobEvent
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.outcome import Outcome
 from meshwit.peer.control.api import JobView, PeerError
 from meshwit.peer.control.job_results import ResultView

@@ -8,7 +8,7 @@ from typing import Any, Final, TypeAlias
 import msgspec
 
 from meshwit.codec import Buffer, Codec, CodecError
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.outcome import JobError, Outcome
 from meshwit.peer.leader.process.runtime import ScriptHost, ScriptRuntime
 from meshwit.peer.protocol.job_script import JobScript

@@ -11,7 +11,7 @@ import msgspec
 
 from meshwit import events
 from meshwit.codec import Codec
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.leader.running_job import RunningJob

@@ -6,7 +6,7 @@ from typing import TypeAlias
 
 import msgspec
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.protocol.replication import LogId, SuccessionMessage, Term
 
 

@@ -7,11 +7,11 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from typing import Any, TypeAlias
 
 from meshwit.codec import Buffer, CodecError
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.protocol.replication import LogId, StandbyRequest, Versions
-from meshwit.peer.replication.job_store import StoreError
 from meshwit.peer.replication.records import EndRecord, JobSpec, LogRecord, decode_spec
-from meshwit.peer.replication.store_thread import StoreThread
+from meshwit.peer.replication.store.job_store import StoreError
+from meshwit.peer.replication.store.store_thread import StoreThread
 from meshwit.peer.replication.takeover_handler import CannotLeadError
 
 Fetch: TypeAlias = Callable[[Sequence[tuple[str, int]], Sequence[PeerId]], Coroutine[Any, Any, str]]

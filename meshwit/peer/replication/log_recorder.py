@@ -17,14 +17,13 @@ from typing import Final, Protocol
 from meshwit.bench.memory import job_memory_bytes
 from meshwit.blob import size_text
 from meshwit.codec import Buffer
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.leader.effects import RecordEffect, RecordIntent, WorkerReport
 from meshwit.peer.protocol.replication import LogId
-from meshwit.peer.replication.durable_reports import DurableReports
-from meshwit.peer.replication.job_store import StoreError
-from meshwit.peer.replication.record_builder import RECENT_BYTES_MAX, RecordBuilder
+from meshwit.peer.replication.record_builder import RECENT_BYTES_MAX, DurableReports, RecordBuilder
 from meshwit.peer.replication.records import Body, JobSpec, LogRecord
-from meshwit.peer.replication.store_thread import StoreThread
+from meshwit.peer.replication.store.job_store import StoreError
+from meshwit.peer.replication.store.store_thread import StoreThread
 
 BACKLOG_BYTES_MAX: Final = 8 * RECENT_BYTES_MAX
 """Size of in-memory records above which new steps wait: a loop can read files faster than their records are written."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence, Set
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.protocol.replication import LeaderHeartbeat, LogPositions, Versions, counts_of
 from meshwit.peer.replication import effects as do
 from meshwit.peer.replication.failover_states import FailoverState, OwnEvent

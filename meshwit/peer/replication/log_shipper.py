@@ -16,7 +16,7 @@ from typing import Any, Final, TypeAlias
 import msgspec
 
 from meshwit.codec import Buffer
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.protocol.replication import (
     RECORDS_MAX,
     AppendRecords,
@@ -29,13 +29,13 @@ from meshwit.peer.protocol.replication import (
 from meshwit.peer.protocol.sending import MessageSender
 from meshwit.peer.protocol.tasks import JobMessage
 from meshwit.peer.replication import effects as do
-from meshwit.peer.replication.job_store import StoreError
 from meshwit.peer.replication.log_recorder import LogRecorder
 from meshwit.peer.replication.record_batches import append_messages
 from meshwit.peer.replication.record_builder import record_size
 from meshwit.peer.replication.records import LogRecord, encode_spec
 from meshwit.peer.replication.settings import APPEND_BYTES_MAX
-from meshwit.peer.replication.store_thread import StoreThread
+from meshwit.peer.replication.store.job_store import StoreError
+from meshwit.peer.replication.store.store_thread import StoreThread
 
 UNDER_WAY_BYTES_MAX: Final = 32 * 1024 * 1024
 """Limit for the records of one job on their way to one peer; a single record may be larger."""

@@ -14,9 +14,9 @@ from typing import Any, Final
 import msgspec
 
 from meshwit.codec import Buffer, Codec, CodecError, EncodedValue, uncopied
-from meshwit.ids import PeerId
 from meshwit.lang.control import Failure
-from meshwit.lang.runtime.wishes import Path
+from meshwit.lang.runtime.commands import Path
+from meshwit.model.ids import PeerId
 from meshwit.peer.leader.effects import (
     RecordAnswer,
     RecordConclusion,
@@ -219,3 +219,27 @@ def record_size(record: LogRecord) -> int:
     elif isinstance(record.body, AnswerRecord) and record.body.content is not None:
         size += len(record.body.content.header)
     return size
+
+
+class DurableReports:
+    """Numbers of durable reports by step and peer. Numbers begin with 1."""
+
+    def __init__(self) -> None:
+        self._upto: dict[tuple[int, PeerId], int] = {}
+        self._beyond: dict[tuple[int, PeerId], set[int]] = {}
+
+    def add(self, step: int, peer: PeerId, number: int) -> int:
+        """Note a durable report; returns the number up to which all are durable now, or 0 if it has not changed."""
+        key = (step, peer)
+        upto = self._upto.get(key, 0)
+        if number != upto + 1:
+            if number > upto:
+                self._beyond.setdefault(key, set()).add(number)
+            return 0
+        upto = number
+        beyond = self._beyond.get(key, set())
+        while upto + 1 in beyond:
+            upto += 1
+            beyond.discard(upto)
+        self._upto[key] = upto
+        return upto

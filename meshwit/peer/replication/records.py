@@ -15,9 +15,9 @@ from typing import Final, TypeAlias
 import msgspec
 
 from meshwit.codec import Buffer, ViewedBytes
-from meshwit.ids import PeerId
 from meshwit.lang.control import Failure
-from meshwit.lang.runtime.wishes import Path
+from meshwit.lang.runtime.commands import Path
+from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState
 from meshwit.peer.protocol.job_account import JobAccount
 from meshwit.peer.protocol.tasks import BlobRef, Span

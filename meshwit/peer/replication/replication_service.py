@@ -12,8 +12,8 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from typing import Any, Final
 
 from meshwit.codec import Buffer, Codec, CodecError
-from meshwit.ids import PeerId
 from meshwit.lang.control import Failure
+from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState
 from meshwit.peer.leader.effects import RecordEffect, RecordIntent, WorkerReport
 from meshwit.peer.leader.script.resume_plan import ResumePlan
@@ -30,24 +30,26 @@ from meshwit.peer.protocol.replication import (
 from meshwit.peer.protocol.sending import MessageSender
 from meshwit.peer.protocol.tasks import HandoverDone, HeldBatches, JobMessage, KeptResults, ResultsDurable
 from meshwit.peer.replication import effects as do
-from meshwit.peer.replication.blob_pins import PinnableBlobs
+from meshwit.peer.replication.effects import Effect
 from meshwit.peer.replication.failover_states import FailoverState
 from meshwit.peer.replication.incoming_records import Fetch, IncomingRecords
-from meshwit.peer.replication.job_store import JobStorage, StoreError
 from meshwit.peer.replication.leadership import Leadership
 from meshwit.peer.replication.log_recorder import LeaderLog, LogRecorder
 from meshwit.peer.replication.log_shipper import LogShipper
-from meshwit.peer.replication.past_jobs import PastJobs
 from meshwit.peer.replication.record_builder import RecordBuilder
 from meshwit.peer.replication.records import DecisionRecord, EndRecord, JobSpec, PauseRecord, StartRecord
-from meshwit.peer.replication.remembered_jobs import RememberedJobs
-from meshwit.peer.replication.replay import Replay
+from meshwit.peer.replication.settings import SILENCE_S
 from meshwit.peer.replication.standby_service import StandbyService
-from meshwit.peer.replication.store_thread import StoreThread
-from meshwit.peer.replication.stored_jobs import StoredJobs
+from meshwit.peer.replication.store.blob_pins import PinnableBlobs
+from meshwit.peer.replication.store.job_store import JobStorage, StoreError
+from meshwit.peer.replication.store.past_jobs import PastJobs
+from meshwit.peer.replication.store.remembered_jobs import RememberedJobs
+from meshwit.peer.replication.store.replay import Replay
+from meshwit.peer.replication.store.store_thread import StoreThread
+from meshwit.peer.replication.store.stored_jobs import StoredJobs
 from meshwit.peer.replication.takeover_handler import TakeoverHandler
 from meshwit.peer.replication.takeover_service import TakeoverService
-from meshwit.peer.replication.wake_up_timer import WakeUpTimer
+from meshwit.peer.system.sleep_detection import SleepDetector
 
 GATHER_S: Final = 0.6
 """Wait before a job without a leader is resumed, so that other peers can send records that are missing here."""
@@ -410,3 +412,48 @@ class ReplicationService:
         for job in await self.stored_jobs.expire(self._wall(), running):
             self._recorder.leave(job)
             self.core.forget(job)
+
+
+class WakeUpTimer:
+    """Wakes `Leadership` at its deadlines. Create it on the running loop.
+
+    Args:
+        perform: performs effects of the core.
+        wall: seconds since 1970.
+    """
+
+    def __init__(
+        self, core: Leadership, perform: Callable[[Sequence[Effect]], None], wall: Callable[[], float]
+    ) -> None:
+        self._core = core
+        self._perform = perform
+        self._loop = asyncio.get_running_loop()
+        self._sleeps = SleepDetector(wall)
+        self._timer: asyncio.TimerHandle | None = None
+        self._closed = False
+
+    def arm(self) -> None:
+        """Reset the timer: the next deadline may have changed."""
+        if self._sleeps.suspended():
+            self._core.overslept(self._loop.time(), suspended=True)
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        deadline = self._core.next_deadline()
+        if deadline is not None and not self._closed:
+            self._timer = self._loop.call_at(deadline, self._tick)
+
+    def close(self) -> None:
+        """Stop the timer for good."""
+        self._closed = True
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _tick(self) -> None:
+        assert self._timer is not None
+        due, self._timer = self._timer.when(), None
+        # On Windows the loop's clock keeps running during suspend.
+        suspended = self._sleeps.suspended() or self._loop.time() - due > SILENCE_S
+        if suspended or self._sleeps.overslept(due):
+            self._core.overslept(self._loop.time(), suspended=suspended)
+        self._perform(self._core.tick(self._loop.time()))

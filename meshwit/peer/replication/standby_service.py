@@ -7,7 +7,7 @@ import logging
 from collections.abc import Callable, Sequence
 
 from meshwit.codec import Buffer
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.protocol.replication import (
     AppendRecords,
     LogId,
@@ -23,8 +23,8 @@ from meshwit.peer.replication.incoming_records import IncomingRecords, RecordsRe
 from meshwit.peer.replication.leadership import Leadership
 from meshwit.peer.replication.record_batches import ends_paused, records_of
 from meshwit.peer.replication.records import LogRecord
-from meshwit.peer.replication.remembered_jobs import RememberedJobs
-from meshwit.peer.replication.stored_jobs import StoredJobs
+from meshwit.peer.replication.store.remembered_jobs import RememberedJobs
+from meshwit.peer.replication.store.stored_jobs import StoredJobs
 
 _log = logging.getLogger(__name__)
 

@@ -8,12 +8,12 @@ from typing import Protocol
 import msgspec
 
 from meshwit.codec import Buffer
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.leader.effects import RecordIntent
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.tasks import HeldBatches, KeptResults
 from meshwit.peer.replication.records import JobSpec
-from meshwit.peer.replication.replay import Replay
+from meshwit.peer.replication.store.replay import Replay
 
 
 class CannotLeadError(Exception):

@@ -11,17 +11,17 @@ from collections.abc import Callable, Coroutine, Iterable, Sequence
 from typing import Any, Final
 
 from meshwit.codec import Buffer, Codec, CodecError
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.protocol.replication import Versions
 from meshwit.peer.protocol.tasks import HandoverDone, HeldBatches, KeptResults
 from meshwit.peer.replication import effects as do
-from meshwit.peer.replication.job_store import StoreError
 from meshwit.peer.replication.log_recorder import LeaderLog, LogRecorder
 from meshwit.peer.replication.record_builder import RecordBuilder
 from meshwit.peer.replication.records import StartRecord
-from meshwit.peer.replication.replay import RecordsTooLargeError
-from meshwit.peer.replication.store_thread import StoreThread
-from meshwit.peer.replication.stored_jobs import StoredJobs
+from meshwit.peer.replication.store.job_store import StoreError
+from meshwit.peer.replication.store.replay import RecordsTooLargeError
+from meshwit.peer.replication.store.store_thread import StoreThread
+from meshwit.peer.replication.store.stored_jobs import StoredJobs
 from meshwit.peer.replication.takeover_handler import TakenOverJob, TakeoverHandler
 
 HANDOVER_S: Final = 0.5

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Set
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.replication.failover_states import FailoverState
 from meshwit.peer.replication.settings import BUSY_S, GRACE_S, PATIENCE_MAX, SILENCE_S, STAGGER_S, WAKE_S

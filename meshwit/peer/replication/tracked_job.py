@@ -6,7 +6,7 @@ import logging
 from collections.abc import Set
 from typing import Final
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState
 from meshwit.peer.protocol.replication import LeaderNotice, Term, Versions
 from meshwit.peer.replication.failover_states import (

@@ -23,7 +23,7 @@ from collections.abc import Iterator
 from itertools import pairwise
 from typing import Final, TypeAlias
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.protocol.replication import LogId, Term, Versions
 from meshwit.peer.replication.records import (
     AnswerRecord,

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from meshwit.ids import PeerId
 from meshwit.lazy import lazy_module
+from meshwit.model.ids import PeerId
 from meshwit.peer.sched.config import SchedulerConfig
 from meshwit.peer.sched.forecast import Forecast
 from meshwit.peer.sched.ledger import Holder

@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 
 
 class Assign(msgspec.Struct, frozen=True):

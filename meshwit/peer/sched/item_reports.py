@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.sched.effects import Drop, Effect
 from meshwit.peer.sched.forecast import Forecast
 from meshwit.peer.sched.ledger import Holder, ItemState, StepLedger

@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterator, Sequence
 from enum import IntEnum
 from typing import Final
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.sched.rate_model import PeerRate
 
 _EVER: Final = float("-inf")

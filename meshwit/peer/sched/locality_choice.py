@@ -14,7 +14,7 @@ import heapq
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.sched.batch_choice import BatchChoice
 from meshwit.peer.sched.data_locality import DataGroup, GroupedPending
 from meshwit.peer.sched.forecast import Forecast

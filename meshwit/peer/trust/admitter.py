@@ -18,7 +18,8 @@ from typing import Final
 
 import msgspec
 
-from meshwit.ids import PeerId, peer_id
+from meshwit.model.ids import PeerId, peer_id
+from meshwit.model.records import Signer
 from meshwit.peer.trust.certificates import (
     DEPTH_MAX,
     CertificateKind,
@@ -65,7 +66,6 @@ from meshwit.peer.trust.join_proofs import (
 from meshwit.peer.trust.join_tokens import Address, same_owner_issuer
 from meshwit.peer.trust.keys import Entropy, verify
 from meshwit.peer.trust.membership import Membership
-from meshwit.records import Signer
 
 STEP_S: Final = 15.0
 """Timeout for each automatic message from the joiner."""

@@ -13,9 +13,9 @@ from typing import Final
 
 import msgspec
 
-from meshwit.ids import MeshId, PeerId, mesh_id, peer_id, short
+from meshwit.model.ids import MeshId, PeerId, mesh_id, peer_id, short
+from meshwit.model.records import Signer, Verifier
 from meshwit.peer.trust.keys import KEY_BYTES, SIGNATURE_BYTES, verify
-from meshwit.records import Signer, Verifier
 
 DEPTH_MAX: Final = 16
 NAME_LENGTH_MAX: Final = 64

@@ -24,7 +24,8 @@ from typing import Final
 
 import msgspec
 
-from meshwit.ids import ID_BYTES, MeshId, PeerId, id_bytes, id_text, is_id
+from meshwit.model.ids import ID_BYTES, MeshId, PeerId, id_bytes, id_text, is_id
+from meshwit.model.records import RECORD_BYTES_MAX, Record, Signer, Verifier, record_error, signed_record
 from meshwit.peer.trust.certificates import (
     CertificateKind,
     Chain,
@@ -34,7 +35,6 @@ from meshwit.peer.trust.certificates import (
     expelled_in,
     name_error,
 )
-from meshwit.records import RECORD_BYTES_MAX, Record, Signer, Verifier, record_error, signed_record
 
 TOPIC: Final = "expel:"
 EXPULSIONS_MAX: Final = 512

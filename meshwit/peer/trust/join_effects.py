@@ -6,7 +6,7 @@ from enum import IntEnum
 
 import msgspec
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.trust.certificates import Certificate, Chain
 from meshwit.peer.trust.join_tokens import Address
 from meshwit.peer.trust.membership import Membership

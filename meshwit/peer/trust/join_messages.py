@@ -14,11 +14,11 @@ from typing import Final
 
 import msgspec
 
+from meshwit.model.records import Record
 from meshwit.peer.trust.certificates import name_error
 from meshwit.peer.trust.join_effects import JoinMethod, JoinRefused, RefusalKind
 from meshwit.peer.trust.join_tokens import Address
 from meshwit.peer.trust.membership import MeshSecret
-from meshwit.records import Record
 
 MESSAGE_BYTES_MAX: Final = 16 * 1024
 NONCE_BYTES: Final = 32

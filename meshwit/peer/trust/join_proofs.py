@@ -11,7 +11,7 @@ from typing import Final, Protocol
 
 from spake2 import SPAKE2_A, SPAKE2_B
 
-from meshwit.ids import MeshId, id_bytes
+from meshwit.model.ids import MeshId, id_bytes
 from meshwit.peer.trust.keys import Entropy
 from meshwit.peer.trust.words import two_words
 

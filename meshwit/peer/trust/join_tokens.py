@@ -17,7 +17,8 @@ from typing import Final
 
 import msgspec
 
-from meshwit.ids import MeshId, PeerId, mesh_id
+from meshwit.model.ids import MeshId, PeerId, mesh_id
+from meshwit.model.records import Signer
 from meshwit.peer.trust.certificates import (
     CLOCK_TOLERANCE_S,
     CertificateKind,
@@ -30,7 +31,6 @@ from meshwit.peer.trust.certificates import (
 )
 from meshwit.peer.trust.keys import KEY_BYTES, DeviceKey, Entropy
 from meshwit.peer.trust.membership import Membership
-from meshwit.records import Signer
 
 PREFIX: Final = "meshwit1"
 TOKEN_LENGTH_MAX: Final = 16 * 1024

@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.serialization import (
     load_pem_private_key,
 )
 
-from meshwit.ids import PeerId, peer_id
+from meshwit.model.ids import PeerId, peer_id
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.private_files import private_folder, read_private, write_private
 

@@ -13,7 +13,8 @@ from typing import Final
 
 import msgspec
 
-from meshwit.ids import MeshId, PeerId, mesh_id, short
+from meshwit.model.ids import MeshId, PeerId, mesh_id, short
+from meshwit.model.records import Record, Signer, Verifier
 from meshwit.peer.trust.certificates import Chain, chain_error, decode_chain, issue, name_error
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.expulsions import (
@@ -29,7 +30,6 @@ from meshwit.peer.trust.expulsions import (
     pack_ids,
 )
 from meshwit.peer.trust.keys import KEY_BYTES, DeviceKey, Entropy
-from meshwit.records import Record, Signer, Verifier
 
 SECRET_BYTES: Final = 32
 SECRET_ID_BYTES: Final = 8

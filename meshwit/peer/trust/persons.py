@@ -16,10 +16,10 @@ from typing import Final
 
 import msgspec
 
-from meshwit.ids import MeshId, PeerId, is_id, peer_id, short
+from meshwit.model.ids import MeshId, PeerId, is_id, peer_id, short
+from meshwit.model.records import Signer, Verifier
 from meshwit.peer.trust.certificates import DEPTH_MAX, clean_name, name_error
 from meshwit.peer.trust.keys import KEY_BYTES, DeviceKey, Entropy
-from meshwit.records import Signer, Verifier
 
 TOPIC: Final = "person"
 KNOWN_MAX: Final = 256

@@ -16,7 +16,7 @@ from collections.abc import Callable, Sequence
 from enum import IntEnum
 from typing import Any, Final, TypeAlias
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.wire.addresses import Address, from_socket
 from meshwit.peer.wire.host_limits import TokenBuckets
 from meshwit.peer.wire.sealing import DATAGRAM_BYTES_MAX, Opened, Sealer

@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.wire.link import ANSWER_S, Link
 from meshwit.peer.wire.link_errors import CHECKING, DOUBLED
 

@@ -14,12 +14,12 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Final, TypeVar
 
-from meshwit.ids import PeerId, peer_id
+from meshwit.model.ids import PeerId, peer_id
 from meshwit.peer.wire.addresses import Address, address_text
 from meshwit.peer.wire.connection import Connection
-from meshwit.peer.wire.handshake import ClientHandshake, Proved
-from meshwit.peer.wire.handshake_factory import HandshakeFactory
-from meshwit.peer.wire.handshake_runner import HandshakeRunner
+from meshwit.peer.wire.handshake.factory import HandshakeFactory
+from meshwit.peer.wire.handshake.runner import HandshakeRunner
+from meshwit.peer.wire.handshake.states import ClientHandshake, Proved
 from meshwit.peer.wire.happy_eyeballs import pick_failure
 from meshwit.peer.wire.join_stream import JoinStream
 from meshwit.peer.wire.link import Link

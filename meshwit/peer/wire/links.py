@@ -16,14 +16,15 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final, Protocol
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
+from meshwit.model.records import Signer, Verifier
 from meshwit.peer.trust.keys import verify as verify_signature
 from meshwit.peer.wire.addresses import Address
 from meshwit.peer.wire.connection import Connection
 from meshwit.peer.wire.frames import Channel
-from meshwit.peer.wire.handshake import Authority, Proved
-from meshwit.peer.wire.handshake_factory import HandshakeFactory
-from meshwit.peer.wire.handshake_runner import HandshakeRunner
+from meshwit.peer.wire.handshake.factory import HandshakeFactory
+from meshwit.peer.wire.handshake.runner import HandshakeRunner
+from meshwit.peer.wire.handshake.states import Authority, Proved
 from meshwit.peer.wire.identity_guard import IdentityGuard
 from meshwit.peer.wire.join_stream import JoinStream
 from meshwit.peer.wire.link import FrameHandler, Handler, Link, TargetFinder
@@ -34,7 +35,6 @@ from meshwit.peer.wire.redialer import Redialer
 from meshwit.peer.wire.settings import DEFAULTS, LinkSettings
 from meshwit.peer.wire.traffic import Traffic
 from meshwit.peer.wire.transport import LinkListener, LinkTransport
-from meshwit.records import Signer, Verifier
 
 __all__ = [
     "Address",

@@ -6,9 +6,9 @@ from typing import Final
 
 import msgspec
 
-from meshwit.ids import PeerId, peer_id
+from meshwit.model.ids import PeerId, peer_id
 from meshwit.peer.wire.addresses import Address, normalised
-from meshwit.peer.wire.handshake_messages import PROTOCOL, About, Purpose
+from meshwit.peer.wire.handshake.messages import PROTOCOL, About, Purpose
 
 INSTANCE_BYTES: Final = 8
 _NAME_LENGTH_MAX: Final = 64

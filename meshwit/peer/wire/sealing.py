@@ -24,7 +24,7 @@ import msgspec
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 
-from meshwit.ids import ID_BYTES, PeerId, id_bytes, id_text
+from meshwit.model.ids import ID_BYTES, PeerId, id_bytes, id_text
 
 VERSION: Final = 1
 SECRET_ID_BYTES: Final = 8

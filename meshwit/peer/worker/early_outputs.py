@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 
 from meshwit.events import Lane
-from meshwit.joined_output import decode_output, join_streams, split_streams
+from meshwit.model.joined_output import decode_output, join_streams, split_streams
 from meshwit.peer.exec.output_capture import OUTPUT_BYTES_MAX
 
 PRINTED_CHARS_MAX: Final = 8000

@@ -8,7 +8,7 @@ from typing import TypeAlias
 import msgspec
 
 from meshwit.codec import Buffer
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.protocol.tasks import AssignBatch, BlobRef, OpenStep, ToLeader, ToSuccessor
 
 

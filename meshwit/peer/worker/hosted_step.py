@@ -9,7 +9,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from meshwit.codec import Buffer
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.tasks import AssignBatch, OpenStep
 

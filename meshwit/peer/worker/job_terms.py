@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from typing import Final
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.worker.hosted_step import HostedStep, StepKey
 

@@ -11,7 +11,7 @@ from collections import OrderedDict
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.protocol.tasks import HeldBatch, HeldBatches, OpenStep, span
 from meshwit.peer.worker.hosted_step import HostedStep, StepKey
 

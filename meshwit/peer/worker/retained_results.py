@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import Final, TypeAlias
 
 from meshwit.codec import Buffer
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.tasks import TaskResults
 from meshwit.peer.worker.hosted_step import NO_ORIGIN, Origin, StepKey

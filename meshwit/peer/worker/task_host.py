@@ -18,17 +18,18 @@ from __future__ import annotations
 import itertools
 import math
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 import msgspec
 
 from meshwit.bench.cores import ALL_CORES
 from meshwit.codec import Buffer
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.tasks import (
     AssignBatch,
+    BatchesBegun,
     CancelItems,
     CloseStep,
     ItemsReturned,
@@ -36,28 +37,30 @@ from meshwit.peer.protocol.tasks import (
     ResultsDurable,
     ReturnItems,
     StepRefused,
+    TaskResults,
     span,
 )
-from meshwit.peer.worker.awaited_blobs import AwaitedBlobs
 from meshwit.peer.worker.effects import (
     Effect,
     EndPoolStep,
+    FetchBlobs,
     ForgetItems,
     PreparePoolStep,
     RecallFromPool,
     SendToLeader,
+    SubmitBatch,
 )
 from meshwit.peer.worker.handover import hand_over, keep_adopted, may_adopt, report_begun, send_settled, settled_since
 from meshwit.peer.worker.hosted_step import (
     JOB_CHARS_MAX,
     HostedStep,
+    RunningBatch,
     WaitingBatch,
     is_replicated,
     same_call,
 )
 from meshwit.peer.worker.job_terms import JobTerms
 from meshwit.peer.worker.orphaned_steps import OrphanedSteps
-from meshwit.peer.worker.pool_batches import PoolBatches
 from meshwit.peer.worker.retained_results import RetainedResults
 from meshwit.peer.worker.slot_grants import SlotGrants, idle
 
@@ -427,3 +430,126 @@ class TaskHost:
     def _take_effects(self) -> list[Effect]:
         effects, self._effects = self._effects, []
         return effects
+
+
+class AwaitedBlobs:
+    """Running fetches, each for a batch, or for a step as a whole.
+
+    Args:
+        numbers: gives each fetch a unique key.
+    """
+
+    def __init__(self, numbers: Iterator[int]) -> None:
+        self._numbers = numbers
+        self._fetches: dict[int, tuple[HostedStep, WaitingBatch | None]] = {}
+
+    def __len__(self) -> int:
+        return len(self._fetches)
+
+    def fetch(
+        self, step: HostedStep, waiting: WaitingBatch | None, blobs: Sequence[tuple[str, int]], holders: Sequence[str]
+    ) -> Effect:
+        """Fetch blobs from these peers or the step's leader; the batch, or the step if `waiting` is None, waits."""
+        (step if waiting is None else waiting).missing = True
+        key = next(self._numbers)
+        self._fetches[key] = (step, waiting)
+        return FetchBlobs(key, blobs, [PeerId(each) for each in (*holders, step.leader)])
+
+    def refetch_missing(self, step: HostedStep, needed: Sequence[tuple[str, int]]) -> list[Effect]:
+        """Fetch again what a step still misses, since the running fetches may ask a leader that is gone.
+
+        Args:
+            needed: blobs of the step's captured values.
+        """
+        for key in [key for key, (each, _) in self._fetches.items() if each is step]:
+            del self._fetches[key]
+        holders = step.opened.holders
+        effects: list[Effect] = []
+        if step.missing:
+            effects.append(self.fetch(step, None, needed, holders))
+        for waiting in step.queue:
+            if waiting.missing:
+                effects.append(self.fetch(step, waiting, waiting.batch.blobs, [*waiting.batch.holders, *holders]))
+        return effects
+
+    def ended(self, key: int) -> tuple[HostedStep, WaitingBatch | None] | None:
+        """Remove a fetch that has ended; return the step and batch that waited, or None if nobody does any more."""
+        return self._fetches.pop(key, None)
+
+
+class PoolBatches:
+    """Batches by their number in the pool.
+
+    The pool knows a batch by a number of this peer; the leader gets its own numbers. Results of a replicated step are
+    retained until they are durable elsewhere, and nothing is sent while the step has no leader.
+    """
+
+    def __init__(self, retained: RetainedResults) -> None:
+        self._retained = retained
+        self._steps: dict[int, HostedStep] = {}
+
+    def __len__(self) -> int:
+        return len(self._steps)
+
+    def submit(self, step: HostedStep, waiting: WaitingBatch) -> SubmitBatch:
+        """Move a batch from its step's queue to the pool."""
+        step.queue.remove(waiting)
+        step.running[waiting.number] = RunningBatch(waiting.batch.batch, waiting.batch.items.numbers)
+        self._steps[waiting.number] = step
+        return SubmitBatch(waiting.number, step.number, waiting.batch, waiting.buffers)
+
+    def step_number(self, number: int) -> int:
+        """Number in the pool of a batch's step; 0 if the batch is gone."""
+        step = self._steps.get(number)
+        return 0 if step is None else step.number
+
+    def begun(self, number: int) -> list[Effect]:
+        """Report that a worker process began a batch."""
+        step = self._steps.get(number)
+        if step is None:
+            return []
+        batch = step.running[number]
+        batch.begun = True
+        if step.orphaned_at is not None or not batch.wanted:
+            return []
+        return [SendToLeader(step.leader, BatchesBegun(step.opened.step, [batch.number]))]
+
+    def done(self, number: int, results: TaskResults, buffers: Sequence[Buffer]) -> list[Effect]:
+        """Report results of items of a batch; their `step` and `number` are filled in here."""
+        step = self._steps.get(number)
+        if step is None or not step.running[number].wanted:
+            return []
+        sent = 0
+        if step.replicated:
+            step.running[number].settled.update(results.items.numbers)
+            if not results.failures:
+                sent = step.sent = step.sent + 1
+                heard_by = step.term if step.orphaned_at is None else None
+                self._retained.add(step.key, (step.opening, sent), results, buffers, heard_by, step.origin)
+        if step.orphaned_at is not None:
+            return []
+        message = msgspec.structs.replace(results, step=step.opened.step, number=sent)
+        return [SendToLeader(step.leader, message, buffers)]
+
+    def taken_back(self, number: int, items: Iterable[int]) -> None:
+        """Note items that were taken back from the pool; `TaskHost.recalled` follows."""
+        step = self._steps.get(number)
+        if step is not None and step.replicated:
+            step.running[number].settled.update(items)
+
+    def ended(self, number: int, now: float) -> None:
+        """Drop a batch that will report nothing more."""
+        step = self._steps.pop(number, None)
+        if step is not None:
+            step.running.pop(number, None)
+            step.active_at = now
+
+    def forget(self, step: HostedStep) -> None:
+        """Drop the batches of a step that has ended."""
+        for number in step.running:
+            self._steps.pop(number, None)
+
+    def check(self) -> None:
+        """Assert the invariants."""
+        for number, step in self._steps.items():
+            assert number in step.running

@@ -12,10 +12,10 @@ from typing import Any, Final
 import msgspec
 
 from meshwit.codec import Buffer, Codec
+from meshwit.model.job_environment import CallerEnvironment
 from meshwit.peer.protocol.software import unlike
 from meshwit.peer.protocol.tasks import OpenStep
 from meshwit.plugins.registry import Registry
-from meshwit.surroundings import CallerEnvironment
 
 SURROUNDED_MAX: Final = 1000
 """Number of jobs whose environment is kept; those that opened a step most recently stay."""

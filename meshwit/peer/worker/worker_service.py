@@ -10,7 +10,7 @@ from typing import Any, Protocol, assert_never
 
 from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.events import Lane
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.exec.batches import BatchResults, EncodedItems, OnDeath, OnResults, OnStarted, TaskBatch
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.sending import MessageSender

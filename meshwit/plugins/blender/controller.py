@@ -14,7 +14,7 @@ from meshwit.lazy import lazy_module
 from meshwit.plugins.annotations import Blob, BlobCollection, Bool, Double, Int, String
 from meshwit.plugins.blender import engine
 from meshwit.plugins.blender import results as rendered
-from meshwit.plugins.blender.blenders import blender_capabilities, call_blender, installed_blenders, version_for
+from meshwit.plugins.blender.installations import blender_capabilities, call_blender, installed_blenders, version_for
 from meshwit.plugins.blender.types import (
     BLEND_MEDIA_TYPE,
     BLEND_MODES,
@@ -211,7 +211,7 @@ class Render(Controller):
         tileOptions: TileOptions | None = None,
     ) -> Image:
         """The frame assembled from its tiles; fails if a tile is missing, given twice, or of another frame."""
-        rendered.tell_of_versions(tiles := rendered.present(results))
+        rendered.warn_mixed_versions(tiles := rendered.present(results))
         return rendered.frame(tiles, context.blobs)
 
     @activity

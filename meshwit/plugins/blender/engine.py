@@ -12,7 +12,7 @@ from functools import lru_cache
 from pathlib import Path
 from typing import NamedTuple
 
-from meshwit.plugins.blender.blenders import call_blender
+from meshwit.plugins.blender.installations import call_blender
 from meshwit.plugins.renderer.tiles import Tile, checked_tile
 
 SIZE_MAX = 16384

@@ -17,7 +17,7 @@ from meshwit.bench.cores import ALL_CORES
 from meshwit.blob import SUFFIXES
 from meshwit.lazy import lazy_module
 from meshwit.plugins.annotations import Blob, BlobCollection, Bool, Int, IntCollection, String
-from meshwit.plugins.blender.blenders import INSTALL, call_blender, commands
+from meshwit.plugins.blender.installations import INSTALL, call_blender, commands
 from meshwit.plugins.blender.scene_types import (
     SCENE_TYPES,
     SceneFileCollection,

@@ -14,19 +14,20 @@ import importlib
 import io
 import struct
 import sys
+import threading
 import warnings
 import zlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, BinaryIO, TypeAlias
+from typing import TYPE_CHECKING, Any, BinaryIO, Final, TypeAlias
 
 from meshwit.blob import Blob, BlobSource, size_text
 from meshwit.lazy import lazy_module
 from meshwit.plugins.image import deep, losses
 from meshwit.plugins.image.deep import DeepImage
 from meshwit.plugins.image.jpeg_holes import refuse_early_end, refuse_holes
-from meshwit.plugins.image.keywords import overruled_fields
-from meshwit.plugins.image.metadata import (
+from meshwit.plugins.image.metadata.exif import (
     dots_per_inch,
     for_same_pixels,
     is_camera_raw,
@@ -34,8 +35,8 @@ from meshwit.plugins.image.metadata import (
     preserved_info,
     tiff_tags,
 )
+from meshwit.plugins.image.metadata.keywords import overruled_fields
 from meshwit.plugins.image.profiles import in_ordinary_colors, in_srgb, profile_of, srgb_profile
-from meshwit.plugins.image.tiff_planes import open_planar
 
 if TYPE_CHECKING:
     import numpy as np
@@ -71,6 +72,14 @@ _FOR_PRINT = ("JPEG", "TIFF")
 QUALITY = {"JPEG": 90, "WEBP": 90}
 _FULL_COLOR_FROM = 95
 _STRETCH_UNSEEN = 0.02
+if TYPE_CHECKING:
+    import PIL
+    from PIL import Image
+else:
+    PIL = lazy_module("PIL")
+
+_PLANES: Final = 284
+_SWITCH: Final = threading.Lock()
 
 
 def checked_size(width: int, height: int, what: str = "an image") -> tuple[int, int]:
@@ -426,3 +435,23 @@ def flattened(image: Picture, red: int = 255, green: int = 255, blue: int = 255)
         return image
     ground = Image.new("RGBA", image.size, (red, green, blue, 255))
     return Image.alpha_composite(ground, image).convert("RGB")
+
+
+def open_planar(opened: Callable[[], Image.Image]) -> Image.Image:
+    """Open an image with the given function, reopening a planar TIFF with libtiff. Raises Pillow's errors.
+
+    Pillow's reader garbles 16-bit planes and rejects a fourth plane, so they are delegated to libtiff.
+    """
+    with suppress(PIL.UnidentifiedImageError):
+        image = opened()
+        if getattr(image, "tag_v2", {}).get(_PLANES) != 2:
+            return image
+        if image.mode == "LA":  # Pillow would make all of it transparent
+            raise ValueError("grey with transparency is not read per channel: save it interleaved")
+    reader: Any = importlib.import_module("PIL.TiffImagePlugin")
+    with _SWITCH:
+        before, reader.READ_LIBTIFF = reader.READ_LIBTIFF, True
+        try:
+            return opened()
+        finally:
+            reader.READ_LIBTIFF = before

@@ -23,7 +23,6 @@ from meshwit.plugins.annotations import (
 )
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
-from meshwit.plugins.image.changes import changed_image, enhanced_image, fitted_image, rotated_image
 from meshwit.plugins.image.coding import (
     MEDIA_TYPES,
     Picture,
@@ -37,14 +36,21 @@ from meshwit.plugins.image.coding import (
     opened_image,
     stretch_note,
 )
-from meshwit.plugins.image.credits import PictureInfo, joined_info, overlaid_info
+from meshwit.plugins.image.composition import joined, overlaid, padded, picture_of
 from meshwit.plugins.image.deep import FORMATS as DEEP_FORMATS
 from meshwit.plugins.image.deep import DeepImage
-from meshwit.plugins.image.filters import apply_filter, with_contrast
-from meshwit.plugins.image.keywords import without_position
-from meshwit.plugins.image.making import joined, overlaid, padded, picture_of
-from meshwit.plugins.image.metadata import keep_only_dpi, upright_size, without_gps
-from meshwit.plugins.image.photo_facts import photo_facts
+from meshwit.plugins.image.filters import (
+    apply_filter,
+    changed_image,
+    enhanced_image,
+    fitted_image,
+    rotated_image,
+    with_contrast,
+)
+from meshwit.plugins.image.metadata.credits import PictureInfo, joined_info, overlaid_info
+from meshwit.plugins.image.metadata.exif import keep_only_dpi, upright_size, without_gps
+from meshwit.plugins.image.metadata.keywords import without_position
+from meshwit.plugins.image.metadata.photo_facts import photo_facts
 from meshwit.plugins.image.placing import middle_part
 from meshwit.plugins.image.sheet import contact_sheet, write_text
 from meshwit.plugins.image.types import IMAGE, Image, ImageCollection
@@ -57,15 +63,16 @@ if TYPE_CHECKING:
     from PIL import Image as Pillow
     from PIL import ImageEnhance
 
-    from meshwit.plugins.image import dates, originals, relabelling, written_facts
+    from meshwit.plugins.image import originals
+    from meshwit.plugins.image.metadata import dates, relabelling, written_facts
 else:
     np = lazy_module("numpy")
     Pillow = lazy_module("PIL.Image")
     ImageEnhance = lazy_module("PIL.ImageEnhance")
-    dates = lazy_module("meshwit.plugins.image.dates")
+    dates = lazy_module("meshwit.plugins.image.metadata.dates")
     originals = lazy_module("meshwit.plugins.image.originals")
-    relabelling = lazy_module("meshwit.plugins.image.relabelling")
-    written_facts = lazy_module("meshwit.plugins.image.written_facts")
+    relabelling = lazy_module("meshwit.plugins.image.metadata.relabelling")
+    written_facts = lazy_module("meshwit.plugins.image.metadata.written_facts")
 
 _FORMATS = {
     ".png": "PNG",

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from meshwit.lazy import lazy_module
-from meshwit.plugins.image.metadata import dots_per_inch, tiff_tags
+from meshwit.plugins.image.metadata.exif import dots_per_inch, tiff_tags
 
 if TYPE_CHECKING:
     import av

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from meshwit.plugins.image.deep import has_deep_colors, has_further_channels
-from meshwit.plugins.image.keywords import dropped_fields, has_unapplied_edits
+from meshwit.plugins.image.metadata.keywords import dropped_fields, has_unapplied_edits
 from meshwit.plugins.image.profiles import print_space_of
 
 if TYPE_CHECKING:

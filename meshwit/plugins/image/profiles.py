@@ -8,7 +8,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Final
 
 from meshwit.lazy import lazy_module
-from meshwit.plugins.image.metadata import is_adobe_rgb
+from meshwit.plugins.image.metadata.exif import is_adobe_rgb
 from meshwit.plugins.image.tone_mapping import color_table
 
 if TYPE_CHECKING:

@@ -21,7 +21,8 @@ from meshwit.plugins.annotations import (
     TupleCollection,
 )
 from meshwit.plugins.controller import Controller, Declared, activity
-from meshwit.plugins.matrices import arithmetic, making
+from meshwit.plugins.matrices import arithmetic
+from meshwit.plugins.matrices import constructors as making
 from meshwit.plugins.matrices.arithmetic import AnyMatrix, AnyVector, Value, shape_of
 from meshwit.plugins.matrices.convert import as_matrix, as_sparse_matrix, as_sparse_vector, doubles_of, named
 from meshwit.plugins.matrices.forms import each_form, forms

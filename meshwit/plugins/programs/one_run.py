@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from meshwit.plugins.programs.locations import command_of
 from meshwit.plugins.programs.open_program import ProgramEndedError, describe_exit_code
-from meshwit.plugins.programs.places import command_of
 
 _COMPLAINT_CHARS: Final = 2_000
 

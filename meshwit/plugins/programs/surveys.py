@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
 
-from meshwit.plugins.programs.places import Command, file_of
+from meshwit.plugins.programs.locations import Command, file_of
 from meshwit.system import SYSTEM
 from meshwit.system.shared_files import replace_file
 

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Any
 
-from meshwit.lang.time_texts import parse_span
+from meshwit.lang.time_parsing import parse_span
 from meshwit.plugins.tables.column import Column, ValueFormat
 from meshwit.plugins.tables.column_dates import ORDERS, YEAR_FIRST, dates_of, orders_of, warn_inferred_order
 from meshwit.plugins.tables.column_notes import (

@@ -11,7 +11,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
-from meshwit.lang.time_texts import MONTH_NAMES
+from meshwit.lang.time_parsing import MONTH_NAMES
 from meshwit.plugins.tables.column import NOTHING, Column
 from meshwit.plugins.variables.times import parse_date
 

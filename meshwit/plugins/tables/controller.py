@@ -23,10 +23,10 @@ from meshwit.plugins.text import TEXT_BYTES_MAX, decode_text
 
 if TYPE_CHECKING:
     from meshwit.plugins.tables import cells, sheets
-    from meshwit.plugins.tables import texts as text_tables
+    from meshwit.plugins.tables import delimited as text_tables
 else:  # every command that reads a script loads this controller; few need the patterns of the readers
     cells = lazy_module("meshwit.plugins.tables.cells")
-    sheets, text_tables = lazy_module("meshwit.plugins.tables.sheets"), lazy_module("meshwit.plugins.tables.texts")
+    sheets, text_tables = lazy_module("meshwit.plugins.tables.sheets"), lazy_module("meshwit.plugins.tables.delimited")
 
 Rows = Annotated[list[dict[str, Any]], Script("MapCollection")]
 _LINES = (".jsonl", ".ndjson")

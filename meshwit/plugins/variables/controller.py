@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from itertools import chain
 from typing import Annotated, Any
 
-from meshwit.lang.time_texts import parse_span
+from meshwit.lang.time_parsing import parse_span
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, ScriptType, describe
 from meshwit.plugins.annotations import (
     Array,

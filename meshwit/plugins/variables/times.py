@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from meshwit.lang.offer import Operator
-from meshwit.lang.time_texts import parse_span
+from meshwit.lang.time_parsing import parse_span
 from meshwit.lang.types import Member, ScriptType
 from meshwit.lang.value_text import timespan_text
 from meshwit.plugins.variables.numbers import comparisons

@@ -7,8 +7,8 @@ from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Any, Final
 
-from meshwit.plugins.image.keywords import texts_in_xmp
-from meshwit.plugins.image.metadata import new_exif
+from meshwit.plugins.image.metadata.exif import new_exif
+from meshwit.plugins.image.metadata.keywords import texts_in_xmp
 
 _APPLE: Final = "com.apple.quicktime."
 _PRESERVED: Final = {

@@ -8,7 +8,7 @@ import random
 from collections import Counter, defaultdict
 from collections.abc import Callable
 
-from meshwit.ids import PeerId, peer_id
+from meshwit.model.ids import PeerId, peer_id
 from meshwit.peer.blobs.effects import (
     CheckWhole,
     DropPart,

@@ -16,7 +16,7 @@ import msgspec
 import pytest
 
 from meshwit.peer.control.api import PeerError
-from meshwit.peer.control.job_ends import FILE_NAME, tell
+from meshwit.peer.control.job_notifications import FILE_NAME, tell
 from meshwit.peer.control.views import JobView
 from tests.fake_jobs import FakeJobs, ServedJobs
 

@@ -10,14 +10,14 @@ import msgspec
 import pytest
 
 from meshwit import events
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState
 from meshwit.peer.control.client import ControlClient
-from meshwit.peer.jobs import job_pictures
-from meshwit.peer.replication import past_jobs
-from meshwit.peer.replication.job_store import JobStore
-from meshwit.peer.replication.past_jobs import DAYS, FILE, PastJobs
+from meshwit.peer.jobs import thumbnails
 from meshwit.peer.replication.records import Content, EndRecord, JobSpec
+from meshwit.peer.replication.store import past_jobs
+from meshwit.peer.replication.store.job_store import JobStore
+from meshwit.peer.replication.store.past_jobs import DAYS, FILE, PastJobs
 from meshwit.plugins.discovery import installed
 from tests.peer.control.test_access import request
 from tests.served_engine import ServedEngine
@@ -85,7 +85,7 @@ def test_a_job_is_remembered_when_its_results_are_gone(tmp_path: Path, monkeypat
 
 def test_small_pictures_outlive_the_results(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
-    monkeypatch.setattr(job_pictures, "KEPT_MAX", 3)
+    monkeypatch.setattr(thumbnails, "KEPT_MAX", 3)
     settings = {"blobs": tmp_path / "blobs", "journal": tmp_path}
     script = """Job:Main()
 {

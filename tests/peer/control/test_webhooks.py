@@ -10,7 +10,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
-from meshwit.peer.control.job_ends import tell
+from meshwit.peer.control.job_notifications import tell
 from meshwit.peer.control.views import JobView
 from meshwit.peer.control.webhooks import RETRY_AFTER_S_MAX, retry_delay_s
 

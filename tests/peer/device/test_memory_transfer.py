@@ -13,7 +13,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.device import shared_folder
 from meshwit.peer.device.memory_transfer import VARIABLE, MemoryTransfer, MemoryTransferSettings
 from meshwit.peer.device.messages import MemoryFreed, MemoryOffer, MemoryProof, decode, encode, proof

@@ -7,12 +7,12 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from meshwit import events
-from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.check.checker import compile_script
 from meshwit.lang.limits import DEFAULT_LIMITS, JobLimits
 from meshwit.lang.runtime.task_packing import pack
 from meshwit.lang.runtime.task_unpacking import load_task
+from meshwit.model.ids import PeerId
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.effects import (
     Effect,

@@ -14,12 +14,12 @@ from typing import Any
 
 from leading import OFFER, LabEstimates
 
-from meshwit.ids import PeerId
 from meshwit.lang.check.checker import compile_script
 from meshwit.lang.control import Failed
 from meshwit.lang.program import Program
 from meshwit.lang.runtime.task_packing import pack
 from meshwit.lang.runtime.task_unpacking import load_task
+from meshwit.model.ids import PeerId
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.effects import (
     Effect,

@@ -10,7 +10,7 @@ import pytest
 
 from meshwit.blob import Blob
 from meshwit.codec import Codec
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.blobs.store import BlobStore
 from meshwit.peer.leader.steps.activity_estimates import LINK_BYTES_PER_S, NEAR_ITEMS_MAX, ActivityEstimates
 from meshwit.peer.rates.item_durations import ItemDurations

@@ -8,7 +8,7 @@ import pytest
 
 import meshwit
 from meshwit import events
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState
 from meshwit.peer.leader.effects import EmitEvent, PrepareStep
 from meshwit.peer.leader.job_leader import JobLeader

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from meshwit import events
-from meshwit.ids import PeerId
-from meshwit.peer.leader.steps.barred_peers import BARRED_S
+from meshwit.model.ids import PeerId
+from meshwit.peer.leader.steps.dispatcher import BARRED_S
 from tests.peer.leader.leading import LedJob, grid
 
 THREE = {"here": 1, "den": 1, "attic": 1}

@@ -9,8 +9,8 @@ from leading import HERE, LedJob, grid, peer
 
 from meshwit import events
 from meshwit.bench.cores import ALL_CORES
-from meshwit.ids import PeerId
 from meshwit.lang.limits import JobLimits
+from meshwit.model.ids import PeerId
 from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.sched.rate_model import RatePrior
 

@@ -7,7 +7,7 @@ from leading import GIB, LedJob, grid, peer
 from test_job_leader import kinds
 
 from meshwit import events
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.leader.progress.explanations import explain
 from meshwit.peer.leader.steps.retries import LOSSES_MAX
 from meshwit.peer.protocol.software import ControllerVersion

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from leading import LedJob, grid
 
 from meshwit import events
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 
 COUNT = 24
 NAMES = ("den", "attic", "barn")

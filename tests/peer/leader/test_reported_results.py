@@ -9,7 +9,7 @@ import pytest
 from meshwit.codec import Codec
 from meshwit.outcome import TaskFault
 from meshwit.peer.exec.messages import TaskFailure
-from meshwit.peer.leader.steps.reported_results import read_results
+from meshwit.peer.leader.value_effects import read_results
 from meshwit.peer.protocol.tasks import TaskResults, span
 
 CODEC = Codec([])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.steps.retries import FINAL_KINDS, LOSSES_MAX, Retries
 from meshwit.peer.leader.steps.step_settings import StepSettings

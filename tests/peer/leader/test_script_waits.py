@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from meshwit.peer.leader.script.script_waits import ScriptWaits
+from meshwit.peer.leader.job_leader import ScriptWaits
 
 
 def test_waits_end_in_order_and_once():

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from meshwit.bench.cores import ALL_CORES
-from meshwit.ids import PeerId
 from meshwit.lang import program as ir
+from meshwit.model.ids import PeerId
 from meshwit.outcome import TaskFault
 from meshwit.peer.blobs.store import BlobStore
 from meshwit.peer.leader.steps.retries import LOSSES_MAX

@@ -9,10 +9,10 @@ import pytest
 
 from meshwit import events
 from meshwit.codec import Codec
-from meshwit.ids import PeerId
 from meshwit.lang.runtime.item_calls import item_call
 from meshwit.lang.runtime.task_packing import activities_in, pack
 from meshwit.lang.runtime.task_unpacking import load_task
+from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState, TaskFault
 from meshwit.peer.leader import stream_leader
 from meshwit.peer.leader.effects import (

@@ -10,8 +10,8 @@ from leading import LedJob, grid, peer
 from reigns import DEN, Reign, checked, lab, succession
 
 from meshwit import events
-from meshwit.ids import PeerId
 from meshwit.lang.control import Failure
+from meshwit.model.ids import PeerId
 from meshwit.peer.leader.effects import RecordAnswer, RecordConclusion, RecordResults, RecordSleep, SendToWorker
 from meshwit.peer.leader.script.journal import Answer, Journal
 from meshwit.peer.protocol.tasks import CloseStep, HeldBatch, Span

@@ -14,8 +14,8 @@ from typing import Any
 import numpy as np
 
 from meshwit.codec import Codec
-from meshwit.ids import PeerId
 from meshwit.lang import program as ir
+from meshwit.model.ids import PeerId
 from meshwit.peer.blobs.store import BlobStore
 from meshwit.peer.leader.effects import PrepareStep
 from meshwit.peer.leader.running_job import RunningJob

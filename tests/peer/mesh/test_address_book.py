@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from meshwit.ids import PeerId, peer_id
+from meshwit.model.ids import PeerId, peer_id
 from meshwit.peer.mesh.address_book import (
     ADDRESSES_MAX,
     DEFAULT_PORT,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from meshwit.peer.mesh.clock_differences import ClockDifferences
+from meshwit.peer.mesh.clock_skew import ClockDifferences
 
 WALL = 1_800_000_000.0
 

@@ -16,7 +16,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from zeroconf import DNSIncoming
 
-from meshwit.ids import mesh_id
+from meshwit.model.ids import mesh_id
 from meshwit.peer.mesh.lan import discovery
 from meshwit.peer.mesh.lan.discovery import Discovery, announced_hosts, browse
 from meshwit.peer.mesh.lan.interfaces import Interface, InterfaceKind

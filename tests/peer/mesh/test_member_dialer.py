@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from meshwit.ids import peer_id
+from meshwit.model.ids import peer_id
 from meshwit.peer.mesh import member_dialer
 from meshwit.peer.mesh.member_dialer import MemberDialer
 from tests.peer.wire.wire_mesh import peers, run

@@ -10,6 +10,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from meshwit.model.records import signed_record
 from meshwit.peer.mesh.membership.membership_keeper import MembershipKeeper, hash_of_mesh
 from meshwit.peer.mesh.profile import MemberProfile, encode
 from meshwit.peer.trust.certificates import encode_chain, issue
@@ -17,7 +18,6 @@ from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.keys import verify
 from meshwit.peer.trust.membership import found_mesh, with_expulsion
 from meshwit.peer.trust.profile_store import Home
-from meshwit.records import signed_record
 from tests.peer.trust.small_mesh import admitted, device
 
 

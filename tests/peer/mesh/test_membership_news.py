@@ -7,8 +7,8 @@ from itertools import pairwise
 import msgspec
 import pytest
 
-from meshwit.peer.mesh.membership import membership_news
-from meshwit.peer.mesh.membership.membership_news import Approve, MembershipNews, Standing
+from meshwit.peer.mesh.membership import membership_sync
+from meshwit.peer.mesh.membership.membership_sync import Approve, MembershipNews, Standing
 from meshwit.peer.trust.certificates import CertificateKind, issue
 from meshwit.peer.wire.frames import Channel
 from tests.peer.mesh.small_peers import Wired, in_a_mesh, until
@@ -157,7 +157,7 @@ def test_what_cannot_be_read_is_a_complaint_and_nothing_else(tmp_path, raw):
 
 def test_a_secret_that_an_expelled_peer_may_know_is_replaced_by_somebody(tmp_path, monkeypatch):
     """Two members expel two others at the same time: each sent its new secret to one of the expelled."""
-    monkeypatch.setattr(membership_news, "RENEW_AFTER_S", (0.01, 0.05))
+    monkeypatch.setattr(membership_sync, "RENEW_AFTER_S", (0.01, 0.05))
 
     async def test(ada, bob):
         ada.keeper.expel(device("eve").id, chains(ada, bob))

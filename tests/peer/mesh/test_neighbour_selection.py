@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshwit.ids import id_text
+from meshwit.model.ids import id_text
 from meshwit.peer.mesh.neighbour_selection import LINKS_MAX, wanted_links
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from meshwit.ids import mesh_id
+from meshwit.model.ids import mesh_id
 from meshwit.peer.control.api import Finding, MeshView, PeerView
 from meshwit.peer.mesh.diagnosis import CLOCK_MIN_S, DialOutcome, Observations, SightedPeer, diagnose_network
 from meshwit.peer.mesh.lan.interfaces import VARIABLE, Interface, InterfaceKind

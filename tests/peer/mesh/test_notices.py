@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.mesh.notices import STANDS_S, Notices
 
 

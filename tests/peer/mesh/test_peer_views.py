@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshwit.ids import id_text, short
+from meshwit.model.ids import id_text, short
 from meshwit.peer.control.api import PeerView
 from meshwit.peer.control.device_names import begins_name
 from meshwit.peer.mesh.peer_views import KnownPeer, named, peer_views

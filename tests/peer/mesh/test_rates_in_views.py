@@ -8,7 +8,7 @@ import pytest
 from meshwit.bench.load import DeviceLoad
 from meshwit.bench.scores import Measured, encode_scores, scores_of
 from meshwit.bench.work_permission import may_work
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.mesh import profile
 from meshwit.peer.mesh.load_reports import should_announce
 from meshwit.peer.mesh.peer_views import peer_views

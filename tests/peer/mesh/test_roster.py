@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from meshwit.bench.scores import Measured, encode_scores, scores_of
-from meshwit.ids import id_text
+from meshwit.model.ids import id_text
 from meshwit.peer.mesh import profile
 from meshwit.peer.mesh.profile import LoadProfile, MemberProfile, PendingProfile, encode
 from meshwit.peer.mesh.roster import TOPICS, Roster

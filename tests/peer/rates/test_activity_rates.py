@@ -11,6 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 import meshwit
+from meshwit.model.records import RECORD_BYTES_MAX
 from meshwit.peer.rates.activity_rates import (
     CALLS_MAX,
     ENOUGH_S,
@@ -34,7 +35,6 @@ from meshwit.plugins import Controller, Int, String, activity, requires_memory
 from meshwit.plugins.registry import Registry
 from meshwit.plugins.special import Special
 from meshwit.plugins.variables import Variables
-from meshwit.records import RECORD_BYTES_MAX
 
 GIB = 2**30
 

@@ -6,7 +6,7 @@ import math
 
 import pytest
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.rates.peer_speeds import BENCHMARK_ERROR, NOTHING_ERROR, SCORE_ERROR, SEEN_ERROR, SEEN_MAX, PeerSpeeds
 from meshwit.peer.sched.rate_model import ObservedPace
 

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from meshwit.codec import Codec
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control.api import JobView, PeerError
 from meshwit.peer.protocol.job_script import JobScript

@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.remote_jobs.leader_lookup import LeaderLookup
 
 ME, OTHER = PeerId("me"), PeerId("other")

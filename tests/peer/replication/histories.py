@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from meshwit.ids import PeerId, peer_id
+from meshwit.model.ids import PeerId, peer_id
 from meshwit.outcome import JobState
 from meshwit.peer.protocol.replication import LogId, Versions
 from meshwit.peer.protocol.tasks import Span

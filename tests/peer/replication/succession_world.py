@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState
 from meshwit.peer.protocol.replication import LogId, StandbyRefusal, Term
 from meshwit.peer.replication import effects as do

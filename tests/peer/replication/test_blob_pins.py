@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from meshwit.peer.blobs.store import BlobStore
-from meshwit.peer.replication.blob_pins import BlobPins
+from meshwit.peer.replication.store.blob_pins import BlobPins
 
 
 def test_blobs_are_not_evicted_while_a_job_refers_to_them(tmp_path, monkeypatch):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.replication.failover_states import (
     LED_HERE,

@@ -14,8 +14,8 @@ import pytest
 
 from meshwit.lang.control import Failure
 from meshwit.outcome import JobState
-from meshwit.peer.replication.job_store import ASIDE_MAX, JobStore, StoreError
 from meshwit.peer.replication.records import AnswerRecord, Content, EndRecord, JobSpec, LogRecord
+from meshwit.peer.replication.store.job_store import ASIDE_MAX, JobStore, StoreError
 from tests.peer.replication.histories import began, log, peer
 
 MANY = 1 << 40

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from succession_world import World
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState
 from meshwit.peer.protocol.replication import LeaderNotice, Term
 from meshwit.peer.replication import effects as do

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState
 from meshwit.peer.protocol.replication import (
     LeaderHeartbeat,

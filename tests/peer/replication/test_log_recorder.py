@@ -6,13 +6,13 @@ import asyncio
 from functools import partial
 
 from meshwit.codec import Codec
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.replication import log_recorder
-from meshwit.peer.replication.job_store import JobStore
 from meshwit.peer.replication.log_recorder import LeaderLog, LogRecorder
 from meshwit.peer.replication.record_builder import RecordBuilder
 from meshwit.peer.replication.records import AnswerRecord, Content, JobSpec, StartRecord
-from meshwit.peer.replication.store_thread import StoreThread
+from meshwit.peer.replication.store.job_store import JobStore
+from meshwit.peer.replication.store.store_thread import StoreThread
 
 ME = PeerId("me")
 

@@ -8,18 +8,18 @@ from functools import partial
 from pathlib import Path
 
 from meshwit.codec import Codec
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.protocol.replication import AppendRecords, LogPositions
 from meshwit.peer.replication import effects as do
 from meshwit.peer.replication import record_builder
-from meshwit.peer.replication.job_store import JobStore
 from meshwit.peer.replication.log_recorder import LeaderLog, LogRecorder
 from meshwit.peer.replication.log_shipper import UNDER_WAY_BYTES_MAX, LogShipper
 from meshwit.peer.replication.record_batches import records_of
 from meshwit.peer.replication.record_builder import RecordBuilder
 from meshwit.peer.replication.records import AnswerRecord, Content, StartRecord
 from meshwit.peer.replication.settings import APPEND_BYTES_MAX
-from meshwit.peer.replication.store_thread import StoreThread
+from meshwit.peer.replication.store.job_store import JobStore
+from meshwit.peer.replication.store.store_thread import StoreThread
 from tests.peer.replication.test_log_recorder import ME, Listener, spec
 
 PEER = PeerId("peer")

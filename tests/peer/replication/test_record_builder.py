@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 
 from meshwit.codec import Codec
-from meshwit.ids import PeerId
 from meshwit.lang.control import Failure
+from meshwit.model.ids import PeerId
 from meshwit.peer.leader.effects import (
     RecordAnswer,
     RecordConclusion,
@@ -18,9 +18,8 @@ from meshwit.peer.leader.effects import (
 )
 from meshwit.peer.leader.script.journal import Answer
 from meshwit.peer.protocol.tasks import TaskResults, span
-from meshwit.peer.replication.durable_reports import DurableReports
 from meshwit.peer.replication.record_batches import append_messages, records_of, sizes_of
-from meshwit.peer.replication.record_builder import CHUNK_BYTES_MAX, RecordBuilder
+from meshwit.peer.replication.record_builder import CHUNK_BYTES_MAX, DurableReports, RecordBuilder
 from meshwit.peer.replication.records import (
     AnswerRecord,
     IntentRecord,

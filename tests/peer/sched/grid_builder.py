@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.sched.effects import Assign, Drop, Effect, StepDone, TakeBack
 from meshwit.peer.sched.grid import GridScheduler
 from meshwit.peer.sched.rate_model import RatePrior

@@ -7,7 +7,7 @@ import random
 import numpy as np
 import pytest
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.sched.data_locality import DataLocality, GroupedPending
 from meshwit.peer.sched.grid import STRATEGIES
 from simulations.scenarios.scheduling import play_case, uneven

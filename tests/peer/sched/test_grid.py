@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.sched.config import SchedulerConfig
 from meshwit.peer.sched.effects import Assign, Drop, Lost, StepDone, TakeBack
 from meshwit.peer.sched.grid import STRATEGIES, GridScheduler

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from small_mesh import NOW, admitted, device, founded, grown
 
-from meshwit.ids import mesh_id
+from meshwit.model.ids import mesh_id
 from meshwit.peer.trust.certificates import (
     CHAIN_BYTES_MAX,
     CLOCK_TOLERANCE_S,

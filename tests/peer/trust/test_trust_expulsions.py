@@ -8,7 +8,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from small_mesh import NOW, admitted, by_id, chance, device, founded, grown
 
-from meshwit.ids import id_bytes, id_text
+from meshwit.model.ids import id_bytes, id_text
+from meshwit.model.records import signed_record
 from meshwit.peer.trust.certificates import CertificateKind
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.expulsions import (
@@ -23,7 +24,6 @@ from meshwit.peer.trust.expulsions import (
 )
 from meshwit.peer.trust.keys import verify
 from meshwit.peer.trust.membership import admits, expel, secret_is_stale, with_expulsion, with_expulsions
-from meshwit.records import signed_record
 
 HOME = founded()
 # ada founded; she admitted bob and cid; bob admitted dan, dan admitted eve.

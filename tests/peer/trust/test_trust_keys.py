@@ -6,7 +6,7 @@ import stat
 import pytest
 from small_mesh import chance, device
 
-from meshwit.ids import peer_id
+from meshwit.model.ids import peer_id
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.keys import KEY_FILE, DeviceKey, verify
 from meshwit.peer.trust.private_files import read_private, write_private

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from small_mesh import NOW, by_id, chance, device, founded, grown
 
-from meshwit.ids import mesh_id
+from meshwit.model.ids import mesh_id
 from meshwit.peer.trust.certificates import encode_chain
 from meshwit.peer.trust.keys import verify
 from meshwit.peer.trust.membership import (

@@ -5,10 +5,11 @@ from __future__ import annotations
 import msgspec
 from small_mesh import NOW, chance, device
 
-from meshwit.ids import MeshId, PeerId, mesh_id, short
+from meshwit.model.ids import MeshId, PeerId, mesh_id, short
+from meshwit.model.records import RECORD_BYTES_MAX
 from meshwit.peer.trust.certificates import DEPTH_MAX, NAME_LENGTH_MAX
 from meshwit.peer.trust.keys import verify
-from meshwit.peer.trust.person_book import CLAIMS_MAX, PersonBook, PersonMemory
+from meshwit.peer.trust.ownership_book import CLAIMS_MAX, PersonBook, PersonMemory
 from meshwit.peer.trust.persons import (
     KNOWN_MAX,
     LEFT_MAX,
@@ -21,7 +22,6 @@ from meshwit.peer.trust.persons import (
     encode_claim,
     vouch,
 )
-from meshwit.records import RECORD_BYTES_MAX
 
 HOME = mesh_id(b"home")
 

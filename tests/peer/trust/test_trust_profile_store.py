@@ -9,7 +9,7 @@ import msgspec
 import pytest
 from small_mesh import NOW, chance, founded
 
-from meshwit.ids import peer_id
+from meshwit.model.ids import peer_id
 from meshwit.peer.system.home import JOBS_FILE, default_folder
 from meshwit.peer.trust.certificates import CertificateKind, issue
 from meshwit.peer.trust.errors import TrustError

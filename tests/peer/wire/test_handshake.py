@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from wire_mesh import ListedAuthority, key
 
 from meshwit.peer.trust.keys import verify
-from meshwit.peer.wire.handshake import ClientHandshake, HandshakeState, Proved, SendPayload, ServerHandshake
-from meshwit.peer.wire.handshake_failures import HandshakeFailed
+from meshwit.peer.wire.handshake.failures import HandshakeFailed
+from meshwit.peer.wire.handshake.states import ClientHandshake, HandshakeState, Proved, SendPayload, ServerHandshake
 from meshwit.peer.wire.peer_info import PeerInfo
 
 A, B, MALLORY = key("a"), key("b"), key("mallory")

@@ -15,7 +15,7 @@ from wire_mesh import ListedAuthority, TestPeer, key, peers, run, write_tls
 
 from meshwit.peer.trust.keys import verify
 from meshwit.peer.wire.frames import Channel, frame_header
-from meshwit.peer.wire.handshake import ClientHandshake, Proved, SendPayload
+from meshwit.peer.wire.handshake.states import ClientHandshake, Proved, SendPayload
 from meshwit.peer.wire.link_errors import LinkError
 from meshwit.peer.wire.links import Links, LinkSettings
 from meshwit.peer.wire.peer_info import PeerInfo

@@ -7,7 +7,7 @@ import contextlib
 import hashlib
 from pathlib import Path
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.trust.keys import DeviceKey, verify
 from meshwit.peer.wire.frames import Channel
 from meshwit.peer.wire.links import Link, LinkEnd, LinkError, Links, LinkSettings

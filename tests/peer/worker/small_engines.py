@@ -14,8 +14,8 @@ from typing import Any
 
 from meshwit import events
 from meshwit.codec import Buffer
-from meshwit.ids import PeerId, peer_id
 from meshwit.lang.check.checker import compile_script
+from meshwit.model.ids import PeerId, peer_id
 from meshwit.outcome import Outcome
 from meshwit.peer.engine import JobEngine, PeerSettings
 from meshwit.peer.jobs.job_mesh import NoMesh

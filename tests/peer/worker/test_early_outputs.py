@@ -3,7 +3,7 @@
 import pytest
 
 from meshwit.events import Lane
-from meshwit.joined_output import join_streams, split_streams
+from meshwit.model.joined_output import join_streams, split_streams
 from meshwit.peer.worker.early_outputs import EarlyOutputs
 
 

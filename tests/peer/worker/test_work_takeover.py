@@ -9,7 +9,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.peer.exec.messages import TaskFailure
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.tasks import (

@@ -15,8 +15,8 @@ import msgspec
 from msgspec.structs import replace
 
 from meshwit.codec import CodecError, EncodedValue
-from meshwit.ids import PeerId
 from meshwit.lang.control import Failure
+from meshwit.model.ids import PeerId
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader import value_effects
 from meshwit.peer.leader.effects import (
@@ -34,8 +34,8 @@ from meshwit.peer.leader.process.pool import PackedOutcome, pack_outcome
 from meshwit.peer.leader.process.runtime import ScriptRuntime
 from meshwit.peer.leader.progress.explanations import account_of, explain, outcome_of
 from meshwit.peer.leader.progress.timeline import Timeline
+from meshwit.peer.leader.script.hold_reasons import Question
 from meshwit.peer.leader.script.journal import Answer
-from meshwit.peer.leader.script.questions import Question
 from meshwit.peer.leader.steps.activity_estimates import ActivityEstimates
 from meshwit.peer.leader.steps.blob_origins import BlobOrigins
 from meshwit.peer.leader.worker_peer import WorkerPeer

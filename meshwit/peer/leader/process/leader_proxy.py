@@ -18,18 +18,18 @@ from typing import Any, Concatenate, Final, ParamSpec
 import msgspec
 
 from meshwit import events
-from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.argument_texts import all_argument_texts, argument_texts
 from meshwit.lang.control import Failure
-from meshwit.lang.runtime.wishes import Path
+from meshwit.lang.runtime.commands import Path
+from meshwit.model.ids import PeerId
 from meshwit.outcome import JobError, JobState, Outcome
 from meshwit.peer.leader.effects import Effect, EmitEvent, JobEnded, PrepareStep, SendToWorker, StepOver, WorkerReport
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.process.hosted_leader import REPORTED, LeaderReply, call_leader, create_leader
 from meshwit.peer.leader.process.pool import ScriptProcesses
 from meshwit.peer.leader.progress.timeline import Timeline
-from meshwit.peer.leader.script.questions import Question
+from meshwit.peer.leader.script.hold_reasons import Question
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.job_account import JobAccount
 from meshwit.peer.protocol.large_outcome import ScriptProcessError

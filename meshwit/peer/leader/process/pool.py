@@ -29,7 +29,7 @@ from meshwit.codec import Codec, CodecError, EncodedValue
 from meshwit.lang.value_sizes import is_large
 from meshwit.outcome import Outcome
 from meshwit.peer.exec import process_start
-from meshwit.peer.exec.exit_causes import exit_cause
+from meshwit.peer.exec.process_start import exit_cause
 from meshwit.peer.leader.process import main
 from meshwit.peer.leader.process.runtime import ScriptHost, ScriptRuntime
 from meshwit.peer.protocol.large_outcome import LargeOutcome, ScriptProcessError

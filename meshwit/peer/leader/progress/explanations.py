@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
-from meshwit.ids import PeerId
 from meshwit.lang.control import Failure
+from meshwit.model.ids import PeerId
 from meshwit.outcome import JobError, JobState, Outcome
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.stream_leader import StreamLeader

@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from meshwit import events
-from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.syntax.tree import Span
 from meshwit.lang.value_files import are_plain, file_of
+from meshwit.model.ids import PeerId
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.progress.step_progress import StepProgress
 from meshwit.peer.leader.steps.step_run import StepRun

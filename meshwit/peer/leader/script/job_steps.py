@@ -12,17 +12,17 @@ from typing import Any
 
 import msgspec
 
-from meshwit.ids import PeerId
 from meshwit.lang.control import Failure
-from meshwit.lang.runtime.wishes import CallCommand, Path, StepCommand
+from meshwit.lang.runtime.commands import CallCommand, Path, StepCommand
 from meshwit.lang.value_sizes import NO_SIZE, ValueSize
+from meshwit.model.ids import PeerId
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.progress.plan_preview import planned_shares
 from meshwit.peer.leader.progress.progress_reporter import ProgressReporter
+from meshwit.peer.leader.script.command_results import CommandResults
+from meshwit.peer.leader.script.hold_reasons import SKIPPED
 from meshwit.peer.leader.script.journal import Answer
 from meshwit.peer.leader.script.journal_effects import JournalEffects
-from meshwit.peer.leader.script.questions import SKIPPED
-from meshwit.peer.leader.script.wish_answers import CommandResults
 from meshwit.peer.leader.steps.dispatcher import Dispatcher
 from meshwit.peer.leader.steps.ineligibility_messages import no_eligible_worker, none_left
 from meshwit.peer.leader.steps.item_estimates import ItemEstimates

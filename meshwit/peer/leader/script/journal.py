@@ -1,7 +1,7 @@
 """A job's in-memory journal: command results, item results, waits and intents. Core.
 
 Command results are stored by path, Grid item results by path and item. A replay checks the journal first.
-`replication.replay` fills it from records on disk.
+`store.replay` fills it from records on disk.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 
 from meshwit.lang.control import Failure
-from meshwit.lang.runtime.wishes import Path, ScriptCommand, StepCommand
+from meshwit.lang.runtime.commands import Path, ScriptCommand, StepCommand
 
 
 class Answer(msgspec.Struct, frozen=True):

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from meshwit.ids import PeerId
-from meshwit.lang.runtime.wishes import Path
+from meshwit.lang.runtime.commands import Path
+from meshwit.model.ids import PeerId
 from meshwit.peer.leader.effects import Effect, RecordAnswer, RecordConclusion, RecordIntent, RecordResults, RecordSleep
 from meshwit.peer.leader.script.journal import Answer
 

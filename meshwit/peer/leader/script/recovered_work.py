@@ -12,9 +12,9 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from meshwit.ids import PeerId
 from meshwit.lang.diagnostics import Diagnostic
-from meshwit.lang.runtime.wishes import Path
+from meshwit.lang.runtime.commands import Path
+from meshwit.model.ids import PeerId
 from meshwit.peer.leader.script.journal import Answer
 
 RESULTS_MAX: Final = 1_000_000

@@ -13,9 +13,9 @@ from typing import Final, NamedTuple
 import msgspec
 
 from meshwit.lang.diagnostics import Diagnostic, Severity
+from meshwit.lang.runtime.commands import CallCommand, Path, ScriptCommand, SleepCommand, StepCommand
 from meshwit.lang.runtime.file_uses import FileAccess, FileUse, changed_inputs, file_uses, targets_of
 from meshwit.lang.runtime.retracing import Retracer, Trail
-from meshwit.lang.runtime.wishes import CallCommand, Path, ScriptCommand, SleepCommand, StepCommand
 from meshwit.lang.syntax.tree import Span
 from meshwit.peer.leader.script.journal import Answer, Journal
 from meshwit.peer.leader.script.recovered_work import KeptWork

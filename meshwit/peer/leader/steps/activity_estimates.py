@@ -9,9 +9,9 @@ from typing import Any, Final
 import msgspec
 
 from meshwit.codec import Codec, CodecError
-from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.value_sizes import LARGE_ITEMS, extent, is_large
+from meshwit.model.ids import PeerId
 from meshwit.peer.leader.steps.item_estimates import ItemEstimates
 from meshwit.peer.rates.item_durations import ITEMS_MAX, ItemDurations
 from meshwit.peer.sched.config import LINK_BYTES_PER_S

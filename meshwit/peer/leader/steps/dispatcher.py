@@ -9,22 +9,20 @@ for the previous leader.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Protocol, assert_never
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Any, Final, Protocol, assert_never
 
 import msgspec
 
 from meshwit.bench.cores import ALL_CORES
-from meshwit.ids import PeerId
 from meshwit.lang.offer import Activity
-from meshwit.lang.runtime.wishes import Path
+from meshwit.lang.runtime.commands import Path
+from meshwit.model.ids import PeerId
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.effects import Effect, PrepareStep, SendToWorker, StepOver
 from meshwit.peer.leader.script.journal_effects import JournalEffects
 from meshwit.peer.leader.script.recovered_work import RecoveredBatch, RecoveredWork
-from meshwit.peer.leader.steps.barred_peers import BarredPeers
 from meshwit.peer.leader.steps.eligibility import eligible_workers
-from meshwit.peer.leader.steps.pending_intents import PendingIntents
 from meshwit.peer.leader.steps.step_run import StepRun
 from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.leader.worker_peer import WorkerPeer
@@ -32,6 +30,11 @@ from meshwit.peer.protocol.software import ControllerVersion
 from meshwit.peer.protocol.tasks import CancelItems, CloseStep, ReturnItems, span
 from meshwit.peer.rates.peer_speeds import BENCHMARK_ERROR
 from meshwit.peer.sched import effects as sched
+from meshwit.peer.sched.effects import Assign
+
+BARRED_S: Final = 30.0
+"""Initial bar, doubled on each repeat for the same peer and step. Shorter fails more items; longer idles a device
+that was fixed."""
 
 
 class GiveUpItems(Protocol):
@@ -440,3 +443,76 @@ def _picked(items: list[Any], numbers: Sequence[int]) -> list[Any]:
     if isinstance(numbers, range) and numbers.step == 1:
         return items[numbers.start : numbers.stop]
     return [items[number] for number in numbers]
+
+
+class PendingIntents:
+    """Batches that are held back, by step and peer."""
+
+    def __init__(self) -> None:
+        self._waiting: dict[int, dict[PeerId, list[Assign]]] = {}
+
+    def hold(self, assign: Assign) -> None:
+        """Hold a batch back."""
+        self._waiting.setdefault(assign.step, {}).setdefault(assign.peer, []).append(assign)
+
+    def release(self, step: int, peer: PeerId, numbers: Sequence[int]) -> Assign | None:
+        """Remove and return the batch of exactly these items; None if it was withdrawn."""
+        waiting = self._waiting.get(step, {}).get(peer, [])
+        for assign in waiting:
+            if list(assign.numbers) == list(numbers):
+                waiting.remove(assign)
+                return assign
+        return None
+
+    def withdraw(self, step: int, peer: PeerId, numbers: Collection[int] | None = None) -> list[int]:
+        """Remove a peer's batches that hold any of these items, or all; return the items of those batches."""
+        waiting = self._waiting.get(step, {}).get(peer, [])
+        found = [each for each in waiting if numbers is None or any(number in numbers for number in each.numbers)]
+        for assign in found:
+            waiting.remove(assign)
+        return [number for assign in found for number in assign.numbers]
+
+    def peers(self, step: int) -> list[PeerId]:
+        """Peers with batches of a step that are held back."""
+        return [peer for peer, waiting in self._waiting.get(step, {}).items() if waiting]
+
+    def forget(self, step: int) -> None:
+        """Drop a step that has ended."""
+        self._waiting.pop(step, None)
+
+
+class BarredPeers:
+    """Bars of all steps of one job."""
+
+    def __init__(self) -> None:
+        self._until: dict[tuple[int, PeerId], float] = {}
+        self._count: dict[tuple[int, PeerId], int] = {}
+
+    def __contains__(self, key: tuple[int, PeerId]) -> bool:
+        return key in self._until
+
+    def bar(self, step: int, peer: PeerId, now: float) -> float:
+        """Bar a peer from a step; returns for how many seconds."""
+        key = (step, peer)
+        count = self._count[key] = self._count.get(key, 0) + 1
+        seconds = BARRED_S * 2.0 ** min(count - 1, 10)
+        self._until[key] = now + seconds
+        return seconds
+
+    def lift(self, step: int, peer: PeerId) -> None:
+        """Give a peer another chance."""
+        self._until.pop((step, peer), None)
+
+    def over(self, now: float) -> list[tuple[int, PeerId]]:
+        """Steps and peers whose bar has ended; they stay until `lift`."""
+        return [key for key, until in self._until.items() if until <= now]
+
+    def forget(self, step: int) -> None:
+        """Drop the bars of a step that has ended."""
+        for bars in (self._until, self._count):
+            for key in [key for key in bars if key[0] == step]:
+                del bars[key]
+
+    def next_end(self) -> float | None:
+        """When the next bar ends."""
+        return min(self._until.values(), default=None)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from meshwit.lang import program as ir
-from meshwit.lang.runtime.wishes import StepCommand
+from meshwit.lang.runtime.commands import StepCommand
 from meshwit.peer.sched.data_locality import DataLocality
 
 

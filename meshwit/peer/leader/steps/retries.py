@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from meshwit.ids import PeerId
+from meshwit.model.ids import PeerId
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.steps.step_settings import StepSettings
 

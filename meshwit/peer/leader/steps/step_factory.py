@@ -8,8 +8,8 @@ import msgspec
 
 from meshwit.lang import program as ir
 from meshwit.lang.offer import Activity
+from meshwit.lang.runtime.commands import CallCommand, StepCommand
 from meshwit.lang.runtime.task_packing import activities_in
-from meshwit.lang.runtime.wishes import CallCommand, StepCommand
 from meshwit.peer.leader.steps.item_estimates import ItemEstimates, expected_works
 from meshwit.peer.leader.steps.step_run import SCHEDULING, StepRun
 from meshwit.peer.leader.steps.step_settings import StepSettings, call_settings, grid_settings

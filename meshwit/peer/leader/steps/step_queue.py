@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Final, TypeAlias
 
-from meshwit.lang.runtime.wishes import CallCommand, Path, StepCommand
+from meshwit.lang.runtime.commands import CallCommand, Path, StepCommand
 from meshwit.peer.leader.steps.step_factory import activities_of
 
 OPEN_MIN: Final = 16

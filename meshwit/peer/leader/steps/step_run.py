@@ -1,7 +1,7 @@
 """Track a running step: record its outcomes and detect when it finishes. Core.
 
 A Grid step has many items; an activity call has one. The step's scheduler decides where items run; `steps.retries`
-and `steps.fault_attribution` decide whether to retry a failed item. An item's first outcome wins, whichever peer
+and `steps.failure_attribution` decide whether to retry a failed item. An item's first outcome wins, whichever peer
 sends it.
 """
 
@@ -15,17 +15,17 @@ import msgspec
 
 from meshwit.bench.cores import ALL_CORES
 from meshwit.blob import Blob
-from meshwit.ids import PeerId
 from meshwit.lang import program as ir
 from meshwit.lang.control import Failure
-from meshwit.lang.runtime.wishes import Path
+from meshwit.lang.runtime.commands import Path
 from meshwit.lang.syntax.tree import Span
 from meshwit.lang.value_sizes import NO_SIZE
 from meshwit.lang.value_text import short_text
 from meshwit.lazy import lazy_pattern
+from meshwit.model.ids import PeerId
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.progress.time_left import TimeLeft
-from meshwit.peer.leader.steps.fault_attribution import FailureAttribution
+from meshwit.peer.leader.steps.failure_attribution import FailureAttribution
 from meshwit.peer.leader.steps.retries import Retries
 from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.sched.config import SchedulerConfig
@@ -60,7 +60,7 @@ class StepRun:
         done_by: number of accepted outcomes per peer.
         left_out: excluded peers by name, with the reason.
         refused: excluded peers that refused the step, by id.
-        judge: the Python caller's device (see `steps.fault_attribution`); empty if none.
+        judge: the Python caller's device (see `steps.failure_attribution`); empty if none.
     """
 
     def __init__(

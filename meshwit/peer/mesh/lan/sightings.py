@@ -15,7 +15,7 @@ from typing import Final
 
 import msgspec
 
-from meshwit.ids import MeshId
+from meshwit.model.ids import MeshId
 from meshwit.peer.wire.addresses import Address, normalised
 
 SERVICE: Final = "_meshwit._tcp.local."

@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from typing import Final, assert_never
 
-from meshwit.ids import PeerId, peer_id
+from meshwit.model.ids import PeerId, peer_id
 from meshwit.peer.control.api import PeerError, PendingView
 from meshwit.peer.mesh.membership.join_conversation import JoinConversation
 from meshwit.peer.mesh.membership.membership_keeper import MembershipKeeper

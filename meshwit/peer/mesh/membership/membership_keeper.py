@@ -14,7 +14,8 @@ from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
-from meshwit.ids import MeshId, PeerId, peer_id
+from meshwit.model.ids import MeshId, PeerId, peer_id
+from meshwit.model.records import Record
 from meshwit.peer.mesh.profile import MemberProfile, decode
 from meshwit.peer.trust.certificates import Chain, decode_chain, encode_chain
 from meshwit.peer.trust.errors import TrustError
@@ -34,7 +35,6 @@ from meshwit.peer.trust.membership import (
     with_expulsions,
 )
 from meshwit.peer.trust.profile_store import Profile
-from meshwit.records import Record
 
 _HASH_LABEL: Final = b"meshwit mesh hash 1\0"
 

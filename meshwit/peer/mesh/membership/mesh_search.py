@@ -40,8 +40,8 @@ from meshwit.peer.trust.join_tokens import Token, read_token
 from meshwit.peer.trust.joiner import Joiner
 from meshwit.peer.trust.keys import DeviceKey
 from meshwit.peer.trust.membership import Membership, found_mesh
-from meshwit.peer.trust.person_book import PersonMemory
-from meshwit.peer.trust.person_files import save_ownership
+from meshwit.peer.trust.ownership_book import PersonMemory
+from meshwit.peer.trust.ownership_files import save_ownership
 from meshwit.peer.trust.persons import PersonClaim, PersonOffer, new_person
 from meshwit.peer.trust.profile_store import Home, Profile
 from meshwit.peer.trust.words import read_code

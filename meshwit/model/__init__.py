@@ -1,0 +1,1 @@
+"""Values that several parts share: ids, signed records, parameters and output."""

@@ -1,0 +1,1 @@
+"""Stores jobs and their records on this device."""

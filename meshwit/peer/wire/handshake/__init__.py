@@ -1,0 +1,1 @@
+"""The handshake by which peers prove their keys and membership."""

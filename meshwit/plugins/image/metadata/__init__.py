@@ -1,0 +1,1 @@
+"""Photo metadata: dates, camera, credits and keywords."""
