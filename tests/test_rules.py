@@ -95,6 +95,7 @@ SHELLS = {
     "meshwit/peer/leader/worker_reports.py",
     "meshwit/peer/worker/worker_service.py",
     "meshwit/peer/protocol/route.py",
+    "meshwit/peer/protocol/large_outcome.py",
 }
 CORE_MODULES = (
     "meshwit/peer/exec/pool_core.py",
