@@ -72,7 +72,7 @@ def test_what_is_idle_enough_to_measure():
         ("plugged-in", {"plugged_in": False}, "it runs on battery"),
         ("plugged-in", {"plugged_in": None}, "does not report whether the device is plugged in"),
         ("idle", {"idle_s": IDLE_AFTER_S}, ""),
-        ("idle", {"idle_s": 12.0}, "somebody uses it"),
+        ("idle", {"idle_s": 12.0}, "it is in use"),
         ("idle", {}, "does not report when the device was last used"),
     ],
 )

@@ -185,7 +185,7 @@ def test_an_activity_that_must_not_run_twice_does_so_only_on_demand(desk):
     one = "Lab.Fussy(x, notes, missing); Return(Lab.NoteOnce(100 + x, notes));"
     desk.run(f"Grid.ForEach(x in [11, 12], {SKIP}) => One(x, notes, missing); Lab.NoteOnce(7, notes);", one)
     desk.missing.touch()
-    with pytest.raises(PeerError, match=r"already: Lab\.NoteOnce"):
+    with pytest.raises(PeerError, match=r"already made: Lab\.NoteOnce"):
         desk.resume()
     desk.resume(again=True)
     assert desk.noted == {11: 1, 12: 1, 111: 1, 112: 1, 7: 2}

@@ -112,7 +112,7 @@ def test_an_interrupted_move_loses_its_old_name(desk: Desk) -> None:
 @pytest.mark.parametrize("activity", ["Files.Copy", "Files.Move"])
 @pytest.mark.parametrize("target", ["photos/b.jpg", "a.jpg", "."])
 def test_no_file_is_ever_replaced(desk: Desk, activity: str, target: str) -> None:
-    with pytest.raises(FileExistsError, match="already: it stays as it is"):
+    with pytest.raises(FileExistsError, match="already exists: it stays as it is"):
         desk(activity, "a.jpg", target)
     assert names(desk) == ["a.jpg", "photos/b.jpg"]
     assert (desk.root / "photos/b.jpg").read_text() == "photos/b.jpg"

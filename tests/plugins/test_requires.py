@@ -202,7 +202,7 @@ def test_what_runs_at_the_leader_can_require_nothing():
         (lambda: requires_cpu(0), ValueError, "min_logical_cores"),
         (lambda: requires_cpu(True), ValueError, "min_logical_cores"),
         (lambda: requires_gpu(features=("a b",)), ValueError, "cannot be a feature"),
-        (lambda: requires_os("Linux"), ValueError, '"Linux" is not a known system: there are linux, windows, macos'),
+        (lambda: requires_os("Linux"), ValueError, '"Linux" is not a known system: choose from linux, windows, macos'),
         (lambda: requires_os(), ValueError, "no system is named"),
         (lambda: requires(broken), TypeError, "in quotes"),
     ],

@@ -27,7 +27,7 @@ def test_what_has_not_changed_is_told_again_seldom():
 @pytest.mark.parametrize(
     "now",
     [
-        changed(free_slots=7), changed(jobs=1), changed(resting="somebody uses it"), changed(plugged_in=True),
+        changed(free_slots=7), changed(jobs=1), changed(resting="it is in use"), changed(plugged_in=True),
         changed(busy_cores=3.5), changed(memory_free=5 << 30), changed(battery=0.6), changed(battery=None),
         changed(temperature_c=70.0), changed(temperature_c=None),
     ],

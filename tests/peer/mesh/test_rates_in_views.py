@@ -86,7 +86,7 @@ LOAD = DeviceLoad(busy_cores=0.0, cores=4, memory_available=1 << 30)
 RESTING = [
     ("plugged-in", {"battery": 0.42, "plugged_in": False}, "it runs on battery (42%)"),
     ("plugged-in", {}, "this system does not report whether the device is plugged in"),
-    ("idle", {"idle_s": 3.0}, "somebody uses it"),
+    ("idle", {"idle_s": 3.0}, "it is in use"),
     ("idle", {}, "this system does not report when the device was last used"),
 ]
 WORKING = [
