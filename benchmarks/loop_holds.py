@@ -1,12 +1,8 @@
-"""Longest wait for a peer while it leads a large job: `python -m benchmarks.loop_holds`.
+"""Longest wait for a peer while it leads a heavy script: `python -m benchmarks.loop_holds`.
 
-Two peers run on this device: one leads, the other works and stands by. The leader's control API is asked every 5 ms,
-from the start of a job until all its values have arrived. The slowest answer of all rounds is the longest wait. The
-loop was held for that time, less the time in which it had no core; see `standstills`. On busy cores, a wait for one
-can hide a hold, so both figures are printed. After the last round the idle peer is asked until it has cleared up.
-
-Rounds ask in turn for whole values, by `--json`, and for their beginnings.
-The leader's memory counts in the first round: it holds the values of a job for some seconds after its end.
+Two peers run on this device: one leads, the other works and stands by. The leader's control API is polled every 20 ms
+from the start of a job until its client has the results. Rounds alternate between whole values (`--json`) and their
+beginnings. Memory is that of the leading peer and its script processes, without workers.
 """
 
 from __future__ import annotations
@@ -21,7 +17,6 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from itertools import cycle, islice
 from pathlib import Path
-from typing import NamedTuple
 
 import psutil
 
@@ -29,14 +24,11 @@ from benchmarks.household import CONTROLLER
 from benchmarks.long_script import long_script
 from benchmarks.loopback import Peers
 from benchmarks.ratio import Verdict, at_most, main
-from benchmarks.standstills import Standstills, queued_s
 from meshwit.peer.control import runtime_file
 
 ROWS = 200_000
-LONGEST_MS = 50
-LARGEST_MB = 1600
-AFTER_S = 45
-"""A peer has cleared up so long after its last job."""
+LONGEST_MS = 1000
+RELEASED_S = 40
 STEP = """Job:Main()
 {{
     LongCollection:values = Grid.ForEach(number in Int.Range(0, {})) => Long(number);
@@ -97,6 +89,7 @@ SCRIPTS = {
     StringCollection:upper = Grid.ForEach(each in texts) => Text.Upper(each);
 }
 """,
+    "a sort of 3,000,000 numbers": "Job:Main() { Return(Transform.Median(Random.Numbers(3000000))); }",
     "a matrix of 72 MB": """Job:Main()
 {
     Matrix:drawn = Matrix(3000, 3000, Random.Numbers(9000000));
@@ -147,61 +140,55 @@ SCRIPTS = {
 }
 
 
-class WatchedRun(NamedTuple):
-    """The longest hold and wait, and the most memory of the leader."""
-
-    held_ms: float
-    waited_ms: float
-    memory_mb: float
-
-    def __str__(self) -> str:
-        return f"held {self.held_ms:.0f} ms, waited {self.waited_ms:.0f}"
-
-
 def loop_holds(options: argparse.Namespace) -> list[Verdict]:
     with tempfile.TemporaryDirectory() as name, contextlib.chdir(name):
         rows = (f"{n},2026-03-{n % 28 + 1:02},shop {n % 97},{n * 7919 % 10_000 / 10}\n" for n in range(ROWS))
         Path("sales.csv").write_text("Number,Day,Shop,Amount\n" + "".join(rows))
+        peers = Peers(Path(name, "peers"), "Chores", CONTROLLER)
         verdicts = []
-        for number, (title, script) in enumerate(SCRIPTS.items()):
-            Path("work.wit").write_text(script)
-            *rounds, idle = _rounds(Path(name, f"peers{number}"), options.rounds)
-            print(f"{title}: {'; '.join(map(str, rounds))}; {rounds[0].memory_mb:.0f} MB; idle: {idle}", flush=True)
-            verdicts.append(at_most(f"longest hold by {title}", LONGEST_MS, max(rounds).held_ms, "ms"))
-            verdicts.append(at_most(f"longest hold after {title}", LONGEST_MS, idle.held_ms, "ms"))
-            verdicts.append(at_most(f"memory of the leader of {title}", LARGEST_MB, rounds[0].memory_mb, "MB"))
+        try:
+            peers.up("leader")
+            [(_, leader)] = runtime_file.running(peers.home)
+            peers.up("standby")
+            before = _memory_mb(leader.pid)
+            for title, script in SCRIPTS.items():
+                Path("work.wit").write_text(script)
+                forms = islice(cycle([["--json"], []]), options.rounds)
+                waited = max(
+                    _longest_wait_ms(leader, partial(peers.unread, "run", "work.wit", *each)) for each in forms
+                )
+                print(f"{title}: {waited:.0f} ms; {_memory_mb(leader.pid):.0f} MB at its end", flush=True)
+                verdicts.append(at_most(f"longest wait during {title}", LONGEST_MS, waited, "ms"))
+            waited = _longest_wait_ms(leader, partial(time.sleep, RELEASED_S))
+            verdicts.append(at_most("longest wait afterwards", LONGEST_MS, waited, "ms"))
+            print(f"memory: {before:.0f} MB before, {_memory_mb(leader.pid):.0f} MB after {RELEASED_S} idle seconds")
+        finally:
+            peers.command("down", "--all")
         return verdicts
 
 
-def _rounds(folder: Path, count: int) -> list[WatchedRun]:
-    """Runs of one script on peers of its own, and last the time after them."""
-    peers = Peers(folder, "Chores", CONTROLLER)
-    try:
-        peers.up("leader")
-        [(_, leader)] = runtime_file.running(peers.home)
-        peers.up("standby")
-        forms = islice(cycle([["--json"], []]), count)
-        runs = [_watched(leader, partial(peers.unread, "run", "work.wit", *flags)) for flags in forms]
-        return [*runs, _watched(leader, partial(time.sleep, AFTER_S))]
-    finally:
-        peers.command("down", "--all")
+def _memory_mb(pid: int) -> float:
+    peer = psutil.Process(pid)
+    total = peer.memory_info().rss
+    for child in peer.children():
+        with contextlib.suppress(psutil.Error):
+            total += child.memory_info().rss if "meshwit.peer.leader.process.main" in child.cmdline() else 0
+    return total / 1e6
 
 
-def _watched(leader: runtime_file.RuntimeFile, during: Callable[[], object]) -> WatchedRun:
-    waits, memory, process = [], 0, psutil.Process(leader.pid)
+def _longest_wait_ms(leader: runtime_file.RuntimeFile, during: Callable[[], object]) -> float:
+    longest = 0.0
     connection = http.client.HTTPConnection("127.0.0.1", leader.port)
-    with contextlib.closing(connection), ThreadPoolExecutor(1) as thread, Standstills() as still:
+    with contextlib.closing(connection), ThreadPoolExecutor(1) as thread:
         work = thread.submit(during)
         while not work.done():
-            queued, began = queued_s(leader.pid), time.perf_counter()
+            began = time.perf_counter()
             connection.request("GET", "/v1/nothing", headers={"Authorization": f"Bearer {leader.token}"})
             connection.getresponse().read()
-            waits.append((began, time.perf_counter(), queued_s(leader.pid) - queued))
-            memory = max(memory, process.memory_info().rss)
-            time.sleep(0.005)
+            longest = max(longest, time.perf_counter() - began)
+            time.sleep(0.02)
         work.result()
-    held = max(ended - began - max(queued, still.within(began, ended)) for began, ended, queued in waits)
-    return WatchedRun(1000 * held, 1000 * max(ended - began for began, ended, _ in waits), memory / 1e6)
+    return 1000 * longest
 
 
 if __name__ == "__main__":

@@ -50,6 +50,7 @@ FLOORS = {
 """What each part may import besides itself. A part that is not built yet has its floor already."""
 PEER_FLOORS = {
     "system": "",
+    "policy": "",
     "sched": "",
     "blobs": "",
     "exec": "blobs",
@@ -59,8 +60,8 @@ PEER_FLOORS = {
     "protocol": "exec wire",
     "control": "protocol system",
     "rates": "blobs exec protocol sched",
-    "leader": "blobs exec protocol rates sched",
-    "worker": "exec protocol",
+    "leader": "blobs exec policy protocol rates sched",
+    "worker": "exec policy protocol",
     "replication": "leader protocol system trust",
     "remote_jobs": "control leader protocol",
     "mesh": "control rates system trust wire",
@@ -78,7 +79,7 @@ SHARED_MAY = {"meshwit.lang.control", *SHARED}
 
 CORES = (
     "meshwit/lang", "meshwit/gossip", "meshwit/peer/sched", "meshwit/peer/leader", "meshwit/peer/worker",
-    "meshwit/peer/protocol",
+    "meshwit/peer/protocol", "meshwit/peer/policy",
 )  # fmt: skip
 """Packages of cores, but for their shells."""
 SHELLS = {

@@ -35,6 +35,8 @@ ONE_VERSION: Final = (
     "meshwit.bench.probe_", "meshwit.cli.hosting.up_background", "meshwit.plugins.",
 )  # fmt: skip
 """Modules whose messages go between processes of one version."""
+NOT_MESSAGES: Final = ("meshwit.codec._LONG_TUPLES", "meshwit.long_messages ")
+"""Decoders with which f2d1104 read ordinary values in chunks; they define no format of their own."""
 DEFAULT: Final = " ="
 ROUTE: Final = "/v1/"
 WHOLE: Final = "whole"
@@ -191,6 +193,8 @@ def losses(released: str, offered: str) -> list[str]:
     found = []
     now = read(offered)
     for name, family in read(released).items():
+        if name.startswith(NOT_MESSAGES):
+            continue
         if ROUTE in name and name not in now:
             found.append(f"{name} is gone")
             continue

@@ -25,6 +25,7 @@ from meshwit.peer.leader.process.leader_proxy import ScriptLeader
 from meshwit.peer.leader.progress.event_log import EventLog
 from meshwit.peer.leader.progress.recorded_events import recorded_events
 from meshwit.peer.leader.running_job import RunningJob
+from meshwit.peer.policy.permissions import Permission, permissions_of
 from meshwit.peer.protocol.event_encoding import decode_event
 from meshwit.peer.protocol.job_account import JobAccount
 from meshwit.peer.protocol.job_script import JobScript
@@ -183,7 +184,7 @@ class KnownJobs:
         running = self.running(job)
         if running is None:
             raise PeerError("this peer does not lead that job now", "try again in a moment")
-        if by not in (self._me, running.submitter):
+        if Permission.CONTROL_JOB not in permissions_of(is_self=by == self._me, submitter=by == running.submitter):
             who = f"{self._name}, which leads the job"
             if running.submitter not in (None, self._me):
                 who = f"{self._name_of(running.submitter)}, which submitted the job, or {who}"

@@ -33,6 +33,7 @@ from meshwit.peer.leader.steps.item_estimates import ItemEstimates
 from meshwit.peer.leader.steps.step_run import SCHEDULING, StepOutcomes, StepRun
 from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.leader.worker_peer import WorkerPeer
+from meshwit.peer.policy.permissions import Permission, permissions_of
 from meshwit.peer.protocol.software import ControllerVersion
 
 IN_FLIGHT_MAX: Final = 8192
@@ -205,7 +206,10 @@ class StreamLeader(Leader):
 
     def _trusts(self, worker: WorkerPeer) -> bool:
         """True if the caller may load the worker's results."""
-        return worker.home or worker.own or self._takes_all or not self._gets_pickles
+        return not self._gets_pickles or Permission.SEND_PICKLES in self._permissions(worker)
+
+    def _permissions(self, worker: WorkerPeer) -> frozenset[Permission]:
+        return permissions_of(is_self=worker.home, same_owner=worker.own, pickles_allowed=self._takes_all)
 
     def _given(self, step: int, peer: PeerId) -> StepRun | None:
         worker = self._dispatcher.workers.get(peer)
@@ -216,7 +220,7 @@ class StreamLeader(Leader):
         if not self._for_program or worker.capabilities is None:
             return worker
         capabilities = dict(worker.capabilities)
-        if worker.own or worker.home:
+        if Permission.RUN_ANY_CODE in self._permissions(worker):
             capabilities = with_any_function(worker.capabilities, self._requires)
         elif not self._trusts(worker):
             capabilities = {name: value for name, value in worker.capabilities.items() if name != PICKLE}

@@ -20,6 +20,7 @@ from meshwit.model.ids import PeerId
 from meshwit.peer.leader.effects import PrepareStep
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.leader.value_effects import encode_batch, encode_task
+from meshwit.peer.policy.permissions import Permission, permissions_of
 from meshwit.peer.protocol.sending import MessageSender
 from meshwit.peer.protocol.software import ControllerVersion, Software, wanted_for
 from meshwit.peer.protocol.tasks import (
@@ -135,10 +136,11 @@ class WorkerMessenger:
         settings, own = effect.settings, effect.peer == self._me
         blobs, calling = encoded.blobs, job.calling
         if calling is not None:
-            if not (own or same_person or PICKLE in str(settings.requires)):
+            granted = permissions_of(is_self=own, same_owner=same_person)
+            if Permission.RUN_ANY_CODE not in granted and PICKLE not in str(settings.requires):
                 calling = calling.by_name_only()
             blobs = blobs if own else [*blobs, *calling.modules, *calling.stored.values()]
-            calling = calling if own else calling.elsewhere(same_person=same_person)
+            calling = calling if own else calling.elsewhere(same_person=Permission.SHARE_ENVIRONMENT in granted)
         opened = OpenStep(
             effect.step, job.id, encoded.header, settings.priority, settings.one_at_a_time, sorted(settings.exclusive),
             settings.once, settings.timeout_s, settings.memory_max_bytes, blobs, [],

@@ -13,11 +13,12 @@ import msgspec
 
 from meshwit.codec import Buffer, Codec
 from meshwit.model.job_environment import CallerEnvironment
+from meshwit.peer.policy.permissions import Permission, permissions_of
 from meshwit.peer.protocol.software import unlike
 from meshwit.peer.protocol.tasks import OpenStep
 from meshwit.plugins.registry import Registry
 
-SURROUNDED_MAX: Final = 1000
+ENVIRONMENTS_MAX: Final = 1000
 """Number of jobs whose environment is kept; those that opened a step most recently stay."""
 
 
@@ -76,7 +77,7 @@ class TaskPrograms:
         self._caller_environment[job] = CallerEnvironment(
             earlier.variables | surroundings.variables, surroundings.umask
         )
-        if len(self._caller_environment) > SURROUNDED_MAX:
+        if len(self._caller_environment) > ENVIRONMENTS_MAX:
             del self._caller_environment[next(iter(self._caller_environment))]
 
     def make(self, opened: OpenStep, buffers: Sequence[Buffer], *, own: bool, same_person: bool = False) -> TaskProgram:
@@ -94,7 +95,8 @@ class TaskPrograms:
         sent = self._codec.decode_around(opened.header, self._all_buffers(opened, buffers), "captured")
         if "captured" not in sent:
             raise StepRefusedError("what was sent is not a step")
-        controllers, activity = self._controllers(sent.get("task"), own=own)
+        granted = permissions_of(is_self=own, same_owner=same_person)
+        controllers, activity = self._controllers(sent.get("task"), granted)
         if reason := self._package_change(controllers):
             raise StepRefusedError(reason)
         fields = {
@@ -102,35 +104,36 @@ class TaskPrograms:
             "task": sent["task"],
             "captured": sent["captured"],
             "cores": max(0, opened.cores),
-            **self._rights(opened, own=own, same_person=same_person),
+            **self._rights(opened, granted),
         }
         calling = opened.calling
         if calling is not None:
             calling = calling if fields["pickles"] else calling.by_name_only()
-            fields["calling"] = msgspec.structs.asdict(calling if own else calling.elsewhere(same_person=same_person))
+            fields["calling"] = msgspec.structs.asdict(
+                calling if own else calling.elsewhere(same_person=Permission.SHARE_ENVIRONMENT in granted)
+            )
             return TaskProgram(fields, activity, calling.tenant, calling.tasks_max)
         if own and opened.job in self._caller_environment:
             surroundings = self._caller_environment[opened.job] = self._caller_environment.pop(opened.job)
             fields["surroundings"] = msgspec.structs.asdict(surroundings)
         return TaskProgram(fields, activity)
 
-    def _rights(self, opened: OpenStep, *, own: bool, same_person: bool) -> dict[str, Any]:
-        """Task permissions, based on who owns the leader; see the table in docs/mesh.md#persons.
-
-        A sandbox for other users' code would be one more permission, without `pickles`.
-        """
-        any_function = opened.any_function and (own or same_person)
+    def _rights(self, opened: OpenStep, granted: frozenset[Permission]) -> dict[str, Any]:
+        """The arguments of the tasks' `Context`. Only a Python caller uses its owner's right to call any function."""
+        any_function = opened.any_function and Permission.RUN_ANY_CODE in granted
+        has_files = Permission.USE_LOCAL_FILES in granted
+        of_members = permissions_of(pickles_allowed=self._pickles)
         return {
-            "roots": opened.roots if own else [],
+            "roots": opened.roots if has_files else [],
             "functions": None if any_function else self._functions,
-            "pickles": any_function or self._pickles,
-            "own": own or same_person,
+            "pickles": any_function or Permission.SEND_PICKLES in of_members,
+            "own": Permission.RUN_ANY_CODE in granted,
             "for_program": opened.any_function,
-            "start": opened.start if own else None,
+            "start": opened.start if has_files else None,
             "led_on": opened.epoch > 1 and not opened.failed_before,
         }
 
-    def _controllers(self, task: object, *, own: bool) -> tuple[list[str], str]:
+    def _controllers(self, task: object, granted: frozenset[Permission]) -> tuple[list[str], str]:
         """Controllers of the activities and types that a packed task names, and the outermost activity."""
         offer, owners = self._registry.offer, self._registry.owners
         controllers = {owners["type Int"]: None}
@@ -149,7 +152,7 @@ class TaskPrograms:
             if activity.missing:
                 raise StepRefusedError(f"{name} needs something that is not installed: {activity.missing}")
             signature = activity.forms[form]
-            if (signature.control and not jobs) or (activity.local and not own):
+            if (signature.control and not jobs) or (activity.local and Permission.USE_LOCAL_FILES not in granted):
                 raise StepRefusedError(f"{name} runs only on the device that leads the job")
             controllers[owners[activity.name]] = None
             types |= {*(parameter.type for parameter in signature.parameters), signature.returns or "Object"}

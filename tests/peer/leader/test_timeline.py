@@ -109,9 +109,9 @@ def test_another_leader_goes_on_with_what_was_noted(monkeypatch):
     assert first.news() == b""
 
     second = Timeline()
-    assert second.is_empty
+    assert not second.record().lanes
     second.resume([news[0], b"damaged", *news[1:]])
-    assert second.news() == b"" and not second.is_empty
+    assert second.news() == b"" and second.record().lanes
     second.ran(("otter", 0), "Paint", [30], [5.0], [30], {}, 32.0)
     second.ran(("den", 2), "Paint", [31], [5.0], [31], {}, 33.0)
     kept = first.view(40.0, ALL)

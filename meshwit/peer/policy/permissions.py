@@ -1,0 +1,59 @@
+"""The table of what one device may do on another. Core.
+
+Workers look up the leader of a step; leaders look up the workers that they send to, and whoever controls a job.
+"""
+
+from __future__ import annotations
+
+import enum
+from functools import cache
+from typing import Final
+
+
+class Relation(enum.Flag):
+    """How another device relates to this one. Several can hold at once."""
+
+    SAME_OWNER = enum.auto()
+    SELF = enum.auto()
+    SUBMITTER = enum.auto()
+    """It submitted the job in question."""
+    PICKLES_ALLOWED = enum.auto()
+    """This device was started with `--allow-pickle`."""
+
+
+class Permission(enum.Enum):
+    """What a device may do here. Every member may run activities, and the functions that the owner has listed."""
+
+    USE_LOCAL_FILES = enum.auto()
+    """Run `local` activities in the folders that its job names."""
+    RUN_ANY_CODE = enum.auto()
+    """Call any function, and run scripts that are embedded in scenes."""
+    SEND_PICKLES = enum.auto()
+    """Have this device load its pickles, as calls or as results. A pickle can run any code."""
+    SHARE_ENVIRONMENT = enum.auto()
+    """Exchange the caller's environment variables, which may hold secrets."""
+    CONTROL_JOB = enum.auto()
+    """Pause, resume or cancel a job that this device leads."""
+
+
+GRANTED_TO: Final = {
+    Permission.USE_LOCAL_FILES: Relation.SELF,
+    Permission.RUN_ANY_CODE: Relation.SELF | Relation.SAME_OWNER,
+    Permission.SEND_PICKLES: Relation.SELF | Relation.SAME_OWNER | Relation.PICKLES_ALLOWED,
+    Permission.SHARE_ENVIRONMENT: Relation.SELF | Relation.SAME_OWNER,
+    Permission.CONTROL_JOB: Relation.SELF | Relation.SUBMITTER,
+}
+
+
+@cache
+def permissions_of(
+    *, is_self: bool = False, same_owner: bool = False, submitter: bool = False, pickles_allowed: bool = False
+) -> frozenset[Permission]:
+    """The permissions of a member with these relations."""
+    relations = {
+        Relation.SELF: is_self,
+        Relation.SAME_OWNER: same_owner,
+        Relation.SUBMITTER: submitter,
+        Relation.PICKLES_ALLOWED: pickles_allowed,
+    }
+    return frozenset(each for each, granted in GRANTED_TO.items() if any(relations[one] for one in granted))
