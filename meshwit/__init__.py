@@ -8,13 +8,15 @@ The public names load on first use: a worker process and `meshwit --help` need f
 from __future__ import annotations
 
 import importlib
+import sys
 from typing import TYPE_CHECKING, Any
 
+from meshwit.moved_modules import ReleasedNameFinder
 from meshwit.version import __version__ as __version__
 
 if TYPE_CHECKING:
     from meshwit import aio, control
-    from meshwit.client.executor import Executor, map
+    from meshwit.client.executor.executor import Executor, map
     from meshwit.client.mesh import MeshJob, attach, jobs, peers, submit
     from meshwit.client.session import Session, compile, run, run_async
     from meshwit.client.task_errors import TaskError
@@ -25,10 +27,12 @@ if TYPE_CHECKING:
     from meshwit.peer.control.api import PeerError
     from meshwit.peer.control.views import JobView, PeerView
 
+sys.meta_path.append(ReleasedNameFinder())
+
 _HOMES = {
-    "Executor": "meshwit.client.executor",
+    "Executor": "meshwit.client.executor.executor",
     "TaskError": "meshwit.client.task_errors",
-    "map": "meshwit.client.executor",
+    "map": "meshwit.client.executor.executor",
     "Diagnostic": "meshwit.lang.diagnostics",
     "JobView": "meshwit.peer.control.views",
     "PeerView": "meshwit.peer.control.views",

@@ -13,7 +13,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Literal
 
-from meshwit.client import session, submitted_jobs
+from meshwit.client import session
+from meshwit.client.jobs import submitted_jobs
 from meshwit.client.mesh import MeshJob, attach, resolve_job, running_peer
 from meshwit.lang.offer import Activity
 from meshwit.lang.program import Program

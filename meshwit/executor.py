@@ -1,6 +1,6 @@
-"""Public import path of `meshwit.client.executor`."""
+"""Public import path of `meshwit.client.executor.executor`."""
 
-from meshwit.client.executor import (
+from meshwit.client.executor.executor import (
     AHEAD_MAX,
     CHUNK,
     CHUNK_MAX,

@@ -1,7 +1,6 @@
 """Public import path of `meshwit.client.streams`."""
 
-from meshwit.client.stream_window import EARLY_S, LATE_S, WINDOW_MAX, WINDOW_PER_SLOT
-from meshwit.client.streams import WAIT_SLICE_S, Entry, Stream
+from meshwit.client.streams import EARLY_S, LATE_S, WAIT_SLICE_S, WINDOW_MAX, WINDOW_PER_SLOT, Entry, Stream
 from meshwit.client.task_errors import StreamEndedError, TaskError
 
 __all__ = [

@@ -8,17 +8,16 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 from types import TracebackType
 
+from meshwit.client.connection.control_client import ControlClient
 from meshwit.codec import Codec
 from meshwit.events import JobEvent
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.blobs.store import BlobStore
 from meshwit.peer.control.api import JobView, PeerError, Submission
-from meshwit.peer.control.client import ControlClient
 from meshwit.peer.control.job_outline import JobOutline
-from meshwit.peer.control.job_results import ResultView
+from meshwit.peer.control.job_views import ResultView, TypedJob
 from meshwit.peer.control.runtime_file import read
 from meshwit.peer.control.server import ControlLimits, ControlServer
-from meshwit.peer.control.typed_jobs import TypedJob
 from meshwit.peer.protocol.job_script import JobScript
 from tests.fake_peer import FakePeer
 

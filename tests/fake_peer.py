@@ -10,6 +10,7 @@ from types import TracebackType
 
 import msgspec
 
+from meshwit.client.connection.control_client import ControlClient
 from meshwit.peer.control.api import (
     Finding,
     InviteKind,
@@ -22,7 +23,6 @@ from meshwit.peer.control.api import (
     PendingView,
     RateView,
 )
-from meshwit.peer.control.client import ControlClient
 from meshwit.peer.control.options import JoinPrompt, RunnablePeer, UpError, UpOptions
 from meshwit.peer.control.runtime_file import read
 from meshwit.peer.control.server import ControlLimits, ControlServer

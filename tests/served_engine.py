@@ -9,7 +9,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any
 
-from meshwit.peer.control.client import ControlClient
+from meshwit.client.connection.control_client import ControlClient
 from meshwit.peer.control.runtime_file import read
 from meshwit.peer.control.server import ControlLimits, ControlServer
 from meshwit.peer.engine import JobEngine, PeerSettings

@@ -15,12 +15,14 @@ import pytest
 ROOT = Path(__file__).parent.parent
 PACKAGE = ROOT / "meshwit"
 LINES_MAX = 800
+MODULES_PER_FOLDER_MAX = 26
 VAGUE_NAMES = {"utils", "util", "helpers", "helper", "common", "manager", "base", "misc"}
 
 SHARED = {
     "meshwit.codec",
     "meshwit.blob",
     "meshwit.lazy",
+    "meshwit.moved_modules",
     "meshwit.events",
     "meshwit.outcome",
     "meshwit.model.ids",
@@ -42,7 +44,9 @@ FLOORS = {
     "meshwit.bench": SHARED,
     "meshwit.gossip": SHARED,
     "meshwit.dht": SHARED,
-    "meshwit.plugins": SHARED | {"meshwit.lang", "meshwit.bench"},
+    "meshwit.plugins": SHARED | {"meshwit.lang", "meshwit.bench", "meshwit.pycall.pickling"},
+    "meshwit.pycall.pickling": SHARED,
+    "meshwit.pycall": SHARED | {"meshwit.plugins", "meshwit.peer.blobs", "meshwit.peer.exec", "meshwit.peer.protocol"},
     "meshwit.peer": SHARED | {"meshwit.lang", "meshwit.bench", "meshwit.gossip", "meshwit.dht", "meshwit.plugins"},
     "meshwit.editor": SHARED | {"meshwit.lang", "meshwit.plugins"},
     "meshwit.cli": {"meshwit"},
@@ -73,6 +77,7 @@ FLOORS |= {
     for name, below in PEER_FLOORS.items()
 }
 FLOORS["meshwit.peer.sched"] = SHARED
+FLOORS["meshwit.peer.exec"] |= {"meshwit.pycall.pickling", "meshwit.pycall.worker"}
 FLOORS["meshwit.peer"] = FLOORS["meshwit.peer"] | {"meshwit.model.parameters", "meshwit.model.parameter_parsing"}
 SHARED_MAY = {"meshwit.lang.control", *SHARED}
 """What the shared names may import: `Failure` crosses between peers."""
@@ -177,10 +182,10 @@ def statements_at_import(tree: ast.Module) -> Iterator[ast.stmt]:
                 pending += node.body
 
 
-def imported(name: str) -> set[str]:
-    """The modules of ours that a module imports when it is imported."""
+def imported(name: str, *, with_types: bool = False) -> set[str]:
+    """The modules of ours that a module imports when it is imported, and optionally those for type checkers."""
     found: set[str] = set()
-    for node in statements_at_import(TREES[name]):
+    for node in ast.walk(TREES[name]) if with_types else statements_at_import(TREES[name]):
         if isinstance(node, ast.Import):
             found |= {each.name for each in node.names}
         elif isinstance(node, ast.ImportFrom) and node.module:
@@ -224,8 +229,13 @@ def test_what_the_shared_names_stand_on_stands_on_nothing():
     assert imported("meshwit.lang.control") == set()
 
 
+def test_only_the_command_line_imports_the_command_line():
+    others = [name for name in MODULES if not inside(name, "meshwit.cli") and name != "meshwit.__main__"]
+    assert [name for name in others for each in imported(name, with_types=True) if inside(each, "meshwit.cli")] == []
+
+
 def test_no_import_cycle():
-    """Depth first: a module met again while it is being imported closes a cycle."""
+    """Depth first: a module met again while it is being imported closes a cycle. Imports for types count too."""
     done: set[str] = set()
     cycles: list[str] = []
 
@@ -235,7 +245,7 @@ def test_no_import_cycle():
             return
         if name in done:
             return
-        for other in sorted(imported(name)):
+        for other in sorted(imported(name, with_types=name != "meshwit")):  # the root re-exports its parts
             visit(other, [*trail, name])
         done.add(name)
 
@@ -326,6 +336,12 @@ def test_a_core_has_no_clock_no_chance_and_no_io(name):
 def test_no_module_is_too_long():
     lines = {name: path.read_text(encoding="utf-8").count("\n") for name, path in MODULES.items()}
     assert {name: count for name, count in lines.items() if count > LINES_MAX} == {}
+
+
+def test_no_folder_has_too_many_modules():
+    counts = Counter(path.parent.relative_to(PACKAGE).as_posix() for path in MODULES.values())
+    del counts["cli/commands"]
+    assert {folder: count for folder, count in counts.items() if count > MODULES_PER_FOLDER_MAX} == {}
 
 
 def test_every_module_says_what_it_is():

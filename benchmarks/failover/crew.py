@@ -19,12 +19,12 @@ import psutil
 from benchmarks.failover.notes import runs_of
 from benchmarks.loopback import Peers
 from meshwit import events
+from meshwit.client.connection.control_client import ControlClient
+from meshwit.client.connection.job_client import RemoteJob, asked_of, attach_job, start_job
 from meshwit.codec import Codec
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.api import PeerError
-from meshwit.peer.control.client import ControlClient
-from meshwit.peer.control.job_client import RemoteJob, asked_of, attach_job, start_job
 from meshwit.peer.control.job_messages import Attach, Submit
 
 NAME = "OUTLIVE_PEER"

@@ -15,7 +15,7 @@ from concurrent.futures import Future
 from typing import Any
 
 from meshwit.cli.hosting.up_join import PlainPrompt
-from meshwit.client.local_streams import LocalStream
+from meshwit.client.executor.local_streams import LocalStream
 from meshwit.lang.runtime.item_calls import item_call
 from meshwit.peer.control.options import UpOptions
 from meshwit.peer.engine import JobEngine

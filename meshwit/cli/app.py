@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 from click.shell_completion import CompletionItem
 
-from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.output.terminal import colorize
+from meshwit.client.errors import CommandError, ExitCode
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
 

@@ -9,10 +9,10 @@ from pathlib import Path
 
 from meshwit.bench.score_cache import cached_scores
 from meshwit.bench.scores import Scores
-from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.output.terminal import harmless
+from meshwit.client.connection.control_client import ControlClient, NoAnswerError, OtherVersionError, find_all
+from meshwit.client.errors import CommandError, ExitCode
 from meshwit.peer.control.api import PeerError, RateView
-from meshwit.peer.control.client import ControlClient, NoAnswerError, OtherVersionError, find_all
 
 
 def running_peer(home: Path | None = None) -> ControlClient | None:

@@ -11,9 +11,9 @@ from typing import Any, Final
 
 import msgspec
 
-from meshwit.cli.exit_codes import CommandError, ExitCode
+from meshwit.client.connection.control_client import ControlClient
+from meshwit.client.errors import CommandError, ExitCode
 from meshwit.peer.control.api import Finding
-from meshwit.peer.control.client import ControlClient
 from meshwit.peer.control.runtime_file import home_folder, profile_folders
 from meshwit.version import __version__
 

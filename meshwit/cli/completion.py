@@ -17,7 +17,7 @@ import click
 import psutil
 from click.shell_completion import CompletionItem, ShellComplete, get_completion_class, split_arg_string
 
-from meshwit.cli.exit_codes import CommandError
+from meshwit.client.errors import CommandError
 
 VARIABLE: Final = "_MESHWIT_COMPLETE"
 SHELLS: Final = ("bash", "zsh", "fish", "pwsh", "powershell")

@@ -10,9 +10,6 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from meshwit.cli.compiling import installed_registry
-from meshwit.cli.exit_codes import CommandError, ExitCode
-from meshwit.cli.hosting.in_process_peer import in_process_peer
 from meshwit.cli.interrupts import Interrupts, watch
 from meshwit.cli.job_names import find_job, reattach_hints
 from meshwit.cli.output.incidents import Incidents
@@ -23,14 +20,17 @@ from meshwit.cli.output.watching import RecentEventFilter, watcher
 from meshwit.cli.result_options import ResultOptions, result_flags
 from meshwit.cli.run_by_peer import attach_by_peer, peer_errors_reported
 from meshwit.cli.run_job import FinishedJob, check_names
-from meshwit.client.job_folders import folder_here
+from meshwit.client.connection.control_client import ControlClient
+from meshwit.client.device.in_process_peer import in_process_peer
+from meshwit.client.errors import CommandError, ExitCode
+from meshwit.client.jobs.compiling import installed_registry
+from meshwit.client.jobs.job_names import check_kept, folder_here
 from meshwit.lang.check.checker import compile_script
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.program import Block, CheckedJob, Program
 from meshwit.outcome import Outcome
 from meshwit.peer.control.api import JobView
-from meshwit.peer.control.client import ControlClient
-from meshwit.peer.control.job_names import UNFINISHED, check_kept
+from meshwit.peer.control.views import UNFINISHED
 from meshwit.peer.protocol.job_script import JobScript
 
 LED_WITHIN_S = 30.0

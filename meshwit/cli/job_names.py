@@ -9,12 +9,12 @@ from typing import Annotated
 import msgspec
 
 from meshwit.cli.command_line import Argument
-from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.output.terminal import one_line
-from meshwit.cli.peer_names import shown
+from meshwit.client.device.peer_names import shown
+from meshwit.client.errors import CommandError
+from meshwit.client.jobs.job_names import JobLister, is_later, jobs_for, matching_jobs, out_of_reach, staleness_warning
 from meshwit.lang.hints.suggestions import did_you_mean
 from meshwit.peer.control.api import JobView
-from meshwit.peer.control.job_names import JobLister, is_later, jobs_for, matching_jobs, out_of_reach, staleness_warning
 
 JobName = Annotated[str, Argument(metavar="JOB", help="Id of the job, the start of its id, or its name.")]
 

@@ -7,9 +7,9 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from meshwit.cli.hosting.in_process_peer import ensure_peer, in_process_peer, to_stderr
 from meshwit.cli.local_peer import reach
-from meshwit.peer.control.client import ControlClient, find_all
+from meshwit.client.connection.control_client import ControlClient, find_all
+from meshwit.client.device.in_process_peer import ensure_peer, in_process_peer, to_stderr
 from meshwit.peer.control.views import JobView
 
 

@@ -14,13 +14,13 @@ from typing import Annotated, Final
 import click
 
 from meshwit.cli.command_line import Option
-from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.output.terminal import harmless
-from meshwit.cli.peer_names import pick, shown
+from meshwit.client.connection.control_client import ControlClient, NoAnswerError, RunningPeer, find_all
+from meshwit.client.connection.waiting_peers import waiting
+from meshwit.client.device.peer_names import pick, shown
+from meshwit.client.errors import CommandError, ExitCode
 from meshwit.peer.control.api import PeerError
-from meshwit.peer.control.client import ControlClient, NoAnswerError, RunningPeer, find_all
 from meshwit.peer.control.runtime_file import home_folder
-from meshwit.peer.control.waiting_peers import waiting
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.file_lock import LOCK_FILE, FileLock
 

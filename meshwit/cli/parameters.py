@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec import msgpack
 
-from meshwit.cli.exit_codes import CommandError
-from meshwit.cli.sources import decode_source
+from meshwit.client.errors import CommandError
+from meshwit.client.jobs.sources import decode_source
 from meshwit.lang.program import JobParameter
 from meshwit.lang.types import CollectionType, ScriptType
 from meshwit.lazy import lazy_module

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, NamedTuple, Protocol
 
 from meshwit.cli.command_line import Option
-from meshwit.cli.exit_codes import CommandError
+from meshwit.client.errors import CommandError
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
 

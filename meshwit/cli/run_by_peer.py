@@ -18,51 +18,45 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import msgspec
 
-from meshwit.cli.exit_codes import CommandError, ExitCode
-from meshwit.cli.hosting.in_process_peer import ensure_peer, to_stderr
 from meshwit.cli.output.terminal import harmless
 from meshwit.cli.output.watching import Watcher
 from meshwit.cli.result_options import ResultOptions
 from meshwit.cli.run_options import RunOptions
-from meshwit.cli.sources import ScriptSource
+from meshwit.client.connection.activity_notice import first_running
+from meshwit.client.device.in_process_peer import ensure_peer, to_stderr
+from meshwit.client.errors import CommandError, ExitCode
+from meshwit.client.jobs.sources import ScriptSource
 from meshwit.codec import Codec, WireType
 from meshwit.lang.diagnostics import Diagnostic, ScriptError
 from meshwit.lang.program import CheckedJob, Program
 from meshwit.lazy import lazy_module
-from meshwit.peer.control.activity_notice import first_running
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.trust.profile_marks import is_marked
 from meshwit.system import SYSTEM
 
 if TYPE_CHECKING:
-    from meshwit.cli import compiling
     from meshwit.cli.hosting import up_table
+    from meshwit.client.connection import control_client, job_client
+    from meshwit.client.connection.control_client import ControlClient
+    from meshwit.client.jobs import compiling, job_submission, peer_controllers, watched_job
+    from meshwit.client.jobs.watched_job import WatchedJob
     from meshwit.lang.check import job_analysis
     from meshwit.model import parameters
     from meshwit.peer.blobs import store
     from meshwit.peer.blobs.store import BlobStore
-    from meshwit.peer.control import client as control_client
-    from meshwit.peer.control import (
-        job_client,
-        job_messages,
-        job_outline,
-        job_submission,
-        peer_controllers,
-        watched_job,
-    )
-    from meshwit.peer.control.client import ControlClient
+    from meshwit.peer.control import job_messages, job_outline
     from meshwit.peer.control.job_messages import Submit
-    from meshwit.peer.control.watched_job import WatchedJob
 else:
-    parameters, compiling = lazy_module("meshwit.model.parameters"), lazy_module("meshwit.cli.compiling")
+    parameters, compiling = lazy_module("meshwit.model.parameters"), lazy_module("meshwit.client.jobs.compiling")
     up_table = lazy_module("meshwit.cli.hosting.up_table")
     job_analysis, store = lazy_module("meshwit.lang.check.job_analysis"), lazy_module("meshwit.peer.blobs.store")
-    control_client, watched_job, job_client, job_messages, job_outline, job_submission, peer_controllers = (
-        lazy_module(f"meshwit.peer.control.{name}")
-        for name in (
-            "client", "watched_job", "job_client", "job_messages", "job_outline", "job_submission", "peer_controllers"
-        )
-    )  # fmt: skip
+    control_client = lazy_module("meshwit.client.connection.control_client")
+    job_client = lazy_module("meshwit.client.connection.job_client")
+    watched_job = lazy_module("meshwit.client.jobs.watched_job")
+    job_submission = lazy_module("meshwit.client.jobs.job_submission")
+    peer_controllers = lazy_module("meshwit.client.jobs.peer_controllers")
+    job_messages = lazy_module("meshwit.peer.control.job_messages")
+    job_outline = lazy_module("meshwit.peer.control.job_outline")
 
 T = TypeVar("T")
 IN_PROCESS_PEER_AFTER_S = 5.0

@@ -9,7 +9,6 @@ from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.interrupts import InterruptibleJob, Interrupts, follow
 from meshwit.cli.output.incidents import Incidents
 from meshwit.cli.output.print_diagnostics import printed
@@ -26,23 +25,24 @@ from meshwit.cli.run_by_peer import (
     start_unchecked,
 )
 from meshwit.cli.run_options import RunOptions
-from meshwit.cli.sources import ScriptSource
+from meshwit.client.connection.activity_notice import Notice, first_running
+from meshwit.client.errors import CommandError, ExitCode
+from meshwit.client.jobs.sources import ScriptSource
 from meshwit.lang.gc_pause import startup_imports
 from meshwit.lang.hints.suggestions import did_you_mean
 from meshwit.lang.program import CheckedJob, Program
 from meshwit.lang.types import ScriptType
 from meshwit.lazy import lazy_module
 from meshwit.outcome import Outcome
-from meshwit.peer.control.activity_notice import Notice, first_running
 
 if TYPE_CHECKING:
-    from meshwit.cli import compiling
     from meshwit.client import session as local_session
+    from meshwit.client.jobs import compiling
     from meshwit.lang.check import job_analysis
     from meshwit.model import parameters
 else:  # the bulk of the imports; not needed when the running peer checks and leads the job
     local_session, job_analysis = lazy_module("meshwit.client.session"), lazy_module("meshwit.lang.check.job_analysis")
-    parameters, compiling = lazy_module("meshwit.model.parameters"), lazy_module("meshwit.cli.compiling")
+    parameters, compiling = lazy_module("meshwit.model.parameters"), lazy_module("meshwit.client.jobs.compiling")
 
 
 class FinishedJob(NamedTuple):

@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 from typing import NamedTuple
 
-from meshwit.cli.exit_codes import CommandError
+from meshwit.client.errors import CommandError
 from meshwit.lazy import lazy_pattern
 
 _DURATION = re.compile(r"(\d+(?:\.\d+)?)\s*(sec|min|[smhdw])\s*", re.IGNORECASE)

@@ -17,11 +17,11 @@ from joblib._parallel_backends import FallbackToBackend
 from joblib.parallel import AutoBatchingMixin, ParallelBackendBase, SequentialBackend
 
 from meshwit.client import session
-from meshwit.client.cleared_caches import may_clear_caches
-from meshwit.client.executor import Executor
-from meshwit.client.function_calls import dumps_with_files
-from meshwit.client.program_state import in_task
+from meshwit.client.executor.executor import Executor
 from meshwit.plugins.python import pickled
+from meshwit.pycall.caller_state.cleared_caches import may_clear_caches
+from meshwit.pycall.caller_state.program_state import in_task
+from meshwit.pycall.function_calls import dumps_with_files
 
 
 def call(batch: Callable[[], Any]) -> Any:

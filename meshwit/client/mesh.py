@@ -21,21 +21,20 @@ from typing import Any, Final, get_args
 import anyio.to_thread
 
 from meshwit import events
-from meshwit.client import session, submitted_jobs
-from meshwit.client.job_folders import folder_here
-from meshwit.client.job_notes import JobNotes
+from meshwit.client import session
+from meshwit.client.connection.control_client import ControlClient, first_peer
+from meshwit.client.jobs import job_submission, submitted_jobs
+from meshwit.client.jobs.job_names import folder_here, jobs_for, matching_jobs, staleness_warning
+from meshwit.client.jobs.job_notes import JobNotes
+from meshwit.client.jobs.watched_job import RunningPeers, WatchedJob
 from meshwit.events import JobEvent
 from meshwit.files.older_files import JobFolder
 from meshwit.lang.program import Program
 from meshwit.model.display_text import harmless
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.blobs.store import BlobStore, user_folder
-from meshwit.peer.control import job_submission
 from meshwit.peer.control.api import PeerError
-from meshwit.peer.control.client import ControlClient, first_peer
-from meshwit.peer.control.job_names import jobs_for, matching_jobs, staleness_warning
 from meshwit.peer.control.views import JobView, PeerView
-from meshwit.peer.control.watched_job import RunningPeers, WatchedJob
 from meshwit.peer.protocol.job_script import JobScript
 from meshwit.plugins.discovery import installed
 

@@ -21,7 +21,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from meshwit.bench.sizes import size_in_bytes
-from meshwit.client.job_notes import JobNotes, log_warnings
+from meshwit.client.jobs.job_notes import JobNotes, log_warnings
 from meshwit.client.streams import Stream
 from meshwit.events import JobEvent
 from meshwit.lang.check.checker import compile_script
@@ -40,12 +40,14 @@ from meshwit.plugins.registry import Registry
 if TYPE_CHECKING:
     from anyio import to_thread
 
-    from meshwit.client import local_streams, program_state, submitted_jobs
+    from meshwit.client.executor import local_streams
+    from meshwit.client.jobs import submitted_jobs
+    from meshwit.pycall.caller_state import program_state
 else:
     to_thread = lazy_module("anyio.to_thread")
-    submitted_jobs = lazy_module("meshwit.client.submitted_jobs")
-    program_state = lazy_module("meshwit.client.program_state")
-    local_streams = lazy_module("meshwit.client.local_streams")
+    submitted_jobs = lazy_module("meshwit.client.jobs.submitted_jobs")
+    program_state = lazy_module("meshwit.pycall.caller_state.program_state")
+    local_streams = lazy_module("meshwit.client.executor.local_streams")
 
 T = TypeVar("T")
 _log = logging.getLogger(__name__)

@@ -18,10 +18,9 @@ from types import TracebackType
 from typing import Any, Final, NamedTuple, Protocol
 from weakref import WeakSet
 
-from meshwit.client import task_output
-from meshwit.client.stream_window import WINDOW_MAX, StreamWindow
+from meshwit.client.executor import task_output
+from meshwit.client.executor.task_limit import TaskLimit
 from meshwit.client.task_errors import StreamEndedError, task_error
-from meshwit.client.task_limit import TaskLimit
 from meshwit.events import PeersLeftOut, StreamEvent
 from meshwit.outcome import TaskFault
 
@@ -31,6 +30,10 @@ LACKS: Final = "lacks python."
 """Part of the reason if peers allow no functions or pickles."""
 WAIT_SLICE_S: Final = 0.5
 """On Windows a wait without a timeout cannot be interrupted from the keyboard."""
+WINDOW_MAX: Final = 4096
+WINDOW_PER_SLOT: Final = 4
+EARLY_S: Final = 0.2
+LATE_S: Final = 2.0
 
 
 class Entry(NamedTuple):
@@ -97,7 +100,7 @@ class Stream(abc.ABC):
         self.repeatable = True
         """Whether sent calls may rerun in the successor; otherwise only unsent ones move."""
         self.shortcut: Shortcut | None = None
-        """For calls that are made alone, see `client.direct_calls`. It ends with the stream."""
+        """For calls that are made alone, see `executor.direct_calls`. It ends with the stream."""
         self.direct = 0
         """Extra calls served by its tasks that the leader has not counted."""
         self._carriers: WeakSet[Future[Any]] = WeakSet()
@@ -427,3 +430,29 @@ class Stream(abc.ABC):
             reason = StreamEndedError(f"{why}: {self.hint}")  # only now: it may end before its hint is set
         for entry in entries:
             entry.future.set_exception(reason)
+
+
+class StreamWindow:
+    """Adaptive limit on items in flight.
+
+    It doubles while items return within `EARLY_S` of being sent, and halves if they take longer than `LATE_S`.
+
+    Attributes:
+        slots: known number of tasks that can run concurrently.
+    """
+
+    def __init__(self, slots: int) -> None:
+        self.slots = max(1, slots)
+        self._size = 0
+
+    @property
+    def size(self) -> int:
+        """Maximum items in flight."""
+        return max(self.slots * WINDOW_PER_SLOT, self._size)
+
+    def returned(self, took_s: float, *, others_wait: bool) -> None:
+        """Adjust to items that have come back after this time."""
+        if took_s > LATE_S:
+            self._size = self.size // 2
+        elif took_s < EARLY_S and others_wait:
+            self._size = min(WINDOW_MAX, 2 * self.size)

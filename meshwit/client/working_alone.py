@@ -6,8 +6,8 @@ import contextlib
 import logging
 from functools import cache
 
+from meshwit.client.connection.waiting_peers import warn_awaiting_admission
 from meshwit.peer.control.runtime_file import home_folder, profile_folders
-from meshwit.peer.control.waiting_peers import warn_awaiting_admission
 from meshwit.peer.system.home import ADDRESS_BOOK_FILE
 
 

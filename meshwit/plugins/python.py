@@ -27,12 +27,12 @@ from meshwit.blob import Blob
 from meshwit.codec import Buffer
 from meshwit.outcome import PickledError
 from meshwit.plugins.annotations import Array, Object, String
-from meshwit.plugins.by_value import FUNCTIONS, dumps_by_value
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
-from meshwit.plugins.fresh_callables import fresh
-from meshwit.plugins.function_globals import DeferredCall
-from meshwit.plugins.native_paths import loads
+from meshwit.pycall.pickling.by_value import FUNCTIONS, dumps_by_value
+from meshwit.pycall.pickling.fresh_callables import fresh
+from meshwit.pycall.pickling.function_globals import DeferredCall
+from meshwit.pycall.pickling.native_paths import loads
 
 TRACEBACK_LINES: Final = 12
 ALONE_BYTES_MAX: Final = 64 * 1024 * 1024

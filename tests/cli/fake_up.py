@@ -6,15 +6,15 @@ import sys
 
 from meshwit.cli.app import main
 from meshwit.cli.commands import up
-from meshwit.cli.hosting import up_background
-from meshwit.cli.hosting.up_options import as_arguments
+from meshwit.client.device import background_peer
+from meshwit.client.device.up_options import as_arguments
 from tests.fake_peer import RunnableFake
 
 
 def run() -> None:
     """All of the command line is the real one but for what `up` makes."""
     up._make = lambda: RunnableFake
-    up_background.up_command = lambda options: [sys.executable, __file__, *as_arguments(options)]
+    background_peer.up_command = lambda options: [sys.executable, __file__, *as_arguments(options)]
     sys.argv[1:1] = ["up"]
     main()
 

@@ -15,7 +15,7 @@ from meshwit.bench.nvml import Gpu, Gpus
 from meshwit.bench.probe_process import Compute
 from meshwit.bench.scores import CLASSES, Measured
 from meshwit.cli.commands import bench as module
-from meshwit.cli.exit_codes import CommandError
+from meshwit.client.errors import CommandError
 from meshwit.peer.rates.activity_rates import Rate, RateBook
 from meshwit.plugins.discovery import installed
 

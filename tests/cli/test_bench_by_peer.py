@@ -12,7 +12,7 @@ from meshwit.bench import score_cache
 from meshwit.bench.fingerprint import hardware
 from meshwit.bench.scores import CLASSES, Measured
 from meshwit.cli.commands import bench as module
-from meshwit.cli.exit_codes import CommandError
+from meshwit.client.errors import CommandError
 from meshwit.peer.control.api import PeerError, PeerView
 from tests.fake_peer import DEN, FakePeer, ServedPeer
 

@@ -8,7 +8,7 @@ import click
 import pytest
 
 from meshwit.cli.commands.doctor import doctor
-from meshwit.cli.exit_codes import CommandError
+from meshwit.client.errors import CommandError
 from tests.fake_jobs import FakeJobs, ServedJobs
 
 

@@ -9,7 +9,7 @@ import webbrowser
 import pytest
 
 from meshwit.cli.commands.dashboard import dashboard
-from meshwit.cli.exit_codes import CommandError
+from meshwit.client.errors import CommandError
 from meshwit.system.linux import Linux
 from tests.fake_jobs import FakeJobs, ServedJobs
 

@@ -24,10 +24,10 @@ from cli_process import environment
 from meshwit.bench.fingerprint import hardware
 from meshwit.bench.score_cache import History
 from meshwit.bench.scores import Measured
-from meshwit.cli.exit_codes import ExitCode
-from meshwit.cli.hosting import in_process_peer
-from meshwit.cli.hosting.in_process_peer import ensure_peer, member_folder
-from meshwit.cli.hosting.peer_thread import NullPrompt
+from meshwit.client.device import in_process_peer
+from meshwit.client.device.in_process_peer import ensure_peer, member_folder
+from meshwit.client.device.peer_thread import NullPrompt
+from meshwit.client.errors import ExitCode
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.options import UpError, UpOptions
 from meshwit.peer.control.runtime_file import RuntimeFile

@@ -16,8 +16,8 @@ from meshwit.cli.commands.pause import pause
 from meshwit.cli.commands.result import result
 from meshwit.cli.commands.resume import resume
 from meshwit.cli.commands.status import status, status_lines
-from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.job_names import pick_job
+from meshwit.client.errors import CommandError, ExitCode
 from meshwit.lang.control import Failure
 from meshwit.outcome import JobError, JobState, Outcome
 from meshwit.peer.blobs import store

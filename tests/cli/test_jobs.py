@@ -10,8 +10,8 @@ import pytest
 from meshwit.cli.commands.explain import explain
 from meshwit.cli.commands.jobs import jobs as jobs_command
 from meshwit.cli.commands.jobs import peers_text
-from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.job_names import pick_job
+from meshwit.client.errors import CommandError
 from meshwit.peer.control.api import JobView
 from tests.fake_jobs import FakeJobs, ServedJobs
 

@@ -12,7 +12,7 @@ import pytest
 from cli_process import ROOT, environment
 
 from meshwit.cli.commands.new import Names, controller_names
-from meshwit.cli.exit_codes import CommandError
+from meshwit.client.errors import CommandError
 
 
 def install(package: Path, site: Path) -> dict[str, str]:

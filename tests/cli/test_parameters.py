@@ -11,8 +11,8 @@ import msgspec
 import pytest
 from cli_process import ROOT
 
-from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.parameters import list_parameters, read_parameters, read_parameters_file, split_arguments
+from meshwit.client.errors import CommandError, ExitCode
 from meshwit.lang.offer import Offer
 from meshwit.lang.program import JobParameter
 from meshwit.lang.types import CollectionType, ScriptType

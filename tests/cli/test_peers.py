@@ -16,8 +16,8 @@ import pytest
 from cli_process import environment
 
 from meshwit.cli.commands.peer import peer_page
-from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.local_peer import confirmed
+from meshwit.client.errors import CommandError
 from meshwit.peer.control.api import Finding, MeshEvent, OfferView, PendingView
 from tests.fake_peer import DEN, OTTER, OTTO, FakePeer, ServedPeer
 from tests.portability import needs_posix
@@ -321,7 +321,7 @@ def test_what_talks_to_a_peer_loads_nothing_of_a_server(tmp_path):
     )
     imported = {line.rpartition("|")[2].strip() for line in done.stderr.splitlines()}
 
-    assert "meshwit.peer.control.client" in imported
+    assert "meshwit.client.connection.control_client" in imported
     assert not imported & {"starlette", "uvicorn", "asyncio", "anyio", "rich.live", "numpy", "cryptography"}
 
 

@@ -16,9 +16,9 @@ import pytest
 from scipy import sparse
 
 from meshwit.blob import Blob
-from meshwit.cli.output.json_values import json_value
-from meshwit.cli.result_files import write_result
-from meshwit.cli.sources import write_whole
+from meshwit.client.jobs.json_values import json_value
+from meshwit.client.jobs.result_files import write_result
+from meshwit.client.jobs.sources import write_whole
 from meshwit.peer.blobs import BlobStore
 
 

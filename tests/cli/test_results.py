@@ -8,9 +8,9 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.output.results import JobResults, collect, notes, result_names, results_json, text_lines
 from meshwit.cli.run_options import parse_size
+from meshwit.client.errors import CommandError
 from meshwit.lang.offer import Offer
 from meshwit.lang.program import Block, CheckedJob, JobParameter
 from meshwit.outcome import JobState, Outcome
@@ -228,8 +228,8 @@ def test_results_that_are_endless_when_written_out(tmp_path, store):
 
     assert [len(line) < 250 for line in lines(results)] == [True, True]
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("meshwit.cli.output.json_values.VALUES_MAX", 1000)
-        patch.setattr("meshwit.cli.result_files.FILES_MAX", 100)
+        patch.setattr("meshwit.client.jobs.json_values.VALUES_MAX", 1000)
+        patch.setattr("meshwit.client.jobs.result_files.FILES_MAX", 100)
         assert results_json(results)["variables"] == {
             "wide": {"omitted": "more than 1000 values"},
             "deep": {"omitted": "nested deeper than 100"},

@@ -15,15 +15,16 @@ from test_new import install
 
 from meshwit import events
 from meshwit.cli.commands.run import run_script
-from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.output.results import RETURNED
 from meshwit.cli.run_options import RunOptions, parse_duration
+from meshwit.client.errors import CommandError, ExitCode
+from meshwit.client.jobs import watched_job
 from meshwit.lang.control import Failure
 from meshwit.lang.diagnostics import Diagnostic, ScriptError
 from meshwit.outcome import JobError, JobState, Outcome
 from meshwit.peer.blobs import store
 from meshwit.peer.blobs.store import BlobStore
-from meshwit.peer.control import job_messages, watched_job
+from meshwit.peer.control import job_messages
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.job_outline import JobOutline
 from tests.fake_jobs import FakeJob, FakeJobs, ServedJobs
@@ -110,8 +111,8 @@ def test_what_only_a_peer_needs_is_not_imported_without_one(cli, script, tmp_pat
     imported = {line.rpartition("|")[2].strip() for line in done.stderr.splitlines()}
     assert "this device alone" in done.stdout
     assert "meshwit.cli.run_by_peer" in imported
-    names = ("client", "watched_job", "job_client", "job_messages", "job_submission")
-    assert not imported & {"websockets", *(f"meshwit.peer.control.{name}" for name in names)}
+    names = {"websockets", "control_client", "watched_job", "job_client", "job_messages", "job_submission"}
+    assert not names & {each.rpartition(".")[2] for each in imported}
 
 
 OUTLINE = JobOutline("Main", [("n", "Int")], [Diagnostic("WIT602", "this is never used", (13, 16), "warning")])
@@ -130,7 +131,7 @@ def test_a_script_that_the_peer_checks_needs_no_controllers_here(jobs, tmp_path,
     assert done.stdout == "n = [1, 2]\n"
     assert "this is never used" in done.stderr
     imported = {line.rpartition("|")[2].strip() for line in done.stderr.splitlines()}
-    assert "meshwit.peer.control.web_socket" in imported
+    assert "meshwit.client.connection.web_socket" in imported
     assert not imported & {"meshwit.plugins", "meshwit.lang.check.checker", "websockets", "http.client"}
 
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from meshwit.cli.commands.run import run_script
-from meshwit.cli.exit_codes import ExitCode
 from meshwit.cli.run_options import RunOptions
-from meshwit.peer.control import activity_notice
+from meshwit.client.connection import activity_notice
+from meshwit.client.errors import ExitCode
 from tests.fake_peer import FakePeer, ServedPeer
 
 SCRIPT = """

@@ -17,8 +17,8 @@ import pytest
 
 from meshwit.cli.commands import service
 from meshwit.cli.commands.service import checked_options
-from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.restarted import run_restarted
+from meshwit.client.errors import CommandError
 from meshwit.system.macos import MacOS
 from meshwit.system.service_plans import Account, plan, systemd_quoted, systemd_unit, windows_quoted
 from meshwit.system.windows import Windows

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from meshwit.cli.exit_codes import CommandError
-from meshwit.cli.sources import read_source
+from meshwit.client.errors import CommandError
+from meshwit.client.jobs.sources import read_source
 
 SCRIPT = 'Job:Main()\n{\n    Trace("é");\n}\n'
 

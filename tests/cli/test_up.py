@@ -17,13 +17,13 @@ import psutil
 import pytest
 from cli_process import environment
 
-from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.hosting.log_file import LOG_BYTES_MAX, LogFile
-from meshwit.cli.hosting.up_background import start_in_background
-from meshwit.cli.hosting.up_options import as_arguments, host_text, read_host, read_properties
-from meshwit.peer.control.client import find_all
+from meshwit.client.connection.control_client import find_all
+from meshwit.client.connection.waiting_peers import waiting
+from meshwit.client.device.background_peer import start_in_background
+from meshwit.client.device.up_options import as_arguments, host_text, read_host, read_properties
+from meshwit.client.errors import CommandError, ExitCode
 from meshwit.peer.control.options import UpOptions
-from meshwit.peer.control.waiting_peers import waiting
 
 FAKE_UP = [sys.executable, str(Path(__file__).with_name("fake_up.py"))]
 posix = pytest.mark.skipif(sys.platform == "win32", reason="needs signals for other processes, or a pty")

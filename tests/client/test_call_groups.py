@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 
 import meshwit
-from meshwit.client import map_runs
+from meshwit.client.executor import map_runs
 from meshwit.plugins.discovery import installed
 from tests.served_engine import ServedEngine
 

@@ -7,7 +7,7 @@ from types import ModuleType
 
 import pytest
 
-from meshwit.client.import_readings import files_read_by
+from meshwit.pycall.caller_state.import_readings import files_read_by
 
 PROGRAM = """
 import importlib, pathlib, meshwit, tariff

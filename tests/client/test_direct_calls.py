@@ -17,11 +17,11 @@ import numpy as np
 import pytest
 
 import meshwit
-from meshwit.client import direct_calls
+from meshwit.client.executor import direct_calls
 from meshwit.client.task_errors import TaskError
-from meshwit.peer.exec import served_calls
-from meshwit.peer.exec.local_connection import Listener, connect
 from meshwit.plugins.discovery import installed
+from meshwit.pycall.local_connection import Listener, connect
+from meshwit.pycall.worker import served_calls
 from tests.served_engine import ServedEngine
 
 MANY = 10_000

@@ -25,7 +25,7 @@ import threadpoolctl
 import meshwit
 from meshwit.bench.memory import usable_memory_bytes
 from meshwit.client import session as client
-from meshwit.client.executor import AHEAD_MAX, import_name
+from meshwit.client.executor.executor import AHEAD_MAX, import_name
 from meshwit.client.task_errors import StreamEndedError, TaskError
 from tests import importable
 
@@ -103,10 +103,10 @@ def test_modules_whose_files_are_gone_run_as_the_program_has_them(tmp_path, befo
     (tmp_path / "parts" / "one.py").write_text("ONE = 1")
     (tmp_path / "moved.py").write_text("import parts\ndef value(): return parts.ONE, __file__")
     program = (
-        f"import moved, meshwit, pathlib; {before}"
-        "[each.unlink() for each in pathlib.Path().rglob('*.py')]; "
-        "print(meshwit.Executor(here=True).submit(moved.value).result() == moved.value()); "
-        "from meshwit.client.program_modules import MODULES; open('sent.zip', 'wb').write(MODULES.current())"
+        f"import moved, meshwit, pathlib; {before}[each.unlink() for each in pathlib.Path().rglob('*.py')]; "
+        "print(meshwit.Executor(here=True).submit(moved.value).result() == moved.value()); from "
+        "meshwit.pycall.caller_state.program_modules import MODULES; open('sent.zip', "
+        "'wb').write(MODULES.current())"
     )
     environment = {name: text for name, text in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
     done = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, env=environment, capture_output=True)
@@ -416,7 +416,7 @@ def test_map_reads_an_endless_input_only_so_far_ahead():
 
 
 def test_map_reads_few_large_items_ahead(monkeypatch):
-    monkeypatch.setattr("meshwit.client.executor._AHEAD_SHARE_MAX", 1e-9)
+    monkeypatch.setattr("meshwit.client.executor.executor._AHEAD_SHARE_MAX", 1e-9)
     read = []
     results = meshwit.map(len, (read.append(size) or b"x" * size for size in range(1000, 1030)), here=True)
     assert [(size, len(read) - taken <= 5) for taken, size in enumerate(results)] == [(size, True) for size in read]

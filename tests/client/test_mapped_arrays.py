@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 import meshwit
-from meshwit.plugins.mapped_arrays import PROGRAM_FILE, reduced
+from meshwit.pycall.pickling.mapped_arrays import PROGRAM_FILE, reduced
 
 
 @pytest.fixture

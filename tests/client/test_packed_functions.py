@@ -8,7 +8,7 @@ import types
 
 import pytest
 
-from meshwit.client.packed_functions import PackedFunctions
+from meshwit.pycall.packed_functions import PackedFunctions
 
 PROGRAM = """
 FACTOR = 2

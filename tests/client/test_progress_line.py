@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from meshwit.client.progress_line import ProgressLine
+from meshwit.client.executor.progress_line import ProgressLine
 from tests.portability import IS_WINE
 
 PROGRAM = """

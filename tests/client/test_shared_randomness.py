@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from meshwit.client.packed_functions import warn_shared_state
+from meshwit.pycall.packed_functions import warn_shared_state
 
 PROGRAM = """
 import functools, random, sys, numpy as np, meshwit

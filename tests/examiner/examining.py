@@ -11,11 +11,11 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
+from meshwit.client.connection.control_client import ControlClient, NoAnswerError
+from meshwit.client.connection.job_client import PeerLostError, RemoteJob, asked_of, attach_job, start_job
 from meshwit.codec import Codec
 from meshwit.outcome import Outcome
 from meshwit.peer.control.api import PeerError
-from meshwit.peer.control.client import ControlClient, NoAnswerError
-from meshwit.peer.control.job_client import PeerLostError, RemoteJob, asked_of, attach_job, start_job
 from meshwit.peer.control.job_messages import Attach, Submit
 from tests.examiner.peers import Disturber, Peers
 from tests.examiner.scripts import random_script

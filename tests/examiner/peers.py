@@ -23,9 +23,9 @@ import psutil
 from meshwit.bench.fingerprint import hardware
 from meshwit.bench.score_cache import History
 from meshwit.bench.scores import Measured
+from meshwit.client.connection.control_client import ControlClient
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.api import PeerError
-from meshwit.peer.control.client import ControlClient
 
 ROOT = Path(__file__).parents[2]
 PATIENCE_S = 60.0

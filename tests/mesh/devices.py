@@ -19,9 +19,9 @@ import msgspec
 from meshwit.bench.fingerprint import hardware
 from meshwit.bench.score_cache import History
 from meshwit.bench.scores import Measured
+from meshwit.client.connection.control_client import ControlClient
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.api import PeerError
-from meshwit.peer.control.client import ControlClient
 from meshwit.peer.device.memory_transfer import VARIABLE
 from tests.netlab import Host, Netlab
 

@@ -30,8 +30,9 @@ Job:Main()
 """
 ASKS_TOO_LATE = """
 import subprocess, sys, time
-from meshwit.peer.control import job_client, job_submission
-from meshwit.peer.control.client import first_peer
+from meshwit.client.connection import job_client
+from meshwit.client.jobs import job_submission
+from meshwit.client.connection.control_client import first_peer
 from meshwit.peer.control.job_messages import Submit
 from meshwit.codec import Codec
 

@@ -7,8 +7,8 @@ import sys
 import pytest
 
 import meshwit
-from meshwit.plugins.by_value import dumps_by_value
 from meshwit.plugins.python import pickled_reason
+from meshwit.pycall.pickling.by_value import dumps_by_value
 
 
 def test_constant_slices_are_pickled_and_equal_code_gives_equal_bytes():
@@ -53,7 +53,7 @@ def check():
 """
 SEND = """
 import dataclasses, functools, sys, threading, typing
-from meshwit.plugins.by_value import dumps_by_value
+from meshwit.pycall.pickling.by_value import dumps_by_value
 unrelated = threading.Lock()
 {}
 sys.stdout.buffer.write(dumps_by_value(check))

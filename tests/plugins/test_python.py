@@ -11,8 +11,8 @@ import pytest
 
 from meshwit.bench.allowed_functions import function_capabilities, needed_for
 from meshwit.bench.requirements import parse_requirement
-from meshwit.cli.exit_codes import CommandError
-from meshwit.cli.hosting.up_options import as_arguments, read_functions
+from meshwit.client.device.up_options import as_arguments, read_functions
+from meshwit.client.errors import CommandError
 from meshwit.peer.control.options import UpOptions
 from meshwit.plugins.context import Context
 from meshwit.plugins.python import Python, find_function, pickled

@@ -7,7 +7,7 @@ import pytest
 from calling import Desk
 
 import meshwit
-from meshwit.cli.output.json_values import json_value
+from meshwit.client.jobs.json_values import json_value
 from meshwit.plugins.collections.maps import Json
 from meshwit.plugins.matrices import Matrices
 from meshwit.plugins.matrices.sparse import SparseMatrix, SparseVector

@@ -26,13 +26,18 @@ from msgspec import inspect as forms
 
 import meshwit
 from meshwit.peer.control.access import Access
-from meshwit.peer.control.client import ControlClient
 from meshwit.peer.control.server import ControlLimits, ControlServer
 from meshwit.peer.control.shared_page import SharedPage
 
+try:
+    from meshwit.client.connection.control_client import ControlClient
+except ImportError:  # its place up to f2d1104
+    ControlClient = importlib.import_module("meshwit.peer.control.client").ControlClient
+
 ONE_VERSION: Final = (
     "meshwit.peer.exec.", "meshwit.peer.rates.isolated_benchmark", "meshwit.peer.rates.benchmark_process",
-    "meshwit.bench.probe_", "meshwit.cli.hosting.up_background", "meshwit.plugins.",
+    "meshwit.bench.probe_", "meshwit.cli.hosting.up_background", "meshwit.client.device.background_peer",
+    "meshwit.plugins.", "meshwit.pycall.",
 )  # fmt: skip
 """Modules whose messages go between processes of one version."""
 NOT_MESSAGES: Final = ("meshwit.codec._LONG_TUPLES", "meshwit.long_messages ")

@@ -10,8 +10,8 @@ import sys
 import psutil
 import pytest
 
-from meshwit.cli.exit_codes import CommandError
-from meshwit.cli.hosting import up_background
+from meshwit.client.device import background_peer
+from meshwit.client.errors import CommandError
 from meshwit.peer.control.options import UpOptions
 from meshwit.peer.exec import pool_core
 from meshwit.peer.exec.pool import TaskBatch, WorkerPool
@@ -72,11 +72,11 @@ def test_the_lock_that_released_peers_take_is_respected(tmp_path):
 
 @needs_cpu_times
 def test_a_background_start_may_take_long_while_it_makes_progress(monkeypatch):
-    monkeypatch.setattr(up_background, "STALLED_AFTER_S", TIMEOUT_S)
+    monkeypatch.setattr(background_peer, "STALLED_AFTER_S", TIMEOUT_S)
     slow = SLOW_START + """print('{"kind": "ready", "log": "slow.log"}')"""
-    assert up_background.start_in_background(UpOptions(), [sys.executable, "-c", slow]).log == "slow.log"
+    assert background_peer.start_in_background(UpOptions(), [sys.executable, "-c", slow]).log == "slow.log"
     with pytest.raises(CommandError, match="no progress"):
-        up_background.start_in_background(UpOptions(), [sys.executable, "-c", "import time; time.sleep(600)"])
+        background_peer.start_in_background(UpOptions(), [sys.executable, "-c", "import time; time.sleep(600)"])
 
 
 @needs_cpu_times

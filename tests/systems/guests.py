@@ -12,9 +12,9 @@ from typing import Any
 
 import msgspec
 
+from meshwit.client.connection.control_client import ControlClient
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.api import PeerError
-from meshwit.peer.control.client import ControlClient
 from tests.mesh.devices import ROOT, Device
 from tests.netlab import Host
 

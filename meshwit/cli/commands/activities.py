@@ -10,9 +10,9 @@ from collections.abc import Iterable, Iterator
 from typing import Annotated, Any
 
 from meshwit.cli.command_line import Argument, CommandLine, Option
-from meshwit.cli.compiling import installed_registry
-from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.output.terminal import colorize, count_text
+from meshwit.client.errors import CommandError
+from meshwit.client.jobs.compiling import installed_registry
 from meshwit.lang.check.argument_fitting import describe_form, signature
 from meshwit.lang.hints.suggestions import did_you_mean
 from meshwit.lang.offer import Activity, Form

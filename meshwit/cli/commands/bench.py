@@ -19,9 +19,9 @@ from meshwit.bench.scores import CLASSES, DISTURBED, Scores
 from meshwit.bench.sizes import rough_size
 from meshwit.cli.bench_by_peer import rate_by, running_peer, scores_by
 from meshwit.cli.command_line import CommandLine, Option
-from meshwit.cli.compiling import installed_registry
-from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.output.terminal import colorize, count_text, duration_text, harmless, is_terminal
+from meshwit.client.errors import CommandError, ExitCode
+from meshwit.client.jobs.compiling import installed_registry
 from meshwit.lang.hints.suggestions import did_you_mean
 from meshwit.peer.control.api import RateView
 from meshwit.peer.rates.activity_rates import Rate, RateBook, RateError, has_benchmark

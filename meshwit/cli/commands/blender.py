@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Annotated, Final
 
 from meshwit.cli.command_line import CommandLine, Option
-from meshwit.cli.exit_codes import CommandError, ExitCode
+from meshwit.client.errors import CommandError, ExitCode
 from meshwit.plugins.blender import installations as blenders
 
 app = CommandLine(no_args_is_help=True)

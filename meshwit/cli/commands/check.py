@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Annotated, Any
 import click
 
 from meshwit.cli.command_line import Argument, CommandLine, Option
-from meshwit.cli.compiling import diagnose
-from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.output.print_diagnostics import printed
 from meshwit.cli.output.terminal import colorize, count_text, wants_color
-from meshwit.cli.sources import expand_folders, read_source
+from meshwit.client.errors import CommandError, ExitCode
+from meshwit.client.jobs.compiling import diagnose
+from meshwit.client.jobs.sources import expand_folders, read_source
 from meshwit.lang.diagnostic_output import to_json
 from meshwit.lang.diagnostics import Severity
 from meshwit.lang.lines import LineIndex

@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Annotated, Final
 import msgspec
 
 from meshwit.cli.command_line import CommandLine, Option
-from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported, reach
 from meshwit.cli.output.terminal import count_text, harmless, is_terminal
+from meshwit.client.connection.control_client import ControlClient
+from meshwit.client.errors import CommandError
 from meshwit.lazy import lazy_module
-from meshwit.peer.control.client import ControlClient
 from meshwit.peer.control.views import May
 from meshwit.system import SYSTEM
 

@@ -8,10 +8,10 @@ from typing import Annotated
 
 from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported, reach, stop
-from meshwit.cli.peer_names import shown
-from meshwit.peer.control.client import find_all
+from meshwit.client.connection.control_client import find_all
+from meshwit.client.connection.waiting_peers import end_waiting
+from meshwit.client.device.peer_names import shown
 from meshwit.peer.control.runtime_file import home_folder
-from meshwit.peer.control.waiting_peers import end_waiting
 
 app = CommandLine()
 

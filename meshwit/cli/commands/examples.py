@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import Annotated
 
 from meshwit.cli.command_line import Argument, CommandLine, Option
-from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.local_peer import AsJson, errors_reported
 from meshwit.cli.output.columns import format_table
 from meshwit.cli.output.terminal import harmless, is_terminal
-from meshwit.cli.sources import write_whole
+from meshwit.client.errors import CommandError, ExitCode
+from meshwit.client.jobs.sources import write_whole
 
 app = CommandLine()
 

@@ -7,9 +7,9 @@ import sys
 from typing import Annotated
 
 from meshwit.cli.command_line import Argument, CommandLine
-from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported, reach
-from meshwit.cli.peer_names import pick, shown
+from meshwit.client.device.peer_names import pick, shown
+from meshwit.client.errors import CommandError
 
 app = CommandLine()
 

@@ -10,12 +10,12 @@ from pathlib import Path
 from typing import Annotated, Final
 
 from meshwit.cli.command_line import Argument, CommandLine
-from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.output.terminal import harmless
-from meshwit.cli.peer_names import shown
-from meshwit.client.executor import Executor
+from meshwit.client.connection.control_client import first_peer
+from meshwit.client.device.peer_names import shown
+from meshwit.client.errors import CommandError, ExitCode
+from meshwit.client.executor.executor import Executor
 from meshwit.peer.control.api import PeerError, PeerView
-from meshwit.peer.control.client import first_peer
 from meshwit.plugins.packages import installed_packages
 from meshwit.plugins.wheels import InstallError, built_wheel, controllers_in, install_wheel, verify_wheel
 

@@ -9,12 +9,12 @@ from pathlib import Path
 from typing import Any
 
 from meshwit.cli.command_line import CommandLine
-from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.local_peer import AsJson, Home, On, Yes, confirmed, errors_reported, reach, stop
-from meshwit.cli.peer_names import shown
-from meshwit.peer.control.client import find_all
+from meshwit.client.connection.control_client import find_all
+from meshwit.client.connection.waiting_peers import waiting
+from meshwit.client.device.peer_names import shown
+from meshwit.client.errors import CommandError, ExitCode
 from meshwit.peer.control.runtime_file import home_folder, profile_folders
-from meshwit.peer.control.waiting_peers import waiting
 
 app = CommandLine()
 

@@ -13,11 +13,11 @@ from meshwit.cli.job_names import JobName, find_job
 from meshwit.cli.job_peer import peer_for_jobs
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 from meshwit.cli.output.terminal import one_line
+from meshwit.client.connection.control_client import ControlClient
 from meshwit.lang.control import Failure
 from meshwit.model.incidents import earlier_run_text
 from meshwit.peer.control.api import PeerError
-from meshwit.peer.control.client import ControlClient
-from meshwit.peer.control.job_names import RUNS
+from meshwit.peer.control.views import RUNS
 from meshwit.peer.protocol.event_encoding import json_printable
 
 IDLE_S = 0.5

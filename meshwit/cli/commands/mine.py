@@ -12,11 +12,11 @@ from typing import Annotated
 import click
 
 from meshwit.cli.command_line import Argument, CommandLine, Option
-from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.hosting.up_table import offer_texts
 from meshwit.cli.local_peer import AsJson, Home, On, confirmed, errors_reported, reach
 from meshwit.cli.output.terminal import is_terminal
-from meshwit.cli.peer_names import pick, shown
+from meshwit.client.device.peer_names import pick, shown
+from meshwit.client.errors import CommandError
 from meshwit.model.ids import short
 from meshwit.peer.control.api import OfferView, PeerView
 

@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Annotated, NamedTuple
 
 from meshwit.cli.command_line import Argument, CommandLine, Option
-from meshwit.cli.compiling import installed_registry
-from meshwit.cli.exit_codes import CommandError, ExitCode
-from meshwit.cli.new_controller_files import FILES
+from meshwit.client.device.new_controller import FILES
+from meshwit.client.errors import CommandError, ExitCode
+from meshwit.client.jobs.compiling import installed_registry
 from meshwit.plugins import __all__ as sdk_names
 
 app = CommandLine()

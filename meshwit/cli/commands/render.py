@@ -11,11 +11,11 @@ import click
 import msgspec
 
 from meshwit.cli.command_line import Argument, CommandLine, Option
-from meshwit.cli.exit_codes import CommandError, ExitCode
-from meshwit.cli.rendering.frame_jobs import frames_of_job, resume_renders
-from meshwit.cli.rendering.frame_making import CUTS, RenderRun, Work
-from meshwit.cli.rendering.scene_finding import find_scene
-from meshwit.client.executor import Executor
+from meshwit.client.errors import CommandError, ExitCode
+from meshwit.client.executor.executor import Executor
+from meshwit.client.render.frame_jobs import frames_of_job, resume_renders
+from meshwit.client.render.frame_making import CUTS, RenderRun, Work
+from meshwit.client.render.scene_finding import find_scene
 from meshwit.peer.control.api import PeerError
 from meshwit.plugins.blender.scene_archive import SHOWN_MAX
 from meshwit.plugins.blender.scene_types import SceneSettingsValue

@@ -10,16 +10,16 @@ from typing import Annotated
 import click
 
 from meshwit.cli.command_line import CommandLine, Option
-from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.followed_job import decide_hint, follow_attached, question, until_back
 from meshwit.cli.job_names import JobName, find_job
 from meshwit.cli.job_peer import peer_for_jobs
 from meshwit.cli.local_peer import Home, On, errors_reported
-from meshwit.cli.result_folders import out_of
 from meshwit.cli.result_options import AsJsonEvents, Only, Quiet, ResultOptions, Watch, checked
+from meshwit.client.connection.control_client import ControlClient
+from meshwit.client.errors import CommandError, ExitCode
+from meshwit.client.jobs.result_folders import out_of
 from meshwit.peer.control.api import JobView
-from meshwit.peer.control.client import ControlClient
-from meshwit.peer.control.job_names import UNFINISHED
+from meshwit.peer.control.views import UNFINISHED
 
 app = CommandLine()
 

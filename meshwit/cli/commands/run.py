@@ -16,8 +16,6 @@ import click
 
 from meshwit.bench.cores import usable_cores
 from meshwit.cli.command_line import Argument, CommandLine, DescribedCommand, Option
-from meshwit.cli.exit_codes import CommandError, ExitCode
-from meshwit.cli.hosting.in_process_peer import in_process_peer
 from meshwit.cli.job_names import reattach_hints
 from meshwit.cli.output.print_diagnostics import show
 from meshwit.cli.output.run_report import print_report
@@ -27,21 +25,26 @@ from meshwit.cli.result_options import result_flags
 from meshwit.cli.run_by_peer import explained_by_peers
 from meshwit.cli.run_job import pick_job, plan_job, run_job, run_unchecked, submit_detached
 from meshwit.cli.run_options import RunOptions, checked_roots, parse_duration, parse_size
-from meshwit.cli.sources import ScriptSource, read_source
+from meshwit.client.connection.activity_notice import first_running
+from meshwit.client.connection.waiting_peers import warn_awaiting_admission
+from meshwit.client.device.in_process_peer import in_process_peer
+from meshwit.client.errors import CommandError, ExitCode
+from meshwit.client.jobs.sources import ScriptSource, read_source
 from meshwit.files.older_files import JobFolder
 from meshwit.lang.diagnostic_output import to_json
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.gc_pause import startup_imports
 from meshwit.lang.program import CheckedJob
 from meshwit.lazy import lazy_module
-from meshwit.peer.control.activity_notice import first_running
-from meshwit.peer.control.waiting_peers import warn_awaiting_admission
 
 if TYPE_CHECKING:
-    from meshwit.cli import compiling
+    from meshwit.client.jobs import compiling
     from meshwit.peer.exec import process_start
 else:  # needed only where no peer runs
-    compiling, process_start = lazy_module("meshwit.cli.compiling"), lazy_module("meshwit.peer.exec.process_start")
+    compiling, process_start = (
+        lazy_module("meshwit.client.jobs.compiling"),
+        lazy_module("meshwit.peer.exec.process_start"),
+    )
 
 app = CommandLine()
 

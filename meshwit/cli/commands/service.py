@@ -17,8 +17,8 @@ from typing import Annotated, Final
 import click
 
 from meshwit.cli.command_line import Argument, CommandLine, Option
-from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.local_peer import AsJson, errors_reported
+from meshwit.client.errors import CommandError, ExitCode
 from meshwit.system import SYSTEM
 from meshwit.system.service_plans import Account, ServicePlan, System, plan
 from meshwit.system.shared_files import remove_file

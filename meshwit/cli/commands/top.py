@@ -14,9 +14,9 @@ from meshwit.cli.key_presses import key_presses
 from meshwit.cli.local_peer import Home, On, errors_reported, reach
 from meshwit.cli.output.columns import format_table
 from meshwit.cli.output.terminal import duration_text, is_terminal
-from meshwit.cli.peer_names import shown
+from meshwit.client.device.peer_names import shown
 from meshwit.peer.control.api import JobView
-from meshwit.peer.control.job_names import UNFINISHED
+from meshwit.peer.control.views import UNFINISHED
 
 app = CommandLine()
 

@@ -14,22 +14,22 @@ import msgspec
 
 from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.commands.peers import print_table
-from meshwit.cli.exit_codes import CommandError
-from meshwit.cli.hosting.startup_lock import hold_startup_lock
-from meshwit.cli.hosting.up_background import BackgroundPeer, start_in_background
 from meshwit.cli.hosting.up_child import AskingChildPrompt, Child, ChildPrompt
 from meshwit.cli.hosting.up_join import PlainPrompt, TerminalPrompt
-from meshwit.cli.hosting.up_options import PORT_MAX, read_functions, read_host, read_properties
 from meshwit.cli.hosting.up_run import run_peer
 from meshwit.cli.hosting.up_screens import JsonScreen, LiveScreen, PlainScreen, Screen
 from meshwit.cli.local_peer import Home, errors_reported
 from meshwit.cli.output.terminal import is_terminal
-from meshwit.cli.peer_names import shown
+from meshwit.client.connection.control_client import RunningPeer, find_all
+from meshwit.client.connection.waiting_peers import end_waiting
+from meshwit.client.device.background_peer import BackgroundPeer, start_in_background
+from meshwit.client.device.peer_names import shown
+from meshwit.client.device.startup_lock import hold_startup_lock
+from meshwit.client.device.up_options import PORT_MAX, read_functions, read_host, read_properties
+from meshwit.client.errors import CommandError
 from meshwit.peer.control.api import PeerError
-from meshwit.peer.control.client import RunningPeer, find_all
 from meshwit.peer.control.options import JoinPrompt, MakePeer, UpOptions
 from meshwit.peer.control.runtime_file import home_folder, profile_folders
-from meshwit.peer.control.waiting_peers import end_waiting
 
 app = CommandLine()
 

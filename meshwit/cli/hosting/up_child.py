@@ -17,31 +17,12 @@ import msgspec
 from meshwit.cli.hosting.log_file import LogFile
 from meshwit.cli.hosting.up_join import LineReader, PlainPrompt, TerminalPrompt, approval_lines
 from meshwit.cli.hosting.up_screens import PlainScreen
-from meshwit.peer.control import waiting_peers
+from meshwit.client.connection import waiting_peers
+from meshwit.client.device.background_peer import ChildMessage
 from meshwit.peer.control.runtime_file import own_folder
 
 LOG_NAME: Final = "peer.log"
 """File name of the log: in the profile folder, or in the home folder until the profile is known."""
-
-
-LAST_KINDS: Final = ("waits", "ready")
-"""Kinds of message after which no other follows."""
-
-
-class ChildMessage(msgspec.Struct, frozen=True):
-    """A message of the background process.
-
-    Attributes:
-        kind: `say`, `ask` (the answers come through stdin), `waits` (for a person) or `ready`.
-        text: for people.
-        folder: the profile folder, once the peer is ready.
-        log: path of the log from now on.
-    """
-
-    kind: str
-    text: str = ""
-    folder: str = ""
-    log: str = ""
 
 
 class Child:

@@ -9,7 +9,7 @@ import threading
 from collections.abc import Callable
 
 from meshwit.cli.output.terminal import colorize, harmless
-from meshwit.cli.peer_names import shown
+from meshwit.client.device.peer_names import shown
 
 LINE_BYTES_MAX = 1000
 QUESTION_AFTER_S = 0.3

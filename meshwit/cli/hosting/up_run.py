@@ -12,10 +12,10 @@ from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from types import FrameType
 from typing import Any, Final, NoReturn
 
-from meshwit.cli.exit_codes import CommandError, ExitCode
 from meshwit.cli.hosting.json_log import JsonLog
 from meshwit.cli.hosting.up_screens import Screen
-from meshwit.cli.rendering.awaited_frames import resume_in_background
+from meshwit.client.errors import CommandError, ExitCode
+from meshwit.client.render.awaited_frames import resume_in_background
 from meshwit.peer.control.api import MeshEvent, PeerError
 from meshwit.peer.control.options import JoinPrompt, MakePeer, RunnablePeer, UpError, UpOptions
 from meshwit.peer.control.runtime_file import home_folder, own_folder

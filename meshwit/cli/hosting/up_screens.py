@@ -13,7 +13,7 @@ import msgspec
 from meshwit.cli.hosting.up_table import OPEN, LiveTable
 from meshwit.cli.output.peer_formatting import mesh_text
 from meshwit.cli.output.terminal import colorize, harmless
-from meshwit.cli.peer_names import shown
+from meshwit.client.device.peer_names import shown
 from meshwit.peer.control.api import MeshEvent, MeshView, PeerView
 
 

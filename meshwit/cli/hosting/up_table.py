@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple, TextIO
 
 from meshwit.cli.output.peer_formatting import in_order, mesh_text, peer_lines
 from meshwit.cli.output.terminal import count_text, harmless
-from meshwit.cli.peer_names import shown
+from meshwit.client.device.peer_names import shown
 from meshwit.lazy import lazy_module
 from meshwit.peer.control.api import Finding, MeshEvent, MeshView, OfferView, PeerView, PendingView
 

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from meshwit.bench.sizes import rough_size
 from meshwit.cli.output.columns import format_table
 from meshwit.cli.output.terminal import count_text, duration_text, one_line
-from meshwit.cli.peer_names import shown
+from meshwit.client.device.peer_names import shown
 from meshwit.peer.control.api import MeshView, PeerView
 
 HEADERS = ("name", "score", "share", "cores", "memory", "GPU", "load", "round trip", "seen", "person", "note")

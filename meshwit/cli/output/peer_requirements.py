@@ -8,8 +8,8 @@ from typing import Any, Final
 import msgspec
 
 from meshwit.bench.requirements import Requirement, parse_requirement
-from meshwit.cli.exit_codes import CommandError
 from meshwit.cli.output.terminal import count_text
+from meshwit.client.errors import CommandError
 from meshwit.peer.control.api import PeerView
 from meshwit.peer.leader.steps.capable_peers import capable
 

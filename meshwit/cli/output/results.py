@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from meshwit.blob import Blob, size_text
-from meshwit.cli.output.json_values import json_value
 from meshwit.cli.output.terminal import count_text, one_line
-from meshwit.cli.result_files import Written, holds_results, write_result
-from meshwit.cli.sources import write_whole
+from meshwit.client.jobs.json_values import json_value
+from meshwit.client.jobs.result_files import Written, holds_results, write_result
+from meshwit.client.jobs.sources import write_whole
 from meshwit.lang.program import CheckedJob
 from meshwit.lang.types import CollectionType, ScriptType
 from meshwit.lang.value_text import NESTING_MAX, quote_text, short_text

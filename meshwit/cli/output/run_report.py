@@ -7,12 +7,12 @@ import sys
 from collections.abc import Iterator
 from typing import Any
 
-from meshwit.cli.exit_codes import ExitCode
 from meshwit.cli.output.results import notes, results_json, text_lines
 from meshwit.cli.output.terminal import colorize, duration_text, harmless, wants_color
-from meshwit.cli.result_folders import remember_out
 from meshwit.cli.result_options import ShownOptions, result_flags
 from meshwit.cli.run_job import FinishedJob
+from meshwit.client.errors import ExitCode
+from meshwit.client.jobs.result_folders import remember_out
 from meshwit.files.edited_inputs import edited_inputs, edited_lines
 from meshwit.files.older_files import JobFolder, older_files, older_lines
 from meshwit.lang.diagnostic_output import render, to_json

@@ -35,8 +35,7 @@ if TYPE_CHECKING:  # every command imports this module, and few need the modules
     from meshwit.outcome import Outcome, TaskFault
     from meshwit.peer.control.job_messages import OpenStream
     from meshwit.peer.control.job_outline import JobOutline
-    from meshwit.peer.control.job_results import ResultView
-    from meshwit.peer.control.typed_jobs import CheckedScript, TypedJob, TypedScript
+    from meshwit.peer.control.job_views import CheckedScript, ResultView, TypedJob, TypedScript
     from meshwit.peer.protocol.timeline import TimelineView, TimelineWindow
 
 __all__ = [
@@ -243,7 +242,7 @@ class StreamRun(Protocol):
         """Add items; their numbers continue those before."""
 
     def count_direct(self, calls: int) -> None:
-        """Count calls that its tasks served without the leader; see `client.direct_calls`."""
+        """Count calls that its tasks served without the leader; see `executor.direct_calls`."""
 
     def close(self) -> None:
         """End the input: no more items will come."""

@@ -1,4 +1,4 @@
-"""Pauses, resumes or cancels a job by a single request, without following it."""
+"""Start, pause, resume or cancel a job by a single request, without following it."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import Final
 
 from meshwit.events import JobEvent
 from meshwit.peer.control.api import JobRun, JobsApi
+from meshwit.peer.control.job_views import CheckedScript, TypedJob, TypedScript
 
 LED: Final = ("running", "paused")
 """States of a job that has a leader."""
@@ -53,3 +54,20 @@ async def _at_hand(jobs: JobsApi, job: str) -> AsyncIterator[JobRun]:
 
 def ignore_event(event: JobEvent) -> None:
     """Ignore the event."""
+
+
+async def check_script(jobs: JobsApi, asked: TypedScript) -> CheckedScript:
+    """A script's errors, jobs and parameters."""
+    return await jobs.check(asked)
+
+
+async def plan_job(jobs: JobsApi, asked: TypedJob) -> list[str]:
+    """Each device's share of each Grid step, as human-readable lines; runs nothing."""
+    return await jobs.plan(await jobs.typed(asked))
+
+
+async def start_job(jobs: JobsApi, asked: TypedJob) -> str:
+    """Start a job, and return its id."""
+    run = await jobs.submit(await jobs.typed(asked), ignore_event)
+    run.detach()
+    return run.id

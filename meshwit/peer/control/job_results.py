@@ -5,15 +5,14 @@ from __future__ import annotations
 from itertools import islice
 from typing import Any, Final
 
-import msgspec
-
 from meshwit.codec import Codec
 from meshwit.lang.value_files import digits_of, file_stem, places
 from meshwit.lang.value_text import short_text
-from meshwit.outcome import JobState, Outcome
+from meshwit.outcome import Outcome
 from meshwit.peer.control.api import JobsApi, PeerError
 from meshwit.peer.control.job_control import ignore_event
 from meshwit.peer.control.job_messages import RETURNED
+from meshwit.peer.control.job_views import FileView, ResultsView, ResultView
 from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.large_outcome import ScriptProcessError, convert_outcome
 from meshwit.peer.protocol.timeline import TimelineView, TimelineWindow
@@ -22,53 +21,6 @@ FILES_MAX: Final = 10_000
 """Files of one result that are listed."""
 _SEARCHED_ITEMS_MAX: Final = 2_500
 TEXT_CHARS_MAX: Final = 20_000
-
-
-class FileView(msgspec.Struct, frozen=True, kw_only=True):
-    """A file among the results of a job.
-
-    Attributes:
-        name: under which `meshwit result` writes it.
-        place: its position in the value, if that is a collection.
-        hash: BLAKE2b-256 of its bytes.
-    """
-
-    name: str
-    place: int | None = None
-    hash: str
-    size: int
-    media_type: str
-
-
-class ResultView(msgspec.Struct, frozen=True, kw_only=True):
-    """A variable of a job, or what it returned.
-
-    Attributes:
-        text: the beginning of the value; empty if it consists of files.
-        files: the first `FILES_MAX` of `count`.
-    """
-
-    name: str
-    text: str = ""
-    files: list[FileView] = []
-    count: int = 0
-
-
-class ResultsView(msgspec.Struct, frozen=True, kw_only=True):
-    """How a job has ended.
-
-    Attributes:
-        error: the reason why it failed.
-        line: of the script where it failed, or 0.
-        trace: the texts that the script traced.
-    """
-
-    state: JobState
-    script: JobScript
-    results: list[ResultView] = []
-    error: str = ""
-    line: int = 0
-    trace: list[str] = []
 
 
 async def job_script(jobs: JobsApi, job: str) -> JobScript:

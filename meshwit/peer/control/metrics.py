@@ -10,9 +10,8 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from meshwit.peer.control.api import JobsApi, PeerApi
-from meshwit.peer.control.job_names import UNFINISHED
 from meshwit.peer.control.openapi import DescribedRoute
-from meshwit.peer.control.views import JobView, PeerView
+from meshwit.peer.control.views import UNFINISHED, JobView, PeerView
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 Sample: TypeAlias = tuple[dict[str, str], float | None]

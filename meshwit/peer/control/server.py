@@ -27,16 +27,16 @@ from meshwit.peer.control.event_stream import QUERIES, EventStream
 from meshwit.peer.control.guard import Guard, Scope
 from meshwit.peer.control.http_server import ControlLimits as ControlLimits
 from meshwit.peer.control.http_server import HttpServer, HttpSettings
-from meshwit.peer.control.job_control import cancel_job, pause_job, resume_job
-from meshwit.peer.control.job_event_source import job_events
+from meshwit.peer.control.job_control import cancel_job, check_script, pause_job, plan_job, resume_job, start_job
 from meshwit.peer.control.job_notifications import JobNotifier
+from meshwit.peer.control.job_outbox import job_events
 from meshwit.peer.control.job_results import job_results, job_script, job_timeline
 from meshwit.peer.control.job_socket import JobSocket
+from meshwit.peer.control.job_views import TypedJob, TypedScript
 from meshwit.peer.control.json_routes import NoRoute, get_route, job_get_route, job_route, no_route, post_route
 from meshwit.peer.control.metrics import metrics_route
 from meshwit.peer.control.openapi import DescribedRoute, description_route
 from meshwit.peer.control.shared_page import SharedPage
-from meshwit.peer.control.typed_jobs import TypedJob, TypedScript, check_script, plan_job, start_job
 from meshwit.peer.protocol.timeline import TimelineWindow
 
 _log = logging.getLogger(__name__)

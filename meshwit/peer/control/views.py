@@ -5,7 +5,8 @@ New fields have defaults and unknown ones are ignored, so an older CLI works wit
 
 from __future__ import annotations
 
-from typing import Literal
+import re
+from typing import Final, Literal
 
 import msgspec
 
@@ -13,6 +14,9 @@ InviteKind = Literal["code", "token"]
 May = Literal["look", "steer", "all"]
 """A dashboard link's permissions: view; also start and control one's own jobs; or full access."""
 Sign = Literal["ok", "warn", "fail"]
+RUNS: Final = ("running", "paused")
+UNFINISHED: Final = (*RUNS, "interrupted", "held")
+OF_A_PROGRAM: Final = "that was a Python program: the results of its tasks went to the program itself"
 
 
 class PeerView(msgspec.Struct, frozen=True, kw_only=True):
@@ -275,3 +279,10 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
     remaining_high_s: float | None = None
     picture: PictureView | None = None
     program: bool = False
+
+
+def begins_name(name: str, start: str) -> bool:
+    """True if `start` stands for a name. `laptop` does not stand for `laptop-2`: that is another device, and the first
+    one may be gone."""
+    rest = name.casefold().removeprefix(start.casefold())
+    return name.casefold() != rest and re.fullmatch(r"-\d+", rest) is None

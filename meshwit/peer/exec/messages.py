@@ -48,7 +48,7 @@ FailureKind: TypeAlias = Literal["raised", "unencodable", "unloadable", "killed"
 
 
 CUT_OFF: Final = "ForeignFileError"
-"""Failure type of a call aborted by `foreign_files`."""
+"""Failure type of a call aborted by `file_guard`."""
 
 
 class TaskFailure(msgspec.Struct, frozen=True, array_like=True):

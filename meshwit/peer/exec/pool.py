@@ -50,8 +50,7 @@ from meshwit.peer.exec.progress_page import Progress
 from meshwit.peer.exec.shared_directory import ProcessDirectory, memory_root
 from meshwit.peer.exec.shared_memory import SegmentError, Segments, segments_max
 from meshwit.peer.exec.shielded import shielded
-from meshwit.peer.exec.worker_process import GRACE_S, WorkerProcess
-from meshwit.peer.exec.worker_supervisor import WorkerSupervisor
+from meshwit.peer.exec.worker_process import GRACE_S, WorkerProcess, WorkerSupervisor
 
 MEMORY_SHARE_MAX: Final = 0.9
 """Share of the usable memory for a task without a limit of its own: the task should fail before the system kills

@@ -13,6 +13,7 @@ from meshwit.lang.control import Failure
 from meshwit.lang.exception_messages import type_name
 from meshwit.outcome import PickledError
 from meshwit.peer.exec.messages import FailureKind, TaskFailure
+from meshwit.pycall import worker
 
 _MESSAGE_CHARS_MAX: Final = 4096
 _TRACEBACK_FRAMES_MAX: Final = 12
@@ -41,7 +42,9 @@ def failure_of(kind: FailureKind, error: BaseException) -> TaskFailure:
     return TaskFailure(kind, type_name(error), shown, _traceback(error.__traceback__), pickled, span, called_in)
 
 
-_OWN_FOLDERS: Final = tuple(os.path.dirname(os.path.abspath(each)) + os.sep for each in (__file__, control.__file__))
+_OWN_FOLDERS: Final = tuple(
+    os.path.dirname(os.path.abspath(each)) + os.sep for each in (__file__, worker.__file__, control.__file__)
+)
 """Source folders of the worker and the language runtime, which runs whole jobs there."""
 
 

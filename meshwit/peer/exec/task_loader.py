@@ -24,21 +24,21 @@ from meshwit.codec import Codec, WireType
 from meshwit.lang.runtime.task_unpacking import load_task
 from meshwit.model.job_environment import CallerEnvironment
 from meshwit.peer.blobs.store import BlobStore
-from meshwit.peer.exec.foreign_files import ForeignFiles
-from meshwit.peer.exec.loaded_code import LoadedCode
 from meshwit.peer.exec.messages import UnfitWorkerError
 from meshwit.peer.exec.output_capture import Capture
-from meshwit.peer.exec.program_settings import ProgramSettings
 from meshwit.peer.exec.progress_page import report_progress
-from meshwit.peer.exec.task_multiprocessing import TaskMultiprocessing
 from meshwit.peer.exec.task_threads import THREADS
-from meshwit.peer.exec.unpacked_modules import ABOVE, MODULES, unpacked
-from meshwit.plugins.by_value import FUNCTIONS
 from meshwit.plugins.context import Context, RunStart, leave_scratch
 from meshwit.plugins.controller import Controller
-from meshwit.plugins.package_versions import difference, loaded_packages
 from meshwit.plugins.packages import ControllerPackage, compatible, first_package_change, package_of
 from meshwit.plugins.registry import Registry, load_controller
+from meshwit.pycall.pickling.by_value import FUNCTIONS
+from meshwit.pycall.pickling.package_versions import difference, loaded_packages
+from meshwit.pycall.worker.file_guard import ForeignFiles
+from meshwit.pycall.worker.loaded_code import LoadedCode
+from meshwit.pycall.worker.program_settings import ProgramSettings
+from meshwit.pycall.worker.task_multiprocessing import TaskMultiprocessing
+from meshwit.pycall.worker.unpacked_modules import ABOVE, MODULES, unpacked
 from meshwit.system import SYSTEM
 
 

@@ -30,9 +30,8 @@ from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control.api import JobView, PeerError, Submission
 from meshwit.peer.control.job_messages import OpenStream
 from meshwit.peer.control.job_outline import outline_of
-from meshwit.peer.control.job_results import ResultView
+from meshwit.peer.control.job_views import CheckedScript, ResultView, TypedJob, TypedScript
 from meshwit.peer.control.options import UpOptions
-from meshwit.peer.control.typed_jobs import CheckedScript, TypedJob, TypedScript
 from meshwit.peer.engine import JobEngine, PeerSettings
 from meshwit.peer.jobs.earlier_runs import expected_line, last_run
 from meshwit.peer.jobs.job_peers import JobPeers

@@ -17,7 +17,7 @@ from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId
 from meshwit.outcome import JobError, JobState, Outcome
 from meshwit.peer.control.api import JobView, PeerError, PictureView
-from meshwit.peer.control.job_names import OF_A_PROGRAM
+from meshwit.peer.control.views import OF_A_PROGRAM
 from meshwit.peer.jobs.program_runs import ProgramRuns
 from meshwit.peer.jobs.thumbnails import JobThumbnails
 from meshwit.peer.leader.leader_service import LeaderService

@@ -15,7 +15,8 @@ import msgspec
 from meshwit.codec import Codec
 from meshwit.lazy import lazy_object
 from meshwit.outcome import Outcome
-from meshwit.peer.control.job_results import FileView, ResultView, result_views
+from meshwit.peer.control.job_results import result_views
+from meshwit.peer.control.job_views import FileView, ResultView
 from meshwit.peer.jobs.previews import Previews
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.protocol.large_outcome import ScriptProcessError, convert_outcome

@@ -14,7 +14,7 @@ from meshwit.model.parameter_parsing import read_texts, usage_text
 from meshwit.model.parameters import bind_parameters, named_job
 from meshwit.peer.blobs.store import BlobStore
 from meshwit.peer.control.api import PeerError, Submission
-from meshwit.peer.control.typed_jobs import CheckedScript, ParameterView, TypedJob, TypedJobView, TypedScript
+from meshwit.peer.control.job_views import CheckedScript, ParameterView, TypedJob, TypedJobView, TypedScript
 
 
 def checked(asked: TypedScript, offer: Offer) -> CheckedScript:

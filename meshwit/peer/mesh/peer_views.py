@@ -9,7 +9,7 @@ import msgspec
 
 from meshwit.model.ids import PeerId, short
 from meshwit.peer.control.api import PeerView
-from meshwit.peer.control.device_names import begins_name
+from meshwit.peer.control.views import begins_name
 from meshwit.peer.mesh.profile import LoadProfile, MemberProfile
 from meshwit.peer.rates.activity_rates import Unit, rate_text
 

@@ -8,7 +8,7 @@ from meshwit.events import JobEvent
 from meshwit.model.ids import PeerId
 from meshwit.outcome import Outcome
 from meshwit.peer.control.api import JobView, PeerError
-from meshwit.peer.control.job_results import ResultView
+from meshwit.peer.control.job_views import ResultView
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.timeline import TimelineView, TimelineWindow

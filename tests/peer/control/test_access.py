@@ -7,9 +7,9 @@ from http.client import HTTPConnection
 
 import pytest
 
+from meshwit.client.connection.control_client import ControlClient
 from meshwit.peer.control.access import CODE_S, PAGES_MAX, Access
 from meshwit.peer.control.api import PeerError
-from meshwit.peer.control.client import ControlClient
 from tests.fake_jobs import FakeJobs, ServedJobs
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import socket
 
-from meshwit.peer.control.activity_notice import ACTIVITIES_MAX, Notice
+from meshwit.client.connection.activity_notice import ACTIVITIES_MAX, Notice
 from meshwit.peer.control.runtime_file import RuntimeFile, write
 from tests.fake_peer import FakePeer, ServedPeer
 

@@ -5,13 +5,14 @@ from __future__ import annotations
 import pytest
 
 from meshwit import events
+from meshwit.client.connection.control_client import ControlClient
+from meshwit.client.connection.job_client import PeerGoneError, RemoteJob, asked_of, attach_job, granted, start_job
+from meshwit.client.jobs import watched_job
+from meshwit.client.jobs.watched_job import RunningPeers, WatchedJob
 from meshwit.outcome import JobState, Outcome
-from meshwit.peer.control import job_messages, watched_job
+from meshwit.peer.control import job_messages
 from meshwit.peer.control.api import JobView, PeerError
-from meshwit.peer.control.client import ControlClient
-from meshwit.peer.control.job_client import PeerGoneError, RemoteJob, asked_of, attach_job, granted, start_job
 from meshwit.peer.control.job_messages import Attach, Submit
-from meshwit.peer.control.watched_job import RunningPeers, WatchedJob
 from tests.fake_jobs import EMPTY, SCRIPT, FakeJob, FakeJobs, ServedJobs
 
 MANY = Outcome(JobState.FAILED, {"a": 1, "b": 2}, [3], ["told"], None, {"a": {0: 5}, "line 7": {1: 6}})

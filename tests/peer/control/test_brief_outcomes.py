@@ -1,7 +1,7 @@
 """A client that prints one line for each value is not sent millions of items."""
 
 from meshwit.outcome import JobState, Outcome
-from meshwit.peer.control.brief_outcomes import brief
+from meshwit.peer.control.job_socket import brief
 
 
 def test_only_the_beginning_and_the_length_are_left():

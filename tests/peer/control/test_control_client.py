@@ -13,10 +13,10 @@ import threading
 import msgspec
 import pytest
 
-from meshwit.peer.control import async_events, runtime_file
+from meshwit.client.connection.control_client import ControlClient, NoAnswerError, find_all
+from meshwit.client.connection.event_reader import MESH_EVENTS, WAITING_BYTES_MAX, EventReader
+from meshwit.peer.control import runtime_file
 from meshwit.peer.control.api import MeshEvent, MeshView, PeerError
-from meshwit.peer.control.client import ControlClient, NoAnswerError, find_all
-from meshwit.peer.control.event_reader import MESH_EVENTS, WAITING_BYTES_MAX, EventReader
 from meshwit.peer.control.event_stream import as_text
 from meshwit.peer.control.runtime_file import REPORT_AFTER_S, RuntimeFile
 from meshwit.peer.control.server import ControlServer
@@ -199,28 +199,6 @@ def test_streams_end_with_the_server(tmp_path):
         assert list(events) == []
 
 
-def test_events_arrive_in_an_event_loop_too(tmp_path):
-    async def main() -> None:
-        async with asyncio.timeout(20):
-            peer = FakePeer()
-            server = ControlServer(peer, tmp_path)
-            await server.start()
-            runtime = runtime_file.read(tmp_path)
-            assert runtime is not None
-            events = async_events.events(runtime)
-            assert await anext(events) is None
-            peer.happen(JOINED)
-            assert await anext(events) == JOINED
-            closing = asyncio.create_task(server.close())
-            with pytest.raises(StopAsyncIteration):
-                await anext(events)
-            await closing
-            with pytest.raises(NoAnswerError):
-                await anext(async_events.events(runtime))
-
-    asyncio.run(main())
-
-
 def test_the_stream_is_read_in_whatever_pieces_it_comes():
     text = b": beat\n\n" + as_text(JOINED) + as_text(MeshEvent(kind="no identifier\n", text="é"))
     for size in range(1, len(text)):
@@ -262,7 +240,7 @@ def test_closing_does_not_wait_for_ever_for_a_request_that_runs(tmp_path):
 
 
 def test_the_client_is_light():
-    code = "import sys, meshwit.peer.control.client; print(*sorted(sys.modules))"
+    code = "import sys, meshwit.client.connection.control_client; print(*sorted(sys.modules))"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
 
     heavy = {"starlette", "uvicorn", "asyncio", "anyio", "numpy", "rich", "cryptography", "meshwit.lang"}

@@ -22,21 +22,22 @@ from websockets.exceptions import ConnectionClosed, InvalidStatus
 from websockets.sync.client import connect
 
 from meshwit import events
-from meshwit.codec import Codec
-from meshwit.lang.control import Failure
-from meshwit.lang.diagnostics import Diagnostic, ScriptError
-from meshwit.outcome import JobError, JobState, Outcome
-from meshwit.peer.blobs.store import BlobStore
-from meshwit.peer.control import job_client, job_messages
-from meshwit.peer.control.api import PeerError
-from meshwit.peer.control.client import NoAnswerError, OtherVersionError
-from meshwit.peer.control.job_client import (
+from meshwit.client.connection import job_client
+from meshwit.client.connection.control_client import NoAnswerError, OtherVersionError
+from meshwit.client.connection.job_client import (
     ArgumentsRefusedError,
     PeerLostError,
     asked_of,
     plan_job,
     start_job,
 )
+from meshwit.codec import Codec
+from meshwit.lang.control import Failure
+from meshwit.lang.diagnostics import Diagnostic, ScriptError
+from meshwit.outcome import JobError, JobState, Outcome
+from meshwit.peer.blobs.store import BlobStore
+from meshwit.peer.control import job_messages
+from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.job_messages import Pause, Plan, Submit, encode
 from meshwit.peer.control.job_outbox import JobOutbox, ReaderTooSlow
 from meshwit.peer.control.server import ControlLimits

@@ -9,12 +9,12 @@ import pytest
 
 import meshwit
 from meshwit import events
+from meshwit.client.connection.job_client import ArgumentsRefusedError
+from meshwit.client.jobs import job_submission, watched_job
 from meshwit.codec import Codec
 from meshwit.lang.program import Program
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.blobs.store import BlobStore
-from meshwit.peer.control import job_submission, watched_job
-from meshwit.peer.control.job_client import ArgumentsRefusedError
 from meshwit.peer.control.job_messages import Submit
 from meshwit.plugins.discovery import installed
 from tests.fake_jobs import FakeJob, FakeJobs, ServedJobs

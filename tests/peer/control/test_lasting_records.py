@@ -10,9 +10,9 @@ import msgspec
 import pytest
 
 from meshwit import events
+from meshwit.client.connection.control_client import ControlClient
 from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState
-from meshwit.peer.control.client import ControlClient
 from meshwit.peer.jobs import thumbnails
 from meshwit.peer.replication.records import Content, EndRecord, JobSpec
 from meshwit.peer.replication.store import past_jobs

@@ -114,7 +114,7 @@ def test_an_interrupted_run_cancels_the_job(served, monkeypatch):
         wait_until_running(served, 1)
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("meshwit.peer.control.watched_job.WatchedJob.wait", interrupted)
+    monkeypatch.setattr("meshwit.client.jobs.watched_job.WatchedJob.wait", interrupted)
     with pytest.raises(KeyboardInterrupt):
         meshwit.run(ENDLESS)
     wait_until_running(served, 0)

@@ -10,14 +10,15 @@ import numpy
 import pytest
 
 import meshwit
-from meshwit.client import remote_streams
-from meshwit.client.remote_streams import open_stream
+from meshwit.client.connection import job_client
+from meshwit.client.connection.web_socket import ClosedError
+from meshwit.client.executor import remote_streams
+from meshwit.client.executor.remote_streams import open_stream
 from meshwit.client.task_errors import StreamEndedError, TaskError
 from meshwit.events import Completed, ItemFailed
 from meshwit.outcome import TaskFault
-from meshwit.peer.control import job_client, stream_socket
+from meshwit.peer.control import stream_socket
 from meshwit.peer.control.job_messages import Accepted, CloseStream, Items, OpenStream, StreamEnded, encode
-from meshwit.peer.control.web_socket import ClosedError
 from meshwit.plugins.discovery import installed
 from meshwit.plugins.registry import Registry
 from tests import importable

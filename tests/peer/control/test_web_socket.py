@@ -10,8 +10,8 @@ from http import HTTPStatus
 import pytest
 from websockets.sync.server import ServerConnection, serve
 
-from meshwit.peer.control import web_socket
-from meshwit.peer.control.web_socket import ClosedError, NotOpenedError, WebSocket
+from meshwit.client.connection import web_socket
+from meshwit.client.connection.web_socket import ClosedError, NotOpenedError, WebSocket
 
 PATIENCE_S = 30
 

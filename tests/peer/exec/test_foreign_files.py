@@ -9,7 +9,7 @@ import pytest
 WATCHED = """
 import sys
 from pathlib import Path
-from meshwit.peer.exec.foreign_files import ForeignFileError, ForeignFiles
+from meshwit.pycall.worker.file_guard import ForeignFileError, ForeignFiles
 
 folder = Path(sys.argv[1])
 exists = ForeignFiles(folder / "work", [], folder / "modules").checked(Path.exists)
@@ -32,8 +32,8 @@ def test_a_home_within_a_folder_of_the_system_holds_files_of_its_own_device(tmp_
 ASKED = """
 import glob, os, pickle, sys, tempfile
 from pathlib import Path
-from meshwit.peer.exec.foreign_files import ForeignFileError, ForeignFiles
-from meshwit.peer.exec.unpacked_modules import ABOVE
+from meshwit.pycall.worker.file_guard import ForeignFileError, ForeignFiles
+from meshwit.pycall.worker.unpacked_modules import ABOVE
 
 scratch = Path(sys.argv[1])
 (scratch / "work" / ABOVE).mkdir(parents=True)

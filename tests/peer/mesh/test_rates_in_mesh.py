@@ -13,10 +13,10 @@ import pytest
 from meshwit.bench import score_cache
 from meshwit.bench.fingerprint import hardware
 from meshwit.bench.scores import Measured
+from meshwit.client.connection.activity_notice import Notice
+from meshwit.client.connection.control_client import ControlClient
 from meshwit.peer import device_watch
-from meshwit.peer.control.activity_notice import Notice
 from meshwit.peer.control.api import PeerError, PeerView
-from meshwit.peer.control.client import ControlClient
 from meshwit.peer.control.runtime_file import read
 from meshwit.peer.mesh import benchmark_service
 from tests.peer.mesh import small_peers

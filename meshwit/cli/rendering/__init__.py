@@ -1,1 +1,0 @@
-"""The steps of `meshwit render`: find the scene, submit its frames, and store them as they arrive."""

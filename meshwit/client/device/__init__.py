@@ -1,0 +1,1 @@
+"""Manage this device: start and stop its peer, and install packages and services."""

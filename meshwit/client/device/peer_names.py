@@ -1,0 +1,63 @@
+"""Look up a peer by name, id, or a unique prefix of either."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Protocol, TypeVar
+
+from meshwit.client.errors import CommandError
+from meshwit.lang.hints.suggestions import did_you_mean
+from meshwit.model.display_text import one_line
+from meshwit.model.ids import short
+from meshwit.peer.control.views import begins_name
+
+NAME_CHARS_MAX = 40
+
+
+class Named(Protocol):
+    """An item with a name, which others may share, and a unique id."""
+
+    @property
+    def id(self) -> str: ...
+
+    @property
+    def name(self) -> str: ...
+
+
+N = TypeVar("N", bound=Named)
+
+
+def pick(name: str, candidates: Sequence[N], what: str = "peer is known") -> N:
+    """The item that the name means.
+
+    Args:
+        name: as typed.
+        candidates: all that the name may mean.
+        what: describes the candidates in the error: `no <what> as <name>`.
+
+    Raises:
+        CommandError: no candidate matches, or several do.
+    """
+    wanted = name.strip().casefold()
+    as_id = wanted.replace("-", "")
+    exact = [one for one in candidates if wanted in (one.name.casefold(), one.id, short(one.id)) and wanted]
+    starts = [
+        one
+        for one in candidates
+        if wanted and (begins_name(one.name, wanted) or (len(as_id) >= 4 and one.id.startswith(as_id)))
+    ]
+    for found in (exact, starts):
+        if len(found) == 1:
+            return found[0]
+        if found:
+            among = ", ".join(f"{shown(one.name)} ({short(one.id)})" for one in found[:10])
+            raise CommandError(f"`{shown(name)}` may be any of {len(found)}", f"name it by its id: {among}")
+    names = sorted({one.name for one in candidates})
+    listed = f"available: {', '.join(shown(one) for one in names[:20])}" if names else ""
+    hint = "\n".join(filter(None, (did_you_mean(name, names), listed)))
+    raise CommandError(f"no {what} as `{shown(name)}`", hint)
+
+
+def shown(name: str) -> str:
+    """Sanitize a device's self-chosen name to one line."""
+    return one_line(name, NAME_CHARS_MAX)

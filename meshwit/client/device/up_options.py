@@ -1,0 +1,99 @@
+"""Reads the options of `meshwit up`, and writes them back as arguments for a background process or a service."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from meshwit.bench.capabilities import checked_properties
+from meshwit.client.errors import CommandError
+from meshwit.peer.control.options import UpOptions
+
+PORT_MAX = 65535
+
+
+def read_host(text: str) -> tuple[str, int]:
+    """`den.local`, `192.168.1.5:7946`, `[fe80::1]:7946` or `fe80::1` as host and port; 0 where none is named.
+
+    Raises:
+        CommandError: the text is neither a host nor a host with a port.
+    """
+    host, port = text.strip(), ""
+    if host.startswith("["):
+        host, closed, port = host[1:].partition("]")
+        if not closed or (port and not port.startswith(":")):
+            host = ""
+        port = port.removeprefix(":")
+    elif host.count(":") == 1:
+        host, _, port = host.partition(":")
+        host = host if port else ""
+    fits = port == "" or (port.isascii() and port.isdecimal() and len(port) <= 5 and 0 < int(port) <= PORT_MAX)
+    if not host or not fits or any(one.isspace() or one in "/@[]" for one in host):
+        hint = "for example, den.local, 192.168.1.5:7946 or [fe80::1]:7946"
+        raise CommandError(f"--peer: `{text}` is not a host", hint)
+    return host, int(port or 0)
+
+
+def host_text(host: str, port: int) -> str:
+    """The text that `read_host` reads back."""
+    if not port:
+        return host
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+def read_properties(texts: Sequence[str] | None) -> dict[str, str] | None:
+    """Parse `site=berlin` into name and value; None for no strings, empty for one empty string.
+
+    Raises:
+        CommandError: a string is malformed, or the name is not allowed.
+    """
+    if not texts:
+        return None
+    properties = {}
+    for text in [] if list(texts) == [""] else texts:
+        name, equals, value = text.partition("=")
+        if not equals or not name.strip():
+            raise CommandError(f"--property: `{text}` has no value", "for example, site=berlin")
+        properties[name.strip()] = value.strip()
+    try:
+        return checked_properties(properties)
+    except ValueError as error:
+        raise CommandError(f"--property: {error}") from None
+
+
+def read_functions(text: str | None) -> tuple[str, ...] | None:
+    """Turn `numpy,mypackage` into packages; None stays None. Raises CommandError."""
+    if text is None:
+        return None
+    packages = tuple(dict.fromkeys(one.strip() for one in text.split(",") if one.strip()))
+    for package in packages:
+        if not all(part.isidentifier() for part in package.split(".")):
+            hint = "for example, numpy,mypackage.parts"
+            raise CommandError(f"--functions: `{package}` is not the name of a package", hint)
+    return packages
+
+
+def as_arguments(options: UpOptions) -> list[str]:
+    """The arguments of `meshwit up` for these options, without the token: everybody on the device can list
+    processes."""
+    arguments: list[str] = []
+    if options.home is not None:
+        arguments += ["--home", str(options.home.absolute())]
+    if options.name:
+        arguments += ["--name", options.name]
+    if options.slots is not None:
+        arguments += ["--slots", str(options.slots)]
+    if options.properties is not None:
+        for text in [f"{name}={value}" for name, value in options.properties.items()] or [""]:
+            arguments += ["--property", text]
+    if options.functions is not None:
+        arguments += ["--functions", ",".join(options.functions)]
+    if options.allow_pickle:
+        arguments.append("--allow-pickle")
+    for host, port in options.peers:
+        arguments += ["--peer", host_text(host, port)]
+    if options.when is not None:
+        arguments += ["--when", options.when]
+    if options.port:
+        arguments += ["--port", str(options.port)]
+    flags = {"--open": options.open, "--new": options.new, "--mine": options.mine}
+    return arguments + [flag for flag, wanted in flags.items() if wanted]

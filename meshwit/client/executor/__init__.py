@@ -1,0 +1,1 @@
+"""`meshwit.Executor` and the streams that carry its calls."""

@@ -1,0 +1,454 @@
+"""An executor's call streams: choose how each function is serialized and which peers may run it.
+
+Devices that may run any of the caller's functions get all calls in one form. If another device allows a package's
+functions only by name, those calls are sent by name with plain arguments so it can help.
+"""
+
+from __future__ import annotations
+
+import logging
+import sys
+import threading
+import uuid
+from collections.abc import Callable, Sequence
+from concurrent.futures import BrokenExecutor, Future
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from meshwit.bench.allowed_functions import needed_for
+from meshwit.blob import Blob
+from meshwit.client import session
+from meshwit.client.connection.control_client import first_peer
+from meshwit.client.executor import remote_streams
+from meshwit.client.executor.call_groups import CallGroup
+from meshwit.client.executor.calls_by_name import RepeatedCalls, SharedFunctions
+from meshwit.client.executor.direct_calls import DirectCalls
+from meshwit.client.executor.task_limit import TaskLimit
+from meshwit.client.streams import Stream
+from meshwit.client.task_errors import exception_of, task_error
+from meshwit.client.working_alone import warn_working_alone
+from meshwit.codec import CodecError
+from meshwit.outcome import TaskFault
+from meshwit.peer.blobs.store import BlobStore, user_folder
+from meshwit.peer.control.job_messages import OpenStream
+from meshwit.peer.protocol.calling_program import CallingProgram
+from meshwit.peer.protocol.stream_needs import StreamNeeds
+from meshwit.plugins.discovery import installed
+from meshwit.plugins.python import loaded, with_own_arrays, with_short_head
+from meshwit.pycall.caller_state.module_settings import SETTINGS
+from meshwit.pycall.caller_state.program_modules import MODULES
+from meshwit.pycall.caller_state.program_state import (
+    code_version,
+    current_program,
+    environment_version,
+    in_task,
+    settings_version,
+)
+from meshwit.pycall.function_calls import PackedFunction, pack_call, pack_function
+from meshwit.pycall.packed_functions import PackedFunctions
+from meshwit.pycall.pickling.package_versions import loaded_packages
+from meshwit.pycall.pickling_errors import annotate_pickling_error
+from meshwit.pycall.routing import import_name
+from meshwit.pycall.shared_arrays import SharedArrays
+from meshwit.pycall.worker.grouped_calls import FlatCalls
+
+NO_PICKLE: Final = (
+    "functions of a program, and values of types that are not native to meshwit, need pickle, which can run "
+    "any code. Devices accept it from devices with the same owner (`meshwit mine`), or with `meshwit up "
+    "--allow-pickle` on both; `meshwit up --functions PACKAGE` allows a package's functions with numbers, "
+    "strings, lists and arrays; meshwit.Executor(here=True) needs none of them"
+)
+NO_FUNCTION: Final = (
+    "peers run functions only of packages that their owners allow, with `meshwit up --functions {package}`; "
+    "meshwit.Executor(here=True) runs all functions in this process"
+)
+SAME_PYTHON: Final = f"python == {sys.version_info.major}.{sys.version_info.minor}"
+FIELD_BYTES_MAX: Final = 4 * 1024 * 1024
+"""Larger settings and initializers are sent as blobs: peer messages are limited to 16 MiB."""
+_log = logging.getLogger("meshwit")
+Call = tuple[tuple[Any, ...], dict[str, Any]]
+"""Positional and keyword arguments."""
+
+
+class CallForm(NamedTuple):
+    """A serialization format for calls.
+
+    Attributes:
+        activity: runs the calls.
+        arguments: its argument count; see `lang.runtime.item_calls`.
+        needs: requirement for other peers, besides the activity's.
+        hint: what to do if no peer can run it.
+    """
+
+    activity: str
+    arguments: int = 0
+    needs: str = ""
+    hint: str = ""
+
+
+BY_NAME: Final = "Python.Call"
+PICKLED: Final = CallForm("Python.CallPickled", 2, hint=NO_PICKLE)
+CODE_PICKLED: Final = CallForm("Python.CallPickled", 2, SAME_PYTHON, NO_PICKLE)
+BY_VALUE: Final = CallForm("Python.CallPickled", 3, SAME_PYTHON, NO_PICKLE)
+
+
+@dataclass(slots=True)
+class CallerSnapshot:
+    """A snapshot of the caller.
+
+    Attributes:
+        version: covers its code, environment and settings.
+        programs: the snapshot as each call activity receives it, by activity name; filled lazily.
+    """
+
+    version: object = field(default_factory=lambda: (code_version(), environment_version(), settings_version()))
+    programs: dict[str, CallingProgram] = field(default_factory=dict)
+
+
+@dataclass(slots=True)
+class CallSeries:
+    """Calls that share one snapshot of the function and caller: a `map`, or a single call.
+
+    Attributes:
+        function: a callable or an activity name.
+        copies: copy all arguments of later calls, even large arrays, since they may change before being sent.
+    """
+
+    function: Callable[..., Any] | str
+    needs: StreamNeeds
+    moment: CallerSnapshot = field(default_factory=CallerSnapshot)
+    packed: PackedFunction | None = None
+    copies: bool = False
+
+
+class CallStreams:
+    """Routes an executor's calls to streams. Thread-safe.
+
+    Args:
+        here: use an in-process peer even if one runs on this device.
+        tasks_max: maximum concurrent tasks.
+        initializer: called with its arguments in each process before its first task.
+        per_process: calls after which a process is replaced; 0 for never.
+    """
+
+    def __init__(
+        self,
+        *,
+        here: bool,
+        tasks_max: int | None,
+        initializer: tuple[Callable[..., object], tuple[Any, ...]] | None,
+        per_process: int = 0,
+    ) -> None:
+        self._per_process = per_process
+        self._tasks_max = tasks_max
+        self._limit = None if tasks_max is None else TaskLimit(tasks_max)
+        self._initializer = initializer
+        self.id = uuid.uuid4().hex
+        """Worker processes clear function caches for each new id."""
+        self.reuses_processes = False
+        """True to share worker processes with the program's other executors that set this."""
+        self._lock = threading.Lock()
+        self._streams: dict[tuple[CallForm, StreamNeeds], tuple[CallerSnapshot, Stream]] = {}
+        """Each stream with the caller snapshot it was opened for."""
+        self._former: list[Stream] = []
+        self._peer = None if here or in_task() else first_peer()
+        if self._peer is None and not (here or in_task()):
+            warn_working_alone()
+        self._blobs = BlobStore(user_folder())
+        self._arrays = SharedArrays(self._blobs, here=self.here)
+        self._functions = PackedFunctions(lambda function: pack_function(function, self._blobs))
+        self._codec = installed().codec(self._blobs.wire_type())
+        self._shared = SharedFunctions()
+        self._broken = ""
+        self._closed = False
+        SETTINGS.invalidate_cache()
+
+    @property
+    def here(self) -> bool:
+        """True if a peer in this process runs all calls."""
+        return self._peer is None
+
+    @property
+    def is_used(self) -> bool:
+        """True once calls may have been sent."""
+        return bool(self._streams)
+
+    @property
+    def broken(self) -> str:
+        """Reason why no call can run any more; may be empty."""
+        return self._broken
+
+    @property
+    def slots(self) -> int:
+        """Number of pickled calls that can run at the same time."""
+        return self._stream(PICKLED, StreamNeeds()).slots
+
+    def call_function(self, series: CallSeries, calls: list[Call], places: Sequence[int] = ()) -> list[Future[Any]]:
+        """Run function calls; `places` are their `map` indices. Unpicklable calls fail. Raises RuntimeError once
+        closed."""
+        function = series.function
+        if not callable(function):
+            raise TypeError(f"{type(function).__name__} is not a function")
+        is_plain = self._initializer is None and self._tasks_max is None and not self._per_process
+        peer = self._peer if is_plain else None
+        if peer is not None and (module := self._shared.module_of(function, peer, series.needs)):
+            items = [(import_name(function), list(args), named or None) for args, named in calls]
+            try:
+                self._codec.encode(items)
+            except CodecError:  # its arguments need pickle
+                pass
+            else:
+                hint = NO_FUNCTION.format(package=module.partition(".")[0])
+                form = CallForm(BY_NAME, 3, needed_for(module), hint)
+                stream = self._stream(form, series.needs, series.moment)
+                return stream.submit_many(self._copied(items) if series.copies else items, places)
+        self._check_open()
+        try:
+            packed = series.packed = series.packed or self._functions.packed(function)
+        except Exception as reason:  # pickle can raise anything
+            annotate_pickling_error(reason, function)
+            return [_failed(reason) for _ in calls]
+        form = self._form_for(packed)
+        stream = self._stream(form, series.needs, series.moment)
+        found = [self._packed(function, packed, call, always_code=form is BY_VALUE) for call in calls]
+        if stream.takes_blobs:
+            self._arrays.share([each[1] for each in found if isinstance(each, tuple)])
+        for buffers in (each[1] for each in found if series.copies and isinstance(each, tuple)):
+            buffers[:] = [each if isinstance(each, Blob) else memoryview(bytes(each)) for each in buffers]
+        if len(found) == 1 and isinstance(found[0], tuple) and not places and stream.shortcut is not None:
+            return [stream.shortcut.submit(found[0]) or stream.submit(found[0])]
+        good = [at for at, each in enumerate(found) if isinstance(each, tuple)]
+        submitted = iter(stream.submit_many([found[at] for at in good], [places[at] for at in good] if places else ()))
+        return [next(submitted) if isinstance(each, tuple) else each for each in found]
+
+    def call_group(self, series: CallSeries, calls: FlatCalls, first: int) -> CallGroup | None:
+        """Run `map` calls from index `first` as one task; None if they must run individually."""
+        packed = series.packed
+        if packed is None or isinstance(packed.code, Blob) or series.needs.retries or self._per_process:
+            return None
+        try:
+            form = self._form_for(packed)
+            stream = self._stream(form, series.needs, series.moment)
+            return CallGroup(stream, packed, calls, first, with_code=form is BY_VALUE) if stream.takes_blobs else None
+        except Exception:  # one by one, each call gets its own error
+            return None
+
+    def call_activity(self, series: CallSeries, calls: list[Call], places: Sequence[int] = ()) -> list[Future[Any]]:
+        """Run calls of an activity, with `places` as for functions. Raises TypeError, ValueError, RuntimeError."""
+        name = str(series.function)
+        if any(named for _, named in calls):
+            raise TypeError(f"the activity `{name}` takes positional arguments only")
+        counts = {len(args) for args, _ in calls}
+        if len(counts) != 1 or 0 in counts:
+            raise ValueError(f"`{name}` cannot be called without an argument here")
+        count = counts.pop()
+        items = [args[0] if count == 1 else args for args, _ in calls]
+        stream = self._stream(CallForm(name, 0 if count == 1 else count), series.needs)
+        return stream.submit_many(self._copied(items) if series.copies else items, places)
+
+    def call_pickled(self, call: bytes, buffers: list[memoryview], needs: StreamNeeds) -> Future[Any]:
+        """Run a call that is already pickled. Raises RuntimeError once closed."""
+        stream = self._stream(PICKLED if b"cloudpickle" not in call else CODE_PICKLED, needs)
+        call, buffers = with_short_head(call, buffers)
+        crossing: list[Any] = [*buffers]
+        if stream.takes_blobs:
+            self._arrays.share([crossing])
+        return stream.submit((call, crossing))
+
+    def close(self, *, cancel_waiting: bool = False) -> None:
+        """Stop accepting calls; `cancel_waiting` cancels unsent ones."""
+        for stream in self._closing():
+            if cancel_waiting:
+                stream.cancel_waiting()
+            stream.close()
+
+    def cancel(self) -> None:
+        """Stop accepting calls and cancel all pending and running ones."""
+        for stream in self._closing():
+            stream.cancel()
+
+    def wait(self) -> None:
+        """Wait for the end of all calls."""
+        for _ in range(2):  # calls may move on to other streams
+            for stream in self._all():
+                stream.wait()
+
+    # --- inside ------------------------------------------------------------------------------------------------------
+
+    def _all(self) -> list[Stream]:
+        return [*self._former, *(stream for _, stream in self._streams.values())]
+
+    def _closing(self) -> list[Stream]:
+        with self._lock:
+            self._closed = True
+            self._arrays.forget()
+            return self._all()
+
+    def _check_open(self) -> None:
+        if self._closed:
+            raise RuntimeError("cannot schedule new futures after shutdown: the executor has been shut down")
+        if self._broken:
+            raise BrokenExecutor(self._broken)
+
+    def _copied(self, items: list[Any]) -> list[Any]:
+        """Snapshot items of native types, since the stream encodes them later."""
+        try:
+            header, buffers = self._codec.encode(items)
+        except (CodecError, OSError):  # the stream gives each call its error
+            return items
+        return list(self._codec.decode(header, [bytes(each) for each in buffers]))
+
+    def _form_for(self, packed: PackedFunction) -> CallForm:
+        """With a limit, all calls take one form: their stream counts the tasks."""
+        return PICKLED if packed.code is None and self._tasks_max is None else BY_VALUE
+
+    def _packed(
+        self, function: Callable[..., Any], packed: PackedFunction, call: Call, *, always_code: bool
+    ) -> tuple[Any, ...] | Future[Any]:
+        """The item for a call, or a future that has failed because it cannot be pickled."""
+        try:
+            head, buffers, *code = pack_call(packed, *call)
+        except Exception as reason:
+            return _failed(annotate_pickling_error(reason, function, *call))
+        if always_code and not code:
+            code = [None]
+        return head, buffers, *code
+
+    def _stream(self, form: CallForm, needs: StreamNeeds, moment: CallerSnapshot | None = None) -> Stream:
+        moment = moment or CallerSnapshot()
+        with self._lock:
+            self._check_open()
+            opened_for, stream = self._streams.get((form, needs), (moment, None))
+            if stream is not None and not stream.has_ended and opened_for.version == moment.version:
+                moment.programs = opened_for.programs
+            else:
+                if stream is not None:  # its functions may be older than the program now
+                    stream.close()
+                    self._add_former(stream)
+                former, stream = stream, self._open(form, needs, moment)
+                if former is not None and former.pending and self._tasks_max is not None:
+                    stream.begin_after(former)
+                if self._peer is not None:
+                    stream.successor = partial(self._open_here, form, needs, moment)
+                    activity = installed().offer.activities.get(form.activity)
+                    stream.repeatable = activity is None or not activity.once
+                self._streams[form, needs] = moment, stream
+            return stream
+
+    def _open_here(self, form: CallForm, needs: StreamNeeds, moment: CallerSnapshot) -> Stream:
+        """Open the in-process fallback stream for when the local peer is gone."""
+        with self._lock:
+            if self._peer is not None:
+                self._peer = None
+                _log.warning("the peer of this device has stopped: the program continues alone, on this device")
+            return self._open(form, needs, moment)
+
+    def _open(self, form: CallForm, needs: StreamNeeds, moment: CallerSnapshot) -> Stream:
+        stream = self._opened(form, needs, moment)
+        stream.hint = form.hint
+        stream.tasks_max, stream.limit = self._tasks_max or stream.tasks_max, self._limit
+        if form.activity == PICKLED.activity:
+            stream.convert = _unpickled
+            stream.fault = self._task_exception
+            if not (needs.retries or self._per_process):
+                stream.shortcut = DirectCalls(stream, partial(self._lend, needs, moment))
+        elif form.activity == BY_NAME:
+            stream.convert = with_own_arrays
+            stream.instead = RepeatedCalls(self._shared, partial(self._open_for_repeats, needs, moment)).again
+        return stream
+
+    def _open_for_repeats(self, needs: StreamNeeds, moment: CallerSnapshot) -> Stream:
+        """A stream of pickled calls, also if the executor is shut down by now."""
+        stream = self._open(PICKLED, needs, moment)
+        with self._lock:
+            self._add_former(stream)
+        return stream
+
+    def _add_former(self, stream: Stream) -> None:
+        """Keep a stream for `wait` and `cancel`, and drop those that have ended. The caller holds the lock."""
+        self._former = [*(each for each in self._former if not each.wait(0)), stream]
+
+    def _lend(self, needs: StreamNeeds, moment: CallerSnapshot) -> Stream:
+        """A stream to this device alone."""
+        if self._peer is not None:
+            name = next(each.name for each in self._peer.peers() if each.me)
+            here = f'peer == "{name}"'
+            needs = msgspec.structs.replace(
+                needs, requires=f"({needs.requires}) and {here}" if needs.requires else here
+            )
+        return self._opened(PICKLED, needs, moment)
+
+    def _opened(self, form: CallForm, needs: StreamNeeds, moment: CallerSnapshot) -> Stream:
+        calling = moment.programs.get(form.activity)
+        if calling is None and form.activity.casefold().startswith("python."):
+            calling = moment.programs[form.activity] = self._program(form)
+        if self._peer is None:
+            return session.stream(
+                form.activity, arguments=form.arguments, requires=needs.requires, retries=needs.retries,
+                cores=needs.cores, memory=needs.memory_bytes, calling=calling,
+            )  # fmt: skip
+        requires = " and ".join(f"({each})" for each in (needs.requires, form.needs) if each)
+        asked = OpenStream(
+            activity=form.activity, arguments=form.arguments, requires=requires, retries=needs.retries,
+            cores=needs.cores, memory_bytes=needs.memory_bytes, calling=calling and self._shortened(calling),
+        )  # fmt: skip
+        return remote_streams.open_stream(self._peer, asked, self._codec)
+
+    def _program(self, form: CallForm) -> CallingProgram:
+        """Describe the caller. Only devices that run pickled calls get its modules."""
+        archive = MODULES.current() if self._peer is not None and form.activity == PICKLED.activity else b""
+        modules = [self._kept(archive)] if archive else []
+        return current_program(
+            self._initializer,
+            self.id,
+            [(blob.hash, blob.size) for blob in modules],
+            loaded_packages() if self._peer is not None and form.activity == PICKLED.activity else None,
+            self._per_process,
+            reuses_processes=self.reuses_processes,
+        )
+
+    def _shortened(self, program: CallingProgram) -> CallingProgram:
+        """The caller's description for a peer message, with large fields as blobs."""
+        for name in ("settings", "values", "initializer"):
+            if len(data := getattr(program, name)) > FIELD_BYTES_MAX:
+                blob = self._blobs.put(data)
+                stored = program.stored | {name: (blob.hash, blob.size)}
+                program = msgspec.structs.replace(program, stored=stored, **{name: b""})
+        return program
+
+    def _kept(self, archive: bytes) -> Blob:
+        """Store the caller's module archive for other devices. If the disk is full they get none and cannot help."""
+        try:
+            return self._blobs.put(archive)
+        except OSError as reason:
+            _log.warning("other devices do not get the modules of this program: %s", reason)
+            return self._blobs.handle(archive)
+
+    def _task_exception(self, fault: TaskFault) -> BaseException:
+        """The exception of a task that failed; an initializer that fails breaks the executor."""
+        if fault.pickled:
+            return exception_of(*loaded(fault.pickled, ()))
+        if self._initializer is None or fault.kind != "unloadable":
+            return task_error(fault)
+        if not self._broken:
+            self._broken = fault.message
+            logging.getLogger("concurrent.futures").critical("%s\n%s", self._broken, fault.traceback)
+        return BrokenExecutor(self._broken)
+
+
+def _failed(reason: Exception) -> Future[Any]:
+    future: Future[Any] = Future()
+    future.set_exception(reason)
+    return future
+
+
+def _unpickled(outcome: Any) -> Any:
+    """The value of a pickled call. Raises the exception of the function."""
+    good, head, buffers = outcome
+    value = loaded(head, buffers)
+    if good:
+        return value
+    raise exception_of(*value)

@@ -1,0 +1,320 @@
+"""Run Python functions and activities on the mesh through the `concurrent.futures` interface.
+
+    with meshwit.Executor() as executor:
+        futures = [executor.submit(lambda row: sum(row), row) for row in rows]
+
+The local peer distributes calls over its mesh. Without a running peer, or with `here`, an in-process peer runs them.
+Any function works, and sees the caller's current modules, folder and environment. Other users' devices run functions
+only from packages their owners allow, and accept pickles only if allowed.
+"""
+
+from __future__ import annotations
+
+import atexit
+import copy
+import math
+import os
+import threading
+from collections.abc import Callable, Iterable, Iterator, Sequence, Sized
+from concurrent.futures import Executor as FuturesExecutor
+from concurrent.futures import Future
+from types import TracebackType
+from typing import Any, Final
+
+import msgspec
+
+from meshwit.bench.memory import usable_memory_bytes
+from meshwit.bench.sizes import size_in_bytes
+from meshwit.client.executor.call_groups import CallGroup
+from meshwit.client.executor.call_streams import NO_FUNCTION as NO_FUNCTION
+from meshwit.client.executor.call_streams import NO_PICKLE as NO_PICKLE
+from meshwit.client.executor.call_streams import Call, CallSeries, CallStreams
+from meshwit.client.executor.map_runs import AHEAD_MAX as AHEAD_MAX
+from meshwit.client.executor.map_runs import CHUNK as CHUNK
+from meshwit.client.executor.map_runs import CHUNK_MAX as CHUNK_MAX
+from meshwit.client.executor.map_runs import MapRun
+from meshwit.client.executor.progress_line import ProgressLine
+from meshwit.peer.protocol.stream_needs import StreamNeeds
+from meshwit.pycall.caller_state.cleared_caches import may_clear_caches, tell_of_kept_caches
+from meshwit.pycall.caller_state.program_state import settings_version
+from meshwit.pycall.routing import import_name as import_name
+from meshwit.pycall.worker.grouped_calls import FlatCalls
+
+Function = str | Callable[..., Any]
+_AHEAD_SHARE_MAX: Final = 1 / 16
+"""Fraction of memory for arguments that `map` reads ahead from a generator."""
+
+
+class Executor(FuturesExecutor):
+    """An executor for calls on the mesh. Thread-safe; use it as a context manager or call `shutdown`.
+
+    Each executor has its own worker processes, so tasks never see another executor's state.
+
+    A future can be cancelled until its task is sent to a peer; it is then running. If the function raises, the
+    future holds that exception with the end of the traceback as a note, or an equivalent `TaskError` if the
+    exception cannot be sent.
+
+    Args:
+        max_workers: maximum concurrent tasks; by default as many as the devices accept.
+        initializer: called with `initargs` once per process, before its first task.
+        initargs: arguments for the initializer.
+        max_tasks_per_child: calls after which a process is replaced.
+        mp_context, thread_name_prefix: accepted for compatibility and ignored.
+        here: use an in-process peer even if one runs on this device.
+        requires, retries, cores, memory: see `options`.
+
+    Raises:
+        ValueError: `max_workers` or `max_tasks_per_child` is not positive, `cores` is negative, or `memory` is not
+            a size.
+        TypeError: `initializer` is not callable.
+    """
+
+    def __init__(
+        self,
+        max_workers: int | None = None,
+        mp_context: object = None,
+        initializer: Callable[..., object] | None = None,
+        initargs: tuple[Any, ...] = (),
+        *,
+        max_tasks_per_child: int | None = None,
+        thread_name_prefix: str = "",
+        here: bool = False,
+        requires: str = "",
+        retries: int = 0,
+        cores: int = 0,
+        memory: int | str = 0,
+    ) -> None:
+        if max_workers is not None and max_workers <= 0:
+            raise ValueError("max_workers must be greater than 0")
+        if max_tasks_per_child is not None and max_tasks_per_child <= 0:
+            raise ValueError("max_tasks_per_child must be >= 1")
+        if initializer is not None and not callable(initializer):
+            raise TypeError("initializer must be a callable")
+        prepare = None if initializer is None else (initializer, tuple(initargs))
+        self._streams = CallStreams(
+            here=here, tasks_max=max_workers, initializer=prepare, per_process=max_tasks_per_child or 0
+        )
+        self._needs = _checked(StreamNeeds(requires, retries, cores, size_in_bytes(memory)))
+        self._lock = threading.Lock()
+        self._runs: list[MapRun] = []
+        """Calls of `map` that have not all been submitted."""
+        self.on_demand = False
+        """The caller may exit before the calls finish."""
+
+    @property
+    def here(self) -> bool:
+        """True if a peer in this process runs all calls."""
+        return self._streams.here
+
+    @property
+    def _broken(self) -> str | bool:
+        """Why no more calls can run, or False, as in the standard library's executors."""
+        return self._streams.broken or False
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> bool | None:
+        """Wait for all calls, or cancel them on an exception such as Ctrl-C."""
+        if error is not None:
+            self.cancel()
+        return super().__exit__(kind, error, trace)
+
+    def options(
+        self,
+        *,
+        requires: str | None = None,
+        retries: int | None = None,
+        cores: int | None = None,
+        memory: int | str | None = None,
+    ) -> Executor:
+        """Return this executor with different task options: `executor.options(cores=4).submit(fit, table)`.
+
+        Args:
+            requires: a peer requirement: `"gpu.cuda and memory >= 8GiB"`.
+            retries: number of retries for a failed task.
+            cores: cores per task, one by default. Numerical libraries get as many threads.
+            memory: memory per task, as `"2GB"` or in bytes. A device runs no more tasks than fit.
+
+        Raises:
+            ValueError: `cores` is negative, or `memory` is not a size.
+        """
+        given = {"requires": requires, "retries": retries, "cores": cores}
+        if memory is not None:
+            given["memory_bytes"] = size_in_bytes(memory)
+        view = copy.copy(self)
+        changed = {name: value for name, value in given.items() if value is not None}
+        view._needs = _checked(msgspec.structs.replace(self._needs, **changed))
+        return view
+
+    def submit(self, fn: Function, /, *args: Any, **kwargs: Any) -> Future[Any]:
+        """Run a call and return its future.
+
+        Args:
+            fn: any function, or the name of an activity.
+            args: positional arguments of the call.
+            kwargs: keyword arguments of the call; an activity takes none.
+
+        Raises:
+            TypeError: `fn` is not callable.
+            ValueError: there is no such activity, or it cannot be called with this number of arguments.
+            RuntimeError: after `shutdown`.
+            BrokenExecutor: the initializer has failed.
+        """
+        return self._submit(self._series_of(fn), [(args, kwargs)])[0]
+
+    def map(
+        self,
+        fn: Function,
+        /,
+        *iterables: Iterable[Any],
+        timeout: float | None = None,
+        chunksize: int = 1,
+        buffersize: int | None = None,
+        progress: bool = False,
+    ) -> Iterator[Any]:
+        """Yield results in order. All calls run, whether or not their results are consumed.
+
+        At most `AHEAD_MAX` run ahead of the consumer; `shutdown` or leaving the block runs the rest. Unsized inputs
+        may be infinite, so their remainder is skipped with a warning.
+
+        Args:
+            fn: as for `submit`.
+            iterables: the arguments; unsized ones are read by the consuming thread.
+            timeout: seconds to wait for any one result.
+            chunksize: ignored; batch size adapts to task duration.
+            buffersize: a limit below `AHEAD_MAX`, as in the standard library since Python 3.14.
+            progress: show finished calls and time left, in terminals and notebooks.
+        """
+        if buffersize is not None and not isinstance(buffersize, int):
+            raise TypeError("buffersize must be an integer or None")
+        if buffersize is not None and buffersize < 1:
+            raise ValueError("buffersize must be None or > 0")
+        sizes = [len(each) for each in iterables if isinstance(each, Sized)]
+        series = self._series_of(fn)
+
+        def submit(calls: FlatCalls, first: int, may_change: bool) -> list[Future[Any]]:
+            series.copies = may_change
+            return self._submit(series, [(each, {}) for each in calls], range(first, first + len(calls)))
+
+        def submit_group(calls: FlatCalls, first: int) -> CallGroup | None:
+            return self._streams.call_group(series, calls, first) if timeout is None else None
+
+        inputs = [tuple(each) if isinstance(each, list | set | dict) else each for each in iterables]  # snapshot
+        line = ProgressLine(min(sizes, default=None)) if progress else None
+        bytes_max = int(_AHEAD_SHARE_MAX * usable_memory_bytes()) if self.on_demand and not sizes else None
+        run = MapRun(inputs, bool(sizes), submit, submit_group, line, bytes_max, buffersize or math.inf)
+        if run.more:
+            with self._lock:
+                self._runs.append(run)
+        return run.results(timeout)
+
+    def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
+        """Stop accepting calls; `cancel_futures` cancels unsent ones."""
+        with self._lock:
+            runs = self._runs[:]
+            self._runs.clear()
+        for run in runs if not cancel_futures else ():
+            run.finish()
+        self._streams.close(cancel_waiting=cancel_futures)
+        if wait:
+            self._streams.wait()
+            _open_executors.discard(self)
+
+    def cancel(self) -> None:
+        """Stop accepting calls and cancel all pending and running ones."""
+        _open_executors.discard(self)
+        with self._lock:
+            self._runs.clear()
+        self._streams.cancel()
+
+    @property
+    def slots(self) -> int:
+        """Number of pickled calls that can run at the same time."""
+        return self._streams.slots
+
+    def _with_warm_caches(self) -> Executor:
+        """This executor for `map` or joblib, which reuse their worker processes. `functools.cache` outlasts it, unless
+        the program may have cleared one."""
+        self._streams.reuses_processes = True
+        settings_version()  # reads the modules that are new
+        if not may_clear_caches():
+            self._streams.id = ""
+        return self
+
+    def submit_pickled(self, call: bytes, buffers: list[memoryview]) -> Future[Any]:
+        """Run a call that is already pickled, see `plugins.python.pickled`: function, arguments, keyword arguments."""
+        return self._streams.call_pickled(call, buffers, self._needs)
+
+    # --- inside --------------------------------------------------------------------------------------------------
+
+    def _series_of(self, function: Function) -> CallSeries:
+        if self._streams.is_used:
+            tell_of_kept_caches(function)
+        return CallSeries(function, self._needs)
+
+    def _submit(self, series: CallSeries, calls: list[Call], places: Sequence[int] = ()) -> list[Future[Any]]:
+        if isinstance(series.function, str):
+            futures = self._streams.call_activity(series, calls, places)
+        else:
+            futures = self._streams.call_function(series, calls, places)
+        if not self.on_demand:
+            _finish_at_exit(self)
+        return futures
+
+
+def _checked(needs: StreamNeeds) -> StreamNeeds:
+    """Normalize the needs to plain integers, including `2e9` and numpy numbers. Raises ValueError."""
+    if needs.cores < 0 or needs.cores != int(needs.cores):
+        raise ValueError("cores must be a whole number, and not negative")
+    if needs.memory_bytes < 0:
+        raise ValueError("memory must not be negative")
+    return StreamNeeds(str(needs.requires or ""), int(needs.retries), int(needs.cores), int(needs.memory_bytes))
+
+
+_open_executors: set[Executor] = set()
+"""Executors with calls that the program may not have waited for."""
+
+
+def _finish_at_exit(executor: Executor) -> None:
+    """Wait for the calls at exit, as `concurrent.futures` does."""
+    if executor not in _open_executors:
+        _open_executors.add(executor)
+        # Re-register each time: the last handler runs first, before the in-process peer stops.
+        atexit.unregister(_finish_all)
+        atexit.register(_finish_all)
+
+
+if hasattr(os, "register_at_fork"):  # the calls belong to the parent
+    os.register_at_fork(after_in_child=_open_executors.clear)
+
+
+def _finish_all() -> None:
+    for executor in list(_open_executors):
+        executor.shutdown()
+
+
+def map(fn: Function, /, *iterables: Iterable[Any], timeout: float | None = None, here: bool = False) -> Iterator[Any]:
+    """The results of a function or activity over items, in order, computed on the mesh on demand.
+
+    Args:
+        fn: any function, or the name of an activity.
+        iterables: the arguments; may be endless.
+        timeout: seconds to wait for any one result.
+        here: use a peer in this process even if one runs on this device.
+
+    Raises:
+        TypeError, ValueError: as `Executor.submit`.
+    """
+    executor = Executor(here=here)._with_warm_caches()
+    executor.on_demand = True  # unconsumed results are not computed
+    return _mapped(executor, executor.map(fn, *iterables, timeout=timeout))
+
+
+def _mapped(executor: Executor, results: Iterator[Any]) -> Iterator[Any]:
+    try:
+        yield from results
+    except KeyboardInterrupt:  # a notebook keeps running
+        executor.cancel()
+        raise
+    finally:
+        executor.shutdown(wait=False, cancel_futures=True)

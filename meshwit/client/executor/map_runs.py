@@ -1,0 +1,185 @@
+"""Read-ahead and call grouping for one `map`."""
+
+from __future__ import annotations
+
+import math
+import sys
+import time
+import warnings
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import Future
+from itertools import chain, islice
+from types import GeneratorType
+from typing import Any, Final, TypeAlias
+
+from meshwit.client import session
+from meshwit.client.executor.call_groups import CallGroup
+from meshwit.client.executor.progress_line import ProgressLine
+from meshwit.pycall.pickling.fresh_callables import FIXED
+from meshwit.pycall.worker.grouped_calls import FlatCalls
+
+AHEAD_MAX: Final = 4096
+"""Results that `map` computes ahead of the consumer."""
+AHEAD_MIN: Final = 4
+CHUNK: Final = 64
+CHUNK_MAX: Final = 1024
+SHORT_S: Final = 0.001
+"""Calls go in groups once their results follow each other within this time."""
+GROUP_S: Final = 0.01
+"""Target group duration. If lower, task overhead dominates; if higher, slots finish unevenly."""
+
+Submit: TypeAlias = Callable[[FlatCalls, int, bool], list[Future[Any]]]
+SubmitGroup: TypeAlias = Callable[[FlatCalls, int], CallGroup | None]
+
+
+class MapRun:
+    """Submits the calls of one `map` and yields their results.
+
+    Args:
+        inputs: one per call argument.
+        is_sized: the inputs are known to be finite.
+        submit: runs calls from a given index; True means their arguments may change right after.
+        submit_group: runs them as a group, if possible.
+        ahead_bytes_max: size limit for arguments read ahead, estimated from the latest.
+        ahead_max: calls submitted ahead of the consumer.
+
+    Attributes:
+        more: unsubmitted calls may remain.
+    """
+
+    def __init__(
+        self,
+        inputs: Sequence[Iterable[Any]],
+        is_sized: bool,
+        submit: Submit,
+        submit_group: SubmitGroup,
+        progress: ProgressLine | None,
+        ahead_bytes_max: int | None = None,
+        ahead_max: float = math.inf,
+    ) -> None:
+        self.more = True
+        self._arity = max(1, len(inputs))
+        self._arguments = iter(inputs[0]) if len(inputs) == 1 else chain.from_iterable(zip(*inputs, strict=False))
+        self._may_reuse = any(isinstance(each, GeneratorType) for each in inputs)
+        """A generator may mutate and re-yield one object, so each of its calls is sent immediately."""
+        self._before: list[Any] | None = None
+        self._is_sized = is_sized
+        self._submit = submit
+        self._submit_group = submit_group
+        self._progress = progress
+        self._ahead: deque[Future[Any] | CallGroup] = deque()
+        self._submitted = self._taken = 0
+        self._look_ahead = CHUNK
+        self._group = 0
+        """Calls in a group; 0 while they go one by one."""
+        self._groups_from = 0
+        """If grouping did not pay off, it is retried once the call count doubles."""
+        self._since = 0.0, 0
+        self._ahead_bytes_max = ahead_bytes_max
+        self._ahead_max = ahead_max
+        self._fitting = ahead_max if ahead_bytes_max is None else 1
+        """Calls that may be ahead, by their size and by `ahead_max`."""
+        self._fill(CHUNK)
+
+    def finish(self) -> None:
+        """Submit the remaining calls, unless the input may be infinite."""
+        if self._is_sized:
+            self._fitting = math.inf
+            self._fill(math.inf)
+        elif self.more and self._next(1):
+            warnings.warn(
+                "Executor.map: inputs without a length may be endless, so the rest of them was not run; pass "
+                "a list, or take all results",
+                RuntimeWarning,
+                stacklevel=3,
+            )
+        self.more = False
+
+    def results(self, timeout: float | None) -> Iterator[Any]:
+        """The results in order. Raises the exception of a call, and TimeoutError."""
+        ahead = self._ahead
+        try:
+            while ahead:
+                self._keep_ahead()
+                if isinstance(ahead[0], CallGroup):
+                    yield from self._values_of(ahead[0], timeout)
+                else:
+                    self._taken += 1
+                    yield session.waited(ahead.popleft(), timeout)  # type: ignore[arg-type]  # keeps no reference
+                if not ahead:
+                    self._fill(self._look_ahead)
+        finally:
+            self.more = False
+            for each in ahead:
+                each.cancel()
+            if self._progress is not None:
+                self._progress.close()
+
+    def _values_of(self, group: CallGroup, timeout: float | None) -> list[Any]:
+        session.waited(group.future, timeout)
+        self._ahead.popleft()
+        self._ahead.extendleft(reversed(group.rest))
+        self._taken += len(group.values)
+        if group.call_s > SHORT_S:
+            self._end_groups()
+        elif self._group:
+            self._group = min(AHEAD_MAX // 2, math.ceil(GROUP_S / max(group.call_s, 1e-9)))
+            self._look_ahead = AHEAD_MAX
+        return group.values
+
+    def _keep_ahead(self) -> None:
+        if self._taken == 1:  # the first result has waited for processes to start
+            self._since = time.perf_counter(), 1
+        room = self._look_ahead - (self._submitted - self._taken)
+        if self._group:
+            self._fill(room - room % self._group)
+            return
+        if not self.more or room < self._look_ahead // 2:
+            return
+        (since, taken), self._since = self._since, (time.perf_counter(), self._taken)
+        if self._taken >= self._groups_from and self._since[0] - since < SHORT_S * (self._taken - taken):
+            self._group = CHUNK // 2
+        elif isinstance(self._ahead[0], Future) and self._ahead[0].done():  # results come faster than they are taken
+            self._look_ahead = min(AHEAD_MAX, self._look_ahead * 2)
+        self._fill(self._look_ahead - (self._submitted - self._taken))
+
+    def _fill(self, count: float) -> None:
+        while self.more and (fitting := min(count, self._fitting - (self._submitted - self._taken))) > 0:
+            some = self._next(int(min(fitting, self._group or CHUNK_MAX)))
+            self.more = bool(some)
+            if some:
+                group = self._submit_group(some, self._submitted) if self._group and not self._may_reuse else None
+                if self._group and group is None:
+                    self._end_groups()
+                for each in self._submit(some, self._submitted, self._may_reuse) if group is None else [group]:
+                    self._ahead.append(each)
+                    if self._progress is not None:
+                        each.add_done_callback(self._progress.ended)
+                self._submitted += len(some)
+                count -= len(some)
+
+    def _next(self, count: int) -> FlatCalls:
+        arguments = list(islice(self._arguments, (1 if self._may_reuse else count) * self._arity))
+        if self._may_reuse:
+            parts = [part for each in arguments for part in (each if type(each) is tuple else (each,))]
+            now = [each for each in parts if type(each) not in FIXED and not callable(each)]
+            self._may_reuse = self._before is None or not set(map(id, now)).isdisjoint(map(id, self._before))
+            self._before = now if self._may_reuse else None
+        if self._ahead_bytes_max is not None and arguments:
+            by_size = self._ahead_bytes_max // (1 + sum(map(_bytes_of, arguments[-self._arity :])))
+            self._fitting = min(self._ahead_max, max(AHEAD_MIN, by_size))
+        return FlatCalls(arguments, self._arity)
+
+    def _end_groups(self) -> None:
+        self._group, self._groups_from = 0, 2 * self._submitted
+
+
+def _bytes_of(argument: Any) -> int:
+    """The size of an array, string or table, even inside a tuple; the shallow size of other values."""
+    if type(argument) is tuple:
+        return sum(map(_bytes_of, argument[:CHUNK]))
+    try:
+        return int(argument.nbytes) if hasattr(type(argument), "nbytes") else sys.getsizeof(argument)
+    except Exception:  # raised by the caller's classes
+        return 0

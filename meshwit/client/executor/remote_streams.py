@@ -1,0 +1,171 @@
+"""A stream that the running peer of this device leads.
+
+One thread sends and one reads, so that neither side ever waits for the other. Items without an outcome are limited in
+number and in bytes. A program that submits more does not block: further items wait in the stream.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+from typing import Final
+
+from meshwit import events
+from meshwit.client.connection import job_client
+from meshwit.client.connection.control_client import ControlClient
+from meshwit.client.connection.web_socket import ClosedError, WebSocket
+from meshwit.client.streams import Entry, Stream
+from meshwit.client.task_errors import StreamEndedError
+from meshwit.codec import Codec, CodecError
+from meshwit.peer.control.job_messages import (
+    MESSAGE_BYTES_MAX,
+    UNACKNOWLEDGED_BYTES_MAX,
+    Accepted,
+    Cancel,
+    CloseStream,
+    Happened,
+    Items,
+    OpenStream,
+    Outcomes,
+    StreamEnded,
+    encode,
+    event_of,
+)
+
+ITEMS_BYTES: Final = 4 * 1024 * 1024
+"""Target size of one message, estimated from earlier items."""
+ITEMS_MAX: Final = 1024
+_ROOM: Final = 64 * 1024
+
+
+def open_stream(client: ControlClient, asked: OpenStream, codec: Codec) -> Stream:
+    """Open a stream on a running peer.
+
+    Raises:
+        OtherVersionError: the peer does not lead streams; nothing was started.
+        NoAnswerError: the peer does not answer.
+        PeerError: the peer refuses, or is gone before it answers.
+        ValueError: the activity cannot be called like this.
+    """
+    connection, answer = job_client.granted(client, asked, Accepted)
+    try:
+        stream = RemoteStream(connection, codec, answer.slots, answer.bytes_max)
+        stream.takes_blobs, stream.device = answer.takes_blobs, answer.device
+        return stream
+    except BaseException:
+        connection.close()
+        raise
+
+
+class RemoteStream(Stream):
+    """A stream over one connection to the peer that leads it."""
+
+    def __init__(self, connection: WebSocket, codec: Codec, slots: int, bytes_max: int) -> None:
+        super().__init__(slots)
+        self._connection = connection
+        self._codec = codec
+        self._signal = threading.Event()
+        self._sizes: dict[int, int] = {}
+        self._bytes_out = 0
+        self._bytes_max = bytes_max
+        self._item_bytes = _ROOM
+        for work in (self._write, self._read):
+            threading.Thread(target=work, name="meshwit stream", daemon=True).start()
+
+    def _wake(self) -> None:
+        self._signal.set()
+
+    # --- the thread that sends -----------------------------------------------------------------------------------
+
+    def _write(self) -> None:
+        with contextlib.suppress(ClosedError):  # the reading thread reports that
+            while True:
+                self._signal.wait()
+                self._signal.clear()
+                with self._lock:
+                    self._woken = False  # nothing is taken while full, but a cancel must still wake it
+                if self._over is not None:
+                    return
+                if self._cancelled:
+                    self._connection.send(encode(Cancel()))
+                    return
+                while self._has_room():
+                    entries = self._take(max(1, min(ITEMS_MAX, ITEMS_BYTES // self._item_bytes)))
+                    if not entries:
+                        break
+                    self._send(entries)
+                is_over = self._all_sent()
+                if self.direct:
+                    self._send([])
+                if is_over:
+                    self._connection.send(encode(CloseStream()))
+                    return
+
+    def _has_room(self) -> bool:
+        """Large items may exceed the byte limit until each slot has one running and one queued."""
+        slots_wait = len(self._sizes) < 2 * self.slots
+        return self._bytes_out <= (self._bytes_max if slots_wait else UNACKNOWLEDGED_BYTES_MAX)
+
+    def _send(self, entries: list[Entry]) -> None:
+        try:
+            header, buffers = self._codec.encode([entry.item for entry in entries])
+            size = len(header) + sum(each.nbytes for each in buffers)
+            if size > MESSAGE_BYTES_MAX - _ROOM:
+                raise CodecError(f"the item takes {size:,} bytes, at most {MESSAGE_BYTES_MAX:,}: pass it as a blob")
+        except (CodecError, OSError) as reason:
+            if len(entries) == 1:
+                self._reject(entries[0], reason)
+                return
+            rest = entries[::-1]
+            while rest and self._has_room():
+                self._send([rest.pop()])
+            for entry in rest:
+                self.returned(entry)
+            return
+        item_bytes = size // max(1, len(entries))
+        self._item_bytes = max(1, item_bytes)
+        first = self._launch(entries)
+        with self._lock:
+            self._sizes.update(dict.fromkeys(range(first, first + len(entries)), item_bytes))
+            self._bytes_out += item_bytes * len(entries)
+            direct, self.direct = self.direct, 0
+        self._connection.send(encode(Items(first, header, buffers, direct)))
+
+    # --- the thread that reads -----------------------------------------------------------------------------------
+
+    def _read(self) -> None:
+        why: Exception | None
+        try:
+            why = self._follow()
+        except ClosedError as closed:
+            why = job_client.lost(closed)
+            if isinstance(why, job_client.PeerGoneError):
+                with contextlib.suppress(Exception):  # e.g. at exit; the calls then fail with `why`
+                    self._hand_over()
+        except Exception as bug:  # an unknown type of value, or a bug on either side
+            hint = "the peer may run a different version: restart it"
+            why = job_client.PeerLostError(f"a message of the peer about the stream cannot be read: {bug}", hint)
+        self._ended(why)
+        self._signal.set()
+        self._connection.close()
+
+    def _follow(self) -> Exception | None:
+        while True:
+            message = job_client.received(self._connection)
+            match message:
+                case Outcomes():
+                    values = self._codec.decode(message.header, message.buffers)
+                    with self._lock:
+                        self._bytes_out -= sum(self._sizes.pop(number, 0) for number in message.numbers)
+                    pairs = zip(message.numbers, values, strict=True)
+                    self._came(
+                        [(number, message.failures.get(number, value)) for number, value in pairs], message.slots
+                    )
+                case Happened():
+                    event = event_of(message)
+                    if isinstance(event, events.StreamEvent):
+                        self._happened(event)
+                case StreamEnded(why=why):
+                    return StreamEndedError(why) if why else None
+                case _:
+                    raise ValueError(f"{type(message).__name__} in the middle of a stream")

@@ -1,0 +1,76 @@
+"""Show task output and excluded devices in the caller's process."""
+
+from __future__ import annotations
+
+import logging
+import re
+import sys
+from collections.abc import Mapping
+from itertools import groupby
+
+from meshwit.client.executor import progress_line
+from meshwit.lazy import lazy_pattern
+from meshwit.pycall.worker.task_logging import HANDLED, logs_elsewhere
+
+_told: set[tuple[str, str]] = set()
+_log = logging.getLogger("meshwit")
+_FILES = lazy_pattern(r"\(((?:uses the file|starts another program|uses shared state).*?)\); it is tried again")
+"""The errors of `worker.file_guard`, in the reason for a device that is left out."""
+_RECORD = lazy_pattern(
+    r"^(DEBUG|INFO|WARNING|ERROR|CRITICAL):([\w. -]+!?):(.*(?:\nTraceback .*(?:\n .*)+\n.*)?)\n?", re.M
+)
+"""A record as `worker.task_logging` prints it, with its traceback."""
+_OF_GROUP = lazy_pattern(r"^\[item (\d{1,18})\] (.*\n?)", re.M)
+"""A line as `worker.grouped_calls` marks it."""
+_NUMBERS = lazy_pattern(r"\d+")
+
+
+def show_left_out(peers: Mapping[str, str]) -> None:
+    """Log excluded devices by name, once per reason and process."""
+    news: dict[str, list[str]] = {}
+    for name, reason in peers.items():
+        key = name, _NUMBERS.sub("", reason)
+        if key not in _told:
+            _told.add(key)
+            news.setdefault(reason, []).append(name)
+    for reason, names in news.items():
+        files = _FILES.search(reason)
+        who = ", ".join(names)
+        does, it = ("does", "it") if len(names) == 1 else ("do", "each")
+        if files is None:
+            _log.warning("%s %s not help: %s %s", who, does, it, reason)
+        else:
+            why = "files are those of this device; to use others too, read and write them in the program"
+            if files[1].startswith("uses shared state"):
+                why = "it exists only on this device"
+            _log.warning("%s %s not help with a function that %s: %s", who, does, files[1], why)
+
+
+def show(text: str, place: int | None, peer: str, *, stderr: bool = False) -> None:
+    """Print task output, prefixing each line with its source: `[3 at laptop]`.
+
+    Args:
+        text: the task's output.
+        place: its `map` index; None for a single call.
+        peer: device name; empty if there is no other.
+        stderr: whether the task wrote to stderr.
+    """
+    if place is None and (lines := _OF_GROUP.findall(text)):
+        for item, some in groupby(lines, key=lambda line: line[0]):
+            show("".join(line for _, line in some), int(item), peer, stderr=stderr)
+        text = _OF_GROUP.sub("", text)
+    source = " ".join(filter(None, ("" if place is None else str(place), f"at {peer}" if peer else "")))
+    mark = f"[{source}] " if source else ""
+    if logs_elsewhere():
+        for level, name, message in _RECORD.findall(text):
+            logger = logging.getLogger(name.removesuffix(HANDLED))
+            record = logger.makeRecord(logger.name, getattr(logging, level), "", 0, mark + message, (), None)
+            if logger.isEnabledFor(record.levelno) and (logging.root.handlers or not name.endswith(HANDLED)):
+                (logging.root if name.endswith(HANDLED) else logger).handle(record)
+        text = _RECORD.sub("", text)
+    stream = sys.stderr if stderr else sys.stdout
+    if stream is None or not text:  # None in a program without a console
+        return
+    with progress_line.hide_progress():
+        stream.write("".join(f"{mark}{line}\n" for line in text.splitlines()))
+        stream.flush()

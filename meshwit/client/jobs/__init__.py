@@ -1,0 +1,1 @@
+"""Start jobs, follow them, report their outcomes and save their results."""

@@ -1,0 +1,33 @@
+"""Compiles scripts against the installed controllers, and reports a broken controller as an error of its own."""
+
+from __future__ import annotations
+
+from meshwit.client.errors import CommandError
+from meshwit.client.jobs.sources import ScriptSource
+from meshwit.lang.check.checker import compile_script, find_diagnostics
+from meshwit.lang.diagnostics import Diagnostic
+from meshwit.lang.program import Program
+from meshwit.plugins.discovery import BrokenController, installed
+from meshwit.plugins.registry import ControllerClash, Registry
+
+_HINT = "repair or uninstall it: until then no script can run"
+
+
+def installed_registry() -> Registry:
+    """The registry of all installed controllers. Raises CommandError if one that ships with meshwit is broken."""
+    try:
+        return installed()
+    except (BrokenController, ControllerClash) as reason:
+        raise CommandError(str(reason), _HINT) from reason
+    except Exception as reason:  # a third-party controller can raise anything on import
+        raise CommandError(f"an installed controller is broken: {type(reason).__name__}: {reason}", _HINT) from reason
+
+
+def compiled(source: ScriptSource) -> Program:
+    """Compile the script. Raises ScriptError for its errors."""
+    return compile_script(source.text, installed_registry().offer, source.name)
+
+
+def diagnose(source: ScriptSource) -> list[Diagnostic]:
+    """All errors and warnings, in source order."""
+    return find_diagnostics(source.text, installed_registry().offer, source.name)

@@ -1,0 +1,47 @@
+"""Remembers the `--out` of jobs that may be resumed: in the current folder their files might replace another job's."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from meshwit.files.atomic_write import whole_file
+from meshwit.model.display_text import harmless
+from meshwit.system import SYSTEM
+
+_JOBS_MAX: Final = 256
+
+
+def remember_out(job: str, out: Path) -> None:
+    """Record a job's output folder. Ignores an unwritable cache."""
+    if job and out != Path():
+        known = {**_read(), job: os.fsencode(out.absolute())}
+        with contextlib.suppress(OSError):
+            _file().parent.mkdir(parents=True, exist_ok=True)
+            with whole_file(_file()) as file:
+                file.write(msgspec.msgpack.encode(dict(list(known.items())[-_JOBS_MAX:])))
+
+
+def out_of(job: str, given: Path | None, *, quiet: bool) -> Path:
+    """Return the given folder, or else report and return the one from the job's run."""
+    if given is not None or (known := _read().get(job)) is None:
+        return given or Path()
+    if not quiet:
+        print(harmless(f"its files go to {os.fsdecode(known)}, as in the original run"), file=sys.stderr)
+    return Path(os.fsdecode(known))
+
+
+def _file() -> Path:
+    return SYSTEM.cache_folder() / "result-folders.msgpack"
+
+
+def _read() -> dict[str, bytes]:
+    try:
+        return msgspec.msgpack.decode(_file().read_bytes(), type=dict[str, bytes])
+    except (OSError, msgspec.DecodeError, UnicodeDecodeError):
+        return {}

@@ -1,0 +1,193 @@
+"""Render frames as a mesh job that outlives the command, the terminal and the artist's device.
+
+Delivery details are kept in a file until all frames are saved. When the device returns, its peer runs `meshwit
+render` without a scene to resume all such jobs.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import sys
+import time
+from collections.abc import Callable, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from meshwit import events
+from meshwit.client import session
+from meshwit.client.errors import CommandError
+from meshwit.client.executor.executor import Executor
+from meshwit.client.jobs import job_submission
+from meshwit.client.jobs.watched_job import RunningPeers
+from meshwit.client.mesh import MeshJob, running_peer
+from meshwit.client.render.arriving_frames import arriving_frames
+from meshwit.client.render.awaited_frames import FOLDER
+from meshwit.client.render.frame_making import Calls, FrameDeliveryError, RenderRun, Work
+from meshwit.model.parameters import bind_parameters, named_job
+from meshwit.peer.blobs.store import BlobStore, user_folder
+from meshwit.peer.control.api import PeerError
+from meshwit.peer.control.runtime_file import home_folder, write_private
+from meshwit.peer.trust.file_lock import FileLock
+from meshwit.plugins.blender.stored_scenes import StoredScene
+from meshwit.plugins.discovery import installed
+from meshwit.system.shared_files import remove_file
+
+SCRIPT: Final = """
+Job:Render(Blob:scene, BlobCollection:files, IntCollection:frames, SceneSettings:settings, String:needed)
+{
+    BlobCollection:shots = Grid.ForEach(frame in frames, ProcessingOptions(Requires: needed, OnError: "Skip"))
+        => Render.SceneShot(scene, frame, settings, files);
+}
+"""
+SCRIPT_WITH_CACHES: Final = """
+Job:Render(Blob:scene, BlobCollection:files, MapCollection:frames, SceneSettings:settings, String:needed)
+{
+    BlobCollection:shots = Grid.ForEach(each in frames, ProcessingOptions(Requires: needed, OnError: "Skip"))
+        => Render.SceneShot(scene, each.Frame, settings, files + each.Caches);
+}
+"""
+"""Variant that gives each frame its part of the caches."""
+SCRIPT_OF_PARTS: Final = """
+Job:Render(
+    Blob:scene, BlobCollection:files, IntCollection:frames, SceneSettings:settings, String:needed,
+    Int:count, Bool:samples
+)
+{
+    BlobCollection:shots = [];
+    Parallel.ForEach(frame in frames)
+    {
+        ProcessingOptions:options = ProcessingOptions(Requires: needed, OnError: "Skip");
+        BlobCollection:parts = Grid.ForEach(part in Int.Range(0, count), options)
+            => Render.ScenePart(scene, frame, part, count, settings, files, samples);
+        BlobCollection:shot = Grid.ForEach(whole in [frame], options)
+            => Render.ShotOfParts(scene, whole, parts, settings, files, samples);
+        shots = shots + shot;
+    }
+}
+"""
+"""Variant that splits frames across devices."""
+KEEP_S: Final = 30 * 86_400.0
+"""How long the device may stay offline."""
+FIND_S: Final = 120.0
+"""Time for a newly started peer to learn the mesh's jobs."""
+LOOK_EVERY_S: Final = 2.0
+
+
+class PendingRenderJob(msgspec.Struct, frozen=True):
+    """A job whose frames are awaited.
+
+    Attributes:
+        numbers: its frames, in the order of its items.
+        scene, files: hash, size and media type of each.
+    """
+
+    id: str
+    work: Work
+    numbers: list[int]
+    scene: tuple[str, int, str]
+    files: list[tuple[str, int, str]]
+
+
+def frames_of_job(work: Work, stored: StoredScene, numbers: Sequence[int]) -> Calls:
+    """Render frames as a mesh job, cancelling it if interrupted. Raises CommandError."""
+    peer = running_peer()
+    blobs = BlobStore(user_folder())
+    script, files, frames, more = SCRIPT, stored.files, list[Any](numbers), list[Any]()
+    if work.cut:
+        script, files, more = SCRIPT_OF_PARTS, stored.files_for_cut(numbers), [work.parts, work.cut == "samples"]
+    elif stored.caches:
+        caches = stored.caches_for(numbers)
+        script = SCRIPT_WITH_CACHES
+        frames = [{"Frame": number, "Caches": each} for number, each in zip(numbers, caches, strict=True)]
+    program = session.compile(script, Path(work.blend).name)
+    checked = named_job(program, None)
+    given = [stored.scene, files, frames, work.settings, work.requires, *more]
+    codec = installed().codec(blobs.wire_type())
+    arguments = bind_parameters(checked, given, {}, program.offer, blobs)
+    asked = job_submission.submission(program, checked.name, arguments, codec, keep_s=KEEP_S)
+    job = MeshJob(lambda tell: job_submission.start(peer, asked, codec, _onlooker(tell)))
+    refs = [(each.hash, each.size, each.media_type) for each in (stored.scene, *stored.files)]
+    kept = home_folder() / FOLDER / f"{job.id}.json"
+    lock = None
+    try:
+        write_private(kept, msgspec.json.encode(PendingRenderJob(job.id, work, list(numbers), refs[0], refs[1:])))
+        lock = FileLock.take(kept)
+        _outlive_terminal()
+        yield from arriving_frames(job, work, numbers)
+    except BaseException:
+        job.cancel()
+        raise
+    finally:
+        _forget(kept, lock)
+
+
+def resume_renders() -> None:
+    """Deliver the frames of all jobs whose commands have exited."""
+    for kept in sorted((home_folder() / FOLDER).glob("*.json")):
+        lock = FileLock.take(kept)
+        if lock is None:  # its command is still running
+            continue
+        try:
+            job = msgspec.json.decode(kept.read_bytes(), type=PendingRenderJob)
+        except msgspec.MsgspecError:  # the disk was full, or another version wrote it
+            _forget(kept, lock)
+            continue
+        blobs = BlobStore(user_folder())
+        stored = StoredScene(blobs.bind(*job.scene), [blobs.bind(*each) for each in job.files])
+        try:
+            with Executor() as executor:
+                make = partial(_followed, job)
+                RenderRun(executor, job.work, partial(_same, stored), make, job.numbers).run()
+        except (FrameDeliveryError, PeerError) as reason:
+            print(f"{job.work.blend}: {reason}", file=sys.stderr)
+            if time.time() - kept.stat().st_mtime < KEEP_S:  # the next start tries again
+                lock.release()
+                continue
+        except CommandError as reason:  # the job has ended without some of them
+            print(f"{job.work.blend}: {reason}", file=sys.stderr)
+        _forget(kept, lock)
+
+
+def _same(stored: StoredScene) -> StoredScene:
+    return stored
+
+
+def _followed(kept: PendingRenderJob, _stored: StoredScene, _numbers: Sequence[int]) -> Calls:
+    """The frames of a job that another command has started."""
+    peer, codec = running_peer(), installed().codec(BlobStore(user_folder()).wire_type())
+    until = time.monotonic() + FIND_S
+    while True:
+        try:
+            job = MeshJob(lambda tell: job_submission.attach(peer, kept.id, codec, _onlooker(tell), after=0))
+            break
+        except PeerError:
+            if time.monotonic() > until:
+                raise
+            time.sleep(LOOK_EVERY_S)
+    yield from arriving_frames(job, kept.work, kept.numbers)
+
+
+def _onlooker(tell: Callable[[events.JobEvent], None]) -> job_submission.Onlooker:
+    return job_submission.Onlooker(RunningPeers(), lambda text: print(text, file=sys.stderr), tell)
+
+
+def _forget(kept: Path, lock: FileLock | None) -> None:
+    if lock is not None:
+        lock.release()
+    remove_file(kept)
+
+
+def _outlive_terminal() -> None:
+    """Continue without output if the terminal closes."""
+
+    def silence(*_: object) -> None:
+        nothing = os.open(os.devnull, os.O_RDWR)
+        for stream in (0, 1, 2):
+            os.dup2(nothing, stream)
+
+    if hasattr(signal, "SIGHUP") and signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:
+        signal.signal(signal.SIGHUP, silence)

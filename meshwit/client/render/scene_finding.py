@@ -1,0 +1,193 @@
+"""Resolve the inputs of `meshwit render`: the scene, its files, its plan and the Blender version.
+
+Without a suitable local Blender, another device reads the scene. Its response is verified against the scene, since
+it determines which local files are sent and where frames are written.
+"""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from functools import cache, partial
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from meshwit.client.connection.control_client import first_peer
+from meshwit.client.errors import CommandError, ExitCode
+from meshwit.client.executor.executor import Executor
+from meshwit.client.task_errors import StreamEndedError, TaskError
+from meshwit.peer.blobs.store import BlobStore, user_folder
+from meshwit.plugins.blender.blend_file import find_strings, version_of
+from meshwit.plugins.blender.inside.file_names import caches_of, files_at, is_hidden
+from meshwit.plugins.blender.installations import blender_capabilities, blender_for, installed_blenders
+from meshwit.plugins.blender.projects import find_project
+from meshwit.plugins.blender.scene_archive import (
+    SHOWN_MAX,
+    UsedFiles,
+    digest_of,
+    external_settings,
+    hidden_files_error,
+    used_by,
+    version_for_opening,
+)
+from meshwit.plugins.blender.scene_types import ScenePlanValue
+from meshwit.plugins.blender.scenes import planned
+from meshwit.plugins.blender.stored_scenes import StoredScene, split_caches, store_scene, store_whole
+from meshwit.plugins.blender.version_choice import Version, requirement, versions_for, versions_in
+
+
+class FoundScene(NamedTuple):
+    """A renderable scene.
+
+    Attributes:
+        versions: compatible Blender versions, best first.
+        devices: capabilities by device name.
+        source: fingerprint of the scene and its files.
+        store: prepares the scene for other devices and bakes its simulations. Caches are sent per frame if the
+            argument is true.
+    """
+
+    plan: ScenePlanValue
+    versions: list[Version]
+    devices: Mapping[str, Mapping[str, object]]
+    source: str
+    store: Callable[[bool], StoredScene]
+
+    def devices_with(self, versions: Sequence[Version], *, own: bool = False) -> list[str]:
+        """Names of devices with one of these versions; with `own`, only those with the same owner."""
+        found = [name for name, each in self.devices.items() if not set(versions_in(each)).isdisjoint(versions)]
+        return [name for name in found if self.devices[name].get("mine")] if own else found
+
+
+def find_scene(
+    executor: Executor,
+    file: Path,
+    scene: str,
+    camera: str,
+    frames: list[int],
+    *,
+    ignore_missing: bool,
+    unsaved: Path | None = None,
+) -> FoundScene:
+    """Find a scene and its files.
+
+    Args:
+        unsaved: a sibling file holding its current state in Blender.
+        scene, camera: names; empty for the file's defaults.
+        frames: those to render; none for all.
+
+    Raises:
+        ValueError, RuntimeError, CommandError: no device can render it, or files are missing.
+        OSError: it cannot be read.
+    """
+    devices = _devices(executor)
+    content = unsaved or file
+    saved_by = version_of(content)
+    least = versions_for(saved_by, (), devices)[:1]
+    own = blender_for(saved_by, installed_blenders())
+    if own is None:
+        helped = executor.options(requires=requirement(least, ()))
+        return _inspect_remotely(
+            helped, content.resolve(), scene, camera, frames, devices, ignore_missing=ignore_missing
+        )
+    used = used_by(content, scene, ignore_missing=ignore_missing)
+    if unsaved:
+        used = used._replace(files=[*used.files, *sorted(files_at(caches_of(file.resolve())))])
+    plan = planned(content.absolute(), scene, frames, camera)
+    versions = versions_for((own.version[0], own.version[1]) if used.absolute else saved_by, plan.needs, devices)
+    baking = executor.options(requires=requirement(versions[:1], plan.needs))
+    return FoundScene(
+        plan,
+        versions,
+        devices,
+        digest_of([content, *used.files], used.colours),
+        cache(partial(_store, baking, file, content, used, plan)),
+    )
+
+
+def _store(
+    executor: Executor, file: Path, content: Path, used: UsedFiles, plan: ScenePlanValue, by_frame: bool
+) -> StoredScene:
+    blobs, reads = BlobStore(user_folder()), plan.reads if by_frame else []
+    if not used.unbaked:
+        return store_whole(file, used, blobs, content, reads)
+    return split_caches(
+        _baked(executor, store_whole(file, used, blobs, content), used.unbaked, plan.scene), blobs, reads
+    )
+
+
+def _baked(executor: Executor, stored: StoredScene, unbaked: Sequence[str], scene: str) -> StoredScene:
+    """A scene after a device has baked its simulations."""
+    if not unbaked:
+        return stored
+    print(f"baking {', '.join(unbaked)}", file=sys.stderr)
+    return StoredScene(result_of(executor.submit("Render.Bake", stored.scene, scene, stored.files)), stored.files)
+
+
+def _inspect_remotely(
+    executor: Executor,
+    file: Path,
+    scene: str,
+    camera: str,
+    frames: list[int],
+    devices: Mapping[str, Mapping[str, object]],
+    *,
+    ignore_missing: bool,
+) -> FoundScene:
+    """Read the scene on another device, sending the files it reports missing until it has them all."""
+    colours, settings = external_settings(file)
+    project = find_project(file)
+    files, blobs = [file, *sorted(files_at(caches_of(file))), *settings], BlobStore(user_folder())
+    while True:
+        stored = store_scene(files, blobs, colours=colours)
+        asked = executor.submit("Render.Plan", stored.scene, scene, frames, stored.files, camera)
+        plan: ScenePlanValue = result_of(asked)
+        names = {path: max(Path(path).name.split("<#>"), key=len) for path in plan.missing}
+        templates = {each: each if project is None else project.template_of(each, file) for each in plan.folders}
+        wanted = [*names.values(), *templates, *templates.values()]
+        known = find_strings([each for each in files if each.suffix == ".blend"], wanted)
+        named = {each for path, name in names.items() if name in known for each in files_at(Path(path))}
+        hidden = {each for each in named if is_hidden(each, file.parent)}
+        more = named.difference(hidden, files)
+        if not more:
+            break
+        files += sorted(more)
+    if strange := [each for each in plan.folders if known.isdisjoint((each, templates[each])) and each != "//"]:
+        raise CommandError(f"another device says that the scene writes to {strange[0]}, which the scene does not name")
+    if hidden and not ignore_missing:
+        raise hidden_files_error(file, sorted(map(str, hidden)))
+    if plan.missing and not ignore_missing:
+        raise CommandError(
+            f"{file.name} uses files that are missing: {', '.join(plan.missing[:SHOWN_MAX])}",
+            "to render without them: --ignore-missing",
+        )
+    stored = _baked(executor, stored, plan.unbaked, scene)
+
+    def ready(by_frame: bool) -> StoredScene:
+        return split_caches(stored, blobs, plan.reads if by_frame else [])
+
+    versions = versions_for(version_for_opening(stored.scene.path), plan.needs, devices)
+    return FoundScene(plan, versions, devices, digest_of(files, colours), cache(ready))
+
+
+def _devices(executor: Executor) -> dict[str, Mapping[str, object]]:
+    """The capabilities of the devices that may render, by name."""
+    peer = None if executor.here else first_peer()
+    if peer is None:
+        return {"this device": (blender_capabilities() or {}) | {"mine": True}}
+    peers = [each for each in peer.peers() if each.state == "alive"]
+    return {each.name: each.capabilities | {"mine": each.own or each.me} for each in peers}
+
+
+def result_of(future: Any) -> Any:
+    """The result of a call. Raises CommandError."""
+    try:
+        return future.result()
+    except (TaskError, StreamEndedError) as reason:
+        raise CommandError(said(reason), code=ExitCode.FAILED) from None
+
+
+def said(reason: Exception) -> str:
+    """The first line of an error, without the exception name."""
+    return re.sub(r"^\w+Error: ", "", str(reason).splitlines()[0])

@@ -1,0 +1,253 @@
+"""Propagate changed process-wide settings, such as `decimal.getcontext().prec = 50`, to tasks.
+
+Each is read from a module the caller has loaded and compared with its default. Differences become calls that worker
+processes replay.
+"""
+
+from __future__ import annotations
+
+import builtins
+import copy
+import decimal
+import locale
+import logging
+import sys
+import threading
+import warnings
+from collections.abc import Callable, Iterator
+from functools import reduce
+from types import ModuleType
+from typing import Any, Final, NamedTuple
+
+from meshwit.moved_modules import released_name
+from meshwit.pycall.pickling.by_value import dumps_by_value
+from meshwit.pycall.worker import program_settings, task_logging
+from meshwit.pycall.worker.task_logging import logs_elsewhere, named_loggers
+
+
+class Setting(NamedTuple):
+    """A setting with its default.
+
+    Attributes:
+        setter: the function that applies it, with its module.
+        before: arguments preceding the value; None to pass the value by keyword.
+    """
+
+    name: str
+    value: Any
+    default: Any
+    setter: str
+    before: tuple[Any, ...] | None = ()
+
+    def call(self, value: object) -> tuple[str, str, tuple[Any, ...], dict[str, Any]]:
+        """The module, function, args and kwargs that set this value."""
+        module, _, function = self.setter.rpartition(".")
+        if self.before is None:
+            return module, function, (), {self.name: value}
+        return module, function, (*self.before, value), {}
+
+
+class SettingCalls(NamedTuple):
+    """`calls` and `resets` as in a `CallingProgram`, and a number that changes with them."""
+
+    version: int = 0
+    calls: bytes = b""
+    resets: bytes = b""
+
+
+_NUMPY: Final[dict[str, dict[str, Any]]] = {
+    "seterr": {"divide": "warn", "over": "warn", "under": "ignore", "invalid": "warn"},
+    "set_printoptions": {
+        "precision": 8, "threshold": 1000, "edgeitems": 3, "linewidth": 75, "suppress": False, "nanstr": "nan",
+        "infstr": "inf", "sign": "-", "floatmode": "maxprec", "formatter": None,
+    },
+}  # fmt: skip
+_DECIMAL: Final = decimal.Context(
+    28, decimal.ROUND_HALF_EVEN, -999_999, 999_999, 1, 0, [],
+    [decimal.InvalidOperation, decimal.DivisionByZero, decimal.Overflow],
+)  # fmt: skip
+"""What Python starts with; a program may change `DefaultContext`."""
+_MESSAGES: Final = released_name(task_logging.__name__)
+_SET: Final = "builtins.setattr"
+_OF_PROCESS: Final = ("backend", "interactive", "figure.hooks")
+"""Parameters of matplotlib that choose a screen, which tasks do not have."""
+_DEPTH: Final = 1000
+_CATEGORIES: Final = (locale.LC_COLLATE, locale.LC_MONETARY, locale.LC_NUMERIC, locale.LC_TIME)
+
+
+def _of_sys(_: ModuleType) -> Iterator[Setting]:
+    depth, digits = max(sys.getrecursionlimit(), _DEPTH), sys.get_int_max_str_digits()
+    yield Setting("depth", depth, _DEPTH, "sys.setrecursionlimit")
+    yield Setting("digits", digits, sys.int_info.default_max_str_digits, "sys.set_int_max_str_digits")
+
+
+def _of_command(_: ModuleType) -> Iterator[Setting]:
+    """The arguments with which the program was started, and the `display` of a notebook, which prints in tasks."""
+    yield Setting("argv", list(sys.argv), [], _SET, (sys, "argv"))
+    yield Setting("display", print if hasattr(builtins, "display") else None, None, _SET, (builtins, "display"))
+
+
+def _rules(context: decimal.Context) -> tuple[Any, ...]:
+    """A context's settings, excluding its status flags."""
+    signals = [signal for signal, is_trap in context.traps.items() if is_trap]
+    return context.prec, context.rounding, context.Emin, context.Emax, context.capitals, context.clamp, signals
+
+
+def _of_decimal(_: ModuleType) -> Iterator[Setting]:
+    context = decimal.getcontext()
+    if _rules(context) != _rules(_DECIMAL):
+        yield Setting("context", context.copy(), _DECIMAL, "decimal.setcontext")
+
+
+def _of_locale(_: ModuleType) -> Iterator[Setting]:
+    for category in _CATEGORIES:
+        name = locale.setlocale(category)
+        yield Setting(str(category), name, "C", "locale.setlocale", (category,))
+
+
+def _root_log() -> tuple[int, str | None, str | None] | int:
+    """Level and format with which tasks log, see `task_logging.log_like`."""
+    if logs_elsewhere():
+        return logging.root.level
+    for handler in logging.root.handlers:
+        if (form := handler.formatter) is not None:
+            return logging.root.level, form._fmt, form.datefmt
+    return logging.root.level if logging.root.handlers else logging.WARNING, None, None
+
+
+def _log_levels() -> dict[str, int]:
+    return {each.name: each.level for each in named_loggers() if each.level}
+
+
+def _of_logging(_: ModuleType) -> Iterator[Setting]:
+    yield Setting("root", _root_log(), (logging.WARNING, None, None), f"{_MESSAGES}.log_like")
+    for name, level in _log_levels().items():
+        yield Setting(name, level, logging.NOTSET, f"{_MESSAGES}.set_level", (name,))
+
+
+def _of_warnings(_: ModuleType) -> Iterator[Setting]:
+    filters = [
+        (action, text, (kind.__module__, kind.__qualname__), module, line)
+        for action, text, kinds, module, line in warnings.filters
+        for kind in (kinds if isinstance(kinds, tuple) else (kinds,))
+    ]
+    yield Setting("filters", filters, [], f"{_MESSAGES}.filter_warnings")
+
+
+def _of_calendar(calendar: ModuleType) -> Iterator[Setting]:
+    yield Setting("day", calendar.firstweekday(), 0, "calendar.setfirstweekday")
+
+
+def _of_numpy(numpy: ModuleType) -> Iterator[Setting]:
+    for setter, values in (("seterr", numpy.geterr()), ("set_printoptions", numpy.get_printoptions())):
+        for name, default in _NUMPY[setter].items():
+            yield Setting(name, values[name], default, f"numpy.{setter}", None)
+
+
+def _of_special_functions(special: ModuleType) -> Iterator[Setting]:
+    for name, value in special.geterr().items():
+        yield Setting(name, value, "raise" if name == "memory" else "ignore", "scipy.special.seterr", None)
+
+
+def _of_pandas(_: ModuleType) -> Iterator[Setting]:
+    options = getattr(sys.modules.get("pandas._config.config"), "_registered_options", {})
+    for name, option in options.items():
+        value = reduce(dict.__getitem__, name.split("."), _pandas_options())
+        yield Setting(name, value, option.defval, "pandas.set_option", (name,))
+
+
+def _pandas_options() -> dict[str, Any]:
+    found: dict[str, Any] = getattr(sys.modules.get("pandas._config.config"), "_global_config", {})
+    return found
+
+
+def _of_sklearn(sklearn: ModuleType) -> Iterator[Setting]:
+    defaults = getattr(sys.modules.get("sklearn._config"), "_global_config", {})
+    for name, value in sklearn.get_config().items():
+        yield Setting(name, value, defaults.get(name, value), "sklearn.set_config", None)
+
+
+def _of_matplotlib(matplotlib: ModuleType) -> Iterator[Setting]:
+    """Values are pickled, since colours may be arrays, which do not compare."""
+    setter = f"{released_name(program_settings.__name__)}.set_plot_parameter"
+    for name, value in dict.items(matplotlib.rcParams):  # its own methods would start a backend
+        default = dict.get(matplotlib.rcParamsDefault, name)
+        if not name.startswith(_OF_PROCESS) and repr(value) != repr(default):
+            yield Setting(name, dumps_by_value(value), dumps_by_value(default), setter, (name,))
+
+
+_READERS: Final[dict[str, tuple[Callable[[ModuleType], Iterator[Setting]], Callable[[], Any]]]] = {
+    "sys": (_of_sys, lambda: (sys.getrecursionlimit(), sys.get_int_max_str_digits())),
+    "builtins": (_of_command, lambda: sys.argv),
+    "decimal": (_of_decimal, lambda: _rules(decimal.getcontext())),
+    "logging": (_of_logging, lambda: (_root_log(), _log_levels())),
+    "warnings": (_of_warnings, lambda: warnings.filters),
+    "locale": (_of_locale, lambda: locale.setlocale(locale.LC_ALL)),
+    "calendar": (_of_calendar, lambda: sys.modules["calendar"].firstweekday()),
+    "numpy": (_of_numpy, lambda: (sys.modules["numpy"].geterr(), sys.modules["numpy"].get_printoptions())),
+    "scipy.special": (_of_special_functions, lambda: sys.modules["scipy.special"].geterr()),
+    "pandas": (_of_pandas, _pandas_options),
+    "matplotlib": (_of_matplotlib, lambda: repr([*dict.values(sys.modules["matplotlib"].rcParams)])),
+    "sklearn": (_of_sklearn, lambda: sys.modules["sklearn"].get_config()),
+}
+"""Per module: its settings, and a change marker computed in microseconds."""
+
+
+_OF_THREADS: Final = {"decimal", "numpy", "scipy.special", "sklearn", "warnings"}
+"""Modules with thread-local or temporarily changed settings. The main thread's apply, since libraries also call from
+other threads."""
+
+
+class ProcessSettings:
+    """Finds changed settings. Thread-safe."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._states: dict[str, Any] = {}
+        self._found: dict[str, list[Setting]] = {}
+        self._changed: list[Setting] = []
+        self._calls = SettingCalls()
+
+    def current(self) -> SettingCalls:
+        """The calls that apply the changed settings."""
+        is_main = threading.current_thread() is threading.main_thread()
+        with self._lock:
+            is_new = False
+            for module, (read, state) in _READERS.items():
+                if not _is_loaded(module) or (module in _OF_THREADS and not is_main and module in self._states):
+                    continue
+                now = state()
+                if now != self._states.get(module):
+                    self._states[module] = copy.deepcopy(now)
+                    self._found[module] = [*read(sys.modules[module])]
+                    is_new = True
+            if is_new:
+                self._pack()
+            return self._calls
+
+    def change_results(self, package: str) -> bool:
+        """True if the settings found by `current` may affect a package's functions."""
+        packages = package, "numpy", "decimal"
+        with self._lock:
+            modules = [module for module in self._found if module.partition(".")[0] in packages]
+            own = (each for module in modules for each in self._found[module])
+            actions = {action for each in self._found.get("warnings", ()) for action, *_ in each.value}
+            return "error" in actions or any(each.value != each.default for each in own)
+
+    def _pack(self) -> None:
+        changed = [each for found in self._found.values() for each in found if each.value != each.default]
+        if changed != self._changed:
+            self._changed = changed
+            calls = [each.call(each.value) for each in changed]
+            resets = {(each.setter, each.name): each.call(each.default) for each in changed}
+            self._calls = SettingCalls(self._calls.version + 1, dumps_by_value(calls), dumps_by_value(resets))
+
+
+def _is_loaded(module: str) -> bool:
+    """True if a module is fully loaded; another thread may still be importing it."""
+    found = sys.modules.get(module)
+    return found is not None and not getattr(found.__spec__, "_initializing", False)
+
+
+PROCESS_SETTINGS: Final = ProcessSettings()
+"""Process-wide instance."""

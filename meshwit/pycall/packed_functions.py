@@ -1,0 +1,93 @@
+"""Cache functions packed by value, since a loop may call one a thousand times.
+
+Packing captures the function's current globals, so it is repacked unless everything it refers to is unchanged and
+immutable: numbers, strings, modules, and other such functions.
+"""
+
+from __future__ import annotations
+
+import weakref
+from collections import OrderedDict
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from types import CodeType, FunctionType, ModuleType
+from typing import Any, Final, Generic, TypeVar
+
+from meshwit.pycall.caller_state.program_state import is_own_file
+from meshwit.pycall.outer_variables import tell_of_lost_additions, unbound
+from meshwit.pycall.pickling.fresh_callables import FIXED
+from meshwit.pycall.pickling.used_names import computes_names, names_in
+from meshwit.pycall.shared_randomness import tell_of_randomness
+
+P = TypeVar("P")
+REMEMBERED_MAX: Final = 64
+_CONSTANT: Final = FIXED | {ModuleType}
+_MAIN: Final = ("__main__", "__mp_main__")
+_ABSENT: Final = object()
+_seen: weakref.WeakSet[CodeType] = weakref.WeakSet()
+
+
+class PackedFunctions(Generic[P]):
+    """Cache of `pack` results for recent functions."""
+
+    def __init__(self, pack: Callable[[Callable[..., Any]], P]) -> None:
+        self._pack = pack
+        self._known: OrderedDict[int, tuple[list[object], P]] = OrderedDict()
+
+    def packed(self, function: Callable[..., Any]) -> P:
+        """The packed function. Raises what `pack` raises."""
+        warn_shared_state(function)
+        parts = parts_of(function)
+        if parts is None:
+            return self._pack(function)
+        known = self._known.get(id(function))
+        if known is not None and len(known[0]) == len(parts) and all(map(_same, known[0], parts)):
+            return known[1]
+        packed = self._pack(function)
+        self._known[id(function)] = parts, packed  # the parts are kept, so that no other object gets their ids
+        while len(self._known) > REMEMBERED_MAX:
+            self._known.popitem(last=False)
+        return packed
+
+
+def warn_shared_state(function: object) -> None:
+    """Warn once per function that relies on state shared between calls."""
+    method, plain = unbound(function)
+    if type(plain) is FunctionType and plain.__code__ not in _seen:
+        _seen.add(plain.__code__)
+        bound = function if type(function) is partial else partial(plain)
+        with suppress(Exception):  # proxies and the like can raise anything when inspected
+            tell_of_randomness(plain, bound, getattr(method, "__self__", None))
+            if is_own_file(plain.__code__.co_filename):
+                tell_of_lost_additions(plain)
+
+
+def _same(one: object, other: object) -> bool:
+    return one is other
+
+
+def parts_of(function: object) -> list[object] | None:
+    """Everything a packed function captures; None if any of it is mutable."""
+    parts: list[object] = []
+    seen: set[int] = set()
+    pending = [function]
+    while pending:
+        each = pending.pop()
+        if id(each) in seen:
+            continue
+        seen.add(id(each))
+        if type(each) is not FunctionType or each.__closure__ or each.__dict__ or each.__kwdefaults__:
+            return None
+        if computes_names(each.__code__):
+            return None
+        values = [each.__globals__.get(name, _ABSENT) for name in names_in(each.__code__)]
+        values += each.__defaults__ or ()
+        parts += [each, each.__code__, *values]
+        for value in values:
+            if type(value) in _CONSTANT or value is _ABSENT:
+                continue
+            if isinstance(value, FunctionType | type) and value.__module__ not in _MAIN:
+                continue  # sent by name
+            pending.append(value)
+    return parts

@@ -1,0 +1,1 @@
+"""Extensions of pickle that both ends of a call use."""

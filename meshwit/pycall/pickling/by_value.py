@@ -1,0 +1,247 @@
+"""Pickle what another process cannot import: `__main__` functions and classes, lambdas, and objects holding them.
+
+Built on cloudpickle. Code objects keep their file name and line numbers for tracebacks and warnings, and load only
+in the same minor Python version.
+
+Each function gets a private snapshot of its globals at pickling time. The exception is globals set by an executor's
+initializer, which functions share as in a single process. A class sent back to its defining process is left
+unchanged there.
+"""
+
+from __future__ import annotations
+
+import io
+import marshal
+import pickle
+import sys
+import weakref
+from collections import ChainMap
+from collections.abc import Callable
+from functools import cache, lru_cache, singledispatch
+from operator import methodcaller
+from types import CodeType, FunctionType
+from typing import Any, Final, cast
+
+from meshwit.lazy import lazy_module
+from meshwit.moved_modules import use_released_name
+from meshwit.pycall.pickling.class_pickles import MEMBERS, annotations_of, class_reducers, complete_class
+from meshwit.pycall.pickling.function_globals import complete_globals, optional_globals
+from meshwit.pycall.pickling.native_paths import loads
+from meshwit.pycall.pickling.process_generators import generator_reducers
+from meshwit.pycall.pickling.used_names import names_in, submodules
+
+cloudpickle = lazy_module("cloudpickle")
+_WITHOUT_REFERENCES: Final = 2
+"""Version of marshal's format in which equal code gives equal bytes."""
+OPTIONAL_BYTES_MAX: Final = 1 << 20
+"""A larger global variable is sent only with functions that name it in their code."""
+_DISPATCHING: Final = cast(FunctionType, singledispatch(repr)).__code__
+_OF_MODULE: Final = ("__package__", "__name__", "__path__", "__file__")
+
+
+def dumps_by_value(
+    value: object,
+    protocol: int = 5,
+    buffer_callback: Callable[[Any], object] | None = None,
+    reducers: tuple[tuple[type, Callable[[Any], Any]], ...] = (),
+) -> bytes:
+    """As `pickle.dumps`, with `reducers` for further types. Raises the errors of pickling."""
+    file = io.BytesIO()
+    pickler = _pickler((*reducers, *generator_reducers().items()))(
+        file, protocol=protocol, buffer_callback=buffer_callback
+    )
+    program = vars(sys.modules["__main__"])
+    pickler.globals_ref[id(program)] = _Globals({name: program[name] for name in _OF_MODULE if name in program})
+    pickler.dump(value)
+    return file.getvalue()
+
+
+class FunctionLoader:
+    """Loads functions pickled by value in a worker process."""
+
+    def __init__(self) -> None:
+        self._initial: dict[str, Any] = {}
+
+    def initialize(self, data: bytes) -> None:
+        """Call a pickled function with its arguments; the globals it sets are shared by all functions."""
+        (function, arguments), made = _with_namespaces(data)
+        before = [(found, dict(found)) for found in made]
+        try:
+            function(*arguments)
+        except Exception as reason:
+            told = f"the initializer failed: {type(reason).__name__}: {reason}"
+            raise RuntimeError(told).with_traceback(reason.__traceback__) from None
+        for found, old in before:
+            self._initial |= {name: value for name, value in found.items() if name not in old or value is not old[name]}
+
+    def load(self, data: bytes) -> Any:
+        """Load a function. Raises pickle errors."""
+        function, made = _with_namespaces(data)
+        for found in made:
+            found.update(self._initial)
+        return function
+
+    def clear_caches(self) -> None:
+        """Clear the caches of all loaded `functools.cache` functions."""
+        for each in _caches:
+            each.cache_clear()
+
+
+FUNCTIONS: Final = FunctionLoader()
+"""This process's loader."""
+
+
+class _Globals(dict[str, Any]):
+    """Placeholder for the caller's globals; unpickles as a new namespace."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return new_globals, (dict(self),)
+
+
+_caches: weakref.WeakSet[Any] = weakref.WeakSet()
+_made: list[list[dict[str, Any]]] = []
+"""The namespaces of each pickle that `_with_namespaces` is reading, the innermost last."""
+
+
+def _with_namespaces(data: bytes) -> tuple[Any, list[dict[str, Any]]]:
+    """The value of a pickle, and the namespaces of its functions. A module that it imports may read further ones."""
+    _made.append([])
+    try:
+        return loads(bytes(data)), _made[-1]
+    finally:
+        _made.pop()
+
+
+def new_globals(names: dict[str, Any]) -> dict[str, Any]:
+    """The namespace of functions that are being read."""
+    if _made:
+        _made[-1].append(names)
+    return names
+
+
+@cache
+def _pickler(reducers: tuple[tuple[type, Callable[[Any], Any]], ...]) -> Any:
+    """The class of picklers; made on first use, since most processes never import cloudpickle."""
+
+    class Pickler(cloudpickle.Pickler):  # type: ignore[name-defined, misc]
+        dispatch_table = ChainMap(
+            {CodeType: _reduced_code, type(cache(int)): _reduced_cache, **class_reducers(), **dict(reducers)},
+            cloudpickle.Pickler.dispatch_table,
+        )
+
+        is_trial = False
+
+        def reducer_override(self, value: Any) -> Any:
+            if self.is_trial and isinstance(value, io.TextIOBase):
+                raise pickle.PicklingError("an open file")
+            try:
+                reduced = super().reducer_override(value)
+            except NameError:
+                reduced = super().reducer_override(_with_string_annotations(value))
+            if not isinstance(reduced, tuple) or len(reduced) < 6:  # pickled by name
+                return reduced
+            make, arguments, state, *_, set_state = reduced
+            if isinstance(value, type):
+                _is_defined_here.setdefault(value, True)
+                complete_class(value, arguments, state, self._is_copyable)
+                return make, arguments, (set_state, state), None, None, set_up_class
+            if isinstance(value, FunctionType) and value.__code__ is _DISPATCHING:
+                parts = vars(value)
+                return singledispatch, (parts["__wrapped__"],), dict(parts["registry"]), None, None, register_all
+            if isinstance(value, FunctionType):
+                self._add_globals(value, state[1])
+            return reduced
+
+        def _is_copyable(self, value: object) -> bool:
+            return not self.is_trial and is_copyable(value)  # a trial starts no further trials, which might never end
+
+        def _add_globals(self, function: FunctionType, slots: dict[str, Any]) -> None:
+            sent = slots["__globals__"]
+            complete_globals(function, sent, self._is_copyable)
+            for name, value in () if self.is_trial else optional_globals(function).items():
+                if name not in sent and is_copyable(value, OPTIONAL_BYTES_MAX):
+                    sent[name] = value
+            slots["_cloudpickle_submodules"] += submodules(sent.values(), names_in(function.__code__))
+
+    def is_copyable(value: object, bytes_max: int = sys.maxsize) -> bool:
+        trial = Pickler(_Sink(bytes_max), protocol=5)
+        trial.is_trial = True
+        try:
+            trial.dump(value)
+        except Exception:  # pickle raises all kinds
+            return False
+        return True
+
+    return Pickler
+
+
+_is_defined_here: weakref.WeakKeyDictionary[type, bool] = weakref.WeakKeyDictionary()
+_given_names: weakref.WeakKeyDictionary[type, set[str]] = weakref.WeakKeyDictionary()
+
+
+def set_up_class(kind: type, pickled: tuple[Callable[[type, Any], object], Any]) -> None:
+    """Set an unpickled class's methods, unless it was defined in this process, where they would be stale copies."""
+    set_state, state = pickled
+    if not _is_defined_here.setdefault(kind, False):
+        for name in _given_names.get(kind, set()) - state[0].keys():  # the caller deleted it
+            if name in vars(kind):
+                delattr(kind, name)
+        _given_names[kind] = set(state[0])
+        set_state(kind, state)
+        for name, attributes in state[1].get(MEMBERS, {}).items():
+            vars(getattr(kind, name)).update(attributes)
+
+
+def received_classes() -> dict[str, type]:
+    """The caller's main-module classes loaded in this process, by name."""
+    return {kind.__name__: kind for kind in list(_given_names) if kind.__module__ == "__main__"}
+
+
+def register_all(function: Any, registry: dict[type, Callable[..., Any]]) -> None:
+    """Give a function with `functools.singledispatch` its implementations."""
+    for kind, implementation in registry.items():
+        function.register(kind, implementation)
+
+
+class _Sink:
+    """A file that discards its data, and raises OverflowError beyond a size."""
+
+    def __init__(self, room: int) -> None:
+        self._room = room
+
+    def write(self, data: bytes) -> None:
+        self._room -= memoryview(data).nbytes
+        if self._room < 0:
+            raise OverflowError
+
+
+def _with_string_annotations(function: FunctionType) -> FunctionType:
+    """A copy of a function whose deferred annotations cannot be evaluated."""
+    copy = FunctionType(function.__code__, function.__globals__, None, function.__defaults__, function.__closure__)
+    for name in ("__name__", "__qualname__", "__module__", "__doc__", "__kwdefaults__", "__dict__"):
+        setattr(copy, name, getattr(function, name))
+    copy.__annotations__ = annotations_of(function)
+    return copy
+
+
+def _reduced_cache(cached: Any) -> str | tuple[Any, ...]:
+    """A function with `functools.lru_cache`: by its name, as other functions, if another process can import it."""
+    if cached.__module__ != "__main__" and "<locals>" not in cached.__qualname__:
+        return str(cached.__qualname__)
+    return _cached, (cached.__wrapped__, cached.cache_parameters())
+
+
+def _cached(function: Callable[..., Any], parameters: dict[str, Any]) -> Any:
+    cached = lru_cache(**parameters)(function)
+    _caches.add(cached)
+    return cached
+
+
+def _reduced_code(code: CodeType) -> tuple[Any, ...]:
+    try:
+        return marshal.loads, (marshal.dumps(code, _WITHOUT_REFERENCES),)
+    except ValueError:  # constants that this format lacks, such as slices since Python 3.14, are left to pickle
+        return methodcaller("replace", co_consts=code.co_consts), (code.replace(co_consts=()),)
+
+
+use_released_name(__name__)

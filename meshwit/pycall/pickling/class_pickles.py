@@ -1,0 +1,124 @@
+"""Completes cloudpickle's form of a class that is pickled by value.
+
+cloudpickle creates an empty class and then sets its attributes. That loses what only takes effect at creation, the
+state of enum members, and deferred annotations. Older peers can load all that is added here, or ignore it.
+"""
+
+from __future__ import annotations
+
+import sys
+import typing
+from collections.abc import Callable
+from enum import EnumType
+from functools import cached_property, partial, singledispatchmethod
+from types import MemberDescriptorType
+from typing import Any, Final
+
+from meshwit.lazy import lazy_module
+from meshwit.pycall.pickling.function_globals import renew_lock
+
+annotationlib = lazy_module("annotationlib")
+MEMBERS: Final = "members"
+"""Key of the attributes of enum members, in the second part of the state of a class."""
+_SET_BY_ENUM: Final = ("_name_", "_value_", "_sort_order_", "_inverted_", "__objclass__")
+
+
+def complete_class(
+    kind: type,
+    arguments: tuple[Any, ...],
+    state: tuple[dict[str, Any], dict[str, Any]],
+    is_copyable: Callable[[object], bool],
+) -> None:
+    """Amend the arguments that create a class, and its state, in place."""
+    body, (attributes, extras) = arguments[3], state
+    if isinstance(kind, EnumType):
+        members: dict[str, Any] = dict(kind.__members__)
+        for name, member in members.items():
+            body[name] = member.value  # aliases too
+            attributes.pop(name, None)
+            own = {key: renew_lock(value) for key, value in vars(member).items() if key not in _SET_BY_ENUM}
+            if own := {key: value for key, value in own.items() if is_copyable(value)}:
+                extras.setdefault(MEMBERS, {})[name] = own
+    elif not issubclass(kind, tuple | dict):  # `NamedTuple` and `TypedDict` restrict their bodies
+        if "__slots__" in vars(kind) and type(kind).__module__ in ("builtins", "abc"):
+            body["__slots__"] = vars(kind)["__slots__"]
+            for name, value in vars(kind).items():
+                if type(value) is MemberDescriptorType:
+                    attributes.pop(name, None)
+        if any(_has_own_hook(base) for base in kind.__mro__[1:]):
+            body |= {name: value for name, value in attributes.items() if name[:2] != "__" and _is_literal(value)}
+    if sys.version_info >= (3, 14) and vars(kind).get("__annotate_func__"):
+        attributes["__annotations__"] = annotations_of(kind)
+
+
+def annotations_of(owner: Any) -> dict[str, Any]:
+    """The annotations of a class or function; as strings if deferred ones use names that are not defined."""
+    try:
+        return dict(owner.__annotations__)
+    except NameError:
+        return dict(annotationlib.get_annotations(owner, format=annotationlib.Format.STRING))
+
+
+def _has_own_hook(base: type) -> bool:
+    """True if user code inspects new subclasses of `base`, as a registry does."""
+    return base.__module__ == "__main__" and "__init_subclass__" in vars(base)
+
+
+def _is_literal(value: object) -> bool:
+    """True for a value that cannot refer to its class, which does not exist yet."""
+    parts = value if isinstance(value, tuple | list | set | frozenset) else [value]
+    return all(type(each) in (str, bytes, int, float, bool, type(None)) for each in parts)
+
+
+def _reduce_cached_property(value: Any) -> tuple[Any, ...]:
+    return cached_property, (value.func,), {"attrname": value.attrname}  # without the lock of Python 3.11
+
+
+def _reduce_dispatching_method(value: Any) -> tuple[Any, ...]:
+    return singledispatchmethod, (value.func,), {"dispatcher": value.dispatcher}
+
+
+def _reduce_forward_reference(value: Any) -> tuple[Any, ...]:
+    return type(value), (value.__forward_arg__,)  # without all the globals that it holds since Python 3.14
+
+
+def _reduce_typing_object(value: Any) -> Any:
+    """pickle refers to these by name, which fails for those of the main module and for type parameters."""
+    name, module = value.__name__, value.__module__
+    if module != "__main__" and getattr(sys.modules.get(module), name, None) is value:
+        return name
+    if type(value) is typing.NewType:
+        return typing.NewType, (name, value.__supertype__), {"__module__": module}
+    if type(value) in (typing.ParamSpec, typing.TypeVarTuple):
+        return type(value), (name,)
+    alias_type: Callable[..., Any] = type(value)
+    return partial(alias_type, type_params=value.__type_params__), (name, _alias_value(value))
+
+
+def _alias_value(alias: Any) -> Any:
+    """The value of a `type` statement; `Any` if it is recursive or undefined, since an alias cannot be built so."""
+    seen, pending = {id(alias)}, []
+    try:
+        pending.append(alias.__value__)
+        for each in pending:
+            if each is alias:
+                return Any
+            if each is not None and id(each) not in seen:
+                seen.add(id(each))
+                if type(each) is type(alias):
+                    pending.append(each.__value__)
+                pending += [typing.get_origin(each), *getattr(each, "__args__", ())] if typing.get_args(each) else []
+    except NameError:
+        return Any
+    return pending[0]
+
+
+def class_reducers() -> dict[type, Callable[[Any], Any]]:
+    """For descriptors and annotations that neither pickle nor cloudpickle can send."""
+    names = "NewType", "ParamSpec", "TypeVarTuple", "TypeAliasType"
+    return {
+        cached_property: _reduce_cached_property,
+        singledispatchmethod: _reduce_dispatching_method,
+        typing.ForwardRef: _reduce_forward_reference,
+        **{getattr(typing, name): _reduce_typing_object for name in names if hasattr(typing, name)},
+    }

@@ -1,0 +1,94 @@
+"""Chooses the global variables that are pickled with a function, beyond those that cloudpickle finds.
+
+Under the `spawn` start method a child runs the main file again. Worker processes do not, since a notebook has no such
+file and a script may lack the `__main__` guard. This module closes the usual gaps between the two.
+"""
+
+from __future__ import annotations
+
+import pkgutil
+import sys
+import threading
+import types
+from collections.abc import Callable
+from functools import cache, partial
+from types import BuiltinFunctionType, FunctionType, ModuleType
+from typing import Any, Final, NamedTuple
+
+from meshwit.pycall.pickling.package_versions import is_installed_module
+from meshwit.pycall.pickling.used_names import computes_names, names_in_class_bodies, names_in_queries
+
+_LOCKS: Final[dict[type, Callable[[], object]]] = {type(make()): make for make in (threading.Lock, threading.RLock)}
+_DEFINITIONS: Final = (FunctionType, BuiltinFunctionType, type, ModuleType, partial, type(cache(int)))
+_LAZY_IMPORT: Final[Any] = getattr(types, "LazyImportType", None)
+_SCALARS: Final = (int, float, complex, str, bytes, bool, type(None))
+_CONTAINERS: Final = (tuple, list, dict, set, frozenset)
+_PARTS_MAX: Final = 2**20
+
+
+class DeferredCall(NamedTuple):
+    """Is unpickled as the result of a call."""
+
+    function: Callable[..., object]
+    arguments: tuple[object, ...] = ()
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return self.function, self.arguments
+
+
+def complete_globals(function: FunctionType, sent: dict[str, Any], is_copyable: Callable[[object], bool]) -> None:
+    """Amend the globals that are sent with a function, in place.
+
+    Args:
+        is_copyable: True for a value that can be pickled and holds no open file.
+    """
+    code, present = function.__code__, function.__globals__
+    sent |= {name: present[name] for name in (*names_in_queries(code), *names_in_class_bodies(code)) if name in present}
+    for name, value in sent.items():
+        if type(value) is _LAZY_IMPORT:
+            value = sent[name] = value.resolve()
+        if type(value) in _LOCKS:
+            sent[name] = renew_lock(value)
+        elif (exported := _exported_name(value)) and not is_copyable(value):
+            sent[name] = DeferredCall(pkgutil.resolve_name, (exported,))
+
+
+def optional_globals(function: FunctionType) -> dict[str, Any]:
+    """The definitions and plain data that a function may look up by computed names."""
+    if not computes_names(function.__code__):
+        return {}
+    return {
+        name: value
+        for name, value in function.__globals__.copy().items()
+        if not name.startswith("__") and _is_plain(value)
+    }
+
+
+def renew_lock(value: object) -> object:
+    """What to pickle for a value: a new lock in place of one that guards the threads of this process."""
+    return DeferredCall(_LOCKS[type(value)]) if type(value) in _LOCKS else value
+
+
+def _is_plain(value: object) -> bool:
+    """True for definitions, scalars, and containers of these. Other objects may fail to load, even if unused."""
+    parts: list[Any] = [value]
+    for part in parts:
+        if type(part) in _CONTAINERS and len(parts) + len(part) <= _PARTS_MAX:
+            parts += [*part, *part.values()] if type(part) is dict else part
+        elif type(part) not in _SCALARS and not issubclass(type(part), _DEFINITIONS):
+            return False
+    return True
+
+
+def _exported_name(value: object) -> str:
+    """`loguru:logger` for an object that the installed package of its class exports; else empty.
+
+    An object of the program's own modules may have changed since their import, so its name cannot stand for it.
+    """
+    module = str(type(value).__module__)
+    if is_installed_module(sys.modules.get(module)) and not issubclass(type(value), _DEFINITIONS):
+        for owner in (module.partition(".")[0], module):
+            for name, each in getattr(sys.modules.get(owner), "__dict__", {}).copy().items():
+                if each is value:
+                    return f"{owner}:{name}"
+    return ""

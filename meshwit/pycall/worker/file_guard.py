@@ -1,0 +1,346 @@
+"""Abort a remote call that accesses the caller's files, so it can rerun on the caller's device.
+
+Checking for a file, listing a folder, deleting or starting a program would silently give wrong results on another
+device. So the whole call is aborted, even if it catches the exception. The process takes no more calls and is
+replaced, since the call may have left a figure half drawn or a lock held.
+
+The call's threads and `multiprocessing` children are watched too. Raising there would leave the call waiting, so
+they write the reason to a file and stop, and a worker thread abandons the call.
+
+Installed packages, temporary files and network drives (the same everywhere) stay accessible, as do hidden files for
+packages. Libraries that bypass Python are detected if listed in `native_files`.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import site
+import sys
+import tempfile
+import threading
+import time
+import traceback
+from collections.abc import Callable, Iterator
+from functools import lru_cache
+from itertools import dropwhile
+from pathlib import Path
+from types import BuiltinFunctionType, CodeType
+from typing import Any, Final
+
+import meshwit
+from meshwit.lazy import lazy_module
+from meshwit.moved_modules import use_released_name
+from meshwit.peer.exec.task_failures import RunningTask
+from meshwit.pycall.pickling.mapped_arrays import PROGRAM_FILE
+from meshwit.pycall.worker import native_files
+from meshwit.pycall.worker.unpacked_modules import ABOVE
+
+psutil = lazy_module("psutil")
+
+USES: Final = "uses the file"
+STARTS: Final = "starts another program"
+SHARES: Final = "uses shared state of `multiprocessing`"
+STAYS: Final = "stays on this device, like all files in folders of the system: write results beside the program"
+_SHARED_STATE: Final = frozenset({
+    ("multiprocessing.managers", "RebuildProxy"), ("meshwit.pycall.pickling.inherited_objects", "fetch"),
+})  # fmt: skip
+"""Names in the pickles of objects that only work on the device that made them."""
+_POLL_S: Final = 0.2
+"""Between two checks for a refusal in another thread or process."""
+_PATHS_IN: Final[dict[str, int]] = {
+    "open": 1, "os.listdir": 1, "os.scandir": 1, "os.remove": 1, "os.rmdir": 1, "os.mkdir": 1, "os.rename": 2,
+    "os.link": 2, "os.symlink": 2, "os.truncate": 1, "os.chmod": 1, "os.chown": 1, "os.utime": 1, "os.chdir": 1,
+    "glob.glob": 1, "pathlib.Path.glob": 1, "pathlib.Path.rglob": 1, "sqlite3.connect": 1, "shutil.rmtree": 1,
+    "os.fwalk": 1,
+}  # fmt: skip
+"""Audit events of Python, with the number of their leading arguments that are paths."""
+_LISTS: Final = frozenset({"os.listdir", "os.scandir", "glob.glob", "pathlib.Path.glob", "pathlib.Path.rglob"})
+_PROGRAMS: Final = frozenset({"subprocess.Popen", "os.system", "os.exec", "os.posix_spawn", "os.spawn"})
+_WITH_DATA: Final = ("/opt", "/var", "/run")
+"""System folders that may also hold user data."""
+_OF_PEOPLE: Final = ("/run/media/", "/var/log/", "/var/www/", "/var/mnt/")
+"""User data folders that no package uses internally."""
+_SYSTEM: Final = (
+    "/usr", "/etc", "/lib", "/lib32", "/lib64", "/bin", "/sbin", "/proc", "/sys", "/dev", *_WITH_DATA,
+    "/System", "/Library", "/Applications", "/private/etc", "/private/var/db",
+)  # fmt: skip
+_CACHES: Final = frozenset({"__pycache__", "AppData", "Library", "site-packages", "dist-packages"})
+_NETWORKED: Final = (
+    "nfs", "cifs", "smb", "afpfs", "9p", "ceph", "glusterfs", "lustre", "beegfs", "gpfs", "fuse.", "webdav",
+)  # fmt: skip
+_INNER: Final = frozenset({"os", "posixpath", "ntpath", "genericpath", "pathlib", "glob", "subprocess", "io", "shutil"})
+"""Modules and packages through which functions ask for files."""
+_OF_PYTHON: Final = frozenset({
+    "linecache", "tokenize", "inspect", "traceback", "warnings", "ctypes.util", "platform", "sysconfig", "pkgutil",
+    "zipimport", "site", "threadpoolctl", "importlib._bootstrap", "importlib._bootstrap_external", "importlib.metadata",
+    "_frozen_importlib", "_frozen_importlib_external", "meshwit.plugins.wheels", "matplotlib",
+    "matplotlib.font_manager",
+})  # fmt: skip
+"""Modules that access files for their own purposes."""
+
+
+_GO_ON: Final = frozenset({"_rmtree_safe_fd", "_rmtree_safe_fd_step", "_rmtree_unsafe", "_fwalk"})
+"""Standard library functions that use paths relative to an open folder, which was already checked."""
+
+
+class ForeignFileError(BaseException):
+    """A function accessed a file on its caller's device."""
+
+
+class ForeignFiles:
+    """Monitors file access by functions in this worker process.
+
+    Args:
+        folder: the working directory, below `ABOVE`; empty before each call.
+        own: folders the process itself needs.
+        modules: prefix of the folders with the caller's modules, which have other siblings on its device.
+    """
+
+    are_watched = False
+    """True in a process working for a remote caller."""
+
+    def __init__(self, folder: Path, own: list[Path], modules: Path) -> None:
+        ForeignFiles.are_watched = True
+        self._arguments = folder, own, modules
+        self._modules = os.path.realpath(modules)
+        self._home = _as_folder(Path.home())
+        self._folder = _as_folder(folder)
+        self._here = os.path.dirname(self._folder).removesuffix(f"{os.sep}{ABOVE}")
+        packages = [sys.prefix, sys.base_prefix, sys.exec_prefix, *site.getsitepackages()]
+        self._installed = (*map(_as_folder, packages), *(os.path.join(each, "") for each in packages))
+        others = [sys.pycache_prefix or sys.prefix, os.environ.get("SYSTEMROOT", sys.prefix)]
+        self._needed = tuple(_as_folder(each) for each in (*map(str, own), *packages, *others, *meshwit.__path__))
+        temporary = _as_folder(tempfile.gettempdir()), os.path.join(tempfile.gettempdir(), "")
+        self._free = (*self._needed, *temporary, *map(_as_folder, _SYSTEM))
+        self._free_at_home = (*self._needed, *(each for each in self._free if each.startswith(self._home)))
+        """A home folder may be inside a system folder, such as `/var/home`."""
+        self._scratch = (*self._needed, *temporary, _as_folder("/var/tmp"), "/var/tmp/")
+        self._with_data = tuple(map(_as_folder, _WITH_DATA))
+        self._made_now: list[str] = []
+        self._written_now: set[str] = set()
+        self._warns_of_leftovers = True
+        self._refused = ""
+        _network_folders()  # loads a library, which must not happen within a call
+        self._calls = False
+        self._task_thread: tuple[int, int] | None = os.getpid(), threading.get_ident()
+        self._refusal_file = Path(f"{self._here}.refused")
+        self._returning = threading.Lock()
+        self._lstat = os.lstat
+        native_files.install()
+        sys.addaudithook(self._audit)
+        for name in ("stat", "lstat", "access"):
+            setattr(os, name, self._watched(getattr(os, name)))
+        for name in ("exists", "lexists", "isfile", "isdir", "islink"):
+            if isinstance(call := getattr(os.path, name), BuiltinFunctionType):  # on Windows they bypass `os.stat`
+                setattr(os.path, name, self._watched(call))
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Unpickling it in a child of the worker process watches that child for its whole life."""
+        return ForeignFiles, self._arguments, {"_calls": True, "_task_thread": None}
+
+    def await_refusals(self) -> None:
+        """Abandon the running call once another thread or a child is refused. Blocks for ever."""
+        while True:
+            time.sleep(_POLL_S)
+            with self._returning:
+                if self._calls and (reason := self._refusal_elsewhere()):
+                    self._calls = False
+                    RunningTask.abandon(ForeignFileError(reason))
+
+    def _refusal_elsewhere(self) -> str:
+        return os.fsdecode(self._refusal_file.read_bytes()) if self._exists(str(self._refusal_file)) else ""
+
+    def checked(self, function: Callable[[Any], Any]) -> Callable[[Any], Any]:
+        """Wrap a function to fail if it accesses a caller's file or leaves one behind."""
+
+        def call(item: Any) -> Any:
+            if self._refused:
+                raise ForeignFileError(self._refused)
+            self._calls, self._made_now = True, []
+            self._written_now.clear()
+            try:
+                value = function(item)
+            finally:
+                with self._returning:
+                    self._calls = False
+                self._refused = self._refused or self._refusal_elsewhere()
+                self._clear()
+                if self._refused:
+                    raise ForeignFileError(self._refused)
+            left = (path for path in self._made_now if self._exists(path) and _names(value, os.path.basename(path)))
+            if path := next(left, ""):
+                raise ForeignFileError(_file_reason(path))
+            if _names(value, self._here):
+                raise ForeignFileError(_file_reason("names of its current folder"))  # as of `os.path.abspath`
+            if self._written_now and self._warns_of_leftovers:
+                self._warn_leftover_file()
+            return value
+
+        return call
+
+    def _warn_leftover_file(self) -> None:
+        """Warn once that a call left behind a file it named itself, e.g. in the temporary folder."""
+        for path in self._written_now:
+            is_private = path.startswith((*self._needed, *self._made_now, "/dev/", "/proc/")) or _is_hidden(path)
+            if path.startswith(self._free) and not is_private and os.path.isfile(path):
+                print(f"{path} {STAYS}", file=sys.stderr)
+                self._warns_of_leftovers = False
+                return
+
+    def _clear(self) -> None:
+        left = sorted(os.listdir(self._folder))
+        for name in left:
+            path = Path(self._folder, name)
+            if path.is_dir() and not path.is_symlink():
+                shutil.rmtree(path, ignore_errors=True)
+            else:
+                path.unlink(missing_ok=True)
+        if left:
+            raise ForeignFileError(_file_reason(left[0]))
+
+    def _audit(self, event: str, arguments: tuple[Any, ...]) -> None:
+        if event in ("tempfile.mkstemp", "tempfile.mkdtemp"):  # not a constant: module globals are gone at exit
+            self._made_now.append(os.fsdecode(arguments[0]))
+        elif event == "pickle.find_class" and arguments in _SHARED_STATE and _is_sent_by_program():
+            self._refuse(SHARES)
+        elif event == PROGRAM_FILE:  # like the one above, also in the arguments of an initializer
+            self._refuse(_file_reason(arguments[0]))
+        if not self._calls:
+            return
+        if event in _PATHS_IN:
+            for path in arguments[: _PATHS_IN[event]]:
+                self._check("." if path is None else path, lists=event in _LISTS)
+            if event == "open" and arguments[2] & os.O_CREAT and not isinstance(arguments[0], int):
+                self._written_now.add(os.fsdecode(arguments[0]))
+        elif event == "pickle.find_class" and arguments[0] in native_files.HOLDERS:
+            self._refuse(_file_reason("of a dataset"))
+        elif event in _PROGRAMS and not _asks_for_itself():
+            self._refuse(f"{STARTS}, which would find the files of another device")
+
+    def _refuse(self, reason: str) -> None:
+        self._refused = self._refused or reason
+        if (os.getpid(), threading.get_ident()) != self._task_thread:
+            self._refusal_file.write_bytes(os.fsencode(reason))
+            threading.Event().wait()
+        raise ForeignFileError(reason)
+
+    def _watched(self, call: Callable[..., Any]) -> Callable[..., Any]:
+        def asked(path: Any, *arguments: Any, **named: Any) -> Any:
+            if self._calls and not self._is_probe_of_import():
+                self._check(path)
+            return call(path, *arguments, **named)
+
+        return asked
+
+    def _check(self, given: Any, *, lists: bool = False) -> None:
+        """Raise ForeignFileError for one of the caller's files."""
+        if not isinstance(given, str | bytes | os.PathLike):
+            return  # a file descriptor
+        path = os.fsdecode(given)
+        if path in ("", ":memory:") or (path[0], path[-1]) == ("<", ">"):  # a SyntaxError opens `<string>`
+            return
+        if self._is_foreign(path, lists=lists) and not _asks_for_itself():
+            self._refuse(_file_reason(self._as_written(path)))
+
+    def _as_written(self, path: str) -> str:
+        """The path without the placeholders for the caller's folders."""
+        if not path.startswith((self._modules, self._here)):
+            return path
+        below = Path(path).parts[len(Path(self._modules).parts) :]
+        return os.path.join("…", *dropwhile(ABOVE.name.__eq__, below))
+
+    def _is_foreign(self, path: str, *, lists: bool) -> bool:
+        if path == str(self._refusal_file):
+            return False
+        full = os.path.normpath(path if os.path.isabs(path) else self._folder + path)
+        inside = os.path.join(full, "")
+        if inside.startswith(self._folder):
+            return inside == self._folder or not self._exists(full)  # else the call has made it
+        if full.startswith((self._modules, self._here)):
+            return lists or not self._exists(full)
+        if inside.startswith(_network_folders()):
+            return False
+        if not lists and any(each.startswith(inside) for each in (*self._free, self._folder)):
+            return False  # a folder above, which a search passes through
+        if inside.startswith(self._free_at_home if inside.startswith(self._home) else self._free):
+            may_be_data = inside.startswith(self._with_data) and not inside.startswith(self._scratch)
+            return may_be_data and (inside.startswith(_OF_PEOPLE) or self._is_asked_by_program())
+        return not _is_hidden(full) or self._is_asked_by_program()
+
+    def _is_asked_by_program(self) -> bool:
+        """True if the caller's code, rather than a package, is accessing the file."""
+        code = _asking_code()
+        return code is not None and not code.co_filename.startswith(self._installed)
+
+    def _is_probe_of_import(self) -> bool:
+        """True if the top level of an installed module asks about a file: SciPy 1.18 does so by a relative path."""
+        code = _asking_code()
+        return code is not None and code.co_name == "<module>" and code.co_filename.startswith(self._installed)
+
+    def _exists(self, path: str) -> bool:
+        try:
+            self._lstat(path)
+        except OSError:
+            return False
+        return True
+
+
+def _asking_code() -> CodeType | None:
+    """The innermost running code outside of this module and Python's file functions."""
+    frames = (frame for frame, _ in traceback.walk_stack(sys._getframe()))
+    return next((each.f_code for each in frames if not _is_inner(str(each.f_globals.get("__name__", "")))), None)
+
+
+def _is_inner(module: str) -> bool:
+    return module == __name__ or module.partition(".")[0] in _INNER
+
+
+def _is_hidden(path: str) -> bool:
+    return any(part.startswith(".") or part in _CACHES for part in Path(path).parts)
+
+
+def _names(outcome: object, name: str) -> bool:
+    """True if the pickled result of a call holds this name."""
+    return type(outcome) is tuple and any(type(part) is bytes and os.fsencode(name) in part for part in outcome)
+
+
+def _file_reason(path: str) -> str:
+    return f"{USES} {path}"
+
+
+def _as_folder(path: str | Path) -> str:
+    return os.path.join(os.path.realpath(path), "")
+
+
+def _is_sent_by_program() -> bool:
+    """True if meshwit is loading the current pickle. A task may pass its own shared state to its children."""
+    return str(sys._getframe(2).f_globals.get("__name__")).startswith(("meshwit.plugins.", "meshwit.pycall.pickling."))
+
+
+def _asks_for_itself() -> bool:
+    """True if Python or a package accesses a file for itself, such as for a traceback's source line."""
+    frame = sys._getframe(2)
+    while frame is not None:
+        name = str(frame.f_globals.get("__name__", ""))
+        if name in _OF_PYTHON or frame.f_code.co_name in _GO_ON:
+            return True
+        if not (_is_inner(name) or name.startswith("importlib.resources")):
+            return False
+        frame = frame.f_back  # type: ignore[assignment]
+    return False
+
+
+@lru_cache(1)
+def _network_folders() -> tuple[str, ...]:
+    """Mount points of network drives."""
+    return ("\\\\", "//", *_mounted())
+
+
+def _mounted() -> Iterator[str]:
+    for each in psutil.disk_partitions(all=True):
+        if each.fstype.startswith(_NETWORKED) or "remote" in each.opts.split(","):
+            yield os.path.join(each.mountpoint, "")
+
+
+use_released_name(__name__)

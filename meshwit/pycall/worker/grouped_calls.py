@@ -1,0 +1,102 @@
+"""Makes many short calls of a function as one task: the worker's side of `executor.call_groups`."""
+
+from __future__ import annotations
+
+import os
+import pickle
+import time
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from typing import Any, Final, NamedTuple
+
+from meshwit.model.joined_output import split_streams
+from meshwit.moved_modules import use_released_name
+from meshwit.peer.exec.output_capture import Capture
+from meshwit.plugins.python import function_of, loaded, pickled_reason, pickled_result
+from meshwit.pycall.pickling.fresh_callables import FIXED, fresh
+from meshwit.pycall.worker.file_guard import ForeignFiles
+
+GROUP_S_MAX: Final = 0.1
+"""Calls not started by this time are returned: they may be long, and other slots should share them."""
+PRINTED_MAX: Final = 4096
+"""Calls are also returned after this many output characters, since task output is limited."""
+WRITE_S_MIN: Final = 6e-7
+"""A shorter call cannot have printed, and asking the system would take longer than the call."""
+
+
+@dataclass(slots=True)
+class FlatCalls:
+    """The arguments of calls in one list, `arity` for each: a tuple for each would cost more than an empty call."""
+
+    arguments: list[Any]
+    arity: int
+
+    def __len__(self) -> int:
+        return len(self.arguments) // self.arity
+
+    def __iter__(self) -> Iterator[tuple[Any, ...]]:
+        return zip(*[iter(self.arguments)] * self.arity, strict=True)
+
+
+class GroupOutcome(NamedTuple):
+    """The outcome of a group's first calls.
+
+    Attributes:
+        values: their results; a tuple is a pickle with its buffers.
+        failure: the next call's pickled exception, if it failed on the caller's device.
+    """
+
+    values: list[Any]
+    seconds: float
+    failure: tuple[Any, ...] | None
+
+
+def call_all(function: Callable[..., Any], code: bytes | None, calls: Iterable[Any], first: int) -> GroupOutcome:
+    """Run calls until one fails or time runs out.
+
+    Args:
+        function: used unless `code` holds it by value.
+        calls: each an argument tuple, or a list of pickle and buffers, so that calls share
+            no mutable values.
+        first: the first call's `map` index, used to label output.
+    """
+    function = fresh(function) if code is None else function_of(code)
+    values: list[Any] = []
+    printed = ["", ""]
+    capture = Capture.current
+    stdout_fd, stderr_fd = capture.fd, capture.stderr_fd
+    failure = None
+    clock, lseek = time.perf_counter, os.lseek
+    began = now = clock()
+    try:
+        for call in calls:
+            try:
+                value = function(*(call if type(call) is tuple else loaded(*call)[1]))
+                values.append(value if type(value) in FIXED else _kept(*pickled_result(value)))
+            except BaseException as reason:
+                frames = reason.__traceback__
+                failure = _kept(*pickled_reason(reason.with_traceback(frames.tb_next if frames else None)))
+            before, now = now, clock()
+            if now - before < WRITE_S_MIN and not failure:
+                continue
+            if lseek(stdout_fd, 0, os.SEEK_CUR) or (stderr_fd and lseek(stderr_fd, 0, os.SEEK_CUR)):
+                place = first + len(values) - (0 if failure else 1)
+                for stream, text in enumerate(split_streams(capture.take())):
+                    printed[stream] += "".join(f"[item {place}] {line}\n" for line in text.splitlines())
+                if sum(map(len, printed)) > PRINTED_MAX:
+                    break
+            now = clock()
+            if failure or now - began > GROUP_S_MAX:
+                break
+    finally:
+        for fd, text in zip((stdout_fd, stderr_fd), printed, strict=True):
+            if text:
+                os.write(fd, text.encode())
+    return GroupOutcome(values, clock() - began, None if ForeignFiles.are_watched else failure)
+
+
+def _kept(head: bytes, buffers: list[memoryview]) -> tuple[Any, ...]:
+    return head, [pickle.PickleBuffer(bytes(each)) for each in buffers]
+
+
+use_released_name(__name__)

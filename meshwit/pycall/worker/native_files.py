@@ -1,0 +1,206 @@
+"""Make native libraries raise audit events when they open files, as Python's `open` does.
+
+C and Rust libraries bypass Python's audit hooks, which `file_guard` relies on for remote calls. The functions
+listed here are wrapped to raise the `open` event with their path.
+"""
+
+from __future__ import annotations
+
+import fnmatch
+import io
+import os
+import re
+import sys
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from functools import partial, wraps
+from itertools import islice, takewhile
+from types import ModuleType
+from typing import Any, Final, TypeAlias
+
+from meshwit.lazy import lazy_pattern
+from meshwit.pycall.worker.import_watch import ImportWatch
+
+OPENERS: Final[Mapping[str, tuple[str, ...]]] = {
+    "av": ("open",),
+    "cv2": ("imread", "imreadmulti", "imwrite", "imwritemulti", "VideoCapture", "VideoWriter"),
+    "duckdb": (
+        "connect", "read_*", "from_csv_auto", "from_parquet", "write_csv", "DuckDBPyConnection.read_*",
+        "DuckDBPyConnection.from_csv_auto", "DuckDBPyConnection.from_parquet", "DuckDBPyRelation.write_*",
+        "DuckDBPyRelation.to_csv", "DuckDBPyRelation.to_parquet",
+    ),
+    "fitz": ("open",),
+    "h5py": ("File",),
+    "lxml.etree": ("parse",),
+    "netCDF4": ("Dataset",),
+    "onnxruntime": ("InferenceSession",),
+    "osgeo.gdal": ("Open", "OpenEx"),
+    "PIL.ImageFont": ("truetype",),
+    "polars": ("read_[!d]*", "read_delta", "scan_*", "DataFrame.write_*", "LazyFrame.sink_*"),
+    "pyarrow": ("OSFile", "memory_map"),
+    "pyarrow.csv": ("open_csv", "read_csv", "write_csv"),
+    "pyarrow.dataset": ("dataset", "parquet_dataset", "write_dataset"),
+    "pyarrow.feather": ("read_feather", "read_table", "write_feather"),
+    "pyarrow.fs": (
+        "FileSelector", "copy_files", "LocalFileSystem.open_*", "LocalFileSystem.*_file*", "LocalFileSystem.*_dir*",
+        "LocalFileSystem.move",
+    ),
+    "pyarrow.json": ("open_json", "read_json"),
+    "pyarrow.orc": ("ORCFile", "ORCWriter"),
+    "pyarrow.parquet": ("ParquetDataset", "ParquetFile", "ParquetWriter", "read_*", "write_*"),
+    "pymupdf": ("open",),
+    "python_calamine": ("load_workbook", "CalamineWorkbook.from_path", "CalamineWorkbook.from_object"),
+    "rasterio": ("open",),
+    "scipy.io": ("mminfo", "mmread", "mmwrite"),
+    "SimpleITK": ("ReadImage", "WriteImage"),
+    "soundfile": ("SoundFile", "read", "write"),
+}  # fmt: skip
+"""Functions and classes by module. The path is the first argument that is a path, or a list starting with one."""
+HOLDERS: Final = frozenset({"pyarrow._fs"})
+"""Modules whose objects represent files, as in a dataset; unpickling one counts as file access."""
+QUERIES: Final[Mapping[str, tuple[str, ...]]] = {
+    "duckdb": tuple(
+        f"{owner}{name}"
+        for owner in ("", "DuckDBPyConnection.", "DuckDBPyRelation.")
+        for name in ("execute", "executemany", "from_query", "query", "sql", "table")
+    ),
+    "polars": ("sql", "SQLContext.execute"),
+}
+"""Functions that take SQL, which names files in quotes or among its parameters."""
+_READER: Final = r"\b(?:read_\w+|\w+_scan|parquet_\w+|sniff_csv|st_read|glob)\s*+\([\s\[]*+"
+_IN_QUERY: Final = lazy_pattern(
+    rf"{_READER}'([^']+)"
+    r"""|\b(?:from|join|to|attach|database)\s++['"]([^'"./\\]*+[^'"]+)"""
+    r"|(?:'|^)((?:~|[A-Z]:)?[/\\][^'%]+\.(?:[ct]sv|parquet|(?:nd)?jsonl?|xlsx|(?:duck)?db|gz))(?:'|$)",
+    re.IGNORECASE,
+)
+"""A path in a reader function or after a keyword, or a table's full path anywhere."""
+_COMPUTED: Final = lazy_pattern(rf"{_READER}[^']|\bcopy\s+\w+\s+from\s+[?$]|\bto\s+[?$]", re.IGNORECASE)
+"""A path that a parameter or an expression gives."""
+_SCAN: Final = lazy_pattern(r"SCAN \[(?!\d+ in-mem)([^\],]*)")
+_OF_PATHS: Final = lazy_pattern(r"file|path|source|where|dir|database|dest|font|workbook|target|^(?:name|fp)$", re.I)
+"""Argument names that may hold paths, unlike `compression="zstd"`."""
+_IMMUTABLE: Final = 1 << 8
+"""`Py_TPFLAGS_IMMUTABLETYPE`."""
+_Wrapper: TypeAlias = Callable[[Callable[..., Any]], Callable[..., Any]]
+
+
+def install() -> None:
+    """Watch these functions in all modules, those that are imported later included."""
+    modules = {module for table, _ in _WATCHED for module in table}
+    for name in modules & sys.modules.keys():
+        _watch(sys.modules[name])
+    sys.meta_path.insert(0, ImportWatch(modules, _watched_once_loaded))
+
+
+@contextmanager
+def _watched_once_loaded(module: ModuleType) -> Iterator[None]:
+    yield
+    _watch(module)
+
+
+def _watch(module: ModuleType) -> None:
+    for table, wrapper in _WATCHED:
+        for each in table.get(module.__name__, ()):
+            within, _, pattern = each.rpartition(".")
+            owner = _patchable_class(module, within) if within else module
+            for name in fnmatch.filter(dir(owner), pattern) if "*" in pattern else [pattern]:
+                with suppress(TypeError, AttributeError):  # this version lacks it
+                    _replace(owner, name, wrapper)
+
+
+def _patchable_class(module: ModuleType, name: str) -> object:
+    """A patchable version of a module's class. An immutable one is replaced by a subclass with the same instances."""
+    found = getattr(module, name, None)
+    if isinstance(found, type) and found.__flags__ & _IMMUTABLE:
+        with suppress(TypeError):
+            kind = type("SameInstances", (type(found),), {"__instancecheck__": lambda _, each: isinstance(each, found)})
+            setattr(module, name, kind(name, (found,), {"__module__": module.__name__}))
+    return getattr(module, name, None)
+
+
+def _replace(owner: object, name: str, wrapper: _Wrapper) -> None:
+    found = getattr(owner, name)
+    if isinstance(found, type):
+        with suppress(TypeError):  # a class written in C
+            found.__init__ = wrapper(found.__init__)  # type: ignore[misc]
+            return
+    telling = wrapper(found)
+    setattr(owner, name, telling)
+    home = sys.modules.get(getattr(found, "__module__", None) or "")  # where a pickle looks for it
+    if getattr(home, name, None) is found and not isinstance(found, type):  # extensions import classes from there
+        setattr(home, name, telling)
+
+
+def _notify(paths: Iterable[str]) -> None:
+    for path in paths:
+        if "://" not in path:
+            sys.audit("open", os.path.expanduser(path), None, 0)
+
+
+def _audit_open(function: Callable[..., Any]) -> Callable[..., Any]:
+    """Wrap a function to raise the `open` audit event for its path."""
+
+    @wraps(function, updated=())
+    def call(*arguments: Any, **named: Any) -> Any:
+        values = *arguments, *(value for name, value in named.items() if _OF_PATHS.search(name))
+        unopened = takewhile(lambda each: not isinstance(each, io.IOBase), values)
+        given = (each[0] if isinstance(each, list) and each else each for each in unopened)
+        _notify(islice((os.fspath(each) for each in given if isinstance(each, str | os.PathLike)), 1))
+        return function(*arguments, **named)
+
+    return call
+
+
+def _audit_query(function: Callable[..., Any]) -> Callable[..., Any]:
+    """Wrap a function to audit the paths in its query."""
+
+    @wraps(function, updated=())
+    def call(*arguments: Any, **named: Any) -> Any:
+        for text in (each for each in (*arguments, *named.values()) if isinstance(each, str)):
+            _notify(["of a query"] if _COMPUTED.search(text) else map("".join, _IN_QUERY.findall(text)))
+        caller = sys._getframe(1)  # a query finds tables among the variables of the frame that makes it
+        variables = {**caller.f_locals, "__query": partial(function, *arguments, **named)}
+        return eval("__query()", caller.f_globals, variables)
+
+    return call
+
+
+def _audit_lazy_frame(restore: Callable[..., Any]) -> Callable[..., Any]:
+    """Audit the paths in the caller's polars lazy frame as it is unpickled."""
+
+    def call(frame: Any, state: object) -> None:
+        restore(frame, state)
+        try:
+            paths = _SCAN.findall(frame.explain(optimized=False))
+        except Exception:  # polars raises several kinds for a file that is not here
+            paths = [""]
+        _notify(path or "of a lazy frame" for path in paths)
+
+    return call
+
+
+def _audit_attach(connect: Callable[..., Any]) -> Callable[..., Any]:
+    """Audit databases attached to an SQLite connection. Their names may be parameters, which SQLite does not reveal."""
+    sqlite = sys.modules["sqlite3"]
+
+    def allow(action: int, path: str | None, *_: object) -> Any:
+        if action == sqlite.SQLITE_ATTACH:
+            _notify(["of an ATTACH" if path is None else path])
+        return sqlite.SQLITE_OK
+
+    @wraps(connect, updated=())
+    def call(*arguments: Any, **named: Any) -> Any:
+        connection = connect(*arguments, **named)
+        connection.set_authorizer(allow)
+        return connection
+
+    return call
+
+
+_WATCHED: Final[tuple[tuple[Mapping[str, tuple[str, ...]], _Wrapper], ...]] = (
+    (OPENERS, _audit_open),
+    (QUERIES, _audit_query),
+    ({"polars": ("LazyFrame.__setstate__",)}, _audit_lazy_frame),
+    ({"sqlite3": ("connect",)}, _audit_attach),
+)

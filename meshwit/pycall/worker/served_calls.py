@@ -1,0 +1,35 @@
+"""A task that serves a caller's sequential calls directly.
+
+The caller opens a local connection and submits this function as an ordinary call. The task thus holds a pool slot,
+with all its limits, until the caller ends it. See `executor.direct_calls`.
+"""
+
+from __future__ import annotations
+
+import pickle
+from contextlib import suppress
+from typing import Final
+
+from meshwit.moved_modules import use_released_name
+from meshwit.peer.exec.output_capture import Capture
+from meshwit.plugins.python import answer_of
+from meshwit.pycall.local_connection import Address, connect
+
+SILENCE_MAX_S: Final = 5.0
+"""A caller silent for this long is assumed stopped, and loses the slot."""
+
+
+def serve(address: Address, key: bytes) -> None:
+    """Serve calls until the caller closes the connection."""
+    with suppress(OSError), connect(address, key) as line:  # the program has given up, or was ended
+        while call := line.receive(SILENCE_MAX_S):
+            line.send(_answer(call))
+
+
+def _answer(call: bytes) -> bytes:
+    """The outcome of a call as `Python.CallPickled` returns it, and what it printed."""
+    outcome = answer_of(*pickle.loads(call))
+    return pickle.dumps((outcome, Capture.current.take()), protocol=5)
+
+
+use_released_name(__name__)

@@ -1,0 +1,92 @@
+"""Let tasks use `multiprocessing` as a child of their caller could.
+
+Its modules are patched on import, so tasks that do not use them pay nothing.
+"""
+
+from __future__ import annotations
+
+import pickle
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from types import FunctionType, ModuleType
+from typing import Any
+
+from meshwit.pycall.pickling.by_value import dumps_by_value
+from meshwit.pycall.worker.file_guard import ForeignFiles
+from meshwit.pycall.worker.import_watch import ImportWatch
+from meshwit.pycall.worker.main_module import MainNames
+from meshwit.pycall.worker.program_settings import value_in
+
+
+class TaskMultiprocessing:
+    """Creating it adapts this process; unpickling it adapts a child that was not forked from this one.
+
+    Args:
+        authkey: of the program; empty to keep that of this process.
+        foreign_files: the watch that children are under too, on another device than the program's.
+        names: see `MainNames`.
+    """
+
+    def __init__(self, authkey: bytes, foreign_files: ForeignFiles | None, names: bytes = b"") -> None:
+        self._authkey = authkey
+        self._foreign_files = foreign_files
+        self._main = MainNames(names)
+        self._adapters: dict[str, Callable[[Any], None]] = {
+            "multiprocessing.process": self._set_authkey,
+            "multiprocessing.spawn": self._prepare_children,
+            "multiprocessing.reduction": _pickle_unnamed_by_value,
+            "multiprocessing.resource_tracker": _keep_shared_memory,
+        }
+        for name in self._adapters.keys() & sys.modules.keys():
+            self._adapters[name](sys.modules[name])
+        sys.meta_path.insert(0, ImportWatch(self._adapters, self._importing))
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return TaskMultiprocessing, (b"", self._foreign_files, self._main.snapshot())
+
+    @contextmanager
+    def _importing(self, module: ModuleType) -> Iterator[None]:
+        yield
+        self._adapters[module.__name__](module)
+
+    def _set_authkey(self, process: Any) -> None:
+        if self._authkey:
+            process.current_process().authkey = self._authkey
+
+    def _prepare_children(self, spawn: Any) -> None:
+        original = spawn.get_preparation_data
+
+        def get_preparation_data(name: str) -> dict[str, Any]:
+            data = {**original(name), "meshwit": self}  # the child unpickles this first
+            data.pop("init_main_from_name", None)
+            if self._foreign_files is not None:
+                del data["dir"]  # the child inherits it, and a `chdir` would be refused
+            return data
+
+        spawn.get_preparation_data = get_preparation_data
+
+
+def _pickle_unnamed_by_value(reduction: Any) -> None:
+    """A function of the program that came as an argument is in no namespace of this process."""
+
+    def reducer_override(_: object, value: object) -> Any:
+        if (
+            isinstance(value, FunctionType | type)
+            and value.__module__ == "__main__"
+            and value_in(sys.modules["__main__"], value.__qualname__) is not value
+        ):
+            return pickle.loads, (dumps_by_value(value),)
+        return NotImplemented
+
+    reduction.ForkingPickler.reducer_override = reducer_override
+
+
+def _keep_shared_memory(tracker: Any) -> None:
+    """Children of a program share its resource tracker. That of a worker process would unlink the program's
+    `SharedMemory` when the worker ends."""
+
+    def filtered(call: Callable[[str, str], None]) -> Callable[[str, str], None]:
+        return lambda name, rtype: None if rtype == "shared_memory" else call(name, rtype)
+
+    tracker.register, tracker.unregister = filtered(tracker.register), filtered(tracker.unregister)
