@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Literal
 
 from meshwit.client import session
-from meshwit.client.jobs import submitted_jobs
-from meshwit.client.mesh import MeshJob, attach, resolve_job, running_peer
+from meshwit.client.jobs.starting import plan_on_mesh, python_request
+from meshwit.client.mesh import MeshJob, attach, no_peer_error, resolve_job, running_peer
 from meshwit.lang.offer import Activity
 from meshwit.lang.program import Program
 from meshwit.lang.syntax.formatter import format_source
@@ -110,7 +110,10 @@ def leave() -> str:
 
 def plan(script: str | Path | Program, *args: object, job: str | None = None, **params: object) -> list[str]:
     """How peers would share a job, as in `meshwit run --plan`. Arguments and errors as for `submit`."""
-    return submitted_jobs.plan(running_peer(), session.load_program(script), job, args, params)
+    lines = plan_on_mesh(python_request(session.load_program(script), job, args, params))
+    if lines is None:
+        raise no_peer_error()
+    return lines
 
 
 def resume(job: str, *, again: bool | None = None) -> MeshJob:

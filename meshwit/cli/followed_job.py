@@ -13,18 +13,19 @@ from typing import NamedTuple
 from meshwit.cli.interrupts import Interrupts, watch
 from meshwit.cli.job_names import find_job, reattach_hints
 from meshwit.cli.output.incidents import Incidents
-from meshwit.cli.output.results import collect
 from meshwit.cli.output.run_report import print_report
 from meshwit.cli.output.terminal import harmless
 from meshwit.cli.output.watching import RecentEventFilter, watcher
 from meshwit.cli.result_options import ResultOptions, result_flags
-from meshwit.cli.run_by_peer import attach_by_peer, peer_errors_reported
-from meshwit.cli.run_job import FinishedJob, check_names
+from meshwit.cli.run_job import check_names, peer_errors_reported
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.client.device.in_process_peer import in_process_peer
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.jobs.compiling import installed_registry
 from meshwit.client.jobs.job_names import check_kept, folder_here
+from meshwit.client.jobs.report import build_report
+from meshwit.client.jobs.results import collect
+from meshwit.client.jobs.starting import attach_on_mesh
 from meshwit.lang.check.checker import compile_script
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.program import Block, CheckedJob, Program
@@ -78,7 +79,9 @@ def _followed(
             watching = Incidents(RecentEventFilter(shown, view.elapsed_s))
             watching.doubt = doubt
             check_kept(view)
-            handle = attach_by_peer(client, view.id, options, watching, home)
+            handle = attach_on_mesh(
+                client, view.id, watching, watching.say, only=options.only, brief=not options.as_json, home=home
+            )
             stack.callback(handle.close)
             script = read_script(handle.script or JobScript("", view.file, view.name))
             folder = folder_here(view, handle.script, client)
@@ -94,8 +97,8 @@ def _followed(
         job = script.job or _unread(view.name, outcome)
         results = collect(outcome, job, script.program.offer.types, options.out, options.only)
     since_s = time.monotonic() - began if resumed or view.state in UNFINISHED else 0.0
-    finished = FinishedJob(outcome, results, view.elapsed_s + since_s, view.id, watching)
-    return print_report(finished, script.program, job, options, folder)
+    report = build_report(outcome, watching, folder, results, view.elapsed_s + since_s, view.id)
+    return print_report(report, script.program, job, options)
 
 
 def _kept(view: JobView, program: Program) -> str:

@@ -7,33 +7,37 @@ import sys
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from meshwit.cli.interrupts import InterruptibleJob, Interrupts, follow
 from meshwit.cli.output.incidents import Incidents
 from meshwit.cli.output.print_diagnostics import printed
-from meshwit.cli.output.results import RETURNED, JobResults, collect, result_names
 from meshwit.cli.output.terminal import wants_color
 from meshwit.cli.output.watching import Watcher, watcher
 from meshwit.cli.parameters import list_parameters, read_parameters, read_parameters_file
-from meshwit.cli.run_by_peer import (
-    bound,
-    leave_to_peer,
-    peer_errors_reported,
-    plan_by_peer,
-    start_by_peer,
-    start_unchecked,
-)
 from meshwit.cli.run_options import RunOptions
+from meshwit.client import console
 from meshwit.client.connection.activity_notice import Notice, first_running
 from meshwit.client.errors import CommandError, ExitCode
+from meshwit.client.jobs.report import JobReport, build_report
+from meshwit.client.jobs.results import RETURNED, collect, result_names
 from meshwit.client.jobs.sources import ScriptSource
+from meshwit.client.jobs.starting import (
+    BlobFolderError,
+    JobRequest,
+    detach_on_mesh,
+    plan_on_mesh,
+    start_on_mesh,
+    start_unchecked,
+)
+from meshwit.files.older_files import JobFolder
 from meshwit.lang.gc_pause import startup_imports
 from meshwit.lang.hints.suggestions import did_you_mean
 from meshwit.lang.program import CheckedJob, Program
 from meshwit.lang.types import ScriptType
 from meshwit.lazy import lazy_module
-from meshwit.outcome import Outcome
+from meshwit.model.display_text import harmless
+from meshwit.peer.control.api import PeerError
 
 if TYPE_CHECKING:
     from meshwit.client import session as local_session
@@ -43,17 +47,6 @@ if TYPE_CHECKING:
 else:  # the bulk of the imports; not needed when the running peer checks and leads the job
     local_session, job_analysis = lazy_module("meshwit.client.session"), lazy_module("meshwit.lang.check.job_analysis")
     parameters, compiling = lazy_module("meshwit.model.parameters"), lazy_module("meshwit.client.jobs.compiling")
-
-
-class FinishedJob(NamedTuple):
-    """A job that has ended, in any state."""
-
-    outcome: Outcome
-    results: JobResults
-    elapsed_s: float
-    job_id: str = ""
-    """Empty for a job that ran in this process alone."""
-    incidents: Incidents | None = None
 
 
 class LazyResultTypes(Mapping[str, ScriptType]):
@@ -82,7 +75,7 @@ def pick_job(program: Program, name: str) -> CheckedJob:
         raise CommandError(f"{program.filename} has no job `{name}`", hint) from None
 
 
-def run_job(program: Program, job: CheckedJob, options: RunOptions) -> FinishedJob:
+def run_job(program: Program, job: CheckedJob, options: RunOptions) -> JobReport:
     """Run the job to its end.
 
     Raises:
@@ -90,20 +83,20 @@ def run_job(program: Program, job: CheckedJob, options: RunOptions) -> FinishedJ
         ScriptError: the peer finds errors in the script that are not errors here.
     """
     types = program.offer.types
-    params = _parameters(program, job, options)
+    request = _request(program, job, options)
     check_names(options.only, job)
     began = time.monotonic()
     with ExitStack() as stack:
         with parameter_errors_reported(job, types), _watched(options) as (watching, interrupts):
-            handle = _started(stack, program, job, params, options, watching)
+            handle = _start(stack, request, options, watching)
             outcome = follow(handle, interrupts, watching.say, watching.lost)
         elapsed_s = time.monotonic() - began
         # Written before the stack is closed: the store of the job's leader holds the bytes.
         results = collect(outcome, job, types, options.out, options.only)
-    return FinishedJob(outcome, results, elapsed_s, getattr(handle, "id", ""), watching)
+    return build_report(outcome, watching, JobFolder(options.roots[0]), results, elapsed_s, getattr(handle, "id", ""))
 
 
-def run_unchecked(source: ScriptSource, options: RunOptions) -> tuple[FinishedJob, Program, CheckedJob] | None:
+def run_unchecked(source: ScriptSource, options: RunOptions) -> tuple[JobReport, Program, CheckedJob] | None:
     """Run a script without parameters by the running peer, which checks it; None if it was not started.
 
     Raises what `run_job` raises.
@@ -112,7 +105,7 @@ def run_unchecked(source: ScriptSource, options: RunOptions) -> tuple[FinishedJo
         return None
     began = time.monotonic()
     with _watched(options) as (watching, interrupts):
-        started = start_unchecked(source, options, watching)
+        started = start_unchecked(source, options.job, options.submit_fields, watching, watching.say)
         if started is None:
             return None
         handle, program, job = started
@@ -122,7 +115,7 @@ def run_unchecked(source: ScriptSource, options: RunOptions) -> tuple[FinishedJo
             outcome = follow(handle, interrupts, watching.say, watching.lost)
     elapsed_s = time.monotonic() - began
     results = collect(outcome, job, LazyResultTypes(), options.out)
-    return FinishedJob(outcome, results, elapsed_s, handle.id, watching), program, job
+    return build_report(outcome, watching, JobFolder(options.roots[0]), results, elapsed_s, handle.id), program, job
 
 
 @contextmanager
@@ -137,23 +130,25 @@ def submit_detached(program: Program, job: CheckedJob, options: RunOptions) -> s
     """Have a peer lead the job without following it, and return its id. Raises what `run_job` raises."""
     if options.alone:
         raise CommandError("--detach needs a peer that runs the job", "use it without --here and --workers")
-    params = _parameters(program, job, options)
+    request = _request(program, job, options)
     check_names(options.only, job)
     with parameter_errors_reported(job, program.offer.types), peer_errors_reported():
-        left = leave_to_peer(program, job, params, options)
+        left = detach_on_mesh(request)
     if left is None:
         hint = "start one: meshwit up"
         raise CommandError("no peer is running on this device that could take the job", hint, ExitCode.FAILED)
     return left
 
 
-def _parameters(program: Program, job: CheckedJob, options: RunOptions) -> dict[str, object]:
-    """The parameters by name, from the command line and the file. Raises CommandError."""
+def _request(program: Program, job: CheckedJob, options: RunOptions) -> JobRequest:
+    """The job with its parameters from the command line and the file. Raises CommandError."""
     types = program.offer.types
     params: dict[str, object] = {}
     if options.params is not None:
         params |= read_parameters_file(options.params, job.parameters, types)
-    return params | read_parameters(options.arguments, job.parameters, types)
+    params |= read_parameters(options.arguments, job.parameters, types)
+    explain = (lambda _: None) if options.quiet else console.say
+    return JobRequest(program, job, (), params, options.submit_fields, options.alone, explain)
 
 
 @contextmanager
@@ -165,20 +160,12 @@ def parameter_errors_reported(job: CheckedJob, types: Mapping[str, ScriptType]) 
         raise CommandError(str(reason), "\n".join(list_parameters(job.parameters, types))) from None
 
 
-def _started(
-    stack: ExitStack,
-    program: Program,
-    job: CheckedJob,
-    params: dict[str, object],
-    options: RunOptions,
-    watching: Watcher,
-) -> InterruptibleJob:
+def _start(stack: ExitStack, request: JobRequest, options: RunOptions, watching: Watcher) -> InterruptibleJob:
     """Start the job, by the peer of this device or here. Its leader lives until the stack is closed."""
-    if not options.alone:
-        remote = start_by_peer(program, job, params, options, watching)
-        if remote is not None:
-            stack.callback(remote.close)
-            return remote
+    if (remote := start_on_mesh(request, watching, watching.say)) is not None:
+        stack.callback(remote.close)
+        return remote
+    program, job = request.program, request.job
     notice = Notice(job_analysis.activities_used(program, job.name))
     stack.callback(notice.end)
     with startup_imports():
@@ -193,17 +180,17 @@ def _started(
         stack.enter_context(session)
     except OSError as reason:
         raise CommandError(f"cannot work on this device: {reason}", code=ExitCode.FAILED) from None
-    return session.start(program, job.name, params=params, on_event=watching)
+    return session.start(program, job.name, params=request.params, on_event=watching)
 
 
 def plan_job(program: Program, job: CheckedJob, options: RunOptions) -> list[str]:
     """A human-readable plan of each peer's share. Raises as `run_job`."""
-    params = _parameters(program, job, options)
+    request = _request(program, job, options)
     with parameter_errors_reported(job, program.offer.types), peer_errors_reported():
-        lines = None if options.alone else plan_by_peer(program, job, params, options)
+        lines = plan_on_mesh(request)
         if lines is not None:
             return lines
-        bound(program, job, params)
+        request.bind()
     why = "as asked" if options.alone else "no peer is running here, see meshwit up"
     return [f"everything runs on this device alone ({why})"]
 
@@ -214,3 +201,14 @@ def check_names(only: tuple[str, ...], job: CheckedJob) -> None:
     for name in only:
         if name not in names:
             raise CommandError(f"--only: {job.name} has no result `{name}`", f"available: {', '.join(names)}")
+
+
+@contextmanager
+def peer_errors_reported() -> Iterator[None]:
+    """Turns errors of the peer into errors of the command."""
+    try:
+        yield
+    except BlobFolderError as error:
+        raise CommandError(str(error), code=ExitCode.FAILED) from None
+    except PeerError as error:
+        raise CommandError(harmless(error.message), harmless(error.hint), ExitCode.FAILED) from None

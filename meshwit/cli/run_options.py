@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from meshwit.client.errors import CommandError
 from meshwit.lazy import lazy_pattern
@@ -46,6 +46,20 @@ class RunOptions(NamedTuple):
     standbys: int = 2
     on_end: str = ""
     typed: frozenset[str] = frozenset()
+
+    @property
+    def submit_fields(self) -> dict[str, Any]:
+        """The options that the job's leader receives, as fields of `Submit`."""
+        return {
+            "roots": self.roots,
+            "time_limit_s": self.time_limit_s,
+            "memory_max_bytes": self.memory_limit_bytes,
+            "keep_s": self.keep_s,
+            "standbys": self.standbys,
+            "only": list(self.only) or None,
+            "on_end": self.on_end,
+            "brief": not self.as_json,
+        }
 
     @property
     def alone(self) -> bool:

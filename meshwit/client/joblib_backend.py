@@ -18,9 +18,9 @@ from joblib.parallel import AutoBatchingMixin, ParallelBackendBase, SequentialBa
 
 from meshwit.client import session
 from meshwit.client.executor.executor import Executor
+from meshwit.client.working_alone import in_task
 from meshwit.plugins.python import pickled
 from meshwit.pycall.caller_state.cleared_caches import may_clear_caches
-from meshwit.pycall.caller_state.program_state import in_task
 from meshwit.pycall.function_calls import dumps_with_files
 
 

@@ -15,6 +15,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Generator, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, get_args
 
@@ -23,20 +24,18 @@ import anyio.to_thread
 from meshwit import events
 from meshwit.client import session
 from meshwit.client.connection.control_client import ControlClient, first_peer
-from meshwit.client.jobs import job_submission, submitted_jobs
 from meshwit.client.jobs.job_names import folder_here, jobs_for, matching_jobs, staleness_warning
 from meshwit.client.jobs.job_notes import JobNotes
-from meshwit.client.jobs.watched_job import RunningPeers, WatchedJob
+from meshwit.client.jobs.starting import JobRequest, attach_on_mesh, python_request, start_on_mesh
+from meshwit.client.jobs.watched_job import WatchedJob
 from meshwit.events import JobEvent
 from meshwit.files.older_files import JobFolder
 from meshwit.lang.program import Program
 from meshwit.model.display_text import harmless
-from meshwit.outcome import JobState, Outcome
-from meshwit.peer.blobs.store import BlobStore, user_folder
+from meshwit.outcome import Outcome
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import JobView, PeerView
 from meshwit.peer.protocol.job_script import JobScript
-from meshwit.plugins.discovery import installed
 
 _log = logging.getLogger("meshwit")
 EVENTS_MAX: Final = 10_000
@@ -109,12 +108,12 @@ class MeshJob:
         if wanted is None:
             raise ValueError(f"unknown event `{kind}`: choose from {', '.join(KINDS)}")
 
-        def tell() -> None:
+        def notify() -> None:
             for event in self.events():
                 if isinstance(event, wanted):
                     function(event)
 
-        threading.Thread(target=tell, name=f"meshwit {kind}", daemon=True).start()
+        threading.Thread(target=notify, name=f"meshwit {kind}", daemon=True).start()
 
     def result(self, timeout: float | None = None) -> Outcome:
         """Wait for the outcome, with state, returned values and error.
@@ -177,8 +176,8 @@ class MeshJob:
             outcome: Outcome | PeerError | None = self._job.wait()
         except PeerError as reason:
             outcome = reason
-        if self._notes and self._folder and isinstance(outcome, Outcome) and outcome.state is JobState.COMPLETED:
-            self._notes.log_stale_files(self._folder)
+        if self._notes and isinstance(outcome, Outcome):
+            self._notes.finish(outcome, self._folder)
         with self._changed:
             self._outcome = outcome
             self._changed.notify_all()
@@ -206,27 +205,26 @@ def submit(script: str | Path | Program, *args: object, job: str | None = None, 
         ParameterError: a parameter is missing, unknown or invalid, or there is no such job.
         PeerError: no peer runs on this device, or it refuses the job.
     """
-    program = session.load_program(script)
+    return submit_request(python_request(session.load_program(script), job, args, params), Path.cwd())
 
-    def follow(tell: Callable[[JobEvent], None]) -> WatchedJob:
-        started = submitted_jobs.start(program, job, args, params, tell)
+
+def submit_request(request: JobRequest, root: Path | None = None) -> MeshJob:
+    """Start a job on the mesh; `root` is its folder. Raises as `submit`."""
+
+    def follow(on_event: Callable[[JobEvent], None]) -> WatchedJob:
+        started = start_on_mesh(request, on_event)
         if started is None:
-            raise _no_peer()
+            raise no_peer_error()
         return started
 
-    return MeshJob(follow, root=Path.cwd())
+    return MeshJob(follow, root=root)
 
 
 def attach(job: str) -> MeshJob:
     """Follow a job by id, id prefix or name. Raises PeerError unless exactly one matches."""
     peer = running_peer()
     meant = resolve_job(job, peer)
-    codec = installed().codec(BlobStore(user_folder()).wire_type())
-
-    def follow(tell: Callable[[JobEvent], None]) -> WatchedJob:
-        onlooker = job_submission.Onlooker(RunningPeers(), _log.warning, tell)
-        return job_submission.attach(peer, meant.id, codec, onlooker, after=0)
-
+    follow = partial(attach_on_mesh, peer, meant.id)
     is_told = not meant.program  # a program shows its own lines
     return MeshJob(follow, is_told=is_told, find_folder=lambda script: folder_here(meant, script, peer))
 
@@ -238,8 +236,8 @@ def resolve_job(job: str, peer: ControlClient) -> JobView:
     if len(found) != 1:
         among = ", ".join(each.id for each in found[:10])
         raise PeerError(f"`{job}` may be any of these jobs: {among}" if found else f"there is no job `{job}`")
-    if doubt := staleness_warning(found[0], job, jobs, peer):
-        logging.getLogger("meshwit").warning("%s", harmless(doubt))
+    if warning := staleness_warning(found[0], job, jobs, peer):
+        logging.getLogger("meshwit").warning("%s", harmless(warning))
     return found[0]
 
 
@@ -247,9 +245,10 @@ def running_peer() -> ControlClient:
     """The peer of this device. Raises PeerError."""
     peer = first_peer()
     if peer is None:
-        raise _no_peer()
+        raise no_peer_error()
     return peer
 
 
-def _no_peer() -> PeerError:
+def no_peer_error() -> PeerError:
+    """The error for a call that needs a running peer."""
     return PeerError("no peer is running on this device", "start it: meshwit up")

@@ -21,8 +21,10 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from meshwit.bench.sizes import size_in_bytes
+from meshwit.client.connection.activity_notice import first_running
 from meshwit.client.jobs.job_notes import JobNotes, log_warnings
 from meshwit.client.streams import Stream
+from meshwit.client.working_alone import in_task, warn_working_alone
 from meshwit.events import JobEvent
 from meshwit.lang.check.checker import compile_script
 from meshwit.lang.program import Program
@@ -41,11 +43,11 @@ if TYPE_CHECKING:
     from anyio import to_thread
 
     from meshwit.client.executor import local_streams
-    from meshwit.client.jobs import submitted_jobs
+    from meshwit.client.jobs import starting
     from meshwit.pycall.caller_state import program_state
 else:
     to_thread = lazy_module("anyio.to_thread")
-    submitted_jobs = lazy_module("meshwit.client.jobs.submitted_jobs")
+    starting = lazy_module("meshwit.client.jobs.starting")
     program_state = lazy_module("meshwit.pycall.caller_state.program_state")
     local_streams = lazy_module("meshwit.client.executor.local_streams")
 
@@ -153,8 +155,8 @@ class Session:
             idle_s=idle_s,
         )
         self._registry = registry
-        for fault in registry.untyped() if registry is not None else ():
-            _log.warning("%s", fault)
+        for problem in registry.untyped() if registry is not None else ():
+            _log.warning("%s", problem)
         self._ready: Future[JobEngine] = Future()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stop: asyncio.Event | None = None
@@ -236,7 +238,7 @@ class Session:
     def run(self, script: str | Path | Program, *args: object, job: str | None = None, **params: object) -> Outcome:
         """Run a script to completion. Raises ScriptError and ParameterError."""
         notes = JobNotes(*self._settings.roots[:1])
-        return self.start(load_program(script, self._registry), job, args, params, notes).result()
+        return notes.finish(self.start(load_program(script, self._registry), job, args, params, notes).result())
 
     def stream(
         self,
@@ -388,7 +390,8 @@ def run(script: str | Path | Program, *args: object, job: str | None = None, **p
         OSError: the file cannot be read.
         PeerError: the peer refuses the job, or is gone and the job could not be found again.
     """
-    return _finished(_started(load_program(script), job, args, params))
+    notes = JobNotes(Path.cwd())
+    return notes.finish(_wait(_start(load_program(script), job, args, params, notes)))
 
 
 def waited(future: Future[T], timeout_s: float | None = None) -> T:
@@ -423,8 +426,9 @@ async def run_async(script: str | Path | Program, *args: object, job: str | None
     started: Future[Handle] = Future()
 
     def run_job() -> Outcome:
-        started.set_result(_started(program, job, args, params))
-        return _finished(started.result())
+        notes = JobNotes(Path.cwd())
+        started.set_result(_start(program, job, args, params, notes))
+        return notes.finish(_wait(started.result()))
 
     try:
         return await to_thread.run_sync(run_job, abandon_on_cancel=True)
@@ -433,15 +437,18 @@ async def run_async(script: str | Path | Program, *args: object, job: str | None
         raise
 
 
-def _started(program: Program, job: str | None, args: Sequence[object], params: Mapping[str, object]) -> Handle:
-    named = dict(params)
-    is_parameter = any(each.name == "here" for each in named_job(program, job).parameters)
-    here = not is_parameter and named.pop("here", False)
-    submitted = None if here else submitted_jobs.start(program, job, args, named, JobNotes(Path.cwd()))
-    return submitted or _shared_session().start(program, job, args, named, JobNotes(Path.cwd()), roots=(Path.cwd(),))
+def _start(
+    program: Program, job: str | None, args: Sequence[object], params: Mapping[str, object], notes: JobNotes
+) -> Handle:
+    request = starting.python_request(program, job, args, params, may_run_here=True)
+    if (submitted := starting.start_on_mesh(request, notes)) is not None:
+        return submitted
+    if not (request.here or in_task() or first_running()):
+        warn_working_alone()
+    return _shared_session().start(program, job, args, request.params, notes, roots=(Path.cwd(),))
 
 
-def _finished(handle: Handle) -> Outcome:
+def _wait(handle: Handle) -> Outcome:
     try:
         outcome = handle.wait()
     except BaseException:

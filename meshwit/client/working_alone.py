@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import contextlib
-import logging
+import sys
+from collections.abc import Sequence
 from functools import cache
 
 from meshwit.client.connection.waiting_peers import warn_awaiting_admission
+from meshwit.client.console import log_warning
+from meshwit.model.display_text import harmless
 from meshwit.peer.control.runtime_file import home_folder, profile_folders
+from meshwit.peer.control.views import Finding
 from meshwit.peer.system.home import ADDRESS_BOOK_FILE
 
 
@@ -17,7 +21,19 @@ def warn_working_alone() -> None:
     warn_awaiting_admission()
     with contextlib.suppress(OSError, RuntimeError):  # RuntimeError: a user without a home
         if any((folder / ADDRESS_BOOK_FILE).exists() for folder in profile_folders(home_folder())):
-            logging.getLogger("meshwit").warning(
+            log_warning(
                 "no peer is running on this device, so the program works alone: `meshwit up` connects it to "
                 "the other devices"
             )
+
+
+def notice_texts(notices: Sequence[Finding]) -> list[str]:
+    """One line per problem on this device, with its fix."""
+    return [harmless(f"{each.what}: {each.why}; {each.do}") for each in notices]
+
+
+def in_task() -> bool:
+    """True in a worker process. Calls from there use processes of their own: those of the peer may all be busy with
+    tasks that wait like this one."""
+    spec = getattr(sys.modules["__main__"], "__spec__", None)
+    return spec is not None and spec.name == "meshwit.peer.exec.worker_main"

@@ -8,9 +8,10 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from meshwit.cli.output.results import JobResults, collect, notes, result_names, results_json, text_lines
+from meshwit.cli.output.results import text_lines
 from meshwit.cli.run_options import parse_size
 from meshwit.client.errors import CommandError
+from meshwit.client.jobs.results import JobResults, collect, notes, result_names, results_json
 from meshwit.lang.offer import Offer
 from meshwit.lang.program import Block, CheckedJob, JobParameter
 from meshwit.outcome import JobState, Outcome

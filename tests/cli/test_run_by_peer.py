@@ -15,10 +15,10 @@ from test_new import install
 
 from meshwit import events
 from meshwit.cli.commands.run import run_script
-from meshwit.cli.output.results import RETURNED
 from meshwit.cli.run_options import RunOptions, parse_duration
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.jobs import watched_job
+from meshwit.client.jobs.results import RETURNED
 from meshwit.lang.control import Failure
 from meshwit.lang.diagnostics import Diagnostic, ScriptError
 from meshwit.outcome import JobError, JobState, Outcome
@@ -110,7 +110,7 @@ def test_what_only_a_peer_needs_is_not_imported_without_one(cli, script, tmp_pat
 
     imported = {line.rpartition("|")[2].strip() for line in done.stderr.splitlines()}
     assert "this device alone" in done.stdout
-    assert "meshwit.cli.run_by_peer" in imported
+    assert "meshwit.client.jobs.starting" in imported
     names = {"websockets", "control_client", "watched_job", "job_client", "job_messages", "job_submission"}
     assert not names & {each.rpartition(".")[2] for each in imported}
 

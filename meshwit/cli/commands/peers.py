@@ -10,13 +10,14 @@ from typing import Annotated, Final
 import msgspec
 
 from meshwit.cli.command_line import CommandLine, Option
-from meshwit.cli.hosting.up_table import OPEN, LiveTable, notice_texts, offer_texts, other_meshes_text, pending_texts
+from meshwit.cli.hosting.up_table import OPEN, LiveTable, offer_texts, other_meshes_text, pending_texts
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported, reach
 from meshwit.cli.output.peer_formatting import mesh_text, peer_lines
 from meshwit.cli.output.peer_requirements import Capable, parse_requirement_option
 from meshwit.cli.output.terminal import colorize, harmless, is_terminal
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.client.errors import CommandError
+from meshwit.client.working_alone import notice_texts
 from meshwit.peer.control.api import MeshView, PeerView
 
 app = CommandLine()

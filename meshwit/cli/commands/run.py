@@ -22,7 +22,6 @@ from meshwit.cli.output.run_report import print_report
 from meshwit.cli.output.terminal import harmless
 from meshwit.cli.parameters import PREFIX, list_parameters, split_arguments
 from meshwit.cli.result_options import result_flags
-from meshwit.cli.run_by_peer import explained_by_peers
 from meshwit.cli.run_job import pick_job, plan_job, run_job, run_unchecked, submit_detached
 from meshwit.cli.run_options import RunOptions, checked_roots, parse_duration, parse_size
 from meshwit.client.connection.activity_notice import first_running
@@ -30,7 +29,7 @@ from meshwit.client.connection.waiting_peers import warn_awaiting_admission
 from meshwit.client.device.in_process_peer import in_process_peer
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.jobs.sources import ScriptSource, read_source
-from meshwit.files.older_files import JobFolder
+from meshwit.client.jobs.starting import explained_by_peers
 from meshwit.lang.diagnostic_output import to_json
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.gc_pause import startup_imports
@@ -194,7 +193,7 @@ def run_script(options: RunOptions) -> ExitCode:
     try:
         if not (options.plan or options.detach) and (finished := run_unchecked(source, options)) is not None:
             _warn_shadowed_parameters(finished[2], options)
-            return print_report(*finished, options, JobFolder(options.roots[0]))
+            return print_report(*finished, options)
         program = compiling.compiled(source)
         if not (options.as_json or options.quiet):
             show(program.warnings, source)
@@ -206,7 +205,7 @@ def run_script(options: RunOptions) -> ExitCode:
         if options.detach:
             _print_detached(submit_detached(program, job, options), options)
             return ExitCode.COMPLETED
-        return print_report(run_job(program, job, options), program, job, options, JobFolder(options.roots[0]))
+        return print_report(run_job(program, job, options), program, job, options)
     except ScriptError as error:
         _refuse(error, source, options)
         return ExitCode.SCRIPT_ERRORS
@@ -235,12 +234,12 @@ def _print_detached(job: str, options: RunOptions) -> None:
 
 
 def _refuse(error: ScriptError, source: ScriptSource, options: RunOptions) -> None:
-    faults = explained_by_peers(error.diagnostics)
+    errors = explained_by_peers(error.diagnostics)
     if options.as_json:
-        found = [to_json(one, source.text, source.name) for one in faults]
+        found = [to_json(one, source.text, source.name) for one in errors]
         print(json.dumps({"state": "refused", "diagnostics": found}))
     else:
-        show(faults, source)
+        show(errors, source)
 
 
 def _script_help(script: str, job: str) -> str:

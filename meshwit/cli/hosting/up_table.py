@@ -12,8 +12,9 @@ from typing import TYPE_CHECKING, NamedTuple, TextIO
 from meshwit.cli.output.peer_formatting import in_order, mesh_text, peer_lines
 from meshwit.cli.output.terminal import count_text, harmless
 from meshwit.client.device.peer_names import shown
+from meshwit.client.working_alone import notice_texts
 from meshwit.lazy import lazy_module
-from meshwit.peer.control.api import Finding, MeshEvent, MeshView, OfferView, PeerView, PendingView
+from meshwit.peer.control.api import MeshEvent, MeshView, OfferView, PeerView, PendingView
 
 if TYPE_CHECKING:
     from rich import console as rich_console
@@ -73,11 +74,6 @@ def view_lines(mesh: MeshView, peers: Sequence[PeerView], width: int | None, row
             "dim",
             folds=True,
         )
-
-
-def notice_texts(notices: Sequence[Finding]) -> list[str]:
-    """One line per problem on this device, with its fix."""
-    return [harmless(f"{each.what}: {each.why}; {each.do}") for each in notices]
 
 
 def offer_texts(offers: Sequence[OfferView]) -> list[str]:

@@ -29,7 +29,7 @@ from meshwit.client.executor.direct_calls import DirectCalls
 from meshwit.client.executor.task_limit import TaskLimit
 from meshwit.client.streams import Stream
 from meshwit.client.task_errors import exception_of, task_error
-from meshwit.client.working_alone import warn_working_alone
+from meshwit.client.working_alone import in_task, warn_working_alone
 from meshwit.codec import CodecError
 from meshwit.outcome import TaskFault
 from meshwit.peer.blobs.store import BlobStore, user_folder
@@ -44,7 +44,6 @@ from meshwit.pycall.caller_state.program_state import (
     code_version,
     current_program,
     environment_version,
-    in_task,
     settings_version,
 )
 from meshwit.pycall.function_calls import PackedFunction, pack_call, pack_function

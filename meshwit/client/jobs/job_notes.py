@@ -8,12 +8,13 @@ from pathlib import Path
 from typing import Final
 
 from meshwit import events
-from meshwit.files.edited_inputs import edited_inputs, edited_lines
-from meshwit.files.older_files import JobFolder, older_files, older_lines
+from meshwit.client.jobs.report import build_report
+from meshwit.files.older_files import JobFolder
 from meshwit.lang.lines import LineIndex
 from meshwit.lang.program import Program
 from meshwit.model.display_text import harmless
 from meshwit.model.incidents import JobIncidents
+from meshwit.outcome import Outcome
 
 PRINTED_MAX: Final = 100
 """Maximum activity messages logged; a job may have millions of items."""
@@ -25,11 +26,11 @@ def log_warnings(program: Program) -> None:
     lines = LineIndex(program.text if program.warnings else "")
     for each in program.warnings[:PRINTED_MAX]:
         text = harmless(": ".join(filter(None, (each.code, each.message, each.help))))
-        _tell_once(f"{program.filename}:{lines.locate(each.span[0])[0]}: {text}", hash(program.text))
+        _warn_once(f"{program.filename}:{lines.locate(each.span[0])[0]}: {text}", hash(program.text))
 
 
 @lru_cache(10 * PRINTED_MAX)
-def _tell_once(warning: str, _script: int) -> None:
+def _warn_once(warning: str, _script: int) -> None:
     _log.warning("%s", warning)
 
 
@@ -42,7 +43,7 @@ class JobNotes:
         self._printed = 0
 
     def __call__(self, event: events.JobEvent) -> None:
-        """Log a note at once, and the incidents at the end of the job."""
+        """Record an event; log activity output at once."""
         self._incidents.note(event)
         if isinstance(event, events.Printed):
             self._printed += not event.early  # only a few per second
@@ -50,17 +51,12 @@ class JobNotes:
                 item = "" if event.item is None else f", item {event.item}"
                 peer = f" at {harmless(event.peer)}" if event.peer and item else ""
                 _log.warning("%s%s%s: %s", event.activity or "a job", item, peer, harmless(event.text.rstrip()))
-        elif isinstance(event, events.Completed | events.JobFailed | events.Cancelled):
-            error = event.failure if isinstance(event, events.JobFailed) else None
-            for line in (*self._incidents.lines(), *self._incidents.missing(error, more="")):
-                _log.warning("%s", line)
-            if self._printed > PRINTED_MAX:
-                _log.warning("%d more messages from activities are not shown", self._printed - PRINTED_MAX)
-            if isinstance(event, events.Completed) and self._folder:
-                self.log_stale_files(self._folder)
 
-    def log_stale_files(self, folder: JobFolder) -> None:
-        """Log files from earlier runs among the completed job's output, and its edited inputs."""
-        older, edited = older_files(folder, self._incidents.filled), edited_inputs(folder, self._incidents.read)
-        for line in (*older_lines(older, more=""), *edited_lines(edited, more="")):
+    def finish(self, outcome: Outcome, folder: JobFolder | None = None) -> Outcome:
+        """Log the job's report and return its outcome. `folder` is that of a job which was submitted earlier."""
+        report = build_report(outcome, self._incidents, folder or self._folder)
+        for line in (*report.notes(more=""), *report.missing(more="")):
             _log.warning("%s", line)
+        if self._printed > PRINTED_MAX:
+            _log.warning("%d more messages from activities are not shown", self._printed - PRINTED_MAX)
+        return outcome

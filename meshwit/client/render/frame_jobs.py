@@ -10,30 +10,27 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
-from meshwit import events
 from meshwit.client import session
 from meshwit.client.errors import CommandError
 from meshwit.client.executor.executor import Executor
-from meshwit.client.jobs import job_submission
-from meshwit.client.jobs.watched_job import RunningPeers
-from meshwit.client.mesh import MeshJob, running_peer
+from meshwit.client.jobs.starting import JobRequest, attach_on_mesh
+from meshwit.client.mesh import MeshJob, running_peer, submit_request
 from meshwit.client.render.arriving_frames import arriving_frames
 from meshwit.client.render.awaited_frames import FOLDER
 from meshwit.client.render.frame_making import Calls, FrameDeliveryError, RenderRun, Work
-from meshwit.model.parameters import bind_parameters, named_job
+from meshwit.model.parameters import named_job
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.runtime_file import home_folder, write_private
 from meshwit.peer.trust.file_lock import FileLock
 from meshwit.plugins.blender.stored_scenes import StoredScene
-from meshwit.plugins.discovery import installed
 from meshwit.system.shared_files import remove_file
 
 SCRIPT: Final = """
@@ -94,8 +91,6 @@ class PendingRenderJob(msgspec.Struct, frozen=True):
 
 def frames_of_job(work: Work, stored: StoredScene, numbers: Sequence[int]) -> Calls:
     """Render frames as a mesh job, cancelling it if interrupted. Raises CommandError."""
-    peer = running_peer()
-    blobs = BlobStore(user_folder())
     script, files, frames, more = SCRIPT, stored.files, list[Any](numbers), list[Any]()
     if work.cut:
         script, files, more = SCRIPT_OF_PARTS, stored.files_for_cut(numbers), [work.parts, work.cut == "samples"]
@@ -106,10 +101,7 @@ def frames_of_job(work: Work, stored: StoredScene, numbers: Sequence[int]) -> Ca
     program = session.compile(script, Path(work.blend).name)
     checked = named_job(program, None)
     given = [stored.scene, files, frames, work.settings, work.requires, *more]
-    codec = installed().codec(blobs.wire_type())
-    arguments = bind_parameters(checked, given, {}, program.offer, blobs)
-    asked = job_submission.submission(program, checked.name, arguments, codec, keep_s=KEEP_S)
-    job = MeshJob(lambda tell: job_submission.start(peer, asked, codec, _onlooker(tell)))
+    job = submit_request(JobRequest(program, checked, given, options={"keep_s": KEEP_S}))
     refs = [(each.hash, each.size, each.media_type) for each in (stored.scene, *stored.files)]
     kept = home_folder() / FOLDER / f"{job.id}.json"
     lock = None
@@ -158,21 +150,17 @@ def _same(stored: StoredScene) -> StoredScene:
 
 def _followed(kept: PendingRenderJob, _stored: StoredScene, _numbers: Sequence[int]) -> Calls:
     """The frames of a job that another command has started."""
-    peer, codec = running_peer(), installed().codec(BlobStore(user_folder()).wire_type())
+    peer = running_peer()
     until = time.monotonic() + FIND_S
     while True:
         try:
-            job = MeshJob(lambda tell: job_submission.attach(peer, kept.id, codec, _onlooker(tell), after=0))
+            job = MeshJob(partial(attach_on_mesh, peer, kept.id))
             break
         except PeerError:
             if time.monotonic() > until:
                 raise
             time.sleep(LOOK_EVERY_S)
     yield from arriving_frames(job, kept.work, kept.numbers)
-
-
-def _onlooker(tell: Callable[[events.JobEvent], None]) -> job_submission.Onlooker:
-    return job_submission.Onlooker(RunningPeers(), lambda text: print(text, file=sys.stderr), tell)
 
 
 def _forget(kept: Path, lock: FileLock | None) -> None:

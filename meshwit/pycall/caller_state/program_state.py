@@ -116,13 +116,6 @@ def environment_version() -> int:
     return _environment.version()
 
 
-def in_task() -> bool:
-    """True in a worker process. Calls from there use processes of their own: those of the peer may all be busy with
-    tasks that wait like this one."""
-    spec = getattr(sys.modules["__main__"], "__spec__", None)
-    return spec is not None and spec.name == "meshwit.peer.exec.worker_main"
-
-
 def code_version() -> int:
     """A number that changes whenever the caller reloads one of its modules. Takes microseconds."""
     return _code.version()

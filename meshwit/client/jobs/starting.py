@@ -1,0 +1,307 @@
+"""Start jobs for the command line and for Python.
+
+`_on_mesh` chooses where a job starts. If no peer can lead it, the functions return None and the caller runs the job in
+its own `Session`. Modules that only one of these paths needs are imported lazily.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import time
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+
+import msgspec
+
+from meshwit.client.connection.activity_notice import first_running
+from meshwit.client.console import log_warning
+from meshwit.client.device.in_process_peer import ensure_peer
+from meshwit.client.jobs.sources import ScriptSource
+from meshwit.client.working_alone import in_task, notice_texts
+from meshwit.codec import Codec, WireType
+from meshwit.lang.diagnostics import Diagnostic, ScriptError
+from meshwit.lang.program import CheckedJob, Program
+from meshwit.lazy import lazy_module
+from meshwit.model.display_text import harmless
+from meshwit.peer.control.api import PeerError
+from meshwit.peer.trust.profile_marks import is_marked
+from meshwit.system import SYSTEM
+
+if TYPE_CHECKING:
+    from meshwit.client.connection import control_client, job_client
+    from meshwit.client.connection.control_client import ControlClient
+    from meshwit.client.jobs import compiling, job_submission, peer_controllers, watched_job
+    from meshwit.client.jobs.watched_job import WatchedJob
+    from meshwit.events import JobEvent
+    from meshwit.lang.check import job_analysis
+    from meshwit.model import parameters
+    from meshwit.peer.blobs import store
+    from meshwit.peer.blobs.store import BlobStore
+    from meshwit.peer.control import job_messages, job_outline
+    from meshwit.peer.control.job_messages import Submit
+else:
+    parameters, compiling = lazy_module("meshwit.model.parameters"), lazy_module("meshwit.client.jobs.compiling")
+    job_analysis, store = lazy_module("meshwit.lang.check.job_analysis"), lazy_module("meshwit.peer.blobs.store")
+    control_client = lazy_module("meshwit.client.connection.control_client")
+    job_client = lazy_module("meshwit.client.connection.job_client")
+    watched_job = lazy_module("meshwit.client.jobs.watched_job")
+    job_submission = lazy_module("meshwit.client.jobs.job_submission")
+    peer_controllers = lazy_module("meshwit.client.jobs.peer_controllers")
+    job_messages = lazy_module("meshwit.peer.control.job_messages")
+    job_outline = lazy_module("meshwit.peer.control.job_outline")
+
+T = TypeVar("T")
+Say = Callable[[str], None]
+IN_PROCESS_PEER_AFTER_S = 5.0
+"""Seconds before this process becomes a peer itself: the system may restart a peer that is gone."""
+OTHERS = "the peer of this device has different controllers from those installed here: restart it, or run with --here"
+
+SINCE = "{} was installed since the peer of this device started: this process runs the job alone ({})"
+RESTART = (
+    "to use the mesh, restart the peer: meshwit down, then meshwit up"
+    if not SYSTEM.can_exec
+    else "to use the mesh, wait until the peer is idle: it then restarts"
+)
+NOTICED_WITHIN_S = 4.0
+"""Time for an idle peer to notice an installation and begin restarting."""
+
+
+class BlobFolderError(OSError):
+    """This device has no usable folder for blobs."""
+
+
+class JobRequest(NamedTuple):
+    """A job to start.
+
+    Attributes:
+        args, params: parameter values by position and by name.
+        options: further fields of `Submit`, such as `roots` and `keep_s`.
+        here: use no peer.
+        explain: receives the reason if the job does not start on the running peer.
+    """
+
+    program: Program
+    job: CheckedJob
+    args: Sequence[object] = ()
+    params: Mapping[str, object] = {}
+    options: Mapping[str, Any] = {}
+    here: bool = False
+    explain: Say = log_warning
+
+    def bind(self) -> list[Any]:
+        """Return the parameter values in order. Raises ParameterError."""
+        return parameters.bind_parameters(self.job, self.args, self.params, self.program.offer, _shared_blobs())
+
+
+def start_on_mesh(
+    request: JobRequest, on_event: Callable[[JobEvent], None], say: Say = log_warning
+) -> WatchedJob | None:
+    """Start a job and follow it; `say` receives messages about the connection. See `_on_mesh`."""
+    return _on_mesh(request, lambda client, submit, codec: _start(client, submit, codec, _onlooker(on_event, say)))
+
+
+def detach_on_mesh(request: JobRequest) -> str | None:
+    """Start a job without following it, and return its id. See `_on_mesh`."""
+    return _on_mesh(request, lambda client, submit, codec: job_submission.leave(client, submit, codec))
+
+
+def plan_on_mesh(request: JobRequest) -> list[str] | None:
+    """Describe each peer's share of a job, and run nothing. See `_on_mesh`."""
+    return _on_mesh(request, lambda client, submit, _: job_submission.plan(client, submit))
+
+
+def attach_on_mesh(
+    client: ControlClient,
+    job: str,
+    on_event: Callable[[JobEvent], None],
+    say: Say = log_warning,
+    *,
+    only: Sequence[str] = (),
+    brief: bool = False,
+    home: Path | None = None,
+) -> WatchedJob:
+    """Follow a job by its id, starting with all retained events. Raises PeerError."""
+    onlooker = _onlooker(on_event, say, home)
+    return job_submission.attach(client, job, _codec(), onlooker, list(only) or None, after=0, brief=brief)
+
+
+def _on_mesh(request: JobRequest, send: Callable[[ControlClient, Submit, Codec], T]) -> T | None:
+    """Send a request to the peer that should lead the job; None if the job must run in this process alone.
+
+    That is the first running peer of this device or, within `in_process_peer()`, one started in this process.
+
+    Raises:
+        ParameterError: a parameter is missing, unknown or invalid.
+        ScriptError: the peer finds errors in the script.
+        PeerError: the peer refuses the job, or is gone before it has answered.
+    """
+    if request.here or in_task():
+        return None
+    client = (control_client.first_peer() if first_running() else None) or ensure_peer(request.explain)
+    if client is None:
+        return None
+    program, job, codec = request.program, request.job.name, _codec()
+    try:
+        return send(client, job_submission.submission(program, job, request.bind(), codec, **request.options), codec)
+    except control_client.NoAnswerError:
+        return None
+    except control_client.OtherVersionError as error:
+        request.explain(f"{error.message}: this process runs the job alone ({error.hint})")
+        return None
+    except job_client.ArgumentsRefusedError as error:
+        raise parameters.ParameterError(error.message) from None
+    except ScriptError:  # the script compiled here, so the peer has other controllers
+        refusing = client.runtime
+        names = job_analysis.names_used(program, job)
+        newer = peer_controllers.newer_than_peer(client.peers(), compiling.installed_registry(), names)
+        if client.runtime != refusing or (newer and _await_restart(client)):
+            return _on_mesh(request, send)
+        if not newer:
+            request.explain(OTHERS)
+            raise
+        request.explain(SINCE.format(" and ".join(newer), RESTART))
+        return None
+
+
+def _await_restart(client: ControlClient) -> bool:
+    """Wait briefly for a peer to notice an installation; True if it restarts."""
+    until = time.monotonic() + NOTICED_WITHIN_S
+    while SYSTEM.can_exec and time.monotonic() < until:
+        if client.stopped_serving():
+            return True
+        time.sleep(0.05)
+    return False
+
+
+def _start(client: ControlClient, submit: Submit, codec: Codec, onlooker: job_submission.Onlooker) -> WatchedJob:
+    """Start a job; warn if the mesh rejects this device, since the job then runs only here."""
+    job = job_submission.start(client, submit, codec, onlooker)
+    if is_marked(client.folder):
+        with contextlib.suppress(PeerError):
+            for text in notice_texts(client.mesh().notices):
+                log_warning(text)
+    return job
+
+
+def _codec() -> Codec:
+    return compiling.installed_registry().codec(_shared_blobs().wire_type())
+
+
+def _onlooker(on_event: Callable[[JobEvent], None], say: Say, home: Path | None = None) -> job_submission.Onlooker:
+    def not_done(message: str, hint: str) -> None:
+        say(harmless(f"{message} ({hint})" if hint else message))
+
+    return job_submission.Onlooker(_finder(say, home), say, on_event, not_done)
+
+
+class LazyCodec(Codec):
+    """Codec for all installed controller types; imports controllers only for non-plain values."""
+
+    def tagged(self, tag: str) -> WireType:
+        """The type of a wire tag."""
+        if not self._by_tag:
+            for each in (*compiling.installed_registry().wire_types(), _shared_blobs().wire_type()):
+                self.register(each)
+        return super().tagged(tag)
+
+
+def start_unchecked(
+    source: ScriptSource, job: str, options: Mapping[str, Any], on_event: Callable[[JobEvent], None], say: Say
+) -> tuple[WatchedJob, Program, CheckedJob] | None:
+    """Start a job without parameters, led by the running peer, which also checks the script.
+
+    None if nothing was started: whoever checks the script here then finds the reason. Raises PeerLostError, and
+    ScriptError if only this process finds errors.
+    """
+    client = control_client.first_alive()
+    if client is None:
+        return None
+    codec = LazyCodec()
+    asked = job_client.asked_of(
+        job_messages.Submit,
+        text=source.text,
+        filename=source.name,
+        job=job,
+        arguments=(),
+        codec=codec,
+        unchecked=True,
+        **options,
+    )
+    try:
+        started = _start(client, asked, codec, _onlooker(on_event, say))
+    except job_client.PeerLostError:
+        raise
+    except (PeerError, ScriptError):
+        return None
+    if started.outline is not None:
+        return started, *job_outline.outlined(started.outline, source.text, source.name)
+    try:
+        program = compiling.compiled(source)
+    except ScriptError:
+        started.cancel()
+        started.close()
+        raise
+    return started, program, parameters.named_job(program, job or None)
+
+
+def _finder(say: Say, home: Path | None) -> Callable[[], ControlClient | None]:
+    """Finds peers of this device. After a while without one, this process becomes a peer itself, unless that was
+    tried."""
+    running = watched_job.RunningPeers(home)
+    own_from: float | None = None if home is None else math.inf
+
+    def find() -> ControlClient | None:
+        nonlocal own_from
+        client = running()
+        if own_from is None:
+            own_from = time.monotonic() + IN_PROCESS_PEER_AFTER_S
+        if client is not None or time.monotonic() < own_from:
+            return client
+        own_from = math.inf
+        return ensure_peer(say)
+
+    return find
+
+
+def explained_by_peers(errors: list[Diagnostic]) -> list[Diagnostic]:
+    """Annotate the script errors that a controller on another peer may explain."""
+    if not any(one.code in ("WIT202", "WIT203") for one in errors) or first_running() is None:
+        return errors
+    try:
+        client = control_client.first_peer()
+        peers = [] if client is None else client.peers()
+    except PeerError:
+        return errors
+    explained = peer_controllers.explained_by_peers(peers, compiling.installed_registry(), errors)
+    return [
+        msgspec.structs.replace(one, help=harmless(one.help)) for one in explained
+    ]  # others named their controllers
+
+
+def _shared_blobs() -> BlobStore:
+    try:
+        return store.BlobStore(store.user_folder())
+    except OSError as reason:
+        raise BlobFolderError(f"cannot work on this device: {reason}") from reason
+
+
+def python_request(
+    program: Program,
+    job: str | None,
+    args: Sequence[object],
+    params: Mapping[str, object],
+    *,
+    may_run_here: bool = False,
+) -> JobRequest:
+    """Build a request from Python arguments. Raises ParameterError.
+
+    `keep_s`, `standbys` and `here` are options, unless the job has parameters of those names.
+    """
+    checked = parameters.named_job(program, job)
+    names = {"keep_s", "standbys", *["here"] * may_run_here} - {each.name for each in checked.parameters}
+    named = dict(params)
+    options = {name: named.pop(name) for name in names & params.keys()}
+    here = bool(options.pop("here", False))
+    return JobRequest(program, checked, args, named, {"roots": [Path.cwd()], **options}, here)
