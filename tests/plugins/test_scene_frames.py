@@ -85,9 +85,9 @@ def test_scene_camera_size_and_samples_can_be_others(desk, shot, tmp_path):
     assert (plan.scene, plan.frames, plan.width) == ("second", [7, 9], 8)
     [made] = desk("Render.SceneFrame", blob, 7, SceneSettingsValue("second", "left", 200, 1))
     assert desk("Image.Width", made.content) == 16
-    with pytest.raises(ValueError, match="there is no scene 'third': there are Scene, second"):
+    with pytest.raises(ValueError, match="there is no scene 'third': choose from Scene, second"):
         desk("Render.Plan", blob, "third")
-    with pytest.raises(ValueError, match="there is no camera 'up' in 'second': there are left, right"):
+    with pytest.raises(ValueError, match="there is no camera 'up' in 'second': choose from left, right"):
         desk("Render.Plan", blob, "second", camera="up")
 
 
