@@ -105,10 +105,10 @@ class PeersLeftOut(Event, frozen=True, tag="left-out"):
 
 
 class WarningFound(Event, frozen=True, tag="warning"):
-    """Runtime values suggest a mistake in the script; reported once per location.
+    """A warning from an operator or an inline activity, at a location in the script.
 
     Attributes:
-        code: as in `meshwit check`: `WIT905`.
+        code: as in `meshwit check` (`WIT905`), or the code that an activity chose.
         span: character offsets into the script; `line` is its line.
     """
 
@@ -188,6 +188,7 @@ class Printed(Event, frozen=True, tag="output"):
     """An activity printed this text, perhaps shortened; `early` while it still runs.
 
     `stderr` is set for that stream of a Python program's task. In scripts both streams are one.
+    `code` is set for a warning from `Context.warn`; its text starts with its `location`, if it has one.
     """
 
     activity: str
@@ -197,6 +198,8 @@ class Printed(Event, frozen=True, tag="output"):
     peer: str = ""
     early: bool = False
     stderr: bool = False
+    code: str = ""
+    location: str = ""
 
 
 class ItemFailed(Event, frozen=True, tag="item-failed"):

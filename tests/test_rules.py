@@ -6,11 +6,14 @@ Sources are read, not imported.
 from __future__ import annotations
 
 import ast
+import re
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+
+from meshwit.plugins.discovery import installed
 
 ROOT = Path(__file__).parent.parent
 PACKAGE = ROOT / "meshwit"
@@ -25,6 +28,7 @@ SHARED = {
     "meshwit.moved_modules",
     "meshwit.events",
     "meshwit.outcome",
+    "meshwit.model.activity_warnings",
     "meshwit.model.ids",
     "meshwit.model.job_environment",
     "meshwit.model.display_text",
@@ -384,3 +388,19 @@ def test_names_of_test_files_are_unique():
     files = [path for path in Path(__file__).parent.rglob("test_*.py") if not (path.parent / "__init__.py").exists()]
     names = Counter(path.name for path in files)
     assert [name for name, count in names.items() if count > 1] == []
+
+
+def test_the_language_names_no_activity():
+    """Controllers declare hints for their activities. Only help on syntax may quote the core library."""
+    activities = {name for name in installed().offer.activities if "." in name}
+    block_keywords = {"Parallel.ForEach", "Parallel.Invoke"}
+    core_library = ("Grid.", "Int.", "Math.", "Parallel.", "Text.", "Transform.")
+    wrong = []
+    for module in modules_of("meshwit.lang"):
+        nodes = list(ast.walk(TREES[module]))
+        docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
+        for node in nodes:
+            if isinstance(node, ast.Constant) and isinstance(node.value, str) and node not in docstrings:
+                named = set(re.findall(r"\w+\.\w+", node.value)) & activities - block_keywords
+                wrong += [(module, name) for name in named if name == node.value or not name.startswith(core_library)]
+    assert wrong == []

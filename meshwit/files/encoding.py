@@ -9,6 +9,7 @@ from __future__ import annotations
 import codecs
 
 from meshwit.lazy import lazy_pattern
+from meshwit.model.activity_warnings import warn
 
 _MARKS = (
     (codecs.BOM_UTF8, "utf-8"),
@@ -61,7 +62,10 @@ def decode_text(data: bytes, encoding: str, what: str) -> str:
             raise ValueError(f"{what} is not {encoding} text: {reason}") from None
         else:
             if kind == "cp1252" != kinds[0] and (odd := _NOT_WESTERN.search(text)):
-                print(f'{what} is read as windows-1252, which gives "{odd[0]}": name another encoding if that is wrong')
+                warn(
+                    "encoding-assumed",
+                    f'{what} is read as windows-1252, which gives "{odd[0]}": name another encoding if that is wrong',
+                )
             return text
     line = data.count("\n".encode(kinds[-1]), 0, fault.start) + 1
     place = f"byte {data[fault.start]:#04x} in line {line}, at position {fault.start}"
@@ -83,7 +87,11 @@ def _decode_mixed(data: bytes, other: str, what: str) -> str:
     except UnicodeDecodeError:
         return ""
     line = text.count("\n", 0, next(_UNKNOWN.finditer(text)).start()) + 1
-    print(f"{what}, line {line}: found {other} text in a UTF-8 file; each part was decoded in its own encoding")
+    warn(
+        "encoding-assumed",
+        f"found {other} text in a UTF-8 file; each part was decoded in its own encoding",
+        f"{what}, line {line}",
+    )
     return made
 
 

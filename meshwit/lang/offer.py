@@ -12,6 +12,7 @@ from typing import Any
 
 import msgspec
 
+from meshwit.lang.hints.declared import Hints, merge_hints
 from meshwit.lang.types import OBJECT, CollectionType, ScriptType
 
 
@@ -168,7 +169,9 @@ class Offer:
         operators: Iterable[Operator],
         implementations: dict[tuple[str, int], Callable[..., Any]],
         aliases: dict[str, str] | None = None,
+        hints: Iterable[Hints] = (),
     ) -> None:
+        self.hints = merge_hints(hints)
         self.types: dict[str, ScriptType] = {}
         for base in types:
             for kind in (base, CollectionType(base)) if base.collection else (base,):

@@ -14,7 +14,6 @@ import msgspec
 
 from meshwit import events
 from meshwit.lang.control import Failure
-from meshwit.lazy import lazy_pattern
 from meshwit.model.display_text import count_text, one_line
 
 SHOWN_MAX: Final = 5
@@ -26,15 +25,29 @@ LEFT_OUT_MAX: Final = 10
 NOTE_CHARS_MAX: Final = 4000
 _OTHER_VERSION: Final = ", the job wants "
 """In the reasons of `protocol.software`."""
-_OF_TEXT_COLUMN: Final = lazy_pattern(r'\d+, (column "[^"]*"): "[^"]*"([^"]* counts as text)')
+_GROUPS_MAX: Final = 10_000
 
 
-def gist_of(activity: str, line: str) -> str:
-    """A line that an activity printed, without its file, line and cell: many files may give the same note."""
-    if activity == "Table.Read":
-        rest = line.partition(", line ")[2] or line
-        return found[1] + found[2] if (found := _OF_TEXT_COLUMN.fullmatch(rest)) else rest
-    return line
+class WarningGroups:
+    """Groups warnings by code, so that one which every file of a folder raises does not bury the others."""
+
+    def __init__(self) -> None:
+        self._shown: Counter[tuple[str, ...]] = Counter()
+
+    def admit(self, event: events.Printed, repeats_max: int = 3) -> str:
+        """Count an event and return the text to show; empty if its group is full. Plain output always passes.
+
+        One message is shown `repeats_max` times, at any location, and one code three times as often.
+        """
+        if not event.code or len(self._shown) > _GROUPS_MAX:
+            return event.text
+        group = event.activity, event.code
+        message = *group, event.text.removeprefix(event.location)
+        room = min(3 * repeats_max - self._shown[group], repeats_max - self._shown[message])
+        if room <= 0:
+            return ""
+        self._shown.update((group, message))
+        return event.text if room > 1 else f"{event.text.rstrip()}; further such warnings ({event.code}) are not shown"
 
 
 class JobIncidents:
@@ -59,7 +72,7 @@ class JobIncidents:
         self.skipped: list[Failure] = []
         self.skipped_count = 0
         self._epoch = 0
-        self._told: dict[object, Counter[int]] = {}
+        self._reported: dict[object, Counter[int]] = {}
         """How often each leader, by epoch, reported a skipped item."""
         self.retried: dict[str, tuple[int, str]] = {}
         self.retried_items: dict[str, list[Failure]] = {}
@@ -117,11 +130,11 @@ class JobIncidents:
         """Count a skipped item; True if an earlier leader reported it. Each new leader replays the script."""
         failure = event.failure
         key = failure.span, failure.item, failure.item_text, failure.message
-        counts = self._told.get(key, Counter())
+        counts = self._reported.get(key, Counter())
         most = max(counts.values(), default=0)
         counts[event.epoch] += 1
-        if len(self._told) < KEPT_MAX:
-            self._told[key] = counts
+        if len(self._reported) < KEPT_MAX:
+            self._reported[key] = counts
         return counts[event.epoch] <= most or (event.repeated and event.epoch > self._epoch > 0)
 
     def missing(self, error: Failure | None, more: str = ": --json lists them") -> Iterator[str]:
@@ -138,11 +151,12 @@ class JobIncidents:
     def notes_before(self, at: float, job: str) -> Iterator[str]:
         """Summarize earlier activity output for users who attach mid-job."""
         missed = [each for each in self.notes if each.at < at]
-        lines = list(dict.fromkeys((each.activity, line) for each in missed for line in each.text.splitlines() if line))
-        alike = Counter(gist_of(*each) for each in lines)
-        for activity, line in sorted(lines, key=lambda each: alike[gist_of(*each)])[:SHOWN_MAX]:  # the rare ones first
+        groups = WarningGroups()
+        shown = [each for each in missed if groups.admit(each, repeats_max=1)]
+        lines = list(dict.fromkeys((each.activity, line) for each in shown for line in each.text.splitlines() if line))
+        for activity, line in lines[:SHOWN_MAX]:
             yield f"{one_line(activity, 60)}: {one_line(line, 400)}"
-        if len(lines) > SHOWN_MAX or len(missed) == NOTES_MAX:
+        if len(lines) > SHOWN_MAX or len(shown) < len(missed) or len(missed) == NOTES_MAX:
             yield f"activities printed more: meshwit logs {job}"
 
     def lines(self) -> Iterator[str]:
@@ -153,7 +167,7 @@ class JobIncidents:
             if items := [_named(each) for each in self.retried_items[peer][:SHOWN_MAX] if each.item is not None]:
                 yield f"  {', '.join(dict.fromkeys(items))}{', …' if count > SHOWN_MAX else ''}"
         yield from dict.fromkeys(
-            f"line {each.line}: {one_line(each.message, 300)}: {one_line(each.help, 300)}"
+            f"line {each.line}: {one_line(each.message, 300)}: {one_line(each.help, 300)}".removesuffix(": ")
             for each in self.warnings.values()
         )
         if self.rewritten:
@@ -200,7 +214,14 @@ class JobIncidents:
                 for peer, (count, message) in self.retried.items()
             ],
             "notes": [
-                {"activity": each.activity, "item": each.item, "peer": each.peer, "text": each.text}
+                {
+                    "activity": each.activity,
+                    "item": each.item,
+                    "peer": each.peer,
+                    "text": each.text,
+                    "code": each.code,
+                    "location": each.location,
+                }
                 for each in self.notes
             ],
             "notes_count": self.notes_count,

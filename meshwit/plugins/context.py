@@ -9,10 +9,11 @@ import tempfile
 import warnings
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, NoReturn
 
 from meshwit.blob import Blob, BlobSource
 from meshwit.lazy import lazy_module
+from meshwit.model.activity_warnings import warn
 
 if TYPE_CHECKING:
     from meshwit.plugins.programs import one_run
@@ -21,7 +22,7 @@ else:
 
 
 class RunStart(NamedTuple):
-    """Tells runs of one script apart: `script` names file, job and arguments, `at_ms` counts from 1970."""
+    """Identifies a run of a script: `script` names file, job and arguments, `at_ms` counts from 1970."""
 
     script: str
     at_ms: int
@@ -82,6 +83,16 @@ class Context:
             fraction = min(max(0.0, fraction), 1.0)  # in this order NaN becomes 0
         self._progress(fraction)
 
+    def warn(self, code: str, message: str, location: str = "") -> None:
+        """Report that data was dropped, changed or overwritten.
+
+        Args:
+            code: the kind of warning, such as `rows-skipped`. Reports group warnings by it.
+            message: what happened.
+            location: where in the data, such as `sales.csv, line 3`.
+        """
+        warn(code, message, location)
+
     @property
     def scratch(self) -> Path:
         return _scratch_in(self.cache)
@@ -92,7 +103,7 @@ class Context:
         return self._cache
 
     def run(self, command: Sequence[str | Path | Blob], given: str | bytes = b"") -> str:
-        """Run a local program and return its output: `context.run(["ffmpeg", "-i", film, "out.png"])`.
+        """Run a local program and return its output: `context.run(["ffmpeg", "-i", video, "out.png"])`.
 
         It runs in `scratch`, with `given` as standard input. If it fails, the error includes its error output. A
         Blob is passed as a file, which the program must not modify.
@@ -116,6 +127,16 @@ class Context:
         allowed = ", ".join(str(root) for root in self.roots)
         reason = f"{full} is outside the folders that this device allows: {allowed}"
         raise PermissionError(f"{reason}; `--root FOLDER` allows another")
+
+
+class InlineContext(Context):
+    """The context of an inline or light activity, which can only warn."""
+
+    def __init__(self) -> None:
+        pass
+
+    def __getattr__(self, name: str) -> NoReturn:
+        raise AttributeError("an inline or light activity can use only `warn` of its Context")
 
 
 _scratches: dict[tuple[int, Path], Path] = {}

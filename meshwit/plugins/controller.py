@@ -21,6 +21,7 @@ from typing import Any, ClassVar, TypeVar, overload
 import msgspec
 
 from meshwit.extras import EXTRAS, install_command
+from meshwit.lang.hints.declared import Hints
 from meshwit.lang.offer import Activity, Form, Gives, Operator, Parameter, Role, Shape
 from meshwit.lang.types import ScriptType
 from meshwit.lazy import is_installed
@@ -140,6 +141,7 @@ class Controller:
         modules: import names that its activities need.
         extra: the extra of the distribution that installs them.
         distribution: the distribution to install; meshwit itself for the controllers that ship with it.
+        script_hints: suggestions for scripts that call its activities incorrectly.
     """
 
     prefix: ClassVar[str | None] = None
@@ -148,6 +150,7 @@ class Controller:
     modules: ClassVar[Sequence[str]] = ()
     extra: ClassVar[str] = ""
     distribution: ClassVar[str] = "meshwit"
+    script_hints: ClassVar[Hints] = Hints()
 
     def declared(self) -> Iterator[tuple[Callable[..., Any], Declared]]:
         """Every form of an activity with its bound method. Override it to add forms made in a loop."""
@@ -212,10 +215,8 @@ def read_controller(
     for method, note in sorted(controller.declared(), key=lambda pair: _line(pair[0])):
         name = note.name or (f"{prefix}.{method.__name__}" if prefix else method.__name__)
         form, context_at = read_form(method, note)
-        if context_at is not None and (note.properties.get("inline") or note.properties.get("light")):
-            raise TypeError(
-                f"{method.__qualname__}: an inline or light activity touches nothing: it can take no Context"
-            )
+        if context_at is not None and note.properties.get("inline") and note.properties.get("volatile"):
+            raise TypeError(f"{method.__qualname__}: an activity that is inline and volatile can take no Context")
         earlier = activities.get(name)
         properties = {key: value for key, value in note.properties.items() if value not in (None, "", False, ())}
         properties.pop("control", None)  # belongs to the form

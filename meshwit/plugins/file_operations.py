@@ -14,6 +14,7 @@ from contextlib import contextmanager
 from pathlib import Path, PurePath
 
 from meshwit.files.atomic_write import rename_to_new, whole_file
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.context import Context
 from meshwit.plugins.owned_files import (
     composed,
@@ -50,7 +51,10 @@ def move(context: Context, path: str, target: str) -> str:
     """
     there = _place(context, PurePath(path).name, target)
     if context.led_on and there.is_file() and not inside(context, path).exists():
-        print(f'there is no "{path}", but "{shown_path(context, there)}": taken as moved before the interruption')
+        warn(
+            "already-done",
+            f'there is no "{path}", but "{shown_path(context, there)}": taken as moved before the interruption',
+        )
         return shown_path(context, there)
     source = _own_entry(context, path)
     if there.exists() and there.samefile(source):
@@ -100,7 +104,10 @@ def _new_file(context: Context, source: Path, target: str) -> Iterator[Path]:
     place = _place(context, source.name, target)
     make_folder(target, place)
     if source.suffix and not place.suffix and not place.exists():
-        print(f'"{target}" is a file now, without the extension {source.suffix}: "{target}/" would be a folder')
+        warn(
+            "extension-mismatch",
+            f'"{target}" is a file now, without the extension {source.suffix}: "{target}/" would be a folder',
+        )
     if context.led_on and place.is_file() and not place.stat().st_size and not place.samefile(source):
         place.unlink()  # left by a call that was interrupted
     try:
@@ -113,10 +120,16 @@ def _new_file(context: Context, source: Path, target: str) -> Iterator[Path]:
         raise FileExistsError(f"{there}: it stays as it is, and has {content} content") from None
     kinds = {media_type_of(each.name) for each in (source, place)}
     if len(kinds) > 1 and all(each.startswith("image/") for each in kinds):
-        print(f'"{shown_path(context, place)}" has another extension, but its format stays: `Image.Save` converts it')
+        warn(
+            "extension-mismatch",
+            f'"{shown_path(context, place)}" has another extension, but its format stays: `Image.Save` converts it',
+        )
     SavedFile(place).forget()
     if (sidecar := sidecar_of(source)) and not sidecar_of(place):
-        print(f'"{sidecar}" has the ratings and edits of "{shown_path(context, source)}", and needs a call of its own')
+        warn(
+            "files-skipped",
+            f'"{sidecar}" has the ratings and edits of "{shown_path(context, source)}", and needs a call of its own',
+        )
 
 
 def _copy_atomically(source: Path, file: Path) -> None:

@@ -1,4 +1,4 @@
-"""Find files matching a pattern such as `photos/**/*.jpg`, and warn about likely omissions."""
+"""Find files matching a pattern such as `photos/**/*.jpg`, and warn about skipped ones."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import lru_cache
-from itertools import pairwise, takewhile
+from itertools import takewhile
 from pathlib import Path
 
 from meshwit.files.written_files import WrittenFiles
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.context import Context
-from meshwit.plugins.natural_order import natural_key
 from meshwit.plugins.owned_files import composed, inside
 
 FOUND_MAX = 100_000
@@ -31,16 +31,20 @@ _DOTTED = "a name that begins with a dot needs one in the pattern"
 
 
 def listed_files(context: Context, pattern: str) -> list[str]:
-    """Implement `Files.Glob`, printing hints about likely mistakes. Raises ValueError and OSError."""
+    """Implement `Files.Glob`, with its warnings. Raises ValueError and OSError."""
     root, walk = inside(context, "."), _Walk(context)
     paths = _all_matches(walk, root, pattern)
-    for hint in _hints(pattern, root, paths, walk.in_other_case):  # each may be intended or a mistake
-        print(hint)
+    _warn_about_matches(pattern, root, paths, walk.in_other_case)
     for name in walk.in_two_ways[:1]:
-        print(f'"{pattern}" matches "{name}" as it is written, and others as a pattern: `[[]` is a plain `[`')
+        warn(
+            "format-assumed",
+            f'"{pattern}" matches "{name}" as it is written, and others as a pattern: `[[]` is a plain `[`',
+        )
     for reason, passed in walk.passed.items():
         first, *others = sorted({_readable(path.relative_to(root).as_posix()) for path in passed})
-        print(f'"{pattern}" leaves out {first}{f" and {len(others):,} more" if others else ""}: {reason}')
+        warn(
+            "files-skipped", f'"{pattern}" leaves out {first}{f" and {len(others):,} more" if others else ""}: {reason}'
+        )
     return paths
 
 
@@ -74,36 +78,28 @@ def _paths_in(pattern: str) -> list[str]:
     return found
 
 
-def _hints(pattern: str, root: Path, paths: list[str], in_other_case: list[str]) -> Iterator[str]:
-    if not paths and pattern and (root / pattern).is_dir():
-        yield f'"{pattern}" is a folder: write "{pattern.rstrip("/")}/*" for its files'
-    elif not paths and "\\" in pattern:
-        yield f'no file matches "{pattern}" in {root}: write "{pattern.replace(chr(92), "/")}"'
-    elif not paths and (deep := re.sub(r"\*\*(?=[^/*])", "**/*", pattern)) != pattern:
-        yield f'no file matches "{pattern}" in {root}: "{deep}" looks into all folders'
-    elif not paths:
-        yield f'no file matches "{pattern}" in {root}'
-    if paths and (missing := _missing_choice(pattern, root)):
-        yield f'"{pattern}" names the folder {missing}, which does not exist'
-    results = list(WrittenFiles().among(root / path for path in paths))
-    if results:
+def _warn_about_matches(pattern: str, root: Path, paths: list[str], in_other_case: list[str]) -> None:
+    if not paths:
+        warn("no-match", _no_match_message(pattern, root))
+    elif missing := _missing_choice(pattern, root):
+        warn("no-match", f'"{pattern}" names the folder {missing}, which does not exist')
+    if results := list(WrittenFiles().among(root / path for path in paths)):
         first = results[0].relative_to(root).as_posix()
         more = f" and {len(results) - 1:,} more" if len(results) > 1 else ""
-        yield f'"{pattern}" also matches what an earlier run wrote, {first}{more}: name the folder of your own files'
+        warn("output-as-input", f'"{pattern}" also matches what an earlier run wrote, {first}{more}')
     if in_other_case:
-        first = in_other_case[0]
-        yield (
-            f'"{pattern}" leaves out {len(in_other_case):,} that differ in upper and lower case, such as {first}: '
-            "choices such as `{jpg,JPG}` match both"
-        )
-    if apart := next((path for path in paths if composed(path) != path), ""):
-        yield f"{apart} has decomposed accents, as Macs write them: `Text.Normalize` makes it equal a typed name"
-    late = next((pair for pair in pairwise(paths) if natural_key(pair[0]) > natural_key(pair[1])), None)
-    if late is not None:
-        yield (
-            f"paths are in alphabetical order: {late[0]} comes before {late[1]}; Transform.Sort(path in "
-            "paths) => String(path) sorts them by number"
-        )
+        skipped = f"{len(in_other_case):,} that differ in upper and lower case, such as {in_other_case[0]}"
+        warn("files-skipped", f'"{pattern}" leaves out {skipped}: choices such as `{{jpg,JPG}}` match both')
+
+
+def _no_match_message(pattern: str, root: Path) -> str:
+    message = f'no file matches "{pattern}" in {root}'
+    if (root / pattern).is_dir():
+        return f'"{pattern}" is a folder: write "{pattern.rstrip("/")}/*" for its files'
+    if "\\" in pattern:
+        return f'{message}: write "{pattern.replace(chr(92), "/")}"'
+    deep = re.sub(r"\*\*(?=[^/*])", "**/*", pattern)
+    return message if deep == pattern else f'{message}: "{deep}" looks into all folders'
 
 
 def _missing_choice(pattern: str, root: Path) -> str:

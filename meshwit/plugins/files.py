@@ -9,12 +9,15 @@ from __future__ import annotations
 
 import hashlib
 import re
+from collections.abc import Sequence
 from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from meshwit.blob import size_text
+from meshwit.lang.hints.declared import Advice, Given, Hints
 from meshwit.lazy import is_installed, lazy_module
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins import file_operations
 from meshwit.plugins.annotations import Blob, Bool, DateTime, Long, String, StringCollection
 from meshwit.plugins.context import Context
@@ -36,8 +39,34 @@ READ_BYTES = 1 << 16
 HASHES = ("sha256", "sha512", "sha1", "md5", "blake2b", "blake2s", "sha3_256")
 
 
+def _fix_write(given: Sequence[Given]) -> Advice | None:
+    if len(given) != 2 or not given[1].fits("String"):
+        return None
+    return Advice(
+        f"write `Files.WriteText({given[0].text}, {given[1].text})`", "`Files.Write` takes a Blob, not a string"
+    )
+
+
+_HINTS = Hints(
+    synonyms={
+        "Files.ReadText": "open read readfile readtext readalltext fopen cat",
+        "Files.WriteText": "writefile writetext writealltext save",
+        "Files.Glob": "listdir readdir ls dir getfiles listfiles",
+        "Files.Move": "rename mv movefile",
+    },
+    advice={
+        "to append: `Files.WriteText(path, Files.ReadText(path) + more)`": "appendtext appendalltext appendfile",
+        "write `Files.WriteText(path, Json.Text(value))`": "writejson savejson",
+    },
+    readers={"Blob": "Files.Read", "String": "Files.ReadText"},
+    fixes={"Files.Write": _fix_write},
+)
+
+
 class Files(Controller):
     """Files of the device that submitted the job."""
+
+    script_hints = _HINTS
 
     @activity(local=True, volatile=True)
     def Glob(self, context: Context, pattern: String) -> StringCollection:
@@ -78,7 +107,10 @@ class Files(Controller):
         """
         named = media_type_of(path)
         if named != blob.media_type and named.startswith("image/") and blob.media_type.startswith("image/"):
-            print(f'"{path}" holds {blob.media_type} despite its name: `Image.Save` converts an image')
+            warn(
+                "extension-mismatch",
+                f'"{path}" holds {blob.media_type} despite its name: `Image.Save` converts an image',
+            )
         return save(context, path, blob, lambda file, was: _preserve_original(file, path, blob, was))
 
     @activity(local=True, effect=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from meshwit.lang import control
 from meshwit.lang.control import Control
+from meshwit.lang.hints.declared import Hints
 from meshwit.plugins.annotations import Arrow, Each
 from meshwit.plugins.controller import Controller, composite
 from meshwit.plugins.variables.controller import Options
@@ -12,8 +13,13 @@ from meshwit.plugins.variables.options import ProcessingOptions
 DEFAULTS = ProcessingOptions()
 
 
+_HINTS = Hints(synonyms={"Grid.ForEach": "for map select pmap parallelmap"})
+
+
 class Grid(Controller):
     """Work distributed over the mesh."""
+
+    script_hints = _HINTS
 
     @composite(leader=True)
     def ForEach(self, each: Each, arrow: Arrow, options: Options = DEFAULTS) -> Control:

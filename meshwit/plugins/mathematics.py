@@ -9,6 +9,7 @@ import secrets
 from collections.abc import Callable, Iterator
 from typing import Annotated, Any, Final
 
+from meshwit.lang.hints.declared import Hints
 from meshwit.lang.offer import Gives
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, describe
 from meshwit.plugins.annotations import Array, Decimal, Double, DoubleCollection, Int, Object, Script
@@ -21,8 +22,17 @@ _EXACT: Final = decimal.Context(prec=400)
 """Enough for all digits of the largest Double."""
 
 
+_HINTS = Hints(
+    synonyms={"Math.Ceiling": "ceil", "Math.Pow": "power", "Math.Round": "rint toint"},
+    rewrites={("Double", "Math.Log({0}, 10)"): "log10", ("Double", "Math.Log({0}, 2)"): "log2"},
+    templates={"Math.Max": "write `Transform.Max([{all}])`", "Math.Min": "write `Transform.Min([{all}])`"},
+)
+
+
 class Math(Controller):
     """Functions of numbers. Angles are in radians."""
+
+    script_hints = _HINTS
 
     def declared(self) -> Iterator[tuple[Callable[..., Any], Declared]]:
         yield from super().declared()
@@ -127,12 +137,19 @@ def _drawn_parts(count: int, seed: int | None = None) -> Iterator[list[float]]:
     return ([draw() for _ in range(min(_DRAWN_PER_TURN, count - at))] for at in range(0, count, _DRAWN_PER_TURN))
 
 
+_HINTS = Hints(
+    synonyms={"Random.Integer": "randint randrange rand nextint", "Random.Number": "random rand uniform nextdouble"}
+)
+
+
 class Random(Controller):
     """Random numbers that are the same on every run of a job, whichever device leads it.
 
     Each call returns different numbers. With a `seed` they depend only on it; `seed: Random.Seed()` varies them per
     run.
     """
+
+    script_hints = _HINTS
 
     @activity(inline=True, volatile=True)
     def Seed(self) -> Int:

@@ -12,6 +12,7 @@ from typing import BinaryIO, TypeAlias
 from meshwit.blob import SUFFIXES, Blob, usual_types
 from meshwit.files.atomic_write import whole_file
 from meshwit.files.written_files import keep_original, set_aside
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.context import Context
 from meshwit.plugins.saved_files import Replaced, SavedFile, checksum_of
 
@@ -133,21 +134,24 @@ def save(context: Context, path: str, content: Blob | bytes, spare: Spare = lamb
     replaced = saved.before(checksum)
     if replaced is Replaced.LATER:
         stays = _is_picture_or_film(file)
-        print(f'"{path}" is the result of a later run of this script, and {"stays" if stays else "is replaced"}')
+        warn(
+            "newer-result",
+            f'"{path}" is the result of a later run of this script, and {"stays" if stays else "is replaced"}',
+        )
         if stays:
             return shown_path(context, file)
         replaced = Replaced.RESULT
     if replaced is not Replaced.NOTHING and spare(file, replaced):
         replaced = Replaced.NOTHING
     elif replaced is Replaced.CHANGED and _is_picture_or_film(file):
-        print(f'"{path}" was changed since a script wrote it: it is kept as "{set_aside(file).name}"')
+        warn("file-kept", f'"{path}" was changed since a script wrote it: it is kept as "{set_aside(file).name}"')
         replaced = Replaced.NOTHING
     shown = _write(context, path, content)
     saved.note(checksum)
     if replaced is Replaced.CHANGED:
-        print(f'"{path}" was changed since a script wrote it, and is replaced')
+        warn("file-replaced", f'"{path}" was changed since a script wrote it, and is replaced')
     elif replaced is Replaced.UNKNOWN:
-        print(f'"{path}" already existed, and is replaced')
+        warn("file-replaced", f'"{path}" already existed, and is replaced')
     return shown
 
 
@@ -165,9 +169,11 @@ def preserve_camera_file(file: Path, path: str, kind: str, *, is_other: bool, ke
     """
     what = f"another {kind}" if is_other else f"the original of this {kind}"
     if keeps:
-        print(f'"{path}" was {what}: it is kept as "{(set_aside if is_other else keep_original)(file).name}"')
+        warn(
+            "file-kept", f'"{path}" was {what}: it is kept as "{(set_aside if is_other else keep_original)(file).name}"'
+        )
     else:
-        print(f'"{path}" was {what}, and is replaced')
+        warn("file-replaced", f'"{path}" was {what}, and is replaced')
 
 
 def _write(context: Context, path: str, content: Blob | bytes) -> str:

@@ -15,6 +15,7 @@ import meshwit
 from meshwit.codec import Codec, WireType
 from meshwit.lang.offer import Activity, Form, Offer, Operator, Parameter
 from meshwit.lang.types import CollectionType, ScriptType
+from meshwit.plugins.context import InlineContext
 from meshwit.plugins.controller import Controller, Implementation, read_controller
 from meshwit.plugins.packages import ControllerPackage, installed_packages, package_of
 from meshwit.plugins.programs.locations import command_of
@@ -86,23 +87,28 @@ class Registry:
                 self._add_collection(kind, activities)
         inline = {one.name for one in activities if one.inline or one.light}
         functions = {
-            key: self._checked(code) if key[0] in inline and not self.owners[key[0]].startswith(OWN) else code.function
+            key: self._inline_function(key[0], code) if key[0] in inline else code.function
             for key, code in self.implementations.items()
         }
-        self.offer = Offer(types, activities, operators, functions, aliases)
+        self.offer = Offer(
+            types, activities, operators, functions, aliases, (each.script_hints for each in self.controllers.values())
+        )
 
-    def _checked(self, code: Implementation) -> Callable[..., Any]:
-        """The function of an inline or light activity, with its result checked.
+    def _inline_function(self, name: str, code: Implementation) -> Callable[..., Any]:
+        """The function of an inline or light activity, with its context bound and a third party's result checked.
 
         Other results are checked where they are computed.
         """
-        function, returns = code.function, code.returns
-        if returns is None:
+        function, at, context = code.function, code.context_at, InlineContext()
+        returns = None if self.owners.get(name, OWN).startswith(OWN) else code.returns
+        if returns is None and at is None:
             return function
 
         def call(*values: Any) -> Any:
-            return self.offer.types[returns].adopt(function(*values), None)
+            result = function(*values) if at is None else function(*values[:at], context, *values[at:])
+            return result if returns is None else self.offer.types[returns].adopt(result, None)
 
+        call.warns = at is not None  # type: ignore[attr-defined]  # see `lang.runtime.run_warnings`
         return call
 
     def _add_collection(self, element: ScriptType, activities: list[Activity]) -> None:

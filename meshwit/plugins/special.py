@@ -6,15 +6,35 @@ from typing import Any
 
 from meshwit.lang import control
 from meshwit.lang.control import Control, Signal
+from meshwit.lang.hints.declared import Hints
 from meshwit.lang.offer import Clause
 from meshwit.plugins.annotations import Arrow, Body, Bool, Condition, DeclaresString, Each, Int, Object, String
 from meshwit.plugins.controller import Controller, clause, composite
+
+_HINTS = Hints(
+    synonyms={
+        "Trace": "print println printf echo puts write writeline log say show display alert output fmt",
+        "Pause": "sleep wait",
+        "ForEach": "for foreach map select",
+        "ElseIf": "elif elsif elseif",
+        "Catch": "except rescue",
+    },
+    templates=dict.fromkeys(("Trace", "Trace.fail"), "`+` joins texts: `Trace({joined})`"),
+    advice={
+        "make it a parameter for `meshwit run`: `Job:Main(String:name)`": "input readline prompt scanf gets argv",
+        "this makes a job fail: `Trace(reason, true);`": "raise throw assert fail error panic die",
+        "write `If(x == 1) { … } ElseIf(x == 2) { … }`": "switch case match when",
+        "this ends a job: `Return();`": "exit quit stop",
+        "code that must always run goes after the `Try` or `Catch` block": "finally ensure",
+    },
+)
 
 
 class Special(Controller):
     """Control flow, time and trace."""
 
     prefix = ""
+    script_hints = _HINTS
 
     @composite(clauses=(Clause("ElseIf", many=True), Clause("Else")))
     def If(self, condition: Condition, body: Body, clauses: tuple[control.ClauseCall, ...] = ()) -> Control:
@@ -131,8 +151,13 @@ class Special(Controller):
             yield control.Fail(text)
 
 
+_HINTS = Hints(synonyms={"Parallel.ForEach": "for"})
+
+
 class Parallel(Controller):
     """Blocks that run in parallel."""
+
+    script_hints = _HINTS
 
     @composite(parallel=True, branches=True)
     def Invoke(self, body: Body) -> Control:

@@ -170,8 +170,8 @@ Job:Half(Map:row) { Return(row.a / row.b); }
 
 
 def test_what_the_values_show_is_told_at_the_end_with_its_line(cli, script):
-    help = "write `Double(row.a) / row.b`, or `Int(row.a / row.b)` if that is meant"
-    found = "`/` of whole numbers cuts the fraction: 5 / 2 is 2"
+    help = "write `Double(…) / …` to keep it, or `Int(… / …)` to drop it"
+    found = "integer division drops the fraction: 5 / 2 is 2"
     ended = cli("run", script(CUTS), "--here")
     assert f"\nline 5: {found}: {help}\n" in ended.stderr
     assert f"line 8: {found}: {help}\n" in ended.stderr, "a worker process tells it as what it prints"

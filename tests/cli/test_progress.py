@@ -232,8 +232,10 @@ def test_the_live_view_shows_steps_lanes_and_what_goes_on(monkeypatch):
     assert "line 3" in shown
 
 
-@pytest.mark.parametrize(("activity", "lines"), [("Image.Crop", 3), ("Own.Work", 9)])
-def test_one_note_on_a_folder_of_pictures_takes_few_lines(activity, lines):
+@pytest.mark.parametrize(("code", "lines"), [("colors-converted", 3), ("", 9)])
+def test_one_note_on_a_folder_of_images_takes_few_lines(code, lines):
     state = ProgressState()
-    notes = [events.Printed(at=1, activity=activity, item=item, worker=0, text="in sRGB\n") for item in range(9)]
+    notes = [
+        events.Printed(at=1, activity="A.B", code=code, item=item, worker=0, text="in sRGB\n") for item in range(9)
+    ]
     assert len(list(filter(None, map(state.fold, notes)))) == lines

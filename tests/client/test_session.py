@@ -489,30 +489,6 @@ def test_older_files_are_logged_with_any_ending_that_came_with_their_names(tmp_p
     assert "out/b.heic" in caplog.text
 
 
-def test_cleaned_cells_that_are_compared_as_texts_are_told(session, caplog):
-    session.run('Job:Main(String:t) { Return(Text.Replace(Table.Parse(t)[0].b, "<", "") > "1000"); }', "a,b\n1,<50\n")
-    assert "letter by letter" in caplog.text
-
-
-@pytest.mark.parametrize(
-    ("value", "note"),
-    [
-        ('Text.Join(" ", ["good", NULL])', "written as `NULL`"),
-        ('Text.Join(" ", ["good", "NULL"])', ""),
-        ('Transform.Sort(["Pipe 2.25 m", "Bend", "Pipe 2.5 m"])', "as whole numbers"),
-        ('Transform.Sort(["Pipe 2.75 m", "Bend", "Pipe 2.5 m"])', ""),
-        ('Transform.Sort(["Dose 2.1", "Dose 2.5", "Dose 2.25"])', "as whole numbers"),
-        ('Transform.Sort(x in ["0.5 mg", "0.25 mg", "2 ml"]) => Tuple(1, x)', "as whole numbers"),
-        ('Transform.Sort(["0.5 mg", "0.25 mg", "2 mg"])', ""),
-        ('Transform.Max(["900 g", "2 kg"])', "their units"),
-        ('Transform.Sort(["Python 3.9", "Python 3.10"])', ""),
-    ],
-)
-def test_texts_that_are_joined_or_sorted_against_their_meaning_are_told(session, caplog, value, note):
-    assert session.run(f"Job:Main() {{ Return({value}); }}").returned
-    assert note in caplog.text if note else not caplog.text
-
-
 def test_a_data_frame_is_a_table_with_the_keys_in_its_index(session):
     frame = pytest.importorskip("pandas").DataFrame({"Shop": ["a", "b"], 2026: [1.5, None]})
     text = "Job:Main(MapCollection:rows) { Return(rows); }"

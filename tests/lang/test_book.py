@@ -178,7 +178,7 @@ def check_told(example: Example, warnings: Sequence[events.WarningFound]) -> Non
     """The run warns about exactly the expected lines."""
     found = {one.line: "" for one in warnings}
     for one in warnings:
-        found[one.line] += f"{one.message}\n{one.help}\n"
+        found[one.line] += f"{one.code}\n{one.message}\n{one.help}\n"
     expected = example.expected("told")
     assert sorted(found) == [each.line for each in expected], f"told: {found}"
     for each in expected:

@@ -25,7 +25,7 @@ def test_what_is_told_to_write_has_no_fault(form: ForeignForm) -> None:
 
 
 def test_the_tables_name_what_exists() -> None:
-    assert {name for name in foreign_words.ACTIVITIES if name not in OFFER.activities} == set()
+    assert {name for name in OFFER.hints.synonyms if name not in OFFER.activities} == set()
     assert {name for name in foreign_words.TYPES if name not in OFFER.types} == set()
 
 

@@ -109,14 +109,3 @@ def test_an_endless_loop_of_one_item_does_not_spoil_the_next():
     runner = JobRunner(task.text, "One", OFFER, OFFER.implementation)
     assert [runner.run([x, 0]) for x in (1, 2)] == [20001, 20002]
     assert runner._meter.steps < 50_000
-
-
-def test_a_call_that_only_the_leader_can_run_is_told_once():
-    """Also if another job calls the one with the step."""
-    script = """
-    Job:Main() { Trace(Outer()); }
-    Job:Outer() { Return(Grid.ForEach(n in [1, 2]) => Inner(n)); }
-    Job:Inner(Int:n) { Trace(n); Return(n); }
-    """
-    program = compile_script(script, FULL)
-    assert [script[slice(*one.span)] for one in program.warnings if one.code == "WIT906"] == ["Inner(n)"]

@@ -131,18 +131,18 @@ def test_interlaced_images_lose_their_combs(desk, clip):
 def test_the_track_with_the_microphone_is_used(desk, clip, capsys):
     with av.open(str(desk("Video.Convert", clip(sounds=[0.0, 0.5])).path)) as container:
         assert max(frame.to_ndarray().max() for frame in container.decode(audio=0)) > 0.2
-    assert capsys.readouterr().err == ""
+    assert capsys.readouterr().out == ""
     desk("Video.Convert", clip(sounds=[0.5, 0.5]))
-    assert "has 2 audio tracks: only the first is used" in capsys.readouterr().err
+    assert "has 2 audio tracks: only the first is used" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("name", ["a.mkv", "a.avi", "a.mp4"])
 def test_a_film_that_was_copied_in_part_is_named(desk, clip, capsys, name):
     noise = np.random.default_rng(1).integers(0, 255, (100, 48, 64, 3), np.uint8)
     desk("Video.Convert", clip(noise, name, "mpeg4"))
-    assert capsys.readouterr().err == ""
+    assert capsys.readouterr().out == ""
     desk("Video.Convert", clip(noise, name, "mpeg4", share=0.5))
-    assert "of its 4.0 s" in capsys.readouterr().err
+    assert "of its 4.0 s" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("first", [0, -10], ids=["copied", "encoded again"])
@@ -322,7 +322,7 @@ def test_surround_sound_that_becomes_stereo_is_told(desk, clip, tmp_path, capsys
         file.setparams((6, 2, 48000, 0, "NONE", ""))
         file.writeframes(bytes(6 * 2 * 48000))
     desk("Video.AddSound", clip(), desk.blobs.put((tmp_path / "a.wav").read_bytes()))
-    assert "6 audio channels" in capsys.readouterr().err
+    assert "6 audio channels" in capsys.readouterr().out
 
 
 def test_frames_that_lose_their_times_are_told(desk, clip, capsys):
@@ -365,7 +365,7 @@ def test_sound_beyond_full_scale_is_made_quieter(desk, clip, capsys):
         with film.open() as file, av.open(file) as container:
             samples = np.concatenate([frame.to_ndarray()[0] for frame in container.decode(audio=0)])
         assert samples[4800:9600] == pytest.approx(np.sin(np.arange(4800, 9600) / 20), abs=0.1)
-    assert capsys.readouterr().err.count("dB quieter") == 2
+    assert capsys.readouterr().out.count("dB quieter") == 2
 
 
 def test_texts_of_a_film_are_kept_or_told(desk, clip, capsys):

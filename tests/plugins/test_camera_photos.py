@@ -53,10 +53,10 @@ def test_photos_of_a_burst_differ_in_their_time(desk):
 def test_the_preview_of_a_raw_file_is_told(desk, capsys):
     tags = TiffImagePlugin.ImageFileDirectory_v2()
     photo(desk, kind="TIFF", tiffinfo=tags)
-    assert not capsys.readouterr().err
+    assert not capsys.readouterr().out
     tags[50706] = b"\1\4\0\0"
     photo(desk, kind="TIFF", tiffinfo=tags)
-    assert "is a RAW file: only its preview of 16 x 8 pixels is used" in capsys.readouterr().err
+    assert "is a RAW file: only its preview of 16 x 8 pixels is used" in capsys.readouterr().out
 
 
 def test_a_resolution_without_a_unit_gives_no_dots_per_inch(desk):

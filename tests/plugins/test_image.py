@@ -166,7 +166,7 @@ def test_of_an_animation_only_the_first_picture_is_used_and_that_is_told(desk, c
     frames[0].save(buffer, "GIF", save_all=True, append_images=frames[1:])
     (desk.root / "anim.gif").write_bytes(buffer.getvalue())
     desk("Image.Resize", desk("Image.Open", "anim.gif"), 4, 4)
-    assert "holds several images: only the first is used" in capsys.readouterr().err
+    assert "holds several images: only the first is used" in capsys.readouterr().out
 
 
 def test_contact_sheet(desk, photo):

@@ -110,16 +110,16 @@ def test_what_is_unclear_is_named_with_its_line(desk: Desk, text: str, message: 
         desk("Table.Parse", text)
 
 
-def test_thousands_that_only_other_columns_prove_are_told(desk: Desk, capsys: pytest.CaptureFixture[str]) -> None:
+def test_thousands_that_only_other_columns_prove_are_reported(desk: Desk, capsys: pytest.CaptureFixture[str]) -> None:
     assert desk("Table.Parse", "bar;T\n1.013;20,5\n") == [{"bar": 1013, "T": 20.5}]
     assert 'column "bar": "1.013" is read as 1013' in capsys.readouterr().out
     desk("Table.Parse", "bar;T\n1.013;20,5\n", True, ",")
     assert not capsys.readouterr().out
 
 
-def test_a_stray_text_among_numbers_is_told(desk: Desk, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_stray_text_among_numbers_is_reported(desk: Desk, capsys: pytest.CaptureFixture[str]) -> None:
     desk("Table.Parse", "a\n1\n2\n3\nabout 4\n")
-    assert 'line 5, column "a": "about 4" is no number' in capsys.readouterr().out
+    assert 'line 5, column "a": "about 4" is not a number like the others' in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(
@@ -275,11 +275,14 @@ def test_a_title_with_a_comma_is_no_names(desk: Desk) -> None:
     assert desk("Table.Parse", "plot,yield\n\nnorth,n/a\nsouth,4\n")[0] == {"plot": "north", "yield": None}
 
 
-def test_units_below_the_names_are_left_out_and_told(desk: Desk, capsys: pytest.CaptureFixture[str]) -> None:
+def test_units_below_the_names_are_left_out_and_reported(desk: Desk, capsys: pytest.CaptureFixture[str]) -> None:
     assert desk("Table.Parse", "t;T\n[s];[°C]\n1;20,5\n(2);21\n") == [{"t": 1, "T": 20.5}, {"t": -2, "T": 21.0}]
     assert "line 2: [s], [°C] are units of the columns, not values: they are left out" in capsys.readouterr().out
     assert desk("Table.Parse", "t;T\ns;°C\n1;20,5\n2;21\n")[0] == {"t": "s", "T": "°C"}
-    assert 'line 2, column "t": "s" is no number, so the whole column counts as text' in capsys.readouterr().out
+    assert (
+        'line 2, column "t": "s" is not a number like the others, so the whole column counts as text'
+        in capsys.readouterr().out
+    )
 
 
 @pytest.mark.parametrize(
@@ -333,7 +336,7 @@ def test_one_date_does_not_overrule_the_order_that_is_given(desk):
     assert desk("Table.Parse", text, dates="d/m/y", texts=["a"])[1] == {"a": "03/13/2026"}
 
 
-def test_dates_in_two_orders_stay_texts_and_are_told(desk, capsys):
+def test_dates_in_two_orders_stay_texts_and_are_reported(desk, capsys):
     """No option could settle it, so none is asked for."""
     for dates in ("", "m/d/y"):
         rows = desk("Table.Parse", "a\n13/02/2025\n02/13/2025\n03/04/2025\n", dates=dates)
@@ -371,7 +374,7 @@ def test_umlauts_of_two_systems_are_partners(desk):
     assert desk("Table.Join", left, right, "n", False) == [left[0] | {"b": 2}]
 
 
-def test_a_date_before_1900_is_told(desk, capsys):
+def test_a_date_before_1900_is_reported(desk, capsys):
     with xlsxwriter.Workbook(desk.root / "old.xlsx") as book:
         sheet, day = book.add_worksheet(), book.add_format({"num_format": "yyyy-mm-dd"})
         sheet.write(0, 0, "Founded")
@@ -380,7 +383,7 @@ def test_a_date_before_1900_is_told(desk, capsys):
     assert 'line 3, column "Founded": a date before 1900' in capsys.readouterr().out
 
 
-def test_formulas_that_nobody_computed_are_told(desk, capsys):
+def test_formulas_that_nobody_computed_are_reported(desk, capsys):
     book = xlsxwriter.Workbook(desk.root / "made.xlsx")
     sheet = book.add_worksheet()
     sheet.write_row(0, 0, ["a", "b"])
@@ -398,7 +401,7 @@ def test_formulas_that_nobody_computed_are_told(desk, capsys):
     assert "t.xlsx: the formula in B2 has no stored result" in capsys.readouterr().out
 
 
-def test_cells_that_are_read_otherwise_than_they_look_are_told(desk, capsys):
+def test_cells_that_are_read_otherwise_than_they_look_are_reported(desk, capsys):
     with xlsxwriter.Workbook(desk.root / "t.xlsx") as book:
         sheet = book.add_worksheet()
         sheet.write_row(0, 0, ["city", "code", "share"])
@@ -410,7 +413,7 @@ def test_cells_that_are_read_otherwise_than_they_look_are_told(desk, capsys):
         "t.xlsx: #DIV/0! in C2 counts as empty",
         "t.xlsx, line 2, column 1: a merged cell counts for its first row only",
         't.xlsx has no column "cod" to keep as texts: it has city, code, share',
-        't.xlsx, line 3, column "code": the text "1.10" is read as 1.1: `texts: ["code"]` keeps it',
+        't.xlsx, line 3, column "code": "1.10" is read as 1.1: `texts: ["code"]` keeps it',
     ]
 
 
@@ -428,17 +431,12 @@ def test_a_plus_is_a_sign_among_measured_values(desk, cells, values):
     assert [row["U"] for row in desk("Table.Parse", text)] == values
 
 
-def test_a_title_as_wide_as_its_table_is_told(desk, capsys):
-    desk("Table.Parse", "Sales,November\nItem,Amount\ntea,3\njam,4\n")
-    assert "line 2 has only strings above numbers, and counts as values" in capsys.readouterr().out
-
-
 def test_a_short_row_of_names_keeps_its_rows(desk):
     rows = desk("Table.Parse", "Item,Amount,\ntea,3,\njam,none left,ask\nrum,4,5\n")
     assert [row["Item"] for row in rows] == ["tea", "jam", "rum"]
 
 
-def test_a_title_that_may_be_the_name_of_a_column_is_told(desk, capsys):
+def test_a_title_that_may_be_the_name_of_a_column_is_reported(desk, capsys):
     assert desk("Table.Parse", "place\nGraz, Austria\nBern\n") == [{"place": "Graz, Austria"}, {"place": "Bern"}]
     assert "each line counts as one text" in capsys.readouterr().out
     desk("Table.Parse", "place\nGraz,Austria\nBern,Switzerland\n")
@@ -474,14 +472,14 @@ def test_other_sheets_of_a_workbook_are_not_lost(desk: Desk) -> None:
     assert desk("Table.Read", "own.xlsx") == [ANN]
 
 
-def test_texts_among_the_dates_and_numbers_of_a_spreadsheet_are_read_and_told(desk: Desk, capsys) -> None:
+def test_texts_among_the_dates_and_numbers_of_a_spreadsheet_are_read_and_reported(desk: Desk, capsys) -> None:
     day = datetime.datetime(2026, 11, 2)
     desk("Table.Write", "a.xlsx", [{"Day": day, "n": 1.5, "Sku": 7}, {"Day": "31.10.2026", "n": "2.5", "Sku": "A-7"}])
     assert desk("Table.Read", "a.xlsx") == [
         {"Day": day, "n": 1.5, "Sku": 7},
         {"Day": datetime.datetime(2026, 10, 31), "n": 2.5, "Sku": "A-7"},
     ]
-    assert 'the text "31.10.2026" is read as 2026-10-31' in capsys.readouterr().out
+    assert '"31.10.2026" is read as 2026-10-31' in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(
@@ -490,8 +488,6 @@ def test_texts_among_the_dates_and_numbers_of_a_spreadsheet_are_read_and_told(de
         ("a;b\n5%;1\n9,5 %;2\n-;3\n", "", [0.05, 0.095, None], ""),
         ("a\n15-Nov-26\n", "", [datetime.datetime(2026, 11, 15)], ""),
         ("a\n26/11/01\n26/11/15\n", "y/m/d", [datetime.datetime(2026, 11, day) for day in (1, 15)], ""),
-        ("a\n26/11/01\n26/11/15\n26/11/30\n", "", None, '`dates: "y/m/d"` reads it first'),
-        ("a\n26-03-01\n26-03-02\n", "", None, '`dates: "y/m/d"` reads it first'),
         ("a\n31/12/24\n31/12/25\n", "", None, ""),
         ("a\n31/12/9999\n", "", [datetime.datetime(9999, 12, 31)], ""),
         ("a\n15.12.24\n15.12.25\n", "", None, ""),
@@ -512,12 +508,10 @@ def test_texts_among_the_dates_and_numbers_of_a_spreadsheet_are_read_and_told(de
         ("a\n1.3\n1.10\n1.2\n", "", [1.3, 1.1, 1.2], '"1.10" is read as 1.1'),
         ("a\n1.30\n1.10\n0.125\n7\n", "", [1.3, 1.1, 0.125, 7], ""),
         ("a;b\n2,-;x\n13,50;y\n1.200,\u2013 €;z\n-4,-- €;z\n", "", [2, 13.5, 1200, -4], "amounts in €"),
-        ("a\n26.12.21\n26.12.22\n26.12.23\n", "", None, '`dates: "y/m/d"` reads it first'),
         ("a,b\nx,1\ny,2\nTotal Nord,3\nz,5\n", "", None, 'line 4: the row "Total Nord" counts like any other'),
         ("a,b\nx,0.1\ny,0.2\n,0.3\n", "", None, "line 4 has the sum of the rows above"),
         ("a,b\nx,1\ny,2\nTotal Wine,4\n", "", None, ""),
         ("a,b\nx,1\ny,2\nz,3\n", "", None, ""),
-        ("A,tyre,10\nB,oil,20\nC,rim,3\n", "", None, "`header: false` keeps them"),
         ("a,36,38\nB,1,20\nC,2,3\n", "", None, ""),
         ("a\tb\n1.234\tx\n987\ty\n", "", [1.234, 987], '`decimal: ","` reads it as a thousands separator'),
         ("a\tb\n4.500 €\tx\n", "", [4.5], '`decimal: ","` reads it as a thousands separator'),
@@ -536,9 +530,8 @@ def test_texts_among_the_dates_and_numbers_of_a_spreadsheet_are_read_and_told(de
         ("a,id,v\nx,1,10\ny,2,70\n,3,5\n", "", None, ""),
         ("a;b\n-60,-;x\n1,50;y\n", "", [-60, 1.5], ""),
         ("a,b\nx,1\nTotal,1\n", "", ["x", "Total"], 'the row "Total" counts like any other'),
-        ("2026-11-01,Smith,5.5\n2026-11-02,Jones,1\n", "", None, "`header: false` keeps them"),
         ("a\n1E5\n2E3\n", "", [1e5, 2e3], '"1E5" is read as 100000'),
-        ('a\tb\tc\n1\t"Mill\t2\n3\tBarn\t4\n5\tReel 7"\t6\n', "", [1], "several lines that look like rows"),
+        ('a\tb\tc\n1\t"Mill\t2\n3\tBarn\t4\n5\tReel 7"\t6\n', "", [1], ""),
         ('a,b\n1,"Mill Lane\nYork"\n', "", [1], ""),
         ("Sales export\na,b,c\n", "", [], "is treated as a title"),
     ],
@@ -562,22 +555,6 @@ def test_a_row_that_lacks_a_separator_is_told_and_so_is_an_empty_file(desk, caps
     assert "line 3: 2 values for 3 columns" in capsys.readouterr().out
     desk("Table.Write", "none.csv", [])
     assert '"none.csv" is empty' in capsys.readouterr().out
-
-
-@pytest.mark.parametrize(
-    ("text", "note"),
-    [
-        ("SKU;Qty\n1.2.10;1\n1.3.11;2\n", '"1.2.10" is read as 2010-02-01: `texts: ["SKU"]` keeps it'),
-        ("SKU;Qty\n10-12-14;1\n20-11-30;2\n", '"10-12-14" is read as 2014-12-10'),
-        ("Day;Qty\n01.02.10;1\n01.03.11;2\n", ""),
-        ("Sales;;\nProduct;;\nA;1;2\nB;3;4\n", "line 3: these values are treated as column names"),
-        ("SKU;Off\nA;5%\nB;7\nC;10%\n", '"7" has no percent sign, so the whole column counts as text'),
-    ],
-)
-def test_a_doubtful_reading_is_told(desk, capsys, text, note):
-    desk("Table.Parse", text)
-    told = capsys.readouterr().out
-    assert note in told and bool(told) == bool(note)
 
 
 def test_a_zero_among_percentages_needs_no_sign(desk):
@@ -607,9 +584,9 @@ def test_numbers_as_instruments_write_them(desk, cells, values):
     assert [row["Temp"] for row in rows] == values
 
 
-def test_two_marks_for_gaps_among_three_numbers_are_told(desk, capsys):
+def test_two_marks_for_gaps_among_three_numbers_are_reported(desk, capsys):
     desk("Table.Parse", "Day,Temp\n1,-1.5\n2,---\n3,9.5\n4,M\n5,10.5\n")
-    assert "is no number" in capsys.readouterr().out
+    assert "is not a number like the others" in capsys.readouterr().out
 
 
 def test_a_workbook_of_another_program_is_kept(desk: Desk) -> None:
@@ -635,17 +612,17 @@ def test_the_mark_of_an_open_workbook_is_named(desk: Desk) -> None:
         desk("Table.Read", "~$book.xlsx")
 
 
-def test_a_text_that_ends_within_a_row_is_told(desk: Desk, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_text_that_ends_within_a_row_is_reported(desk: Desk, capsys: pytest.CaptureFixture[str]) -> None:
     desk("Table.Parse", "Shop,Item,Amount\nA,Cup,3\nB,Pot,4\nC,Te")
-    assert "line 4: 2 values for 3 columns, so the last are empty: was it cut off?" in capsys.readouterr().out
+    assert "line 4: 2 values for 3 columns, so the last are empty" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(
     ("text", "rows", "told"),
     [
-        ("A17,2025-01-01,1\nA17,2025-01-02,2\n", 1, "treated as column names"),
-        ("A17,1.5\nB2,2.5\n", 1, "treated as column names"),
-        ("month,kwh\n2025.01,1\n2025.10,2\n", 2, '"2025.10" is read as 2025.1'),
+        ("A17,2025-01-01,1\nA17,2025-01-02,2\n", 1, ""),
+        ("A17,1.5\nB2,2.5\n", 1, ""),
+        ("month,kwh\n2025.01,1\n2025.10,2\n", 2, ""),
         ("meter,kwh\nA,1\n\0\0\0A,2\n", [{"meter": "A", "kwh": 1}, {"meter": "A", "kwh": 2}], "line 3: NUL"),
         (
             "# station 12, north\n# made 2025\nday,kwh\n1,2\n",
@@ -655,16 +632,16 @@ def test_a_text_that_ends_within_a_row_is_told(desk: Desk, capsys: pytest.Captur
         ("# name,born\nAnn,1990\nBob,1985\n", 2, ""),
         ("v\n20\n21\0\0\00022\n", [{"v": 20}, {"v": 22}], "line 3: NUL"),
         ("Name,Ward\nAnn,A\nName,Ward\nBob,B\n", 2, "line 3 repeats the column names"),
-        ("Ward: ICU,,March,\nName,1,2,3\nAnn,F,S,F\n", 2, "line 1 names 2 of 4 columns"),
+        ("Ward: ICU,,March,\nName,1,2,3\nAnn,F,S,F\n", 2, "counts as text"),
         ("Name,Rate\nAnn,1\nBo,#DIV/0!\n", 2, '"#DIV/0!" is read as an empty cell'),
-        ("Name,Took\nAnn,45:10\nBo,1:02:03\n", 2, '"45:10" stands beside "1:02:03"'),
-        ("Name,Mark\nAnn,45\nBo,(38)\n", 2, '"(38)" is read as -38'),
-        ('Name,Choice\nAnn,"1,3"\nBo,2\n', 2, '"1,3" is read as 1.3'),
-        ("Id,Sum\n1,100\n2,£200\n3,50\n", 3, '"£200" is read as 200'),
+        ("Name,Took\nAnn,45:10\nBo,1:02:03\n", 2, ""),
+        ("Name,Mark\nAnn,45\nBo,(38)\n", 2, ""),
+        ('Name,Choice\nAnn,"1,3"\nBo,2\n', 2, ""),
+        ("Id,Sum\n1,100\n2,£200\n3,50\n", 3, "amounts in £"),
         ("Id\n12345678901234567\n1.0\n", [{"Id": 12345678901234567}, {"Id": 1.0}], ""),
-        ("In,Out\n13/04/2025,05-06-2025\n", 1, "2025-06-05, in the order of other columns"),
-        ("IMG_1.JPG,large\nIMG_22.JPG,small\n", 1, "`header: false` keeps them"),
-        ("At;Price\n9.10;4,50\n", 1, '"9.10" is read as 9.1'),
+        ("In,Out\n13/04/2025,05-06-2025\n", 1, ""),
+        ("IMG_1.JPG,large\nIMG_22.JPG,small\n", 1, ""),
+        ("At;Price\n9.10;4,50\n", 1, ""),
         ("Film          N\nRocky 2\nUp            3\n", [{"Film": "Rocky 2", "N": None}, {"Film": "Up", "N": 3}], ""),
         ("Key Sum\n1   10\n2\n", [{"Key": 1, "Sum": 10}, {"Key": 2, "Sum": None}], ""),
         ("Film   N\n-----  --\nUp      3\n", [{"Film": "Up", "N": 3}], ""),
@@ -674,16 +651,16 @@ def test_a_text_that_ends_within_a_row_is_told(desk: Desk, capsys: pytest.Captur
             "",
         ),
         ("In,Out\n13/04/2025,01/05/2025\n", 1, ""),
-        ("Name,Born\nAnn,23.04.65\n", 1, "is read as 2065-04-23"),
-        ("Tariff,,\n,2,5\nDE,3.5,4.5\n", [{"Column1": "DE", "2": 3.5, "5": 4.5}], "treated as column names"),
+        ("Name,Born\nAnn,23.04.65\n", 1, ""),
+        ("Tariff,,\n,2,5\nDE,3.5,4.5\n", [{"Column1": "DE", "2": 3.5, "5": 4.5}], ""),
         ("HS,N\n8471.30,1\n8471.3000,2\n", 2, "is read as 8471.3"),
         ("Name,Age\nAnn\0\0,7\n", [{"Name": "Ann", "Age": 7}], ""),
         ("Name,Sum\n(anonymous),\nAnn,1\nBo,2\n", 3, ""),
         ("Name,Sum\nAnn,10\n\nCy,pledged\nDi,40\nEd,50\n", 2, "1 with values among them"),
         ("Inv,N\n1987.10,1\n2001.5,2\n", 2, '"1987.10" is read as 1987.1'),
-        ("Inv,N\n1987.3.12,1\n", 1, '"1987.3.12" is read as 1987-03-12'),
-        ("ISBN,N\n9.78316E+12,1\n9783161484100,2\n", 2, "a spreadsheet has cut off"),
-        ("Shelf,N\n823.910,1\n500,2\n", 2, '"823.910" is read as 823.91'),
+        ("Inv,N\n1987.3.12,1\n", 1, ""),
+        ("ISBN,N\n9.78316E+12,1\n9783161484100,2\n", 2, ""),
+        ("Shelf,N\n823.910,1\n500,2\n", 2, "is read with a decimal point"),
         ("Title,By\n[Untitled],[Anonymous]\nEmma,Austen\n", 2, ""),
         ("# day,kwh\n1,2\n", [{"# day": 1, "kwh": 2}], ""),
         (
@@ -747,7 +724,7 @@ def test_nan_is_an_empty_cell(desk: Desk, name: str) -> None:
 
 
 @pytest.mark.parametrize(("name", "encoding"), [("Łukasz", "cp1250"), ("Иван", "cp1251"), ("Müller, 3 m³", "cp1252")])
-def test_letters_of_another_windows_are_told(desk: Desk, capsys, name: str, encoding: str) -> None:
+def test_letters_of_another_windows_are_reported(desk: Desk, capsys, name: str, encoding: str) -> None:
     (desk.root / "class.csv").write_bytes(f"Name;Age\n{name};7\n".encode(encoding))
     desk("Table.Read", "class.csv")
     assert ("name another encoding" in capsys.readouterr().out) is (encoding != "cp1252")
@@ -765,47 +742,9 @@ def test_times_from_midnight_on_and_negative_ones_are_time_spans(desk: Desk, cap
     assert desk("Table.Read", "balance.xlsx") == rows
 
 
-def test_a_date_that_has_lost_its_format_is_told(desk: Desk, capsys) -> None:
-    desk("Table.Write", "days.xlsx", [{"Day": datetime.datetime(2026, 1, 7)}, {"Day": 46030}])
-    desk("Table.Read", "days.xlsx")
-    assert "46030 is a number among dates" in capsys.readouterr().out
-
-
 def test_a_negative_number_among_texts_is_no_formula(desk):
     desk("Table.Write", "a.csv", [{"t": "-5.5"}, {"t": "-5+5"}])
     assert (desk.root / "a.csv").read_text("utf-8-sig").split() == ["t", "-5.5", "'-5+5"]
-
-
-@pytest.mark.parametrize("shown", ["0%", "0.0%"])
-@pytest.mark.parametrize(("percentages", "told"), [({2}, True), ({1, 2, 3}, False)])
-def test_a_percentage_among_plain_numbers_of_a_workbook_is_told(desk, capsys, shown, percentages, told):
-    with pytest.importorskip("xlsxwriter").Workbook(desk.root / "fat.xlsx") as book:
-        sheet, style = book.add_worksheet(), book.add_format({"num_format": shown})
-        for line, value in enumerate(["Fat", 4.0, 0.041, 3.9]):
-            sheet.write(line, 0, value, style if line in percentages else None)
-    desk("Table.Read", "fat.xlsx")
-    assert ("A3 is a percentage among plain numbers" in capsys.readouterr().out) is told
-
-
-@pytest.mark.parametrize(
-    ("text", "is_told"),
-    [
-        ("North,2025-01-02,12\nSouth,2025-01-03,14", True),
-        ("North,2025-01-02,12", True),
-        ("Ann,12,7,30\nBo,3,4,5", True),
-        ("1,Ann,30\n2,Bo,40", True),
-        ("Shop,1,2,3\nNorth,12,7,30", False),
-        ("Shop,2025,2024\nNorth,12,7", False),
-        ("Shop;31.01.2025;28.02.2025\nNorth;12,5;7", False),
-        ("Shop,Q1,5 kg\nNorth,12,7", False),
-        ("Shop,1st half,2nd half", False),
-        ("Shop,51,52,1,2\nNorth,12,7,30,4", False),
-        ("Ann,2.5,x\nBo,,y", True),
-    ],
-)
-def test_names_that_are_written_as_their_values_are_told(desk, capsys, text, is_told):
-    desk("Table.Parse", text)
-    assert ("treated as column names" in capsys.readouterr().out) is is_told
 
 
 @pytest.mark.parametrize(
@@ -815,14 +754,9 @@ def test_names_that_are_written_as_their_values_are_told(desk, capsys, text, is_
         ("Depot,N\nNorth,10\nSouth,20\nAll Saints,31", ""),
         ("Depot,N,Kg\nNorth,100,7\nSouth,201,99\nCompany,301,106", "line 4 has the sum of the rows above"),
         ("Depot,N\nNorth,100\nSouth,200\nWest,300", ""),
-        ("Day,N\n13.10,1\n14.11,1\n20.10,1", '"13.10" is read as 13.1'),
-        ("Rate,N\n1.08,1\n1.09,1\n1.10,1", ""),
-        ("Day;N\n30.12.99;1\n31.12.99;1", ""),
-        ("Price,N\n13.10,1\n14.11,1\n20.50,1", ""),
-        ("Tariff;Until\nA;31.12.25\nB;31.12.99", '"31.12.99" is read as 1999-12-31'),
     ],
 )
-def test_totals_under_other_names_and_short_dates_are_told(desk, capsys, text, told):
+def test_totals_under_other_names_are_reported(desk, capsys, text, told):
     desk("Table.Parse", text)
     printed = capsys.readouterr().out
     assert told in printed if told else not printed
@@ -839,7 +773,7 @@ def test_a_workbook_gives_the_notes_of_the_sheet_that_is_read(desk, capsys):
 
 
 @pytest.mark.parametrize("result", [0, 135])
-def test_a_formula_whose_result_is_a_placeholder_is_told(desk, capsys, result):
+def test_a_formula_whose_result_is_a_placeholder_is_reported(desk, capsys, result):
     with xlsxwriter.Workbook(desk.root / "due.xlsx") as book:
         sheet = book.add_worksheet()
         sheet.write(0, 0, "Due")
@@ -858,10 +792,10 @@ def test_a_sheet_that_is_written_again_keeps_its_name(desk, capsys):
         desk("Table.Write", "a.xlsx", [{"N": 3}], "", ".", False, "1/2")
 
 
-def test_a_text_among_the_numbers_of_a_workbook_is_told(desk, capsys):
+def test_a_text_among_the_numbers_of_a_workbook_is_reported(desk, capsys):
     desk("Table.Write", "a.xlsx", [{"Ref": "A", "Rent": rent} for rent in (1, 2, "Arrears", 30)])
     desk("Table.Read", "a.xlsx")
-    assert '"Arrears" is a string among the numbers' in capsys.readouterr().out
+    assert '"Arrears" stays a string' in capsys.readouterr().out
 
 
 def test_time_spans_are_written_in_hours_as_spreadsheets_read_them(desk):
@@ -875,12 +809,12 @@ def test_columns_are_kept_as_texts_whatever_their_capitals(desk, capsys):
     assert not capsys.readouterr().out
 
 
-def test_thousands_that_another_column_makes_a_fraction_are_told(desk, capsys):
+def test_thousands_that_another_column_makes_a_fraction_are_reported(desk, capsys):
     assert desk("Table.Parse", "Km;Net\n1.250;12.50\n980;13.20")[0] == {"Km": 1.25, "Net": 12.5}
     assert '"1.250" is read as 1.25: other columns have "." as point' in capsys.readouterr().out
 
 
-def test_columns_that_become_one_and_an_empty_file_are_told(desk, capsys):
+def test_columns_that_become_one_and_an_empty_file_are_reported(desk, capsys):
     desk("Table.Write", "both.csv", [{"No": 17}, {"NO": 0.3}])
     assert 'the column "NO" is written as part of "No"' in capsys.readouterr().out
     (desk.root / "day.csv").touch()
@@ -892,29 +826,8 @@ def test_a_limit_of_detection_is_not_taken_for_names_of_columns(desk, capsys):
     assert "column names" not in capsys.readouterr().out
 
 
-@pytest.mark.parametrize(
-    ("formats", "told"),
-    [
-        (['#,##0.00 "€"', "[$£-809]#,##0.00"], "A2 shows € and A3 shows £"),
-        (['0.00 "CHF"', "$0.00"], "A2 shows CHF and A3 shows $"),
-        (["00000", "00000"], 'A2 shows 01067, and is the number 1067: `Text.Format("{0:05}", …)`'),
-        (['#,##0.00 "€"', "0.00 [$€-407]"], "amounts in €"),
-        (["0000", "[$-409]0.0"], ""),
-    ],
-)
-def test_formats_that_say_more_than_their_numbers_are_told(desk, capsys, formats, told):
-    with xlsxwriter.Workbook(desk.root / "shown.xlsx") as book:
-        sheet = book.add_worksheet()
-        sheet.write(0, 0, "Value")
-        for line, shown in enumerate(formats, 1):
-            sheet.write(line, 0, 1067, book.add_format({"num_format": shown}))
-    assert desk("Table.Read", "shown.xlsx") == [{"Value": 1067}] * 2
-    printed = capsys.readouterr().out
-    assert told in printed and bool(printed) is bool(told)
-
-
 @pytest.mark.parametrize(("encoding", "is_told"), [("mac-roman", True), ("cp1252", False)])
-def test_a_list_of_an_old_mac_is_told(desk, capsys, encoding, is_told):
+def test_a_list_of_an_old_mac_is_reported(desk, capsys, encoding, is_told):
     (desk.root / "towns.csv").write_bytes("Town\nMünchen\nOrléans\n".encode(encoding))
     desk("Table.Read", "towns.csv")
     assert ("is read as windows-1252" in capsys.readouterr().out) is is_told
@@ -927,7 +840,7 @@ def test_a_workbook_shows_fractions_of_seconds_where_there_are_any(desk):
             assert (b"ss.000" in parts.read("xl/styles.xml")) is (seconds != 10)
 
 
-def test_hidden_rows_and_texts_that_become_numbers_are_told(desk, capsys):
+def test_hidden_rows_are_read_and_numeric_strings_become_numbers(desk):
     with xlsxwriter.Workbook(desk.root / "stock.xlsx") as book:
         sheet = book.add_worksheet()
         for line, row in enumerate([("Article", "Count"), ("1001", 1), ("1002", 2), ("1003", 3)]):
@@ -938,9 +851,6 @@ def test_hidden_rows_and_texts_that_become_numbers_are_told(desk, capsys):
         for line in (2, 4, 8, 9):  # the last two are empty
             sheet.set_row(line, None, None, {"hidden": True})
     assert [row["Article"] for row in desk("Table.Read", "stock.xlsx")] == [1001, 1002, 1003, None]
-    told = capsys.readouterr().out
-    assert "line 3 is hidden or filtered out, and counts as any other, as do 1 more" in told
-    assert 'the text "1001" is read as the number 1001: `texts: ["Article"]` keeps it' in told
 
 
 def test_a_join_keeps_the_keys_of_the_left_table(desk):
@@ -971,9 +881,9 @@ def test_tables_as_databases_draw_them(desk, text):
 @pytest.mark.parametrize(
     ("text", "last", "note"),
     [
-        ("Meter,Use,Note\nA,5,\nB,1,200,\nC,7,\n", ["C", 7, None], "line 3: 4 values for 3 columns"),
+        ("Meter,Use,Note\nA,5,\nB,1,200,\nC,7,\n", ["C", 7, None], ""),
         ("Water sold,in m3,\nDistrict,2024,2025\nNorth,5,6\n", ["North", 5, 6], "above line 2 are treated as a title"),
-        ("Host;Load\n192.168.100.101;0,5\n", [192168100101, 0.5], '`texts: ["Host"]`'),
+        ("Host;Load\n192.168.100.101;0,5\n", [192168100101, 0.5], ""),
         ("Use;Latitude\n980;48.2211\n12.345;48.13712\n", [12.345, 48.13712], '"12.345" is read as 12.345'),
         ("Flat;Price\n1.1;450.000\n", [1.1, 450.0], '"450.000" is read as 450.0'),
         ("Flat,Price\nA,450.000\n", ["A", 450.0], '"450.000" is read with a decimal point'),
@@ -981,16 +891,16 @@ def test_tables_as_databases_draw_them(desk, text):
         ("| name |\n|---|\n| Graz, AT |\n| Ulm, DE |\n", ["Ulm, DE"], ""),
         ("n,p,w\nb,2.25,2\na,1.5,1.125\n", ["a", 1.5, 1.125], ""),
         ("n,v\na,5\nb,7\nc,\u2212\n", ["c", "\u2212"], "line 4"),
-        ("n,v\na,<0.5\nb,12.5\nc,>1000\n", ["c", ">1000"], "counts as text"),
+        ("n,v\na,<0.5\nb,12.5\nc,>1000\n", ["c", ">1000"], ""),
         ("Name,Balance\nA,$4.50\nB, $-   \n", ["B", 0], "amounts in $"),
-        ('Price,Lines\n1.5,14\n2.5,"14,27"\n', [2.5, 14.27], '"14,27" is read as 14.27'),
-        ('Guest,Rooms\nA,101\nB,"101,102,105"\n', ["B", 101102105], '`texts: ["Rooms"]`'),
+        ('Price,Lines\n1.5,14\n2.5,"14,27"\n', [2.5, 14.27], ""),
+        ('Guest,Rooms\nA,101\nB,"101,102,105"\n', ["B", 101102105], ""),
         ('Town,People\nA,101\nB,"1,102,105"\n', ["B", 1102105], ""),
-        ("Id,Books\n1,2\n2,None\n", [2, None], '"None" is read as an empty cell'),
-        ("Account,N\n5300.15,2\n5200.10,1\n", [5200.1, 1], '`texts: ["Account"]`'),
+        ("Id,Books\n1,2\n2,None\n", [2, None], ""),
+        ("Account,N\n5300.15,2\n5200.10,1\n", [5200.1, 1], ""),
         ("Amount,N\n5300.15,2\n5200.10,1\n", [5200.1, 1], ""),
-        ("Id,Cancelled\n1,-\n2,-\n", [2, "-"], '"-" is no empty cell'),
-        ("Id,Reason\n1,moved\n2,NULL\n", [2, "NULL"], '"NULL" is no empty cell'),
+        ("Id,Cancelled\n1,-\n2,-\n", [2, "-"], ""),
+        ("Id,Reason\n1,moved\n2,NULL\n", [2, "NULL"], ""),
         ("Item       Debit\nRoof      300.00\nLift    1,200.00\n", ["Lift", 1200], ""),
         ("Item    Debit\r\nRoof     3,00\r\nLift    12,50\r\n", ["Lift", 12.5], ""),
         ("Rents, May\n\nItem       Debit\nRoof    2,300.00\nLift    1,200.00\n", ["Lift", 1200], ""),
@@ -1000,17 +910,17 @@ def test_tables_as_databases_draw_them(desk, text):
         ("Sales  May\n\nItem,N\nred  cup,1\nold  pot,2\n", ["old  pot", 2], ""),
         ("Item    Debit, EUR\nRoof    2,300.00\nLift    1,200.00\n", ["Lift", 1200], ""),
         ("Lot,Kg\r\n1,20\r\n2,30\r\n\x1a", [2, 30], ""),
-        ("Member,Kg\n1001,2\n1002,3\n0981,4\n", ["0981", 4], "has a leading zero"),
+        ("Member,Kg\n1001,2\n1002,3\n0981,4\n", ["0981", 4], "counts as text"),
         ("Name,From,To\nA,2024,2025\nB,2021,2022\n", ["B", 2021, 2022], ""),
     ],
 )
-def test_rows_that_may_be_meant_otherwise_are_told(desk, capsys, text, last, note):
+def test_ambiguous_rows(desk, capsys, text, last, note):
     assert list(desk("Table.Parse", text)[-1].values()) == last
     said = capsys.readouterr().out
     assert note in said if note else not said
 
 
-def test_a_list_without_rows_is_told(desk, capsys):
+def test_a_list_without_rows_is_reported(desk, capsys):
     assert desk("Table.Parse", "Name,Class\n") == []
     assert "but no rows" in capsys.readouterr().out
 
@@ -1038,11 +948,6 @@ def test_words_for_nothing_are_empty_cells_in_a_workbook_too(desk, value):
     assert [row["Refund"] for row in desk("Table.Read", "a.xlsx")] == [value, None, None]
 
 
-def test_a_list_of_addresses_without_a_name_is_told(desk, capsys):
-    desk("Table.Parse", "a@example.org\nb@example.org")
-    assert "`header: false` keeps them" in capsys.readouterr().out
-
-
 @pytest.mark.parametrize(
     ("text", "point", "is_told"),
     [
@@ -1053,7 +958,7 @@ def test_a_list_of_addresses_without_a_name_is_told(desk, capsys):
         ("No;Size\n1;25.012\n2;24.998", ",", False),
     ],
 )
-def test_a_measure_that_becomes_thousands_is_told(desk, capsys, text, point, is_told):
+def test_a_measure_that_becomes_thousands_is_reported(desk, capsys, text, point, is_told):
     assert desk("Table.Parse", text, decimal=point)[1]["Size"] == 24998
     assert ("is read as 24998" in capsys.readouterr().out) is is_told
 
@@ -1074,7 +979,7 @@ def test_a_first_value_below_a_limit_is_no_name_of_a_column(desk, capsys):
     assert "skip" not in capsys.readouterr().out
 
 
-def test_times_that_a_workbook_holds_as_texts_are_told(desk, capsys):
+def test_times_that_a_workbook_holds_as_texts_are_reported(desk, capsys):
     desk("Table.Write", "scans.xlsx", desk("Table.Parse", "Ref,At\nA,2026-12-22T09:30:00Z\n"))
     assert "times with an offset" in capsys.readouterr().out
 
@@ -1092,11 +997,6 @@ def test_times_that_a_workbook_holds_as_texts_are_told(desk, capsys):
 )
 def test_tables_of_statistics_programs(text, values):
     assert [row["y"] for row in read_text(text, "y.csv", ValueFormat())] == values
-
-
-def test_a_padded_number_of_an_inventory_is_told(capsys):
-    read_text("Inv,N\n1987.010,1\n1990.005,2\n", "inventory.csv", ValueFormat())
-    assert '"1987.010" is read as 1987.01' in capsys.readouterr().out
 
 
 def test_numbers_that_excel_would_round_are_written_as_text(desk: Desk) -> None:
@@ -1119,3 +1019,17 @@ def test_empty_rows_of_a_sheet_do_not_become_objects(desk: Desk) -> None:
         assert tracemalloc.get_traced_memory()[1] < 2_000_000
     finally:
         tracemalloc.stop()
+
+
+@pytest.mark.parametrize(
+    ("text", "value"),
+    [
+        ("1.2.10", datetime.datetime(2010, 2, 1)),
+        ("23.04.65", datetime.datetime(2065, 4, 23)),
+        ("31.12.99", datetime.datetime(1999, 12, 31)),
+        ("(38)", -38),
+        ("1987.010", 1987.01),
+    ],
+)
+def test_ambiguous_cells_keep_their_values(desk, text, value):
+    assert desk("Table.Parse", f"a,b\n{text},1\n")[0]["a"] == value

@@ -128,7 +128,7 @@ def test_a_wrong_pattern_says_where(desk: Desk, pattern: str, reason: str) -> No
 def test_ends_of_lines_that_a_pattern_misses_are_told(desk, capsys, text, pattern, is_told):
     desk("Text.Matches", text, pattern)
     desk("Text.ReplacePattern", text, pattern, "")
-    assert capsys.readouterr().err.count(r"write \r?$ for $") == 2 * is_told
+    assert capsys.readouterr().out.count(r"write \r?$ for $") == 2 * is_told
 
 
 def test_a_doubtful_pattern_warns_nobody(desk: Desk) -> None:

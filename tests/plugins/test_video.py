@@ -228,7 +228,7 @@ def test_files(desk, film):
 def test_without_x264_another_encoder_is_used_and_says_so(desk, pictures, monkeypatch, capfd):
     monkeypatch.setattr(encoding, "_ENCODERS", ("libsomething", "mpeg4"))
     other = desk("Video.Compose", pictures[:3])
-    assert "no libx264, so mpeg4 is used" in capfd.readouterr().err
+    assert "no libx264, so mpeg4 is used" in capfd.readouterr().out
     assert desk("Video.Probe", other).codec == "mpeg4"
     assert desk("Image.Difference", desk("Video.ExtractFrame", other, 0), pictures[0]) < 12
     monkeypatch.setattr(encoding, "_ENCODERS", ("libsomething",))
@@ -363,7 +363,7 @@ def test_empty_places_of_an_avi_keep_their_time(desk, tmp_path):
 def test_sound_behind_the_last_image_is_told(desk, tmp_path, capsys, sound, is_told):
     film_of_others(tmp_path / "film.mp4", sound=sound)
     desk("Video.Convert", desk("Video.FromBlob", desk.blobs.put_file(tmp_path / "film.mp4")))
-    assert ("1.0 s of sound after its last image" in capsys.readouterr().err) is is_told
+    assert ("1.0 s of sound after its last image" in capsys.readouterr().out) is is_told
 
 
 @pytest.mark.parametrize(("sound", "is_short", "is_cut"), [(0.8, 1, 0), (3.0, 0, 0), (3.4, 0, 0), (7.0, 0, 1)])
@@ -372,7 +372,7 @@ def test_a_sound_of_another_length_than_the_images_is_told(desk, tmp_path, capsy
     film_of_others(tmp_path / "music.mp4", sound=sound)
     film, music = (desk.blobs.put_file(tmp_path / name) for name in ("film.mp4", "music.mp4"))
     desk("Video.AddSound", desk("Video.FromBlob", film), music)
-    told = capsys.readouterr().err
+    told = capsys.readouterr().out
     assert told.count("of the 3.2 s of the video: the rest is silent") == is_short
     assert told.count("is cut off with the video, after 3.2 s") == is_cut
 
@@ -427,7 +427,7 @@ def test_a_film_whose_second_half_is_zeros_is_not_copied_as_good(desk, film, tmp
     data = film.read()
     half = desk("Video.FromBlob", desk.blobs.put(data[: len(data) * 3 // 4].ljust(len(data), b"\0")))
     desk("Video.Probe", half)
-    assert "frames hold only zeros" in capsys.readouterr().err
+    assert "frames hold only zeros" in capsys.readouterr().out
     with pytest.raises(ValueError, match="broken"):
         desk("Video.AddSound", half, desk.blobs.put_file(tmp_path / "sound.mp4"))
     with pytest.raises(ValueError, match="broken"):
@@ -479,7 +479,7 @@ def test_a_transport_stream_that_ends_within_a_packet_is_told(desk, tmp_path, ca
     film_of_others(tmp_path / "a.ts", fps=10, count=60)
     whole = (tmp_path / "a.ts").read_bytes()
     desk("Video.Probe", desk("Video.FromBlob", desk.blobs.put(whole[: len(whole) - lost])))
-    assert ("is truncated" in capsys.readouterr().err) == bool(lost)
+    assert ("is truncated" in capsys.readouterr().out) == bool(lost)
 
 
 def test_a_part_of_a_slide_show_keeps_its_last_slide(desk, tmp_path):

@@ -10,13 +10,11 @@ import msgspec
 from meshwit import events
 from meshwit.cli.output.terminal import duration_text, harmless, one_line
 from meshwit.lang.control import Failure
-from meshwit.model.incidents import gist_of
+from meshwit.model.incidents import WarningGroups
 
 _NOTE_CHARS = 2000
 _NAME_CHARS = 80
 _STEPS_KEPT = 200
-_NOTES_COUNTED = 10_000
-_NOTING = ("Image.", "Table.Read", "Files.Taken")
 
 
 class ShownStep(msgspec.Struct):
@@ -52,7 +50,7 @@ class ProgressState(msgspec.Struct):
         paused: tasks are held back.
         alike_told: how many retried items with the same error are reported.
         failures: counts by error.
-        notes: counts of each image or table note.
+        warnings: those shown so far.
     """
 
     job: str = ""
@@ -62,7 +60,7 @@ class ProgressState(msgspec.Struct):
     paused: bool = False
     alike_told: int = 3
     failures: Counter[str] = msgspec.field(default_factory=Counter)
-    notes: Counter[str] = msgspec.field(default_factory=Counter)
+    warnings: WarningGroups = msgspec.field(default_factory=WarningGroups)
 
     def fold(self, event: events.JobEvent) -> str:
         """Apply an event; return a message if it deserves its own line, else an empty string."""
@@ -99,16 +97,9 @@ class ProgressState(msgspec.Struct):
         return ""
 
     def _printed(self, event: events.Printed) -> str:
-        """An activity's output lines. A note repeated across a folder is shown only a few times."""
-        told = []
-        for line in shortened(event.text).splitlines():
-            gist = gist_of(event.activity, line)
-            if event.activity.startswith(_NOTING) and len(self.notes) < _NOTES_COUNTED:
-                self.notes[gist] += 1
-            if (count := self.notes[gist]) <= self.alike_told:
-                last = "; further such notes are not shown" * (count == self.alike_told)
-                told.append(f"[{_source(event)}] {line}{last}")
-        return "\n".join(told)
+        """An activity's output lines, or its warning."""
+        lines = shortened(self.warnings.admit(event, self.alike_told)).splitlines()
+        return "\n".join(f"[{_source(event)}] {line}" for line in lines)
 
     def _failed(self, event: events.ItemFailed) -> str:
         """Describe a failed item. Only the first few retries with the same error are reported."""

@@ -13,7 +13,7 @@ from meshwit.files.older_files import JobFolder
 from meshwit.lang.lines import LineIndex
 from meshwit.lang.program import Program
 from meshwit.model.display_text import harmless
-from meshwit.model.incidents import JobIncidents
+from meshwit.model.incidents import JobIncidents, WarningGroups
 from meshwit.outcome import Outcome
 
 PRINTED_MAX: Final = 100
@@ -41,16 +41,17 @@ class JobNotes:
         self._folder = None if root is None else JobFolder(root)
         self._incidents = JobIncidents()
         self._printed = 0
+        self._warnings = WarningGroups()
 
     def __call__(self, event: events.JobEvent) -> None:
         """Record an event; log activity output at once."""
         self._incidents.note(event)
-        if isinstance(event, events.Printed):
+        if isinstance(event, events.Printed) and (text := self._warnings.admit(event)):
             self._printed += not event.early  # only a few per second
             if event.early or self._printed <= PRINTED_MAX:
                 item = "" if event.item is None else f", item {event.item}"
                 peer = f" at {harmless(event.peer)}" if event.peer and item else ""
-                _log.warning("%s%s%s: %s", event.activity or "a job", item, peer, harmless(event.text.rstrip()))
+                _log.warning("%s%s%s: %s", event.activity or "a job", item, peer, harmless(text.rstrip()))
 
     def finish(self, outcome: Outcome, folder: JobFolder | None = None) -> Outcome:
         """Log the job's report and return its outcome. `folder` is that of a job which was submitted earlier."""

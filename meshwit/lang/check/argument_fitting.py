@@ -13,8 +13,9 @@ import msgspec
 
 from meshwit.lang import program as ir
 from meshwit.lang.check.findings import Findings
-from meshwit.lang.hints.argument_advice import Advice, Given, advice
+from meshwit.lang.hints.argument_advice import advice
 from meshwit.lang.hints.corrections import Corrections
+from meshwit.lang.hints.declared import Advice, Given
 from meshwit.lang.hints.integer_division import LostFractions
 from meshwit.lang.map_names import ENTRY
 from meshwit.lang.offer import Activity, Form, Offer, Parameter, Role
@@ -138,7 +139,7 @@ class Fitter:
     def _entry(self, name: str, value: Checked, span: Span) -> tuple[ir.Expression | None, str, Span]:
         """The argument `name: value` as an array of the two."""
         fitted, reason, span = self.fit(value, OBJECT, span)
-        if isinstance(fitted, ir.Operate) and fitted.symbol == "/":  # `Map(Share: a / b)`: see `hints.run_warnings`
+        if isinstance(fitted, ir.Operate) and fitted.symbol == "/":  # `Map(Share: a / b)`: see `runtime.run_warnings`
             fitted = msgspec.structs.replace(fitted, apply=None)
         return None if fitted is None else ir.MakeArray((ir.Constant(name, "String"), fitted), ENTRY), reason, span
 
@@ -302,7 +303,7 @@ class Fitter:
             for parameter, one in filter(None, [*placed, *rest]):
                 makes = activity.name if parameter.type == OBJECT else parameter.type  # `Double(a / b)`
                 self.fractions.converted(one.source, one.value.type, makes)
-            if activity.name == "Text.Format":
+            if rest:
                 self.fractions.formatted([(one.source, one.value.type) for one in given])
             return result
         if report:
@@ -322,8 +323,16 @@ class Fitter:
         def fits(one: CheckedArgument) -> Callable[[str], bool]:
             return lambda type: self.fit(one.value, type, one.span)[0] is not None
 
-        arguments = [Given(one.name.text if one.name else "", one.span, one.source, fits(one)) for one in given]
-        return advice(activity, form, wanted, arguments, self.offer, self.findings)
+        arguments = [
+            Given(
+                one.name.text if one.name else "",
+                self.findings.quoted(one.span),
+                getattr(one.source, "value", None),
+                fits(one),
+            )
+            for one in given
+        ]
+        return advice(activity, form, wanted, arguments, self.offer)
 
 
 def _takes(form: Form) -> list[Parameter]:

@@ -28,6 +28,7 @@ from meshwit.lang.hints.foreign_words import type_for
 from meshwit.lang.hints.literal_warnings import LiteralWarnings
 from meshwit.lang.hints.scope_hints import ScopeHints, ScriptJobs
 from meshwit.lang.offer import Activity, Form, Gives, Offer, Parameter, Role, Shape
+from meshwit.lang.runtime.run_warnings import can_warn
 from meshwit.lang.runtime.task_packing import task_arrow
 from meshwit.lang.syntax import tree
 from meshwit.lang.syntax.tree import Span
@@ -50,7 +51,7 @@ class CallChecker(ABC):
         self.fitter = Fitter(offer, findings)
         self.corrections = self.fitter.corrections
         self.hints = ActivityHints(offer, jobs, self.scopes, findings)
-        self.surprises = LiteralWarnings(offer, self.scopes, findings)
+        self.literals = LiteralWarnings(offer, self.scopes, findings)
         self.lost_variables = ScopeHints(self.scopes, jobs, findings)
         self.sites = itertools.count(1)
         self.without_value: tree.Expression | None = None
@@ -146,7 +147,7 @@ class CallChecker(ABC):
             self.findings.error("WIT404", f"`{name}` takes no `{node.binder.item.text} in ...`", node.binder.span)
             return POISON
         given = self.given(node)
-        self.surprises.call(node)
+        self.literals.call(node)
         if not given and name in self.offer.types and forms[0][1].parameters[0].role is not Role.ENTRY:
             listed = "; ".join(describe_form(name, form) for _, form in forms)
             self.findings.error("WIT304", f"`{name}` needs arguments", node.span, help=f"the forms are: {listed}")
@@ -210,7 +211,11 @@ class CallChecker(ABC):
         may_be_gap = itertools.chain(
             (one.optional and one.default is None for one in parameters), itertools.repeat(False)
         )
-        if function is None or any(value is None and not gap for value, gap in zip(values, may_be_gap, strict=False)):
+        if (
+            function is None
+            or can_warn(function)
+            or any(value is None and not gap for value, gap in zip(values, may_be_gap, strict=False))
+        ):
             return made
         try:
             return ir.Constant(function(*values), made.type)
@@ -323,7 +328,6 @@ class CallChecker(ABC):
             )
             return None
         source = self.check(node.binder.source)
-        self.surprises.letters(node.binder.source)
         if source.type is None:
             self.findings.error("WIT306", no_value(source), node.binder.source.span)
             return None

@@ -16,7 +16,6 @@ from meshwit.lang.gc_pause import without_collecting
 from meshwit.lang.hints.scope_hints import ScriptJobs
 from meshwit.lang.lines import LineIndex
 from meshwit.lang.offer import Offer
-from meshwit.lang.runtime.job_tasks import leader_only_calls
 from meshwit.lang.syntax import tree
 from meshwit.lang.syntax.parser import DEFAULT_LIMITS, parse
 from meshwit.lang.types import OBJECT
@@ -36,12 +35,6 @@ def compile_script(text: str, offer: Offer, filename: str = "script.wit") -> ir.
         program, found = _check(text, offer, filename)
     if any(one.severity is Severity.ERROR for one in found):
         raise ScriptError(found, text, filename)
-    for call, reason in leader_only_calls(program):
-        message = f"`{call.job}` runs on the leader, and only its individual calls are distributed: it has `{reason}`"
-        help = (
-            f"the result is the same; to distribute the job as a whole, move `{reason}` before or after `Grid.ForEach`"
-        )
-        program.warnings.append(Diagnostic("WIT906", message, call.span, help=help, severity=Severity.WARNING))
     return program
 
 
@@ -149,10 +142,7 @@ class JobChecker:
         statements = self.statements(job.body)
         outer = self.scopes.pop()
         for parameter_variable in variables:
-            if not parameter_variable.read:
-                message = f"parameter `{parameter_variable.name}` is never read"
-                self.findings.warn("WIT903", message, parameter_variable.span)
-            elif change := parameter_variable.unread_change:
+            if change := parameter_variable.unread_change:
                 name = parameter_variable.name
                 message = f"this change to `{name}` is local to the job: the caller keeps its own value"
                 self.findings.warn("WIT903", message, change, help=f"return it: `Return({name});`")

@@ -54,7 +54,7 @@ class ExpressionChecker(CallChecker):
         value: object = node.value
         kind = self.offer.type_of(value)
         if type(value) is str:
-            self.surprises.text(node)
+            self.literals.text(node)
         if type(value) is int and kind.name == OBJECT:
             kind = self.offer.types["Decimal"]
             try:
@@ -136,8 +136,6 @@ class ExpressionChecker(CallChecker):
             sides = [self.value(side, "Bool", what=f"{joins}: ") for side in (node.left, node.right)]
             return Checked(ir.Logic(symbol, sides[0], sides[1], "Bool", node.span), "Bool")
         left, right = self.check(node.left), self.check(node.right)
-        if OBJECT in (left.type, right.type):
-            self.surprises.compared(node)
         if symbol == "in":
             meant = self.corrections.search(node.left, node.right, right.type)
             self.findings.error("WIT135", "searching needs a call", node.span, f"did you mean `{meant}`?")

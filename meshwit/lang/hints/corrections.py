@@ -14,14 +14,6 @@ from meshwit.lang.syntax import tree
 from meshwit.lang.syntax.tree import Span
 from meshwit.lang.types import OBJECT, CollectionType
 
-CALLS = {
-    "Trace": "`+` joins texts: `Trace({joined})`",
-    "Trace.fail": "`+` joins texts: `Trace({joined})`",
-    "Math.Max": "write `Transform.Max([{all}])`",
-    "Math.Min": "write `Transform.Min([{all}])`",
-}
-"""Fixes for calls with a wrong argument type or too many arguments; `{0}` is the first argument."""
-
 _NUMBER = re.compile(r"-?\d+(\.\d+)?")
 _FILE_NAME = re.compile(r'\w+|"[^"]*\.\w{1,5}"')
 """A variable, or a string naming a file."""
@@ -118,9 +110,9 @@ class Corrections:
         return f"{owner}[{owner}.{count} - {-index}]" if count else ""
 
     def call(self, what: str, arguments: Sequence[Span]) -> str:
-        """The fix for a call listed in `CALLS`; `what` is an activity or one of its arguments."""
+        """The fix for a call listed in `Hints.templates`; `what` is an activity or one of its arguments."""
         texts = [self.quoted(each) for each in arguments]
-        known = CALLS.get(what, "")
+        known = self.offer.hints.templates.get(what, "")
         return known.format(*texts, all=", ".join(texts), joined=' + " " + '.join(texts)) if len(texts) > 1 else ""
 
     def truth(self, value: Span, type: str | None) -> str:
@@ -139,11 +131,12 @@ class Corrections:
     def opened(self, path: Span, given: str, wanted: str) -> str:
         """The call that makes a value of the wanted type from the path of a file."""
         text = self.quoted(path)
-        if given == "Blob" and wanted == "String" and text.startswith("Files.Read("):
-            return text.replace("Files.Read", "Files.ReadText", 1)
+        readers = self.offer.hints.readers
+        if given in readers and wanted in readers and text.startswith(f"{readers[given]}("):
+            return readers[wanted] + text.removeprefix(readers[given])
         if wanted == "Blob" and not _FILE_NAME.fullmatch(text):
             return ""
-        name = "Files.Read" if wanted == "Blob" else f"{wanted}.Open"
+        name = readers.get(wanted, f"{wanted}.Open")
         return f"{name}({self.quoted(path)})" if given == "String" and name in self.offer.activities else ""
 
     def converts_text(self, given: str, wanted: str) -> bool:

@@ -1,6 +1,6 @@
 """Script equivalents of names from other languages: `print`, `sqrt`, `append`.
 
-Suggestions come from what is available here, so the tables list only names that differ: `sqrt(x)` and `text.upper()`
+Suggestions come from what is available here, so hints list only names that differ: `sqrt(x)` and `text.upper()`
 find `Math.Sqrt` and `Text.Upper` by suffix and argument type.
 """
 
@@ -13,100 +13,6 @@ from typing import NamedTuple
 from meshwit.lang.check.argument_fitting import describe_form
 from meshwit.lang.offer import Activity, Form, Offer, Role, Shape
 from meshwit.lang.types import CollectionType
-
-ACTIVITIES = {
-    "Trace": "print println printf echo puts write writeline log say show display alert output fmt",
-    "Pause": "sleep wait",
-    "Int.Range": "range xrange arange sequence seq",
-    "ForEach": "for foreach map select",
-    "Grid.ForEach": "for map select pmap parallelmap",
-    "Parallel.ForEach": "for",
-    "ElseIf": "elif elsif elseif",
-    "Catch": "except rescue",
-    "Transform.Sort": "sorted orderby sortby order",
-    "Transform.Filter": "where findall grep",
-    "Transform.Distinct": "unique uniq set toset",
-    "Transform.Average": "mean avg",
-    "Transform.Deviation": "sd std stdev stddev standarddeviation",
-    "Matrix.MultiplyValues": "hadamard elementwise times",
-    "Matrix.Inverse": "inv minverse solve",
-    "Transform.Flatten": "flat flatmap selectmany",
-    "Transform.Reverse": "reversed",
-    "Transform.Take": "limit slice",
-    "Transform.Skip": "drop",
-    "Transform.With": "set put update replace setitem splice",
-    "Transform.IndexOf": "index find findindex",
-    "Transform.Contains": "includes has in",
-    "Map.Names": "keys",
-    "Map.Get": "getordefault",
-    "Map.Contains": "haskey containskey has",
-    "Map.Without": "remove delete pop",
-    "Text.Contains": "includes has",
-    "Text.Upper": "toupper uppercase touppercase ucase",
-    "Text.Lower": "tolower lowercase tolowercase lcase",
-    "Text.Trim": "strip lstrip rstrip chomp trimstart trimend",
-    "Text.Part": "substring substr slice mid left right",
-    "Text.IndexOf": "index find",
-    "Text.Replace": "replaceall sub gsub",
-    "Text.Format": "sprintf tofixed",
-    "Text.Split": "explode",
-    "Text.Join": "implode",
-    "Math.Ceiling": "ceil",
-    "Math.Pow": "power",
-    "Math.Round": "rint toint",
-    "Random.Integer": "randint randrange rand nextint",
-    "Random.Number": "random rand uniform nextdouble",
-    "DateTime.AddMonths": "plusmonths addyears plusyears edate",
-    "DateTime.Now": "now today date time getdate",
-    "Files.ReadText": "open read readfile readtext readalltext fopen cat",
-    "Files.WriteText": "writefile writetext writealltext save",
-    "Files.Glob": "listdir readdir ls dir getfiles listfiles",
-    "Files.Move": "rename mv movefile",
-    "Json.Parse": "fromjson parsejson loads jsondecode deserialize",
-    "Json.Text": "tojson dumps stringify jsonencode serialize",
-    "Table.Join": "vlookup xlookup hlookup lookup merge",
-    "Table.Read": "readcsv loadcsv csv readexcel readtable",
-    "Int": "parseint toint integer atoi",
-    "Double": "parsefloat tofloat todouble number",
-    "String": "str tostring",
-}
-"""Names by equivalent activity. Unavailable activities are skipped."""
-
-PARTS = {
-    'Image.Filter({0}, "Blur")': "blur gaussianblur soften",
-    'Image.Filter({0}, "Sharpen")': "sharpen",
-    'Image.Filter({0}, "Grayscale")': "grayscale greyscale gray grey desaturate blackandwhite",
-    'Image.Filter({0}, "Invert")': "invert negative negate",
-    'Image.Filter({0}, "Sepia")': "sepia",
-    'Image.Filter({0}, "Edges")': "edges findedges edgedetect",
-    "{0}.Count": "len length size count",
-    "{0}.Length": "len length size count",
-    "{0} + [value]": "append push add insert extend concat addrange",
-    "{0} + Map(name: value)": "set put update add insert",
-    "{0} + TimeSpan(1, 0, 0, 0)": "adddays plusdays",
-    "{0} + TimeSpan(1, 0, 0)": "addhours plushours",
-    'DateTime.Format({0}, "dddd")': "dayofweek weekday dayname",
-    "({0} - DateTime({0}.Year, 1, 1)).TotalDays + 1": "dayofyear",
-    "Math.Log({0}, 10)": "log10",
-    "Math.Log({0}, 2)": "log2",
-    "Double.Compare({0}, 0)": "sign sgn signum",
-    "Zip(Int.Range(0, {0}.Count), {0})": "enumerate withindex",
-    "(Transform.Filter(x in {0}) => …).Count": "countif countifs",
-    "{0}[0]": "first head",
-    "{0}[{0}.Count - 1]": "last",
-}
-"""Names by equivalent syntax that needs no activity."""
-
-ADVICE = {
-    "make it a parameter, and `meshwit run` takes it: `Job:Main(String:name)`": "input readline prompt scanf gets argv",
-    "this makes a job fail: `Trace(reason, true);`": "raise throw assert fail error panic die",
-    "write `If(x == 1) { … } ElseIf(x == 2) { … }`": "switch case match when",
-    "to append: `Files.WriteText(path, Files.ReadText(path) + more)`": "appendtext appendalltext appendfile",
-    "write `Files.WriteText(path, Json.Text(value))`": "writejson savejson",
-    "this ends a job: `Return();`": "exit quit stop",
-    "code that must always run goes after the `Try` or `Catch` block": "finally ensure",
-}
-"""Names by advice on what to do instead."""
 
 CONSTRUCTORS = "parse tryparse from valueof convert new create cast"
 """Method names that map to a type's constructor: `Int.Parse(text)` is `Int(text)`."""
@@ -129,7 +35,6 @@ TYPES = {
 """Names by equivalent type."""
 
 
-_OF_NUMBERS = ("Math.", "Double.")
 _SHAPES = (Shape.CALL, Shape.TRANSFORM, Shape.COMPOSITE, Shape.CLAUSE)
 
 
@@ -149,16 +54,19 @@ def activity_for(name: str, subject: Subject, offer: Offer, *, method: bool) -> 
         method: it uses method syntax: `xs.sort()`.
     """
     before, _, last = name.casefold().replace("_", "").rpartition(".")
-    for part in _named(PARTS, last):
-        if _is_part(part, subject.type, offer):
-            return part.format("x" if part.startswith(_OF_NUMBERS) and not subject.type else subject.text), ""
+    for member in ("Count", "Length") if last in ("len", "length", "size", "count") else ():
+        if member in offer.types[subject.type or "Array"].members:
+            return f"{subject.text}.{member}", ""
+    for (wanted, rewrite), names in offer.hints.rewrites.items():
+        if last in names.split() and _is_like(subject.type, wanted, offer):
+            return rewrite.format("x" if wanted == "Double" and not subject.type else subject.text), ""
     type = type_for(before, offer)
     if last in CONSTRUCTORS.split() and type in offer.activities:
         return f"{type}({subject.text})", ""
     both = last + before  # `csv.read` is `readcsv`
-    if advice := next(_named(ADVICE, last), "") or next(_named(ADVICE, both), ""):
+    if advice := next(_named(offer.hints.advice, last), "") or next(_named(offer.hints.advice, both), ""):
         return "", advice
-    elsewhere = list(_named(ACTIVITIES, both)) or list(_named(ACTIVITIES, last))
+    elsewhere = list(_named(offer.hints.synonyms, both)) or list(_named(offer.hints.synonyms, last))
     found = [*elsewhere, *(each for each in offer.activities if _last(each) == last)]
     found.sort(key=lambda each: each.rpartition(".")[0].casefold() != before)
     for type in (subject.type,) if method else (subject.type, ""):
@@ -204,20 +112,12 @@ def _named(table: dict[str, str], word: str) -> Iterator[str]:
     return (meant for meant, words in table.items() if word in words.split())
 
 
-def _is_part(form: str, type: str, offer: Offer) -> bool:
-    """True if a value of the type can be written in a form of `PARTS`; an unknown type counts as a collection."""
-    kind = offer.types[type or "Array"]
-    if form == "{0}.Count" or form == "{0}.Length":
-        return form[4:] in kind.members
-    if form.startswith("Image."):
-        return kind.name == "Image"
-    if form.startswith(_OF_NUMBERS):
+def _is_like(type: str, wanted: str, offer: Offer) -> bool:
+    """Compare types, with `Double` for any number and `Array` for any collection. An unknown type may be either."""
+    if wanted == "Double":
         return not type or ("%", type, type) in offer.operators
-    if "Map(" in form:
-        return kind.name == "Map"
-    if "Time" in form:
-        return kind.name == "DateTime"
-    return kind.name == "Array" or isinstance(kind, CollectionType)
+    kind = offer.types[type or "Array"]
+    return kind.name == wanted or (wanted == "Array" and isinstance(kind, CollectionType))
 
 
 def _form_for(activity: Activity, type: str, offer: Offer) -> Form | None:

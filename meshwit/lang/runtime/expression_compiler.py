@@ -17,12 +17,12 @@ from typing import Any, Protocol
 from meshwit.lang import program as ir
 from meshwit.lang.control import Failed
 from meshwit.lang.equality import same
-from meshwit.lang.hints.run_warnings import RunWarnings
 from meshwit.lang.map_names import changes_by_name, changing
 from meshwit.lang.offer import Offer
 from meshwit.lang.runtime.commands import failed_at
 from meshwit.lang.runtime.frames import YIELD_TURN, Frame, Waiting
 from meshwit.lang.runtime.meter import Meter
+from meshwit.lang.runtime.run_warnings import RunWarnings
 from meshwit.lang.syntax.tree import Span
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, OBJECT, ScriptType, describe
 from meshwit.lang.value_sizes import PLAIN_TYPES
@@ -76,7 +76,7 @@ class ExpressionCompiler:
 
     def compile(self, node: ir.Expression, *, is_borrowed: bool = False) -> Code:
         """The code of an expression; `is_borrowed` if only a part of its value is wanted."""
-        self.warnings.meant_whole(node)
+        self.warnings.note_truncation(node)
         match node:
             case ir.Constant(value=value):
                 return Code(lambda frame: value)
@@ -102,9 +102,8 @@ class ExpressionCompiler:
                 if node.apply is None:
                     both = self.warnings.operation(node, both)
                     both = self._with_written_date(both, node.symbol, node.left, node.right)
-                both = self.warnings.any_operation(node, both)
                 if changes_by_name(node):
-                    both = self.warnings.changed_map(node, changing(both))
+                    both = changing(both)
                 if self.may_be_large(node.left.type) or self.may_be_large(node.right.type):
                     both = self._weighed(both, node.span)
                 return self.combine([node.left, node.right], both, node.span)

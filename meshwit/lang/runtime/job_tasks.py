@@ -6,7 +6,6 @@ calls to a suitable device.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Final
 
 import msgspec
@@ -18,7 +17,6 @@ from meshwit.lang.offer import Activity
 from meshwit.lang.runtime.task_packing import task_arrow
 from meshwit.lang.syntax.tree import Span
 
-GRID: Final = "Grid.ForEach"
 OWN: Final = "meshwit.plugins."
 
 
@@ -30,7 +28,7 @@ def grid_tasks(program: ir.Program, job: str) -> list[tuple[ir.Expression, Span]
     steps = (
         (step_task(program, node.arrow).call, node.span)
         for node in nodes_of(program, job)
-        if isinstance(node, ir.InvokeControl) and node.activity.name == GRID and node.arrow is not None
+        if isinstance(node, ir.InvokeControl) and node.activity.leader and node.arrow is not None
     )
     return [(task, span) for task, span in steps if task is not None]
 
@@ -41,23 +39,6 @@ def step_task(program: ir.Program, arrow: ir.ArrowPart) -> ir.StepTask:
         return ir.StepTask(arrow.task, arrow.captured)
     numbered = _uses_randomness(program, arrow.call)
     return ir.StepTask(*task_arrow(arrow.call, lambda call: _whole_job(program, call), numbered=numbered), numbered)
-
-
-def leader_only_calls(program: ir.Program) -> Iterator[tuple[ir.InvokeJob, str]]:
-    """All job calls after `Grid.ForEach` that only the leader can run, each with the activity responsible."""
-    for job in program.jobs:
-        for node in nodes_of(program, job, called_too=False):
-            if not (isinstance(node, ir.InvokeControl) and node.activity.name == GRID and node.arrow is not None):
-                continue
-            call = node.arrow.call
-            if isinstance(call, ir.InvokeJob) and step_task(program, node.arrow).call is None:
-                stays = (
-                    each.name
-                    for each in nodes_of(program, call.job)
-                    if isinstance(each, Activity) and _needs_leader(each)
-                )
-                if name := next(stays, ""):
-                    yield call, name
 
 
 def _uses_randomness(program: ir.Program, call: ir.Expression) -> bool:

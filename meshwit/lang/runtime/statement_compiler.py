@@ -10,7 +10,6 @@ from meshwit.lang.check.job_analysis import nodes_in
 from meshwit.lang.check.shared_variables import lift, touched
 from meshwit.lang.control import Arrow, Body, ClauseCall, Failed, Lazy
 from meshwit.lang.gc_pause import without_collecting
-from meshwit.lang.hints.run_warnings import RunWarnings, Tell
 from meshwit.lang.offer import Activity, Offer, Role
 from meshwit.lang.runtime.commands import CallCommand, JobReturn, LimitExceeded, called_in
 from meshwit.lang.runtime.control_driver import CompiledBody, ControlDriver, ControlParts
@@ -21,6 +20,7 @@ from meshwit.lang.runtime.inplace_append import added_parts, growing_store
 from meshwit.lang.runtime.job_tasks import step_task
 from meshwit.lang.runtime.meter import Meter
 from meshwit.lang.runtime.quick_calls import are_few, may_be_quick
+from meshwit.lang.runtime.run_warnings import OnWarning, RunWarnings
 
 STATEMENTS_AT_ONCE: Final = 50
 """Statements of a block that are compiled in one piece, which takes up to 10 ms."""
@@ -30,11 +30,10 @@ _NOTHING = Code(lambda frame: None)
 class StatementCompiler:
     """Compiles the jobs of one program for one run."""
 
-    def __init__(self, program: ir.Program, offer: Offer, meter: Meter, tell: Tell) -> None:
-        """`tell` receives runtime warnings."""
+    def __init__(self, program: ir.Program, offer: Offer, meter: Meter, on_warning: OnWarning) -> None:
         self.program = program
         self.meter = meter
-        self.expressions = ExpressionCompiler(offer, self, RunWarnings(program.text, tell), meter)
+        self.expressions = ExpressionCompiler(offer, self, RunWarnings(program.text, on_warning), meter)
         self.offer = offer
         self._shared: list[frozenset[int]] = []
         """The shared variables of each parallel block around the code being compiled."""
@@ -231,6 +230,7 @@ class StatementCompiler:
         site, span, meter = node.site, node.span, self.meter
         written = written_path(node)
         function = self.offer.implementation(activity.name, node.form) if may_be_quick(activity) else None
+        function = function and self.expressions.warnings.call(node, function)
 
         def run(frame: Frame) -> Waiting:
             values = []
@@ -327,8 +327,7 @@ class StatementCompiler:
         captured = []
         if node.arrow is not None:
             self._shared.append(frozenset())
-            keys, call = self.expressions.warnings.keys(node), node.arrow.call
-            arrow = self.expressions.combine([call], keys, node.span) if keys else self.expressions.compile(call)
+            arrow = self.expressions.compile(node.arrow.call)
             self._shared.pop()
             task = step_task(self.program, node.arrow)
             captured = [self.expressions.compile(load) for load in task.captured]
@@ -337,16 +336,13 @@ class StatementCompiler:
         parts = ControlParts(lazies, bodies, arrow, task, captured, owned)
         driver = ControlDriver(node, self.meter, self.expressions.text, self.program.line_of, parts)
         drive = driver.drive if node.arrow is None else driver.drive_transform
-        watched = self.expressions.warnings.result(node)
 
-        if not start.waits and watched is None:
+        if not start.waits:
             make = start.run
             return Code(lambda frame: drive(frame, make(frame)), waits=True)
 
         def run(frame: Frame) -> Waiting:
-            control = (yield from start.run(frame)) if start.waits else start.run(frame)
-            result = yield from drive(frame, control)
-            return result if watched is None else watched(result)
+            return (yield from drive(frame, (yield from start.run(frame))))
 
         return Code(run, waits=True)
 

@@ -11,15 +11,16 @@ from meshwit.lang.check.checker import compile_script
 from meshwit.lang.control import Failed
 from meshwit.lang.diagnostics import Diagnostic
 from meshwit.lang.exception_messages import exception_message, type_name
-from meshwit.lang.hints.run_warnings import RunWarnings
 from meshwit.lang.limits import JobLimits
 from meshwit.lang.offer import Offer
 from meshwit.lang.runtime.commands import CallCommand, LimitExceeded, failed_at
 from meshwit.lang.runtime.expression_compiler import Code, ExpressionCompiler
 from meshwit.lang.runtime.frames import Frame, Push, job_frame
 from meshwit.lang.runtime.meter import Meter
+from meshwit.lang.runtime.run_warnings import RunWarnings
 from meshwit.lang.runtime.statement_compiler import StatementCompiler
 from meshwit.lang.types import OBJECT
+from meshwit.model.activity_warnings import warn
 
 _NOWHERE = (0, 0)
 _LIMITS: Final = JobLimits(steps=1_000_000_000, steps_per_turn=sys.maxsize)
@@ -31,7 +32,6 @@ def load_task(
     captured: Sequence[Any],
     offer: Offer,
     function_of: Callable[[str, int], Callable[..., Any]],
-    say: Callable[[str], object] = len,
 ) -> Callable[[Any], Any]:
     """The function that computes one item.
 
@@ -40,14 +40,13 @@ def load_task(
         captured: the values that the call captured.
         offer: types, operators and activities of this process.
         function_of: gives the Python callable behind an activity's form, with its result in the declared type.
-        say: gets the warnings of the run.
 
     Raises:
         KeyError: an activity or type is not known here.
         ValueError: `packed` is not a task.
     """
-    calls = _DirectCalls(offer, function_of, say)
-    warnings = RunWarnings("", lambda found: say(f"{found.message}: {found.help}"))
+    calls = _DirectCalls(offer, function_of)
+    warnings = RunWarnings("", _warn)
     expressions = ExpressionCompiler(offer, calls, warnings)
     calls.expressions = expressions
     expression = _unpack(packed, offer)
@@ -65,16 +64,17 @@ def load_task(
     return compute
 
 
+def _warn(found: Diagnostic, location: str = "") -> None:
+    warn(found.code, f"{found.message}: {found.help}" if found.help else found.message, location)
+
+
 class _DirectCalls:
     """Compiles the calls of a task to plain function calls: all of them run in the same process."""
 
     expressions: ExpressionCompiler
 
-    def __init__(
-        self, offer: Offer, function_of: Callable[[str, int], Callable[..., Any]], say: Callable[[str], object]
-    ) -> None:
+    def __init__(self, offer: Offer, function_of: Callable[[str, int], Callable[..., Any]]) -> None:
         self.offer = offer
-        self.say = say
         self.function_of = function_of
 
     def compile_call(self, node: ir.Invoke | ir.InvokeJob | ir.InvokeControl | ir.RunJob) -> Code:
@@ -82,7 +82,7 @@ class _DirectCalls:
         assert isinstance(node, (ir.Invoke, ir.RunJob))
         parts = [self.expressions.compile(part).run for part in node.arguments]
         if isinstance(node, ir.RunJob):
-            run_job = JobRunner(node.text, node.job, self.offer, self.function_of, self.say).run
+            run_job = JobRunner(node.text, node.job, self.offer, self.function_of).run
             place = self.expressions.compile(node.place or ir.Constant(0, "Int")).run
             return Code(lambda frame: run_job([part(frame) for part in parts], place(frame)))
         function = self.function_of(node.activity.name, node.form)
@@ -133,18 +133,16 @@ class JobRunner:
         job: str,
         offer: Offer,
         function_of: Callable[[str, int], Callable[..., Any]],
-        say: Callable[[str], object] = len,
     ) -> None:
-        """Compile the job. `function_of` returns the callable for an activity's form; `say` receives warnings."""
+        """Compile the job. `function_of` returns the callable for an activity's form."""
         self._program = compile_script(text, offer)
         self._job = job
         self._function_of = function_of
         self._meter = Meter(_LIMITS)
         self._compiler = StatementCompiler(self._program, offer, self._meter, self._notify)
-        self._say = say
 
     def _notify(self, found: Diagnostic) -> None:
-        self._say(f"line {self._program.line_of(found.span)}: {found.message}: {found.help}")
+        _warn(found, f"line {self._program.line_of(found.span)}")
 
     def run(self, values: Sequence[Any], place: int = 0) -> Any:
         """The value that the job returns for these arguments; random numbers follow from `place`. Raises Failed."""

@@ -8,6 +8,7 @@ from functools import cached_property
 from typing import Any, TypeAlias
 
 from meshwit.codec import Buffer, Codec, LargeBytes
+from meshwit.model.activity_warnings import ActivityWarning
 from meshwit.peer.exec.messages import TaskFailure
 
 
@@ -47,7 +48,7 @@ class BatchResults:
     Attributes:
         batch_id: id of the batch.
         numbers: numbers of the items.
-        failures: by item number.
+        failures, warnings: by item number.
         outputs: printed text by item number, for items that printed any.
         seconds: run time of each item, float32.
         worker: slot in which they ran; -1 for none.
@@ -65,6 +66,7 @@ class BatchResults:
     _codec: Codec = field(repr=False)
     _encoded: tuple[LargeBytes, list[Buffer]] | None = field(repr=False)
     blobs: Sequence[tuple[str, int]] = ()
+    warnings: dict[int, list[ActivityWarning]] = field(default_factory=dict)
 
     @property
     def encoded(self) -> tuple[LargeBytes, list[Buffer]] | None:

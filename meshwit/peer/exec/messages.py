@@ -16,6 +16,7 @@ import msgspec
 
 from meshwit.codec import Buffer, LargeBytes, uncopied
 from meshwit.lazy import lazy_object
+from meshwit.model.activity_warnings import ActivityWarning
 
 
 class SegmentRef(msgspec.Struct, frozen=True, array_like=True):
@@ -133,7 +134,7 @@ class RunResults(msgspec.Struct, frozen=True, array_like=True, tag=12):
     Attributes:
         values: a list, with None for failed positions.
         seconds: run time of each position, float32.
-        failures: by position in the run.
+        failures, warnings: by position in the run.
         outputs: printed text by position in the run, for positions that printed any.
         finished: no more results follow for this run; later positions were recalled.
         blobs: hash and size of the blobs that the values refer to.
@@ -148,6 +149,7 @@ class RunResults(msgspec.Struct, frozen=True, array_like=True, tag=12):
     outputs: dict[int, str] = {}
     finished: bool = False
     blobs: list[tuple[str, int]] = []
+    warnings: dict[int, list[ActivityWarning]] = {}
 
 
 class Recalled(msgspec.Struct, frozen=True, array_like=True, tag=13):

@@ -144,6 +144,7 @@ class OpenBatch:
             self.codec,
             encoded,
             results.blobs,
+            {numbers[at - results.first]: each for at, each in results.warnings.items()},
         )
 
     def fail(

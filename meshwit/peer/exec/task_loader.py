@@ -326,7 +326,7 @@ def load(program: Mapping[str, Any]) -> Callable[[Any], Any]:
             start=program.get("start"),
         )
     function_of = partial(_workshop.function_of, context=context)
-    function = load_task(program["task"], program["captured"], _workshop.registry.offer, function_of, print)
+    function = load_task(program["task"], program["captured"], _workshop.registry.offer, function_of)
     if _workshop.foreign_files is not None and calling is not None:
         function = _with_equal_packages(_workshop.foreign_files.checked(function), calling["packages"], _workshop)
     function = THREADS.limited(function, program.get("cores", 0))

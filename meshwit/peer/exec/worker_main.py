@@ -32,6 +32,7 @@ import msgspec
 
 from meshwit.codec import Codec, CodecError
 from meshwit.lang.gc_pause import startup_imports
+from meshwit.model.activity_warnings import ActivityWarning, collect_warnings
 from meshwit.peer.exec import progress_page
 from meshwit.peer.exec.frames import PREFIX, FrameReader, frame, split_inline
 from meshwit.peer.exec.messages import (
@@ -95,7 +96,7 @@ class WorkerConfig(msgspec.Struct, frozen=True):
 class _RunState:
     """A run in progress. The main thread appends results, `WorkerRuntime.flush` takes them from the front."""
 
-    __slots__ = ("failures", "inline", "outputs", "position", "run", "seconds", "sent", "stop", "values")
+    __slots__ = ("failures", "inline", "outputs", "position", "run", "seconds", "sent", "stop", "values", "warnings")
 
     def __init__(self, run: RunItems, inline: memoryview) -> None:
         self.run = run
@@ -107,6 +108,7 @@ class _RunState:
         self.seconds = array.array("f")
         self.failures: dict[int, TaskFailure] = {}
         self.outputs: dict[int, str] = {}
+        self.warnings: dict[int, list[ActivityWarning]] = {}
 
 
 class WorkerRuntime:
@@ -261,7 +263,8 @@ class WorkerRuntime:
         elif function is None:
             function = TaskFailure("unloadable", "", f"step {state.run.step} was never prepared")
         if callable(function):
-            self._tasks(state, function, items)
+            with collect_warnings() as warnings:
+                self._tasks(state, function, items, warnings)
         else:
             for position in range(state.run.count):
                 state.failures[position] = function
@@ -274,7 +277,9 @@ class WorkerRuntime:
         self._current = None
         cells[progress_page.SERIAL] = 0
 
-    def _tasks(self, state: _RunState, function: Callable[[Any], Any], items: list[Any]) -> None:
+    def _tasks(
+        self, state: _RunState, function: Callable[[Any], Any], items: list[Any], warnings: list[ActivityWarning]
+    ) -> None:
         cells, capture_fd, stderr_fd = self._page.cells, self._capture.fd, self._capture.stderr_fd
         lseek, clock = os.lseek, time.perf_counter_ns
         add_value, add_seconds = state.values.append, state.seconds.append
@@ -292,6 +297,9 @@ class WorkerRuntime:
             items[position] = None
             if lseek(capture_fd, 0, 1) or (stderr_fd and lseek(stderr_fd, 0, 1)):
                 state.outputs[position] = self._capture.take()
+            if warnings:
+                state.warnings[position] = warnings.copy()
+                warnings.clear()
             add_value(value)
             value = None
             started, now = now, clock()
@@ -312,11 +320,21 @@ class WorkerRuntime:
             del state.values[:count], state.seconds[:count]
             failures = {p: state.failures[p] for p in list(state.failures) if first <= p < end}
             outputs = {p: state.outputs.pop(p) for p in list(state.outputs) if p < end}
+            warnings = {p: state.warnings.pop(p) for p in list(state.warnings) if p < end}
             encoded, inline, blobs = self._encode(values, first, failures)
             del values
             self._send(
                 RunResults(
-                    state.run.serial, first, count, encoded, seconds.tobytes(), failures, outputs, finished, blobs
+                    state.run.serial,
+                    first,
+                    count,
+                    encoded,
+                    seconds.tobytes(),
+                    failures,
+                    outputs,
+                    finished,
+                    blobs,
+                    warnings,
                 ),
                 inline,
             )

@@ -16,6 +16,7 @@ from meshwit import events
 from meshwit.lang.control import Failure
 from meshwit.lang.runtime.commands import Path
 from meshwit.lang.value_sizes import NO_SIZE, ValueSize
+from meshwit.model.activity_warnings import WARNINGS_MAX
 from meshwit.model.ids import PeerId
 from meshwit.model.joined_output import split_streams
 from meshwit.outcome import JobState, TaskFault
@@ -26,7 +27,7 @@ from meshwit.peer.leader.steps.dispatcher import Dispatcher
 from meshwit.peer.leader.steps.step_run import StepOutcomes, StepRun
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.software import ControllerVersion
-from meshwit.peer.protocol.tasks import PrintedLines
+from meshwit.peer.protocol.tasks import PrintedLines, TaskResults
 
 LATE_S = 0.5
 
@@ -120,6 +121,22 @@ class Leader(abc.ABC):
         step = self._given(lines.step, peer)
         if step is not None:
             self._emit_output(step, peer, lines.item, lines.worker, lines.text, now, early=True)
+        return self._take_effects()
+
+    def take_notes(self, peer: PeerId, report: TaskResults, now: float) -> list[Effect]:
+        """Handle the warnings in a worker's report; call before `results`."""
+        step = self._given(report.step, peer)
+        if step is None:
+            return []
+        for item, warnings in report.warnings.items():
+            for each in warnings[:WARNINGS_MAX]:
+                self._notify(
+                    events.Printed(
+                        at=self.elapsed(now), activity=step.activity, item=None if step.single else item,
+                        worker=report.worker, text=step.with_file_names(f"{each}\n", item), peer=self._name_of(peer),
+                        code=each.code, location=step.with_file_names(each.location, item),
+                    )
+                )  # fmt: skip
         return self._take_effects()
 
     def _emit_output(

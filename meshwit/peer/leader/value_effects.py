@@ -14,6 +14,7 @@ from meshwit.lang.offer import Offer
 from meshwit.lang.runtime.expression_compiler import fail_with
 from meshwit.lang.runtime.task_packing import activities_in, pack
 from meshwit.lang.value_sizes import NO_SIZE, ValueSize, size_of
+from meshwit.model.activity_warnings import as_output
 from meshwit.model.joined_output import split_streams
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.common_leader import Leader
@@ -68,7 +69,10 @@ def take_report(
     done = report.done
     read = read_results(done, report.buffers, codec, faults, measured=isinstance(leader, JobLeader))
     outputs = {item: rest for item, text in done.outputs.items() if (rest := text[done.told.get(item, 0) :])}
-    effects = leader.results(
+    for item, warnings in done.warnings.items():
+        outputs[item] = outputs.get(item, "").removesuffix(as_output(warnings))
+    effects = leader.take_notes(report.peer, done, now) if done.warnings else []
+    effects += leader.results(
         done.step, report.peer, read.numbers, read.values, read.seconds, read.faults, outputs, done.worker, now,
         read.size,
     )  # fmt: skip

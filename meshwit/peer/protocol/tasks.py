@@ -16,6 +16,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from meshwit.codec import LargeBytes
+from meshwit.model.activity_warnings import ActivityWarning
 from meshwit.peer.exec.messages import TaskFailure
 from meshwit.peer.protocol.calling_program import CallingProgram
 
@@ -180,6 +181,7 @@ class TaskResults(msgspec.Struct, frozen=True, array_like=True, tag=14):
         blobs: that the values refer to; the sender has them.
         number: counts these messages of a step from 1, if they are retained until `ResultsDurable`.
         told: characters at the start of `outputs` that were sent as `PrintedLines`, by item number.
+        warnings: by item number. `outputs` ends with the same as text, for leaders of older releases.
     """
 
     step: int
@@ -192,6 +194,7 @@ class TaskResults(msgspec.Struct, frozen=True, array_like=True, tag=14):
     blobs: list[BlobRef] = []
     number: int = 0
     told: dict[int, int] = {}
+    warnings: dict[int, list[ActivityWarning]] = {}
 
 
 class ItemsReturned(msgspec.Struct, frozen=True, array_like=True, tag=15):

@@ -10,6 +10,7 @@ from typing import Any, Protocol, assert_never
 
 from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.events import Lane
+from meshwit.model.activity_warnings import as_output
 from meshwit.model.ids import PeerId
 from meshwit.peer.exec.batches import BatchResults, EncodedItems, OnDeath, OnResults, OnStarted, TaskBatch
 from meshwit.peer.protocol.replication import Term
@@ -359,6 +360,8 @@ class WorkerService:
         elif results.numbers:
             header, buffers = results.encoded or (b"", [])
             outputs, told = self._early.ended(self._step_of.get(results.batch_id, 0), results.worker, results.outputs)
+            for item, warnings in results.warnings.items():
+                outputs[item] = outputs.get(item, "") + as_output(warnings)
             message = TaskResults(
                 0,
                 span(results.numbers),
@@ -369,6 +372,7 @@ class WorkerService:
                 outputs,
                 list(results.blobs),
                 told=told,
+                warnings=results.warnings,
             )
             self._perform(self.host.batches.done(results.batch_id, message, buffers))
         self._count_ended(results.batch_id, len(results.numbers), over=results.finished)

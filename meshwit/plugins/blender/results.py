@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshwit.blob import Blob, BlobSource
 from meshwit.lazy import lazy_module
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.blender.types import RenderResultValue
 from meshwit.plugins.image.coding import MEDIA_TYPES, encode_image, load_image, picture_of, store_image
 from meshwit.plugins.renderer.tiles import assemble
@@ -46,9 +47,10 @@ def warn_mixed_versions(results: Iterable[RenderResultValue]) -> None:
     """Warn if several Blender versions rendered the frames: their pixels may differ."""
     versions = sorted({result.blender for result in results} - {""})
     if len(versions) > 1:
-        print(
+        warn(
+            "mixed-versions",
             f"Blender {' and '.join(versions)} have rendered these, so their pixels may differ: "
-            f'`ProcessingOptions(Requires: "blender.{versions[0]}")` selects one version'
+            f'`ProcessingOptions(Requires: "blender.{versions[0]}")` selects one version',
         )
 
 

@@ -16,6 +16,7 @@ import msgspec
 from meshwit.bench.cores import ALL_CORES
 from meshwit.blob import SUFFIXES
 from meshwit.lazy import lazy_module
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.annotations import Blob, BlobCollection, Bool, Int, IntCollection, String
 from meshwit.plugins.blender.installations import INSTALL, call_blender, commands
 from meshwit.plugins.blender.scene_types import (
@@ -66,7 +67,10 @@ class Scenes(Controller):
         with tempfile.TemporaryDirectory(dir=context.scratch) as folder:
             whole = Path(folder) / "scene.zip"
             if not commands():
-                print(f"of the files that {file.name} uses only those below its folder are sent. For all: {INSTALL}")
+                warn(
+                    "files-skipped",
+                    f"of the files that {file.name} uses only those below its folder are sent. For all: {INSTALL}",
+                )
                 colours, used = scene_archive.external_settings(file)
                 used += scene_archive.find_referenced_files(file.resolve())
                 if used or colours:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshwit.lang import control
 from meshwit.lang.control import Control
+from meshwit.lang.hints.declared import Hints
 from meshwit.lang.offer import Gives
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, describe
 from meshwit.lazy import lazy_module
@@ -27,10 +28,35 @@ else:
     statistics = lazy_module("statistics")
 
 
+_HINTS = Hints(
+    synonyms={
+        "Transform.Sort": "sorted orderby sortby order",
+        "Transform.Filter": "where findall grep",
+        "Transform.Distinct": "unique uniq set toset",
+        "Transform.Average": "mean avg",
+        "Transform.Deviation": "sd std stdev stddev standarddeviation",
+        "Transform.Flatten": "flat flatmap selectmany",
+        "Transform.Reverse": "reversed",
+        "Transform.Take": "limit slice",
+        "Transform.Skip": "drop",
+        "Transform.With": "set put update replace setitem splice",
+        "Transform.IndexOf": "index find findindex",
+        "Transform.Contains": "includes has in",
+    },
+    rewrites={
+        ("Array", "{0} + [value]"): "append push add insert extend concat addrange",
+        ("Array", "(Transform.Filter(x in {0}) => …).Count"): "countif countifs",
+        ("Array", "{0}[0]"): "first head",
+        ("Array", "{0}[{0}.Count - 1]"): "last",
+    },
+)
+
+
 class Collections(Controller):
     """Operations on collections. A NaN among numbers makes their sum, mean, median, deviation and extremes NaN."""
 
     prefix = "Transform"
+    script_hints = _HINTS
 
     # --- some of the items ---------------------------------------------------------------------------------------
 

@@ -10,6 +10,7 @@ from typing import Annotated, Any, NoReturn
 import msgspec
 
 from meshwit.blob import Blob
+from meshwit.lang.hints.declared import Hints
 from meshwit.lang.types import describe
 from meshwit.lang.whole_arrays import data_or_text
 from meshwit.plugins.annotations import Array, Bool, Entry, Int, Object, Script, String, StringCollection
@@ -19,10 +20,22 @@ from meshwit.plugins.variables.maps import names_in
 Map = Annotated[dict[str, Any], Script("Map")]
 
 
+_HINTS = Hints(
+    synonyms={
+        "Map.Names": "keys",
+        "Map.Get": "getordefault",
+        "Map.Contains": "haskey containskey has",
+        "Map.Without": "remove delete pop",
+    },
+    rewrites={("Map", "{0} + Map(name: value)"): "set put update add insert"},
+)
+
+
 class Maps(Controller):
     """Values by name. `person.Age` and `person["Age"]` read one; `person + Map(Age: 32)` returns an updated map."""
 
     prefix = "Map"
+    script_hints = _HINTS
 
     @activity(inline=True, name="Map")
     def of(self, *entries: Entry) -> Map:
@@ -71,8 +84,18 @@ class Maps(Controller):
         return {key: value for key, value in map.items() if key != name}
 
 
+_HINTS = Hints(
+    synonyms={
+        "Json.Parse": "fromjson parsejson loads jsondecode deserialize",
+        "Json.Text": "tojson dumps stringify jsonencode serialize",
+    }
+)
+
+
 class Json(Controller):
     """JSON, the text format for maps, arrays, strings and numbers."""
+
+    script_hints = _HINTS
 
     @activity(light=True)
     def Parse(self, text: String) -> Object:

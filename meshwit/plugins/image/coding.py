@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Final, TypeAlias
 
 from meshwit.blob import Blob, BlobSource, size_text
 from meshwit.lazy import lazy_module
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.image import deep, losses
 from meshwit.plugins.image.deep import DeepImage
 from meshwit.plugins.image.jpeg_holes import refuse_early_end, refuse_holes
@@ -165,7 +166,7 @@ def load_image(source: Blob | Path, scale_to: int | None = None) -> Picture:
     """
     with opened_image(source) as image:
         if image.format in _SERIES and getattr(image, "is_animated", False):
-            print(f"{label_of(source)} holds several images: only the first is used", file=sys.stderr)
+            warn("content-skipped", f"{label_of(source)} holds several images: only the first is used")
         with _reading(label_of(source)):
             if scale_to is not None:
                 image.draft(None, (scale_to, scale_to))
@@ -231,7 +232,7 @@ def load_deep_image(source: Blob, scale_to: int | None = None) -> Picture | Deep
                 losses.warn_lost_fields(image)
                 found = DeepImage.of(pixels, info)
                 return found if turn is None else found.transpose(Image.Transpose[turn])
-            print(f"{label_of(source)} is read with 8 of its 16 bits per channel", file=sys.stderr)
+            warn("quality-lost", f"{label_of(source)} is read with 8 of its 16 bits per channel")
         losses.warn_lost_colors(image)
         losses.warn_lost_fields(image)
     return load_image(source, scale_to)
@@ -351,14 +352,17 @@ def identify(source: Blob | BinaryIO, name: str = "") -> str:
     with opened_image(source, name) as image, _reading(name or label_of(source)):
         kind = image.format or ""
         if is_camera_raw(image):
-            print(
+            warn(
+                "quality-lost",
                 f"{name or label_of(source)} is a RAW file: only its preview of {image.width} x {image.height} pixels "
                 "is used; export it as JPEG or TIFF",
-                file=sys.stderr,
             )
         _decode(image)
         for what, text in overruled_fields(image):
-            print(f'{name or label_of(source)} has two {what}: that of XMP counts, not "{text[:80]}" of IPTC')
+            warn(
+                "metadata-lost",
+                f'{name or label_of(source)} has two {what}: that of XMP counts, not "{text[:80]}" of IPTC',
+            )
     # An MPO is a JPEG followed by further images.
     return (
         "image/jpeg"
@@ -404,10 +408,16 @@ def encode_image(image: Picture | DeepImage, kind: str, quality: int | None = No
         options["icc_profile"] = srgb_profile()
     if kind in ("JPEG", "BMP"):
         if image.mode == "RGBA" and any(image.getchannel("A").histogram()[:240]):
-            print(f"a {kind} has no transparent pixels, so these become white: PNG and WEBP keep them")
+            warn(
+                "transparency-lost",
+                f"a {kind} has no transparent pixels, so these become white: PNG and WEBP keep them",
+            )
         image = flattened(image)
     if kind == "GIF" and image.mode == "RGBA" and any(image.getchannel("A").histogram()[16:240]):
-        print("a GIF has no half-transparent pixels, so shadows and soft edges become solid: PNG and WEBP keep them")
+        warn(
+            "transparency-lost",
+            "a GIF has no half-transparent pixels, so shadows and soft edges become solid: PNG and WEBP keep them",
+        )
     buffer = io.BytesIO()
     try:
         image.save(buffer, kind, **options)

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshwit.lang.types import describe
 from meshwit.lazy import lazy_module
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.image.coding import Picture, checked_size
 from meshwit.plugins.image.placing import place_at
 from meshwit.plugins.variables.simple import Color
@@ -109,9 +110,10 @@ def overlaid(
             f"{image.width} x {image.height}"
         )
     if left < 0 or top < 0 or left + picture.width > image.width or top + picture.height > image.height:
-        print(
+        warn(
+            "content-cut",
             f"an overlay of {picture.width} x {picture.height} pixels at ({x}, {y}) is cut at the edge of the "
-            f"image of {image.width} x {image.height}"
+            f"image of {image.width} x {image.height}",
         )
     layer = Image.new("RGBA", image.size, (0, 0, 0, 0))
     seen = picture.convert("RGBA")

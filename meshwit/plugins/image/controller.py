@@ -7,7 +7,9 @@ from pathlib import PurePath
 from typing import TYPE_CHECKING, Annotated, Any
 
 from meshwit.blob import Blob as BlobHandle
+from meshwit.lang.hints.declared import Advice, Given, Hints
 from meshwit.lazy import lazy_module
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.annotations import (
     Array,
     Blob,
@@ -98,6 +100,27 @@ def _bytes_of_all(images: Any, *_: Any) -> float:
     return sum(_bytes_of(image) for image in images)
 
 
+def _fix_resize(given: Sequence[Given]) -> Advice | None:
+    match given:
+        case [image, Given(literal=float(factor)), *_] if 0 <= factor <= 1:
+            help = f"write `Image.Resize({image.text}, Int(Image.Width({image.text}) * {factor}))`"
+            return Advice(help, "a width is a number of pixels, not a factor")
+    return None
+
+
+_HINTS = Hints(
+    rewrites={
+        ("Image", 'Image.Filter({0}, "Blur")'): "blur gaussianblur soften",
+        ("Image", 'Image.Filter({0}, "Sharpen")'): "sharpen",
+        ("Image", 'Image.Filter({0}, "Grayscale")'): "grayscale greyscale gray grey desaturate blackandwhite",
+        ("Image", 'Image.Filter({0}, "Invert")'): "invert negative negate",
+        ("Image", 'Image.Filter({0}, "Sepia")'): "sepia",
+        ("Image", 'Image.Filter({0}, "Edges")'): "edges findedges edgedetect",
+    },
+    fixes={"Image.Resize": _fix_resize},
+)
+
+
 class Images(Controller):
     """Images: reading, resizing, filters, formats and contact sheets. Results are PNG unless converted.
 
@@ -115,6 +138,7 @@ class Images(Controller):
     types = (IMAGE,)
     modules = ("PIL",)
     extra = "media"
+    script_hints = _HINTS
 
     @activity(local=True, volatile=True)
     def Open(self, context: Context, path: String) -> Image:
@@ -179,7 +203,7 @@ class Images(Controller):
             height = max(1, round(pixels.height * width / pixels.width))
         size = checked_size(width, height)
         if stretch := stretch_note(pixels.size, size):
-            print(f"the image {stretch}: `Image.Thumbnail`, or a width alone, keeps the proportions")
+            warn("size-changed", f"the image {stretch}: `Image.Thumbnail`, or a width alone, keeps the proportions")
         return pixels.resize(size, Pillow.Resampling.LANCZOS)
 
     @activity(work=_bytes_of)

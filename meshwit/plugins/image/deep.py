@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from meshwit.lazy import lazy_module
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.image.metadata.exif import dots_per_inch, tiff_tags
 
 if TYPE_CHECKING:
@@ -185,7 +186,10 @@ def shallow_grey(image: Image.Image) -> Image.Image:
     255."""
     values = np.asarray(image) if image.mode == "I" else deep_grey(image)
     if values.min() < 0 or values.max() > 65535:
-        print("an image has negative values, or more than 16 bits: beyond 0 and 65535 all are black or white")
+        warn(
+            "quality-lost",
+            "an image has negative values, or more than 16 bits: beyond 0 and 65535 all are black or white",
+        )
     grey = Image.fromarray((np.clip(values, 0, 65535) >> 8).astype(np.uint8))
     if "transparency" not in image.info:
         return grey

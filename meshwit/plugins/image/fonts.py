@@ -11,6 +11,7 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from meshwit.lazy import lazy_module
+from meshwit.model.activity_warnings import warn
 
 if TYPE_CHECKING:
     from PIL import ImageFont
@@ -53,7 +54,10 @@ def font_for(text: str, size: int, given: bytes = b"") -> Font:
         if found is not None and len(missing := _missing_glyphs(text, found)) < len(lacking):
             best, lacking = found, missing
     if lacking:
-        print(f'no standard font on this device has {lacking}: pass another, font: Files.Read("name.ttf")')
+        warn(
+            "characters-lost",
+            f'no standard font on this device has {lacking}: pass another, font: Files.Read("name.ttf")',
+        )
     return best
 
 

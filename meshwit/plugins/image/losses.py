@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.image.deep import has_deep_colors, has_further_channels
 from meshwit.plugins.image.metadata.keywords import dropped_fields, has_unapplied_edits
 from meshwit.plugins.image.profiles import print_space_of
@@ -15,21 +16,24 @@ if TYPE_CHECKING:
 def warn_lost_depth(image: Image.Image) -> None:
     """Warn if the image has more than 8 bits per channel."""
     if has_deep_colors(image) or image.mode.startswith("I;16"):
-        print("an image of 16 bits per channel keeps 8 of them")
+        warn("quality-lost", "an image of 16 bits per channel keeps 8 of them")
 
 
 def warn_lost_colors(image: Image.Image) -> None:
     """Warn if the image uses print colours or an intentionally wider gamut than sRGB."""
     if image.mode == "CMYK":
-        print("an image in CMYK is converted to sRGB")
+        warn("colors-converted", "an image in CMYK is converted to sRGB")
     elif name := print_space_of(image):
-        print(f"an image in {name} is converted to sRGB, which lacks its strongest colours")
+        warn("colors-converted", f"an image in {name} is converted to sRGB, which lacks its strongest colours")
 
 
 def warn_lost_fields(image: Image.Image, kept: str = "") -> None:
     """Warn about user-entered metadata that is dropped."""
     if has_unapplied_edits(image):
-        print("an image has edits from Lightroom or Camera Raw, which are neither applied nor kept: export it there")
+        warn(
+            "metadata-lost",
+            "an image has edits from Lightroom or Camera Raw, which are neither applied nor kept: export it there",
+        )
     passing = [name for name in dropped_fields(image) if name != kept]
     if names := passing + ["further channels"] * has_further_channels(image):
-        print(f"a changed image lacks this metadata of its original: {', '.join(names)}")
+        warn("metadata-lost", f"a changed image lacks this metadata of its original: {', '.join(names)}")

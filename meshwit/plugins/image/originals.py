@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.image.coding import Picture, opened_image
 from meshwit.plugins.image.metadata.exif import is_original, preserved_exif, taken_at
 from meshwit.plugins.owned_files import preserve_camera_file
@@ -41,9 +42,12 @@ def preserve_photo(file: Path, path: str, image: Blob, was: Replaced, *, keeps: 
                 )
             elif taken and taken != taken_at(new):
                 moment = taken.isoformat(" ", "milliseconds" if taken.microsecond else "seconds")
-                print(f'"{path}" was made from another photo, taken {moment}, and is replaced')
+                warn("file-replaced", f'"{path}" was made from another photo, taken {moment}, and is replaced')
             elif was is Replaced.RESULT:
-                print(f'"{path}" was an earlier result of {there.width} x {there.height} pixels, and is replaced')
+                warn(
+                    "file-replaced",
+                    f'"{path}" was an earlier result of {there.width} x {there.height} pixels, and is replaced',
+                )
     except (ValueError, OSError):
         return False
     if is_of_camera:

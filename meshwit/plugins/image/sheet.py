@@ -8,6 +8,7 @@ from itertools import islice
 from typing import TYPE_CHECKING
 
 from meshwit.lazy import lazy_module
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.image.coding import Picture, checked_size
 from meshwit.plugins.image.fonts import Font, font_for
 from meshwit.plugins.image.placing import place_at
@@ -84,11 +85,14 @@ def _shortened(captions: Sequence[str | None], width: int, font: Font) -> list[s
     firsts: dict[str, str] = {}
     for text, shown in short.items():
         if firsts.setdefault(shown, text) != text:
-            print(f'the captions "{firsts[shown]}" and "{text}" both read "{shown}": a larger `cell` shows more')
+            warn(
+                "content-cut",
+                f'the captions "{firsts[shown]}" and "{text}" both read "{shown}": a larger `cell` shows more',
+            )
             break
     else:
         for text in islice((text for text, shown in short.items() if shown != text), 1):
-            print(f'captions such as "{text}" are cut to "{short[text]}": a larger `cell` shows more')
+            warn("content-cut", f'captions such as "{text}" are cut to "{short[text]}": a larger `cell` shows more')
     return [short[text] for text in whole]
 
 
@@ -122,12 +126,16 @@ def write_text(
     align = "left" if corner.endswith(("Left", "Right")) else "center"
     left, top, right, bottom = ImageDraw.Draw(image).multiline_textbbox((x, y), text, letters)
     if text.strip() and (left >= image.width or top >= image.height or right <= 0 or bottom <= 0):
-        print(f"the text at ({x}, {y}) is outside the image, which has {image.width} x {image.height} pixels")
+        warn(
+            "content-cut",
+            f"the text at ({x}, {y}) is outside the image, which has {image.width} x {image.height} pixels",
+        )
     elif text.strip() and (left < 0 or top < 0 or right > image.width or bottom > image.height):
-        print(
+        warn(
+            "content-cut",
             f"the text at ({x}, {y}) is cut at the edge: it reaches from ({left:.0f}, {top:.0f}) to ({right:.0f}, "
             f"{bottom:.0f}), and the image has {image.width} x {image.height} pixels; change `size`, `corner` or "
-            f"the lines of {text[:60]!r}"
+            f"the lines of {text[:60]!r}",
         )
     layer = Image.new("RGBA", image.size, (ink.r, ink.g, ink.b, 0))
     ImageDraw.Draw(layer).multiline_text((x, y), text, (ink.r, ink.g, ink.b, ink.a), letters, align=align)

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from meshwit.lazy import lazy_module
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.matrices.convert import named
 from meshwit.plugins.matrices.sparse import SparseMatrix, SparseVector
 
@@ -153,7 +154,10 @@ def solution(matrix: Floats, right: Floats) -> Floats:
         with np.errstate(all="ignore"):
             found = np.linalg.solve(matrix, np.column_stack([matrix @ known, right]))
             if np.any(np.abs(found[:, :_PROBES] / known - 1) > _ERROR_MAX):
-                print(f"{named(matrix)} is nearly singular, so the result may be far off: see `Matrix.Fit`")
+                warn(
+                    "ill-conditioned",
+                    f"{named(matrix)} is nearly singular, so the result may be far off: see `Matrix.Fit`",
+                )
     except np.linalg.LinAlgError:
         raise ValueError(f"{named(matrix)} has no inverse: one of its rows depends linearly on the others") from None
     return np.ascontiguousarray(found[:, _PROBES:], np.float64).reshape(right.shape)
@@ -167,7 +171,10 @@ def fit(matrix: Floats, right: Floats) -> Floats:
     units = _column_scales(matrix)
     found, _, rank, _ = np.linalg.lstsq(matrix / units, right, rcond=None)
     if rank < len(units):
-        print(f"a column of {named(matrix)} depends linearly on the others, so other coefficients fit as well as these")
+        warn(
+            "ill-conditioned",
+            f"a column of {named(matrix)} depends linearly on the others, so other coefficients fit as well as these",
+        )
     return np.asarray(found / units, np.float64)
 
 

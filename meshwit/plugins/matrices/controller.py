@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
 
+from meshwit.lang.hints.declared import Hints
 from meshwit.lazy import lazy_module
 from meshwit.plugins.annotations import (
     Array,
@@ -50,6 +51,9 @@ def _benchmark_row() -> tuple[int, SparseVector, SparseMatrix]:
     return 0, matrix.row(0), matrix
 
 
+_HINTS = Hints(synonyms={"Matrix.MultiplyValues": "hadamard elementwise times", "Matrix.Inverse": "inv minverse solve"})
+
+
 class Matrices(Controller):
     """Matrices and vectors of Double, dense and sparse. Indices count from 0."""
 
@@ -58,6 +62,7 @@ class Matrices(Controller):
     operators = tuple(scalar_operators())
     modules = ("numpy", "scipy")
     extra = "matrices"
+    script_hints = _HINTS
 
     def declared(self) -> Iterator[tuple[Callable[..., Any], Declared]]:
         """Every form of each activity."""

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import subprocess
-import sys
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.programs.locations import command_of
 from meshwit.plugins.programs.open_program import ProgramEndedError, describe_exit_code
 
@@ -40,5 +40,5 @@ def run_program(command: Sequence[str | Path], folder: Path, given: str | bytes 
     try:
         return ended.stdout.decode()
     except UnicodeDecodeError:
-        print(f"{name} has printed bytes that are not UTF-8: they are read as Windows-1252", file=sys.stderr)
+        warn("encoding-assumed", f"{name} has printed bytes that are not UTF-8: they are read as Windows-1252")
         return ended.stdout.decode("windows-1252", "replace")

@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Sequence
 from itertools import groupby, pairwise
 
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.tables.headings import has_values
 
 _GAP, _BLANKS = re.compile(r" {2,}"), re.compile(r" +")
@@ -72,8 +73,10 @@ def _with_tabs(text: str, what: str) -> str:
     for width, count in Counter(widths.values()).most_common(1):
         if width > 1 and 2 * count > len(widths):
             odd = next(number for number, each in widths.items() if each != width)
-            print(
-                f"{what}, line {odd}: {widths[odd]} values where others have {width}, so each line counts as one text"
+            warn(
+                "format-assumed",
+                f"{widths[odd]} values where others have {width}, so each line counts as one text",
+                f"{what}, line {odd}",
             )
     return text
 

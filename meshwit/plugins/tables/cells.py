@@ -13,22 +13,11 @@ from contextlib import suppress
 from typing import Any
 
 from meshwit.lang.time_parsing import parse_span
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.tables.column import Column, ValueFormat
-from meshwit.plugins.tables.column_dates import ORDERS, YEAR_FIRST, dates_of, orders_of, warn_inferred_order
-from meshwit.plugins.tables.column_notes import (
-    tell_of_codes,
-    tell_of_currency,
-    tell_of_early_dates,
-    tell_of_errors,
-    tell_of_keys,
-    tell_of_late_years,
-    tell_of_minutes,
-    tell_of_nulls,
-    tell_of_numbers_among_dates,
-    tell_of_strays,
-    tell_of_typed_texts,
-)
+from meshwit.plugins.tables.column_dates import ORDERS, YEAR_FIRST, dates_of, orders_of
 from meshwit.plugins.tables.column_numbers import numbers_of
+from meshwit.plugins.tables.column_warnings import warn_error_cells, warn_lost_characters, warn_mixed_column
 
 _DAY_ZERO, _LEAP_DAY = datetime.datetime(1899, 12, 31), datetime.datetime(1900, 2, 28)
 """Spreadsheets count days from the first, and one too many after the second."""
@@ -47,20 +36,15 @@ def spelling_of(decimal: str, dates: str, texts: Iterable[str] = ()) -> ValueFor
 def read_columns(columns: Sequence[Column], given: ValueFormat) -> list[Sequence[object]]:
     """Parse all columns. Raises ValueError if a format is ambiguous."""
     points = {given.decimal} - {""} or {column.points[0] for column in columns if len(column.points) == 1}
-    shown = {} if given.dates else {order: text for each in columns for order, text in orders_of(each).items()}
-    read = [_read(column, given, points, set(shown) or {given.dates} - {""}) for column in columns]
-    warn_inferred_order(columns, read, shown.values())
-    converted = (column for column, cells in zip(columns, read, strict=True) if cells is not column.cells)
-    for sign in sorted({sign for column in converted for sign in column.currencies}):
-        tell_of_currency(sign)
-    return read
+    orders = {given.dates} - {""} or {order for column in columns for order in orders_of(column)}
+    return [_read(column, given, points, orders) for column in columns]
 
 
 def _read(column: Column, given: ValueFormat, points: set[str], orders: set[str]) -> Sequence[object]:
     if (spans := _as_spans(column)) is not None:
         return spans
-    tell_of_early_dates(column)
-    tell_of_numbers_among_dates(column)
+    if {datetime.datetime, datetime.timedelta} <= column.kinds and (zero := datetime.timedelta()) in column.cells:
+        warn("characters-lost", "a date before 1900 is read as 00:00:00: save it as text", column.place(zero))
     if not column.texts or column.name in given.texts:
         return column.cells
     if column.kinds:
@@ -68,20 +52,13 @@ def _read(column: Column, given: ValueFormat, points: set[str], orders: set[str]
     if {text.casefold() for text in column.texts} <= {"true", "false"}:
         return [None if text is None else text.casefold() == "true" for text in column.cells]
     numbers = numbers_of(column, given, points)
-    if numbers and given.typed:
-        tell_of_typed_texts(column, numbers)
-    elif numbers:
-        tell_of_keys(column, numbers, given, points)
-    read = numbers or dates_of(column, orders, is_told=bool(given.dates))
-    if read and not numbers:
-        tell_of_codes(column, read, given)
-        tell_of_late_years(column, read)
+    if numbers:
+        warn_lost_characters(column, numbers, typed=given.typed)
+    read = numbers or dates_of(column, orders, is_given=bool(given.dates))
     if read:
-        tell_of_errors(column)
+        warn_error_cells(column)
         return [read.get(text) for text in column.cells]
-    tell_of_strays(column, given)
-    tell_of_minutes(column)
-    tell_of_nulls(column)
+    warn_mixed_column(column, given)
     return column.cells
 
 
@@ -113,27 +90,18 @@ def _parse_mixed_column(column: Column, given: ValueFormat, points: set[str], or
     if not column.written:
         if not column.kinds <= {int, float, datetime.datetime, datetime.timedelta}:
             return column.cells
-        tell_of_errors(column)
+        warn_error_cells(column)
         return [None if isinstance(cell, str) else cell for cell in column.cells]
     read: dict[str, Any] | None = None
     with suppress(ValueError):  # ambiguous
         if column.kinds <= {int, float}:
             read = numbers_of(column, given, points)
         elif column.kinds == {datetime.datetime}:
-            read = dates_of(column, orders, is_told=bool(given.dates))
+            read = dates_of(column, orders, is_given=bool(given.dates))
     text = min(column.written)
     if read:
-        print(f'{column.place(text)}: the text "{text}" is read as {read[text]}, like the rest of its column')
+        warn_lost_characters(column, read, typed=True)
         return [read.get(cell) if isinstance(cell, str) else cell for cell in column.cells]
-    if column.kinds == {datetime.datetime}:
-        print(f'{column.place(text)}: strings such as "{text}" stay strings among the dates of their column')
-    elif column.kinds == {datetime.timedelta}:
-        print(f'{column.place(text)}: "{text}" is a string among the times of its column: write `TimeSpan(String(…))`')
-    elif column.kinds <= {int, float} and column.points:
-        print(
-            f'{column.place(text)}: strings such as "{text}" stay strings among numbers: `decimal` says how to '
-            "read them"
-        )
-    elif column.kinds <= {int, float} and _has_few_texts(column):
-        print(f'{column.place(text)}: "{text}" is a string among the numbers of its column')
+    if column.points or not column.kinds <= {int, float} or _has_few_texts(column):
+        warn("mixed-column", f'"{text}" stays a string among the other values of its column', column.place(text))
     return column.cells

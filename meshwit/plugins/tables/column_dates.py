@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import datetime
 import re
-from calendar import monthrange
 from collections import Counter
-from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
 from meshwit.lang.time_parsing import MONTH_NAMES
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.tables.column import NOTHING, Column
 from meshwit.plugins.variables.times import parse_date
 
@@ -27,7 +26,6 @@ _MONTH_NAME = re.compile(
     re.IGNORECASE,
 )
 """`31-Dec-25`, or `Wednesday, December 31, 2025 at 1:00 PM`."""
-_CODE = re.compile(r"(?:\d\.\d{1,2}\.|\d\d\.\d\.|\d{1,2}-\d{1,2}-)\d\d|\d{4}\.(?:\d\.\d\d?|\d\d\.\d)")
 _END_OF_DAY = re.compile(r"(?<![^ T])24:00(?::00)?(?![:.\d])")
 """Meters write it for the beginning of the next day."""
 _CENTURY: Final = 70
@@ -51,7 +49,7 @@ def orders_of(column: Column) -> dict[str, str]:
     return orders
 
 
-def dates_of(column: Column, orders: set[str], *, is_told: bool) -> dict[str, Any] | None:
+def dates_of(column: Column, orders: set[str], *, is_given: bool) -> dict[str, Any] | None:
     """Parse the strings as dates; None if any is not a date."""
     texts = {text for text in column.texts if not NOTHING.fullmatch(text)}
     if not texts:
@@ -77,55 +75,31 @@ def dates_of(column: Column, orders: set[str], *, is_told: bool) -> dict[str, An
             'say which, `dates: "d/m/y"` or `dates: "m/d/y"`'
         )
     written = [found for found in parts.values() if found is not None]
-    for order in (*(own or orders), *(orders if is_told else ())):
+    for order in (*(own or orders), *(orders if is_given else ())):
         try:
             dates = {found[0]: _year_last(found, order) for found in written}
         except ValueError:
             continue
-        if not is_told:
-            _warn_year_first(column, written, dates.values())
-        elif order not in orders:
+        if is_given and order not in orders:
             _check_order(column, order, *orders)
         return dates
     return None
 
 
-def warn_inferred_order(columns: Sequence[Column], read: Sequence[Sequence[object]], clear: Iterable[str]) -> None:
-    """Warn that ambiguous dates took their order from `clear` ones with different separators."""
-    marks = {text.lstrip("0123456789")[:1] for text in clear}
-    for column, values in zip(columns, read, strict=True) if marks else ():
-        text, date = next(((one, other) for one, other in zip(column.cells, values, strict=True) if one), ("", None))
-        found = _YEAR_LAST.fullmatch(text) if isinstance(text, str) else None
-        if found and isinstance(date, datetime.datetime) and found[2] not in marks and not orders_of(column):
-            print(f'{column.place(text)}: "{text}" is read as {date:%Y-%m-%d}, in the order of other columns')
-
-
-def _check_order(column: Column, own: str, told: str) -> None:
+def _check_order(column: Column, own: str, given: str) -> None:
     """Raise ValueError if a date contradicts the specified day/month order; dotted dates may use either."""
     text = orders_of(column)[own]
-    if "." in text[:3] or told == YEAR_FIRST:
-        print(f'{column.place(text)}: "{text}" and its column are read as {own}, although `dates` is "{told}"')
+    if "." in text[:3] or given == YEAR_FIRST:
+        warn(
+            "format-assumed",
+            f'"{text}" and its column are read as {own}, although `dates` is "{given}"',
+            column.place(text),
+        )
     else:
         raise ValueError(
-            f'{column.place(text)}: "{text}" is not a date in the order "{told}": correct it, or keep the '
+            f'{column.place(text)}: "{text}" is not a date in the order "{given}": correct it, or keep the '
             f'column as it is by `texts: ["{column.name}"]`'
         )
-
-
-def _warn_year_first(column: Column, dates: Sequence[re.Match[str]], read: Iterable[datetime.datetime]) -> None:
-    """Warn that `26/11/01`, `26/11/15` and `26/11/30` are more likely days in one year than one day in several."""
-    if all(each.day == monthrange(each.year, each.month)[1] for each in read):  # ends of months
-        return
-    firsts, lasts = {each[1] for each in dates}, {int(each[4]) for each in dates}
-    usual = 2 if dates[0][2] == "." else 1  # dots rarely have the year first
-    if max(len(firsts), usual) < len(lasts) and min(map(int, firsts)) > 12 and max(lasts) <= 31:
-        text = min(each[0] for each in dates)
-        print(f'{column.place(text)}: "{text}" is read with the year last: `dates: "{YEAR_FIRST}"` reads it first')
-
-
-def may_be_code(text: str) -> bool:
-    """True for a date format that is rare in spreadsheets but common for part numbers and versions."""
-    return _CODE.fullmatch(text) is not None
 
 
 def stray_date(column: Column) -> tuple[str, str] | None:

@@ -7,6 +7,7 @@ import math
 import re
 from typing import Any, Final
 
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.tables.column import GROUPS, Column, ValueFormat
 
 _UNGROUPED: Final = {".": str.maketrans("", "", f",{GROUPS}"), ",": str.maketrans(",", ".", f".{GROUPS}")}
@@ -28,7 +29,7 @@ def numbers_of(column: Column, given: ValueFormat, points: set[str]) -> dict[str
             if not given.decimal and (is_unusual or point not in unclear or _are_thousands(column, point)):
                 number = _number(column.written[unclear], point)
                 why = f'other columns have "{point}" as point; `texts: ["{column.name}"]` keeps it'
-                print(f'{column.place(unclear)}: "{unclear}" is read as {number}: {why}')
+                warn("format-assumed", f'"{unclear}" is read as {number}: {why}', column.place(unclear))
         elif not (given.plain and "." in unclear):
             other = unclear.replace(".", "").replace(",", "")
             raise ValueError(
@@ -37,9 +38,10 @@ def numbers_of(column: Column, given: ValueFormat, points: set[str]) -> dict[str
                 f'`texts: ["{column.name}"]` keeps it'
             )
         elif _may_be_thousands(column):
-            print(
-                f'{column.place(unclear)}: "{unclear}" is read with a decimal point: `decimal: ","` reads it as a '
-                "thousands separator"
+            warn(
+                "format-assumed",
+                f'"{unclear}" is read with a decimal point: `decimal: ","` reads it as a thousands separator',
+                column.place(unclear),
             )
     found = {text: _number(written, point) for text, written in column.written.items()}
     if None in found.values():
@@ -62,7 +64,11 @@ def _warn_thousands(column: Column, numbers: dict[str, Any], given: ValueFormat,
     text = min(grouped)
     is_unusual = len(column.points) > 1 and not given.typed and given.plain == (point == ",")
     if abs(numbers[text]) > 100 * max(fractions) if fractions else is_unusual:
-        print(f'{column.place(text)}: "{text}" is read as {numbers[text]}, since "{point}" is the decimal point')
+        warn(
+            "format-assumed",
+            f'"{text}" is read as {numbers[text]}, since "{point}" is the decimal point',
+            column.place(text),
+        )
 
 
 def _as_double(number: int | float) -> int | float:

@@ -9,10 +9,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 from meshwit.blob import size_text
+from meshwit.lang.hints.declared import Hints
 from meshwit.lang.map_names import known_name
 from meshwit.lang.offer import Gives
 from meshwit.lang.types import describe
 from meshwit.lazy import lazy_module
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.annotations import Bool, Int, Script, String, StringCollection
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
@@ -35,6 +37,14 @@ _CONSTANTS = {"Infinity": math.inf, "-Infinity": -math.inf, "NaN": None}
 _SEPARATORS = {".csv": ",", ".tsv": "\t", ".tab": "\t", ".txt": "\t"}
 
 
+_HINTS = Hints(
+    synonyms={
+        "Table.Join": "vlookup xlookup hlookup lookup merge",
+        "Table.Read": "readcsv loadcsv csv readexcel readtable",
+    }
+)
+
+
 class Tables(Controller):
     """Tables: collections with one Map per row, keyed by column name.
 
@@ -42,6 +52,7 @@ class Tables(Controller):
     """
 
     prefix = "Table"
+    script_hints = _HINTS
 
     @activity(local=True, volatile=True)
     def Read(
@@ -126,9 +137,12 @@ class Tables(Controller):
         rows = without_nan(rows if kind in (*_LINES, ".json") else unify_column_names(rows))
         names = columns_of(rows)
         for name in sorted({*given} - {*names}):
-            print(f'"{path}": the column "{name}" is written as part of "{known_name(dict.fromkeys(names), name)}"')
+            warn(
+                "column-replaced",
+                f'"{path}": the column "{name}" is written as part of "{known_name(dict.fromkeys(names), name)}"',
+            )
         if not rows:
-            print(f'"{path}" is empty: a table without rows has no columns either')
+            warn("table-empty", f'"{path}" is empty: a table without rows has no columns either')
         if kind == ".xlsx":
             book = io.BytesIO()
             sheets.write_sheet(book, names, cells_of(names, rows), sheet, inside(context, path))
@@ -157,7 +171,7 @@ class Tables(Controller):
         return [{name: row.get(name) for name in columns} for row in rows]
 
     @activity(inline=True)
-    def Join(self, left: Rows, right: Rows, column: String, all: Bool = False) -> Rows:
+    def Join(self, context: Context, left: Rows, right: Rows, column: String, all: Bool | None = None) -> Rows:
         """Joins two tables on equal values in one or more columns, keeping the columns of both.
 
         Keys come from the left table. For other columns with the same name, the right table wins. A row with several
@@ -165,12 +179,14 @@ class Tables(Controller):
         warning, unless you pass `all: false` explicitly.
         Empty cells never match.
         """
-        return joined_rows(left, right, [column], keeps_all=all)
+        return joined_rows(context, left, right, [column], keeps_all=all)
 
     @activity(name="Table.Join", inline=True)
-    def join_by_several(self, left: Rows, right: Rows, columns: StringCollection, all: Bool = False) -> Rows:
+    def join_by_several(
+        self, context: Context, left: Rows, right: Rows, columns: StringCollection, all: Bool | None = None
+    ) -> Rows:
         """The same for rows that have the same values in several columns: `["Branch", "Date"]`."""
-        return joined_rows(left, right, columns, keeps_all=all)
+        return joined_rows(context, left, right, columns, keeps_all=all)
 
 
 def _object(text: str, what: str) -> dict[str, Any]:

@@ -8,11 +8,12 @@ import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from itertools import islice, pairwise, zip_longest
+from itertools import islice, pairwise
 from typing import Any, Final
 
 from meshwit.lang.gc_pause import without_collecting
 from meshwit.lang.types import STRING_CHARS_MAX
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.tables.aligned import is_aligned, with_tabs
 from meshwit.plugins.tables.column import ValueFormat
 from meshwit.plugins.tables.drawn import barred_rows, without_count
@@ -60,13 +61,12 @@ def read_text(
     elif is_aligned(lines) or not any(each in lines for each in SEPARATORS):
         lines, separator = with_tabs(lines, what), "\t"
     elif header and _are_phrases(lines):
-        print(f"{what}: the first line has no comma, so each line counts as one text")
+        warn("format-assumed", "the first line has no comma, so each line counts as one text", what)
         separator = "\t"
     else:
         separator = _detect_separator(lines, spelling.decimal, header=header)
     with without_collecting():  # a large table would take twice as long
         rows = list(_rows(lines, separator, what, skipped))
-        _warn_quoted_rows(rows, separator, what)
         _warn_uneven_rows(rows, what, is_open=not lines.endswith(("\n", "\r")))
         gaps = _written_gaps(rows, lines, skipped)
         return named_rows(rows, what, spelling._replace(plain=separator in ",\t"), header=header, gaps=gaps)
@@ -87,7 +87,7 @@ def _strip_nuls(text: str, what: str) -> str:
     if (at := text.find("\0")) < 0:
         return text
     line = text.count("\n", 0, at) + 1
-    print(f"{what}, line {line}: NUL characters, typical after a power cut: rows may be missing there")
+    warn("rows-skipped", "NUL characters are skipped, with the text before them in their line", f"{what}, line {line}")
     return "\n".join(each.rpartition("\0")[2] for each in text.split("\n"))
 
 
@@ -101,7 +101,7 @@ def _without_comments(text: str, what: str) -> str:
     if not rows or has_values(rows[0].cells) or (len(last.cells) == len(rows[0].cells) and not heads_values(rows)):
         return text
     count = comments[0].count("\n")
-    print(f"{what}: the lines with `#` above line {count + 1} are treated as comments, and left out")
+    warn("rows-skipped", f"the lines with `#` above line {count + 1} are treated as comments, and left out", what)
     return "\n" * count + text[comments.end() :]
 
 
@@ -124,39 +124,26 @@ def _rows(text: str, separator: str, what: str, skipped: int = 0) -> Iterator[Ro
             yield Row(line, [_cell(each) for each in cells])
             line = reader.line_num + skipped + 1
     except csv.Error as reason:
-        fault = "a quotation mark is not closed" if "end of data" in str(reason) else str(reason)
-        if "expected after" in fault:
-            fault = 'a value continues after its closing quotation mark: write `"Best" seller` as `"""Best"" seller"`'
-        raise ValueError(f"{what}, line {line}: {fault}") from None
+        error = "a quotation mark is not closed" if "end of data" in str(reason) else str(reason)
+        if "expected after" in error:
+            error = 'a value continues after its closing quotation mark: write `"Best" seller` as `"""Best"" seller"`'
+        raise ValueError(f"{what}, line {line}: {error}") from None
     finally:
         csv.field_size_limit(limit)
 
 
-def _warn_quoted_rows(rows: Sequence[Row], separator: str, what: str) -> None:
-    """Warn if a cell seems to contain rows, as between two inch marks."""
-    for row, later in zip_longest(rows, rows[1:]):
-        if len(row.cells) > 1 and (later is None or later.line > row.line + 1):
-            lines = (cell for cell in row.cells if cell and "\n" in cell)
-            if any(cell.count(separator) == cell.count("\n") * (len(row.cells) - 1) for cell in lines):
-                print(f"{what}, line {row.line}: quotation marks make one cell of several lines that look like rows")
-                return
-
-
 def _warn_uneven_rows(rows: Sequence[Row], what: str, *, is_open: bool) -> None:
-    """Warn if a row's separator count differs from the previous row's and most others': its values may be shifted.
-    If the text `is_open` (has no final newline), it may be truncated."""
+    """Warn if a row has fewer values than the previous row and most others. `is_open`: there is no final newline."""
     widths = Counter(len(cells) for _, cells in rows if cells)
     width = max(widths, key=lambda each: (widths[each], each), default=0)
     for above, row in pairwise(rows) if len(widths) > 1 else ():
-        if len(row.cells) > width == len(above.cells) and row.cells[-1] is None and has_values(row.cells):
-            doubt = "did an unquoted comma shift them?"
-            print(f"{what}, line {row.line}: {len(row.cells)} values for {width} columns, the last one empty: {doubt}")
-            break
-    for above, row in pairwise(rows) if len(widths) > 1 else ():
         is_cut = is_open and row is rows[-1] and any(row.cells)
         if len(row.cells) < width == len(above.cells) and (is_cut or has_values(row.cells)) and any(above.cells):
-            doubt = ": was it cut off?" if is_cut else ""
-            print(f"{what}, line {row.line}: {len(row.cells)} values for {width} columns, so the last are empty{doubt}")
+            warn(
+                "cells-empty",
+                f"{len(row.cells)} values for {width} columns, so the last are empty",
+                f"{what}, line {row.line}",
+            )
             return
 
 

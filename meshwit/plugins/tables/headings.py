@@ -10,20 +10,17 @@ from itertools import pairwise, zip_longest
 from typing import Any, Final, NamedTuple
 
 from meshwit.lang.map_names import known_name
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.tables.cells import read_columns
 from meshwit.plugins.tables.column import NOTHING, Column, ValueFormat
 from meshwit.plugins.tables.total_rows import warn_total_rows
 
 EXAMINED_ROWS: Final = 200
 TITLE_ROWS_MAX: Final = 12
-_LIMIT = re.compile(r"[<>]=? ?\d[\d.,]*")
 _VALUE = re.compile(r"[-+(]?[$€£¥]? ?\d")
 _YEAR = re.compile(r"(19|20)\d\d")
 _UNIT = re.compile(r"\[[^\]]*\]|\((?![\d.,]+\))[^)]*\)|-")
 """A unit below a column name: `[s]`, `(m/s)`. A number in parentheses is negative."""
-_ADDRESS = re.compile(r"[^\s@]+@[\w-]+\.[\w.-]+|https?://\S+")
-_DIGITS = re.compile(r"\d+")
-_NUMBER = re.compile(r"-?\d+(?:[.,]\d{3}(?!\d))*(?:[.,]\d+)?")
 
 
 class Row(NamedTuple):
@@ -40,7 +37,7 @@ def named_rows(
     ValueError."""
     filled = [Row(line, _trimmed(cells)) for line, cells in rows if any(cell is not None for cell in cells)]
     if not filled:
-        print(f"{what} is empty: it has neither column names nor rows")
+        warn("table-empty", f"{what} is empty: it has neither column names nor rows")
         return []
     width = Counter(len(cells) for _, cells in reversed(filled)).most_common(1)[0][0]
     first = next(at for at, row in enumerate(filled) if len(row.cells) > 1 or width == 1)
@@ -49,11 +46,15 @@ def named_rows(
     body = filled[first + 1 :] if header else filled[first:]
     if header and len(body) > 1 and _are_units(body[0].cells) and heads_values(body[:EXAMINED_ROWS]):
         units = ", ".join(each for each in body[0].cells if each)
-        print(f"{what}, line {body[0].line}: {units} are units of the columns, not values: they are left out")
+        warn(
+            "rows-skipped",
+            f"{units} are units of the columns, not values: they are left out",
+            f"{what}, line {body[0].line}",
+        )
         body = body[1:]
     body = _without_repeated_names(filled[first], body, what) if header else body
     if not body:
-        print(f"{what} has column names, but no rows")
+        warn("table-empty", f"{what} has column names, but no rows")
     columns = max(len(cells) for _, cells in filled[first:])
     wanted = len(next(cells for line, cells in rows if line == filled[first].line))
     unnamed = [None] * (min(columns, wanted) - len(filled[first].cells))
@@ -65,12 +66,14 @@ def named_rows(
     kept = {each: known_name(dict.fromkeys(names), each) for each in spelling.texts}
     spelling = spelling._replace(texts=frozenset(kept.values()))
     if unknown := sorted(each for each, name in kept.items() if not name):
-        print(f'{what} has no column "{unknown[0]}" to keep as texts: it has {", ".join(names)}')
+        warn("no-match", f'{what} has no column "{unknown[0]}" to keep as texts: it has {", ".join(names)}')
     if first == 1 and filled[0].line + 1 == filled[1].line and not any(has_values(row.cells) for row in body):
         below = f"; the columns are {', '.join(names)}" if header else ""
-        print(f'{what}, line {filled[0].line}: "{filled[0].cells[0]}" is treated as a title, and left out{below}')
-    if header:
-        _warn_odd_header(filled[first], body, what, has_title=first > 0)
+        warn(
+            "rows-skipped",
+            f'"{filled[0].cells[0]}" is treated as a title, and left out{below}',
+            f"{what}, line {filled[0].line}",
+        )
     wide = next((row for row in body if len(row.cells) > len(names)), None)
     if wide is not None:
         is_next_table = all(len(row.cells) > len(names) for row in body[body.index(wide) :][:3]) and wide != body[-1]
@@ -94,52 +97,20 @@ def _without_repeated_names(names: Row, body: list[Row], what: str) -> list[Row]
     repeated = next((row for row in body if row.cells == names.cells), None) if len(names.cells) > 1 else None
     if repeated is None:
         return body
-    print(f"{what}, line {repeated.line} repeats the column names: such lines are left out")
+    warn("rows-skipped", f"{what}, line {repeated.line} repeats the column names: such lines are left out")
     return [row for row in body if row.cells != names.cells]
 
 
-def _warn_odd_header(names: Row, body: Sequence[Row], what: str, *, has_title: bool) -> None:
-    """Warn if the header looks like data or a title."""
-    if _look_like_values(names.cells, body[:EXAMINED_ROWS], has_title=has_title):
-        print(f"{what}, line {names.line}: these values are treated as column names: `header: false` keeps them")
-    named = sum(cell is not None for cell in names.cells)
-    is_usual = sum(len(row.cells) > named for row in body[:3]) > min(len(body), 3) // 2
-    if is_usual and 2 * named <= len(body[0].cells) > 2 and None not in body[0].cells:
-        skip = f"`skip: {names.line}`"
-        print(f"{what}, line {names.line} names {named} of {len(body[0].cells)} columns: if a title, add {skip}")
-
-
-def _look_like_values(names: Sequence[Any], body: Sequence[Row], *, has_title: bool) -> bool:
-    """True if a name differs from most cells below it only in digits: `10` above `20`, `IMG_1.jpg` above
-    `IMG_22.jpg`. Years count as names, as do ascending or descending weeks or sizes in a row that starts with a
-    name."""
-    columns = list(zip_longest(names, zip_longest(*(row.cells for row in body)), fillvalue=()))
-    alike = [str(name) for name, below in columns if _is_written_as(name, below)]
-    corner, first_cells = columns[0]
-    if len(alike) < 2 or has_title or (corner and corner in first_cells) or not all(map(str.isdecimal, alike)):
-        return bool(alike)
-    steps = [later - one for one, later in pairwise(map(float, alike))]
-    is_series = min(steps) > 0 or max(steps) < 0 or steps.count(1) >= max(2, len(steps) - 1)  # a year may end in it
-    return _is_written_as(corner, first_cells) or not is_series
-
-
-def _is_written_as(name: object, below: Sequence[Any]) -> bool:
-    if _ADDRESS.fullmatch(str(name)):
-        return not below or any(_ADDRESS.fullmatch(str(cell)) for cell in below)
-    shape, count = _NUMBER.subn("0", str(name))
-    if not count or _YEAR.fullmatch(str(name)):
-        return False
-    shapes = [_NUMBER.sub("0", str(cell)) for cell in below if not _says_nothing(cell)]
-    return 2 * shapes.count(shape) > len(shapes) if shapes else not any(map(str.isalpha, shape))
-
-
 def _find_header_row(rows: Sequence[Row], first: int, what: str) -> int:
-    """Find the header row; rows before `first` have one cell. Warns if uncertain."""
+    """Find the header row; rows before `first` have one cell. Warns about skipped rows."""
     if first == 1 and has_values(rows[1].cells) and rows[1].cells[0] is not None:  # else the corner of a grid
         first = 0  # a header with only one name
     while _is_title(rows, first):
         if len(rows[first].cells) >= len(rows[first + 1].cells):
-            print(f"{what}, line {rows[first].line} is treated as a title, since an empty line follows, and left out")
+            warn(
+                "rows-skipped",
+                f"{what}, line {rows[first].line} is treated as a title, since an empty line follows, and left out",
+            )
         first += 1
     below = range(first + 1, min(len(rows), TITLE_ROWS_MAX))
     later = next((at for at in below if _is_header(rows, at) or _are_periods(rows, at)), None)
@@ -152,17 +123,10 @@ def _find_header_row(rows: Sequence[Row], first: int, what: str) -> int:
         valued = sum(has_values(row.cells) for row in above)
         loss = f", {valued} with values among them" if valued else ""
         loss += ": delete empty lines if these belong to the table" if valued or not is_wider else ""
-        print(f"{what}: the lines above line {rows[later].line} are treated as a title, and left out{loss}")
+        warn(
+            "rows-skipped", f"the lines above line {rows[later].line} are treated as a title, and left out{loss}", what
+        )
         return later
-    words = Row(0, [None if _LIMIT.fullmatch(str(cell)) else cell for cell in rows[later].cells])
-    if words.cells != rows[later].cells and not heads_values([words, *rows[later + 1 : EXAMINED_ROWS]]):  # as `<50`
-        return first
-    if later > first + 1 and (len(rows) - later < 3 or _DIGITS.search(str(rows[later].cells))):
-        return first
-    print(
-        f"{what}, line {rows[later].line} has only strings above numbers, and counts as values: only if it "
-        f"has the column names, add `skip: {rows[later].line - 1}`; units go in brackets"
-    )
     return first
 
 

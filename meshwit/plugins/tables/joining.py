@@ -8,15 +8,22 @@ from collections.abc import Iterable, Sequence
 from decimal import Decimal
 from typing import Any, TypeAlias
 
+from meshwit.lang.types import describe
 from meshwit.lang.value_text import text_of
 from meshwit.plugins.collections.comparing import identity
+from meshwit.plugins.context import Context
 from meshwit.plugins.tables.writing import columns_of, unify_column_names
 
 _Rows: TypeAlias = list[dict[str, Any]]
 
 
-def joined_rows(left: _Rows, right: _Rows, columns: Sequence[str], *, keeps_all: bool) -> _Rows:
-    """Implement `Table.Join`. Empty cells never match. Raises ValueError."""
+def joined_rows(
+    context: Context, left: _Rows, right: _Rows, columns: Sequence[str], *, keeps_all: bool | None
+) -> _Rows:
+    """Implement `Table.Join`. Empty cells never match. Unmatched rows are reported if `keeps_all` is None.
+
+    Raises ValueError.
+    """
     if not columns:
         raise ValueError("tables are joined on at least one column")
     left, right = unify_column_names(left, columns), unify_column_names(right, columns)
@@ -34,10 +41,30 @@ def joined_rows(left: _Rows, right: _Rows, columns: Sequence[str], *, keeps_all:
     for at, row in enumerate(right, len(left)):
         if None not in (key := keys[at]):
             partners.setdefault(key, []).append(row)
+    unmatched, multiplied = [], []
+    shared = [name for name in columns_of(left) if name in names and name not in columns]
+    replaced: set[str] = set()
     for row, key in zip(left, keys, strict=False):
         found = partners.get(key, ())
+        if not found:
+            unmatched.append(row)
+        elif len(found) > 1:
+            multiplied.append(row)
+        if shared:
+            replaced.update(
+                name for each in found for name in shared if name in row and name in each and row[name] != each[name]
+            )
         own = {column: row[column] for column in columns} if found else {}  # "8010" stays a string alongside "0101"
         joined += [row | partner | own for partner in found] or ([row | _null_fields(names, row)] if keeps_all else [])
+    for code, rows, fact in (
+        ("rows-unmatched", unmatched if keeps_all is None else [], "no match and are dropped (`all: true` keeps them)"),
+        ("rows-multiplied", multiplied, "several matches and are repeated"),
+    ):
+        if rows:
+            first = ", ".join(f"{column} is {describe(rows[0].get(column))}" for column in columns)
+            context.warn(code, f"{len(rows):,} of {len(left):,} left rows have {fact}; in the first, {first}")
+    if replaced:
+        context.warn("column-replaced", f"the right table replaces the left one's {', '.join(sorted(replaced))}")
     return joined
 
 

@@ -14,9 +14,10 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Final
 from meshwit.extras import install_command
 from meshwit.files.written_files import set_aside
 from meshwit.lazy import is_installed, lazy_module
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.tables.column import ValueFormat
 from meshwit.plugins.tables.headings import Row, named_rows
-from meshwit.plugins.tables.sheet_notes import tell_of_sheet
+from meshwit.plugins.tables.sheet_warnings import warn_unread_cells
 from meshwit.plugins.tables.writing import cell_text, columns_with_time
 
 if TYPE_CHECKING:
@@ -76,7 +77,10 @@ def read_sheet(
             height = 0 if read.end is None else read.end[0] + 1
             if found:
                 if not sheet and len(visible) > 1:
-                    print(f'{what} has {len(visible)} sheets, and "{name}" is read: `sheet: "…"` names another')
+                    warn(
+                        "content-skipped",
+                        f'{what} has {len(visible)} sheets, and "{name}" is read: `sheet: "…"` names another',
+                    )
                 break
     except calamine.PasswordError:
         raise ValueError(f"{what} is protected by a password: save it without one") from None
@@ -85,7 +89,7 @@ def read_sheet(
     if height:
         tall = [first for first, last in merged if last[0] > first[0]]
         has_gaps = len(found) < height or any(None in row.cells for row in found)
-        tell_of_sheet(file, book.sheet_names.index(name), what, tall, has_gaps=has_gaps)
+        warn_unread_cells(file, book.sheet_names.index(name), what, tall, has_gaps=has_gaps)
     return named_rows([row for row in found if row.line > skip], what, spelling._replace(typed=True), header=header)
 
 
@@ -135,12 +139,18 @@ def preserve_workbook(file: Path, what: str, title: str) -> bool:
     if len(names := _sheet_names(file)) > 1:
         raise ValueError(f"{what} has the sheets {', '.join(names)}, which would be lost: write another file")
     if title and names not in ([], [title]):
-        print(f'"{what}" had the sheet "{names[0]}", which "{title}" replaces: write a file for each sheet')
+        warn(
+            "file-replaced",
+            f'"{what}" had the sheet "{names[0]}", which "{title}" replaces: write a file for each sheet',
+        )
     with suppress(zipfile.BadZipFile, KeyError), zipfile.ZipFile(file) as parts:
         if _AS_WRITTEN.search(parts.read("docProps/core.xml")):
             return False
     kept = f'it is kept as "{set_aside(file).name}"'
-    print(f'"{what}" was saved by another program: {kept}; the new one has no formulas, links, comments or formats')
+    warn(
+        "file-kept",
+        f'"{what}" was saved by another program: {kept}; the new one has no formulas, links, comments or formats',
+    )
     return True
 
 
@@ -214,6 +224,12 @@ def write_sheet(file: BinaryIO, names: Sequence[str], rows: Sequence[Sequence[An
                     sheet.write_string(line, column, text)
     book.close()
     if any(type(value) is datetime.timedelta and value.days < 0 for row in rows for value in row):
-        print("spreadsheets have no negative time spans: these are strings, which their sums skip; write `.TotalHours`")
+        warn(
+            "type-changed",
+            "spreadsheets have no negative time spans: these are strings, which their sums skip; write `.TotalHours`",
+        )
     if any(type(each) is datetime.datetime and (each.tzinfo or each.year < 1900) for row in rows for each in row):
-        print("times with an offset or before 1900 are strings in a spreadsheet; `.DateTime` leaves the offset out")
+        warn(
+            "type-changed",
+            "times with an offset or before 1900 are strings in a spreadsheet; `.DateTime` leaves the offset out",
+        )

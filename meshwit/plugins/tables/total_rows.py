@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from itertools import accumulate, islice
 from typing import Final
 
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.tables.column import Column
 
 _WORD: Final = r"(?:(?:grand |sub-? ?)?totals?|sum|(?:gesamt|zwischen)?summe|gesamt|totale|totaal)"
@@ -34,9 +35,13 @@ def warn_total_rows(columns: Sequence[Column], values: Sequence[Sequence[object]
     labelled = (at for at in range(last, max(last - _ROWS_MAX, 0), -1) if _WITH_TOTAL.search(_label(columns, at)))
     totals = (at for at in islice(labelled, _LABELS_MAX) if _adds_up(values, at))
     if (at := last if _TOTAL.fullmatch(_label(columns, last)) else next(totals, None)) is not None:
-        print(f'{what}, line {lines[at]}: the row "{_label(columns, at)}" counts like any other, also in sums')
+        warn(
+            "total-row",
+            f'the row "{_label(columns, at)}" counts like any other, also in sums',
+            f"{what}, line {lines[at]}",
+        )
     elif _adds_up(values, last) if first[last] is None and first.count(None) == 1 else _adds_all(values):
-        print(f"{what}, line {lines[last]} has the sum of the rows above, and counts like any other row")
+        warn("total-row", f"{what}, line {lines[last]} has the sum of the rows above, and counts like any other row")
 
 
 def _label(columns: Sequence[Column], at: int) -> str:

@@ -16,6 +16,7 @@ from typing import Any
 
 from meshwit.blob import size_text
 from meshwit.files.encoding import decode_text
+from meshwit.lang.hints.declared import Hints
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, STRING_CHARS_MAX, describe
 from meshwit.lang.value_text import text_of
 from meshwit.lang.whole_arrays import whole_text
@@ -31,8 +32,26 @@ _PLACE = re.compile(r"\{\{|\}\}|\{([^{}]*)\}|[{}]")
 _PLACE_INSIDE = re.compile(r"(\d{1,4})(?::(-?0?\d{0,3})(?:\.(\d{1,2}|0{3,9}))?|:N(\d))?")
 
 
+_HINTS = Hints(
+    synonyms={
+        "Text.Contains": "includes has",
+        "Text.Upper": "toupper uppercase touppercase ucase",
+        "Text.Lower": "tolower lowercase tolowercase lcase",
+        "Text.Trim": "strip lstrip rstrip chomp trimstart trimend",
+        "Text.Part": "substring substr slice mid left right",
+        "Text.IndexOf": "index find",
+        "Text.Replace": "replaceall sub gsub",
+        "Text.Format": "sprintf tofixed",
+        "Text.Split": "explode",
+        "Text.Join": "implode",
+    }
+)
+
+
 class Text(Controller):
     """Text: words, lines, patterns."""
+
+    script_hints = _HINTS
 
     # --- words -------------------------------------------------------------------------------------------------
 
@@ -158,8 +177,10 @@ class Text(Controller):
 
     @activity(inline=True)
     def Normalize(self, text: String) -> String:
-        """The string with characters such as `é` composed, as when typed. Macs store accents in file names
-        separately."""
+        """The string with characters such as `é` composed, as when typed.
+
+        Macs store accents in file names separately.
+        """
         return unicodedata.normalize("NFC", text)
 
     @activity(inline=True)

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import re
-import sys
 import warnings
 from collections.abc import Iterator
 from functools import lru_cache
 
 from meshwit.lang.types import describe
+from meshwit.model.activity_warnings import warn
 
 PATTERN_CHARS_MAX = 1000
 _REFERENCE = re.compile(r"\\(?:(\d{1,2})|g<(\w+)>|([\\nt])|)")
@@ -38,7 +38,7 @@ def warn_line_endings(text: str, pattern: re.Pattern[str]) -> None:
     """Warn if `$` is meant to match line ends but misses Windows ones."""
     is_at_ends = pattern.flags & re.MULTILINE and "$" in _LITERAL.sub("", pattern.pattern)
     if is_at_ends and not _SEES_RETURN.search(pattern.pattern) and "\r\n" in text:
-        print(f'the text has Windows line endings: in "{pattern.pattern}" write \\r?$ for $', file=sys.stderr)
+        warn("no-match", f'the text has Windows line endings: in "{pattern.pattern}" write \\r?$ for $')
 
 
 def replacement_parts(replacement: str, pattern: re.Pattern[str]) -> list[str | int]:

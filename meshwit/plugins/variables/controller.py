@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import datetime
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from itertools import chain
 from typing import Annotated, Any
 
+from meshwit.lang.hints.declared import Advice, Given, Hints
 from meshwit.lang.time_parsing import parse_span
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, ScriptType, describe
 from meshwit.plugins.annotations import (
@@ -52,12 +53,53 @@ ColorValue = Annotated[Color, Script("Color")]
 Options = Annotated[ProcessingOptions, Script("ProcessingOptions")]
 
 
+def _fix_color(given: Sequence[Given]) -> Advice | None:
+    shares = [each.literal for each in given if isinstance(each.literal, int | float) and 0 <= each.literal <= 1]
+    if not len(shares) == len(given) >= 3:
+        return None
+    parts = ", ".join(str(round(255 * each)) for each in shares)
+    return Advice(f"write `Color({parts})`", "the components of a colour range from 0 to 255")
+
+
+def _fix_range(given: Sequence[Given]) -> Advice | None:
+    return Advice(f"write `Int.Range(0, {given[0].text})`") if len(given) == 1 else None
+
+
+def _check_date_pattern(literals: Sequence[object]) -> None:
+    match literals:
+        case [_, str(pattern)]:
+            formatted(datetime.datetime(2000, 1, 1), pattern)
+
+
+_HINTS = Hints(
+    synonyms={
+        "Int.Range": "range xrange arange sequence seq",
+        "DateTime.AddMonths": "plusmonths addyears plusyears edate",
+        "DateTime.Now": "now today date time getdate",
+        "Int": "parseint toint integer atoi",
+        "Double": "parsefloat tofloat todouble number",
+        "String": "str tostring",
+    },
+    rewrites={
+        ("DateTime", "{0} + TimeSpan(1, 0, 0, 0)"): "adddays plusdays",
+        ("DateTime", "{0} + TimeSpan(1, 0, 0)"): "addhours plushours",
+        ("DateTime", 'DateTime.Format({0}, "dddd")'): "dayofweek weekday dayname",
+        ("DateTime", "({0} - DateTime({0}.Year, 1, 1)).TotalDays + 1"): "dayofyear",
+        ("Double", "Double.Compare({0}, 0)"): "sign sgn signum",
+        ("Array", "Zip(Int.Range(0, {0}.Count), {0})"): "enumerate withindex",
+    },
+    fixes={"Color": _fix_color, "Int.Range": _fix_range},
+    checks={"DateTime.Format": _check_date_pattern, "DateTime.Parse": _check_date_pattern},
+)
+
+
 class Variables(Controller):
     """Primitive types."""
 
     prefix = ""
     types = (*NUMBERS, *SIMPLE, DATE_TIME, DATE_TIME_OFFSET, TIME_SPAN, ProcessingOptionsType())
     operators = (*numeric_operators(), *simple_operators(), *time_operators())
+    script_hints = _HINTS
 
     def declared(self) -> Iterator[tuple[Callable[..., Any], Declared]]:
         yield from super().declared()

@@ -6,7 +6,6 @@ Frames are numbered from 0 in the order of display. They are returned as `displa
 from __future__ import annotations
 
 import contextlib
-import sys
 from collections.abc import Iterator
 from datetime import datetime
 from fractions import Fraction
@@ -17,6 +16,7 @@ import msgspec
 
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.image.coding import Picture, label_of
 from meshwit.plugins.video.containers import open_container
 from meshwit.plugins.video.display import Display, is_mirrored
@@ -186,11 +186,11 @@ def frame_times(source: Blob) -> FrameTimes:
                     starts.append((packet.pts, packet.dts))
         told = float(stream.frames * stream.time_base) if kind == "avi" else (container.duration or 0) / av.time_base
     if shown and told - end > _LENGTH_OFF_S + end / len(shown):
-        print(f"{label_of(source)} is truncated: it ends after {end:.1f} of its {told:.1f} s", file=sys.stderr)
+        warn("input-damaged", f"{label_of(source)} is truncated: it ends after {end:.1f} of its {told:.1f} s")
     elif kind == "mpegts" and all(source.size % size for size in _PACKET_BYTES):
-        print(f"{label_of(source)} is truncated: it ends within a packet, after {len(shown):,} frames", file=sys.stderr)
+        warn("input-damaged", f"{label_of(source)} is truncated: it ends within a packet, after {len(shown):,} frames")
     if blank:
-        print(f"{label_of(source)} is damaged: {blank:,} of its {len(shown):,} frames hold only zeros", file=sys.stderr)
+        warn("input-damaged", f"{label_of(source)} is damaged: {blank:,} of its {len(shown):,} frames hold only zeros")
     if not shown:
         raise ValueError(f"{label_of(source)} has no frames")
     stamps = {time for time, _ in shown}
@@ -218,7 +218,10 @@ def frames(source: Blob, wanted: range, times: FrameTimes | None = None) -> Iter
         number = wanted[0] if wanted[0] < 0 else wanted[-1]
         raise ValueError(f"{label_of(source)} has the frames 0 to {len(times) - 1}, there is no frame {number}")
     if not times.are_even(wanted):
-        print(f"{label_of(source)} shows some frames longer than others: a video made of them has different timing")
+        warn(
+            "timing-changed",
+            f"{label_of(source)} shows some frames longer than others: a video made of them has different timing",
+        )
     with open_video(source) as (container, stream):
         left, display, metadata = iter(wanted), Display(stream), VideoMetadata(container)
         metadata.warn_utc()
@@ -235,9 +238,10 @@ def frames(source: Blob, wanted: range, times: FrameTimes | None = None) -> Iter
             if times.exact and frame.pts > time:
                 break
             if frame.interlaced_frame and number == wanted[0]:
-                print(
+                warn(
+                    "quality-lost",
                     f"{label_of(source)} is interlaced, so its stills have combing artifacts: `Video.Convert` "
-                    "removes them"
+                    "removes them",
                 )
             picture = display.picture(frame)
             seconds = (frame.time or 0.0) - float((stream.start_time or 0) * stream.time_base)

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
 from meshwit.lazy import lazy_module
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.image.coding import Picture, checked_size
 from meshwit.plugins.image.tone_mapping import color_table
 from meshwit.plugins.video.encoding import encoder_frame, is_encoder_frame
@@ -66,9 +67,12 @@ class Display:
     def _tell_of_losses(self, frame: Any) -> None:
         if self._first_aspect and self._decoder.sample_aspect_ratio not in (None, 0, self._first_aspect):
             self._first_aspect = None
-            print("a video changes its aspect ratio, as from 4:3 to 16:9: all frames get that of the first")
+            warn(
+                "size-changed",
+                "a video changes its aspect ratio, as from 4:3 to 16:9: all frames get that of the first",
+            )
         if self._is_first and frame.side_data.get("SPHERICAL") is not None:
-            print("a video loses its mark of a 360° panorama: players show the result flat")
+            warn("metadata-lost", "a video loses its mark of a 360° panorama: players show the result flat")
         self._is_first = False
 
     def deinterlaced(self, frame: Any) -> Iterator[Any]:

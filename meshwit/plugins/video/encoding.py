@@ -7,13 +7,13 @@ declares that.
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterable, Iterator
 from fractions import Fraction
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from meshwit.lazy import lazy_module
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.image.coding import Picture, checked_size, flattened, stretch_note
 from meshwit.plugins.image.metadata.credits import PictureInfo, has_credit, warn_lost_credit
 from meshwit.plugins.video.containers import open_container
@@ -110,7 +110,7 @@ def encode_video(
         container.mux(stream.encode(None))
     warn_lost_credit(credited, {}, "a video does not take that of its images")
     if stretch := stretch_note(first, size):
-        print(f"each image {stretch}: `width` or `height` alone keeps the proportions")
+        warn("size-changed", f"each image {stretch}: `width` or `height` alone keeps the proportions")
     return count
 
 
@@ -153,7 +153,10 @@ def video_stream(
     context = stream.codec_context
     context.width, context.height = size[0] + size[0] % 2, size[1] + size[1] % 2
     if (context.width, context.height) != size:
-        print(f"a video needs even dimensions: {size[0]} x {size[1]} pixels become {context.width} x {context.height}")
+        warn(
+            "size-changed",
+            f"a video needs even dimensions: {size[0]} x {size[1]} pixels become {context.width} x {context.height}",
+        )
     context.pix_fmt = "yuv420p"
     if time_base is not None:
         context.time_base = time_base
@@ -166,7 +169,7 @@ def video_stream(
         # 0 would be lossless, in a profile that most players refuse.
         context.options = {"crf": str(max(crf, 1)), "preset": "medium", "x264-params": EXACT}
         return stream
-    print(f"this build of PyAV has no libx264, so {encoder} is used: larger files of lower quality", file=sys.stderr)
+    warn("quality-lost", f"this build of PyAV has no libx264, so {encoder} is used: larger files of lower quality")
     quantiser = max(2, min(_MPEG4_QUANTISER_MAX, round(crf / 51 * _MPEG4_QUANTISER_MAX)))
     context.qmin = context.qmax = quantiser
     return stream

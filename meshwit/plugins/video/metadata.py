@@ -7,6 +7,7 @@ from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Any, Final
 
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.image.metadata.exif import new_exif
 from meshwit.plugins.image.metadata.keywords import texts_in_xmp
 
@@ -74,12 +75,15 @@ class VideoMetadata:
     def warn_losses(self) -> None:
         """Warn about what a new video loses. Omits the file name, so that a whole folder gets one warning."""
         if self._passing:
-            print(f"a changed video lacks this metadata of its original: {', '.join(self._passing)}")
+            warn("metadata-lost", f"a changed video lacks this metadata of its original: {', '.join(self._passing)}")
 
     def warn_utc(self) -> None:
         """Warn that `started_at` may not be local time."""
         if self.is_in_utc:
-            print("a video records its time in UTC, or by a camera without time zones: photos may differ by hours")
+            warn(
+                "date-assumed",
+                "a video records its time in UTC, or by a camera without time zones: photos may differ by hours",
+            )
 
     def lasting(self) -> dict[str, str]:
         """The metadata for a new video, with meshwit's marker unless empty."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from meshwit.blob import Blob
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.owned_files import preserve_camera_file
 from meshwit.plugins.saved_files import Replaced
 from meshwit.plugins.video.decoding import open_video
@@ -25,7 +26,10 @@ def preserve_video(file: Path, path: str, video: Blob, was: Replaced, *, keeps: 
             old = VideoMetadata(there)
             if old.started_at is None or old.is_made_here:
                 if was is Replaced.RESULT:
-                    print(f'"{path}" was an earlier result of {(there.duration or 0) / 1e6:.1f} s, and is replaced')
+                    warn(
+                        "file-replaced",
+                        f'"{path}" was an earlier result of {(there.duration or 0) / 1e6:.1f} s, and is replaced',
+                    )
                 return False
             is_other = old.started_at != VideoMetadata(new).started_at
     except (ValueError, OSError):

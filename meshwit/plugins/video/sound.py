@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import itertools
 import math
-import sys
 from collections.abc import Generator, Iterator
 from fractions import Fraction
 from pathlib import Path
@@ -13,6 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.image.coding import label_of
 from meshwit.plugins.video.containers import READABLE, open_container
 from meshwit.plugins.video.encoding import MUXING
@@ -120,7 +120,7 @@ class AudibleSpan:
         for seconds, where in ((-self._first, "before its first"), (self._last - length, "after its last")):
             if seconds > _CUT_S_MIN:
                 what = f"{float(seconds):.1f} s of sound {where} image"
-                print(f"{label_of(source)} has {what}, which is left out", file=sys.stderr)
+                warn("content-skipped", f"{label_of(source)} has {what}, which is left out")
 
 
 class Resampler:
@@ -182,9 +182,9 @@ def add_sound(film: Path, sound: Blob, path: Path) -> None:
                 target.mux(packet)
             if end - (heard := Fraction(track.end, RATE)) > _SHORT_S_MIN:
                 lasts = f"{float(heard):.1f} of the {float(end):.1f} s of the video"
-                print(f"{label_of(sound)} lasts for {lasts}: the rest is silent", file=sys.stderr)
+                warn("audio-changed", f"{label_of(sound)} lasts for {lasts}: the rest is silent")
             elif any(at > end + _SHORT_S_MIN for at, _ in parts):
-                print(f"{label_of(sound)} is cut off with the video, after {float(end):.1f} s", file=sys.stderr)
+                warn("content-cut", f"{label_of(sound)} is cut off with the video, after {float(end):.1f} s")
             track.finish_part(end)
             track.close()
     except av.FFmpegError as reason:
@@ -199,9 +199,9 @@ def select_audio_track(source: Blob) -> int | None:
         return None
     heard = [track for track in channels if len(channels) > 1 and _is_heard(source, track)] or [min(channels)]
     if channels[heard[0]] > 2:
-        print(f"{label_of(source)} has {channels[heard[0]]} audio channels: they become stereo", file=sys.stderr)
+        warn("audio-changed", f"{label_of(source)} has {channels[heard[0]]} audio channels: they become stereo")
     if len(heard) > 1:
-        print(f"{label_of(source)} has {len(heard)} audio tracks: only the first is used", file=sys.stderr)
+        warn("content-skipped", f"{label_of(source)} has {len(heard)} audio tracks: only the first is used")
     return heard[0]
 
 
@@ -221,7 +221,7 @@ def gain_for(source: Blob, track: int | None, start: Fraction = Fraction(0), sto
             peak = max(peak, float(np.abs(samples[:, max(0, round((start - time) * RATE)) :]).max(initial=0)))
     if not _PEAK_MAX < peak < math.inf:
         return 1.0
-    print(f"{label_of(source)} goes beyond full scale: it is {20 * math.log10(peak):.1f} dB quieter", file=sys.stderr)
+    warn("audio-changed", f"{label_of(source)} goes beyond full scale: it is {20 * math.log10(peak):.1f} dB quieter")
     return 1 / peak
 
 

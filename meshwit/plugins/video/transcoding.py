@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.image.coding import label_of, stretch_note
 from meshwit.plugins.video.decoding import FrameTimes, first_frame, frame_rate, frame_times, open_video
 from meshwit.plugins.video.display import Display
@@ -69,7 +70,7 @@ def transcode_videos(
     tracks = [select_audio_track(source) for source in sources]
     size = video_size(first, width, height)
     if not bars and (stretch := stretch_note(first, size)):
-        print(f"{label_of(sources[0])} {stretch}: `bars: true` keeps its proportions")
+        warn("size-changed", f"{label_of(sources[0])} {stretch}: `bars: true` keeps its proportions")
     with av.open(str(path), "w", format="mp4", container_options=MUXING) as target:
         stream = video_stream(target, rate, crf, size, Fraction(1, TICKS))
         target.metadata.update(metadata)
@@ -118,7 +119,10 @@ def transcode_videos(
             if own is None and part is not None:
                 raise ValueError(f"{label_of(source)} ends before {float(part[0]):g} s")
             if part is not None and part[1] is not None and part[0] + end - begin < part[1] - _PART_OFF_S:
-                print(f"{label_of(source)} ends after {float(part[0] + end - begin):.1f} s, so the part is shorter")
+                warn(
+                    "content-cut",
+                    f"{label_of(source)} ends after {float(part[0] + end - begin):.1f} s, so the part is shorter",
+                )
             if sound is not None:
                 sound.finish_part(end)
                 heard.warn_cut_audio(source, end - begin)
@@ -138,9 +142,15 @@ def joined_metadata(sources: Sequence[Blob]) -> dict[str, str]:
     position = next((at for at, each in enumerate(found) if each.lasting()), 0)
     metadata, start = found[position].lasting(), found[position].started_at
     if position and "location" in metadata:
-        print(f"the joined video records where videos[{position}] was taken: `Video.WithoutGps` removes that")
+        warn(
+            "metadata-inherited",
+            f"the joined video records where videos[{position}] was taken: `Video.WithoutGps` removes that",
+        )
     if start and any(each.started_at and abs(each.started_at - start).days for each in found):
-        print(f"the joined video has the date of videos[{position}], {start.date()}; other parts are from other days")
+        warn(
+            "metadata-inherited",
+            f"the joined video has the date of videos[{position}], {start.date()}; other parts are from other days",
+        )
     return metadata
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.image.metadata.exif import (
     common_info,
     credits_in_exif,
@@ -71,7 +72,10 @@ def joined_info(parts: Sequence[PictureInfo]) -> dict[Any, bytes]:
             info["exif"] = with_credit(info.get("exif", b""), kind, credits[0][kind])
     warn_lost_credit(parts, info, "its images differ in that")
     if not _printed_dots(info) and any(map(_printed_dots, parts)):
-        print("the result has no dpi, since its images differ in them: `Image.WithDpi` sets its size in print")
+        warn(
+            "metadata-lost",
+            "the result has no dpi, since its images differ in them: `Image.WithDpi` sets its size in print",
+        )
     return info
 
 
@@ -83,7 +87,10 @@ def overlaid_info(ground: Picture, front: Picture, front_area: float) -> dict[An
     if is_frame and (dots := _printed_dots(ground.info)):
         info = {**info, "exif": with_dpi(info.get("exif", b""), dots)}
     if _printed_dots(front.info) and not _printed_dots(info) and not _is_photo(info) and _is_plain(ground):
-        print("the result has no dpi, since the image below has none: `Image.WithDpi` sets its size in print")
+        warn(
+            "metadata-lost",
+            "the result has no dpi, since the image below has none: `Image.WithDpi` sets its size in print",
+        )
     warn_lost_credit([front.info], info, "it has the metadata of the image below")
     return info
 
@@ -94,7 +101,7 @@ def warn_lost_credit(parts: Sequence[PictureInfo], result: PictureInfo, why: str
     for what, kept in _notices(result).items():
         if lost := [*dict.fromkeys(f'"{text[:80]}"' for part in given for text in part[what] if text not in kept)]:
             named = ", ".join(lost[:_NAMED_MAX] + ["…"] * (len(lost) > _NAMED_MAX))
-            print(f"the metadata of the result lacks the {what} {named}: {why}")
+            warn("metadata-lost", f"the metadata of the result lacks the {what} {named}: {why}")
 
 
 def _is_plain(ground: Picture) -> bool:

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from meshwit.blob import Blob
+from meshwit.model.activity_warnings import warn
 from meshwit.plugins.image.coding import label_of, opened_image
 from meshwit.plugins.image.metadata.exif import taken_at
 from meshwit.plugins.image.metadata.keywords import dates_in_xmp
@@ -29,10 +30,16 @@ def when_taken(source: Blob | Path) -> datetime:
         with opened_image(source) as image:
             found = taken_at(image)
             if found is not None and taken_at(image, or_edited=False) is None:
-                print(f"{label_of(source)} does not record when it was taken: the date of its last edit is used")
+                warn(
+                    "date-assumed",
+                    f"{label_of(source)} does not record when it was taken: the date of its last edit is used",
+                )
             vague = next(filter(_YEAR_OR_MONTH.fullmatch, dates_in_xmp(image)[:1]), "")
             if vague and (found is None or not found.isoformat().startswith(vague)):
-                print(f'{label_of(source)} was taken in "{vague}", which is not a full date and is ignored')
+                warn(
+                    "metadata-lost",
+                    f'{label_of(source)} was taken in "{vague}", which is not a full date and is ignored',
+                )
     if found is None:
         raise ValueError(
             f"{label_of(source)} does not record when it was taken: Files.Changed returns the file's modification time"
@@ -51,4 +58,6 @@ def photo_of(file: Path) -> Path:
 def warn_about_sidecar(file: Path, path: str) -> None:
     """Warn that a photo has keywords, ratings or a corrected date in a sidecar file."""
     if name := sidecar_of(file):
-        print(f'"{name}" beside "{path}" is not read: have its program write the metadata into the photo')
+        warn(
+            "metadata-lost", f'"{name}" beside "{path}" is not read: have its program write the metadata into the photo'
+        )
