@@ -6,22 +6,33 @@ fail, such as when it needs a local peer and none is running. Returned strings a
 
 from __future__ import annotations
 
-import os
-import subprocess
-import sys
-from collections.abc import Iterator
+import contextlib
+from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Literal
+from typing import TYPE_CHECKING, Literal
 
-from meshwit.client import session
+from meshwit.client import console, session
+from meshwit.client.device import leaving, local_peer, new_controller
+from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.jobs.starting import plan_on_mesh, python_request
 from meshwit.client.mesh import MeshJob, attach, no_peer_error, resolve_job, running_peer
 from meshwit.lang.offer import Activity
 from meshwit.lang.program import Program
 from meshwit.lang.syntax.formatter import format_source
+from meshwit.lazy import lazy_module
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import Finding, InviteKind, InviteView, MeshEvent, MeshView, PeerView
 from meshwit.plugins.discovery import installed
+
+if TYPE_CHECKING:
+    import click
+
+    from meshwit.client.device import installing
+    from meshwit.client.render import addon_install
+else:
+    click = lazy_module("click")
+    installing = lazy_module("meshwit.client.device.installing")
+    addon_install = lazy_module("meshwit.client.render.addon_install")
 
 
 def up(*options: str) -> str:
@@ -29,12 +40,12 @@ def up(*options: str) -> str:
 
     The returned message says if the peer still awaits approval.
     """
-    return _command("up", "--background", *options)
+    return _with_options("up", "--background", *options)
 
 
 def down() -> str:
     """Stop the peer of this device, and wait until it is gone; it stays a member."""
-    return _command("down")
+    return _output_of(local_peer.stop_peers)
 
 
 def state() -> MeshView:
@@ -105,7 +116,7 @@ def forget(name: str) -> str:
 
 def leave() -> str:
     """Leave the mesh permanently."""
-    return _command("leave", "--yes")
+    return _output_of(lambda: console.say(str(leaving.leave_mesh(lambda question: None))))
 
 
 def plan(script: str | Path | Program, *args: object, job: str | None = None, **params: object) -> list[str]:
@@ -128,32 +139,33 @@ def resume(job: str, *, again: bool | None = None) -> MeshJob:
 
 def install(package: str | Path) -> str:
     """Install a controller package (folder or wheel) on this device and all your others."""
-    return _command("install", "--", str(package))
+    return _output_of(lambda: installing.install_package(Path(package)))
 
 
 def service(what: Literal["install", "remove", "status", "print"], *options: str) -> str:
     """Manage the start of the peer at login; `install` and `print` take the options of `up`."""
-    return _command("service", what, *(("--", *options) if options else ()))
+    return _with_options("service", what, *(("--", *options) if options else ()))
 
 
 def dashboard(*options: str) -> str:
     """Return the dashboard URL; with `"--share", "NAME"`, a link for someone else."""
-    return _command("dashboard", "--print", *options)
+    return _with_options("dashboard", "--print", *options)
 
 
 def render(file: str | Path, *options: str) -> str:
     """Render a Blender scene, with options of the command: `render("shot.blend", "--frames", "1-50")`."""
-    return _command("render", *options, "--", str(file))
+    return _with_options("render", *options, "--", str(file))
 
 
 def blender() -> str:
     """Add the add-on to every Blender installation on this device."""
-    return _command("blender", "install")
+    return _output_of(addon_install.install_addon)
 
 
 def new(name: str, folder: str | Path = ".") -> Path:
     """Create a package with a controller of this name; returns its folder."""
-    return Path(_command("new", "controller", "--folder", str(folder), "--", name).splitlines()[0])
+    with _as_peer_error():
+        return new_controller.create_controller(name, Path(folder))
 
 
 def activities() -> dict[str, Activity]:
@@ -166,12 +178,36 @@ def fmt(text: str) -> str:
     return format_source(text, "<script>")
 
 
-def _command(*words: str) -> str:
-    command = [sys.executable, "-m", "meshwit", *words]
-    environment = os.environ | {"PYTHONIOENCODING": "utf-8"}
-    ended = subprocess.run(
-        command, stdin=subprocess.DEVNULL, capture_output=True, env=environment, encoding="utf-8", errors="replace"
-    )
-    if ended.returncode:
-        raise PeerError((ended.stderr or ended.stdout).strip().removeprefix("error: "))
-    return (ended.stdout + ended.stderr).strip()
+@contextlib.contextmanager
+def _as_peer_error() -> Iterator[console.CapturedOutput]:
+    """Capture the output of a block, and convert a CommandError to a PeerError that includes its messages."""
+    with console.capture() as output:
+        try:
+            yield output
+        except CommandError as error:
+            raise PeerError(f"{output.messages.getvalue()}{error.message}\n{error.hint}".strip()) from None
+
+
+def _output_of(action: Callable[[], object]) -> str:
+    with _as_peer_error() as output:
+        action()
+    return (output.results.getvalue() + output.messages.getvalue()).strip()
+
+
+def _with_options(name: str, *words: str) -> str:
+    """Call a command's function in this process. Only the command can parse options that are given as strings."""
+    command = lazy_module(f"meshwit.cli.commands.{name}").app.built()
+
+    def call() -> None:
+        try:
+            with command.make_context(f"meshwit {name}", list(words)) as context:
+                command.invoke(context)
+        except click.ClickException as error:
+            raise CommandError(error.format_message()) from None
+        except click.exceptions.Exit as ended:
+            if ended.exit_code == ExitCode.CANCELLED:
+                raise KeyboardInterrupt from None
+            if ended.exit_code:
+                raise CommandError(f"`meshwit {name}` failed") from None
+
+    return _output_of(call)

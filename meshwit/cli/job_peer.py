@@ -7,9 +7,10 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from meshwit.cli.local_peer import reach
+from meshwit.client import console
 from meshwit.client.connection.control_client import ControlClient, find_all
-from meshwit.client.device.in_process_peer import ensure_peer, in_process_peer, to_stderr
+from meshwit.client.device.in_process_peer import ensure_peer, in_process_peer
+from meshwit.client.device.local_peer import reach
 from meshwit.peer.control.views import JobView
 
 
@@ -29,7 +30,7 @@ def peer_for_jobs(home: Path | None, on: str) -> Iterator[ControlClient]:
         if running and not on:
             yield running[0].client
             return
-        client = ensure_peer(to_stderr) if not running and not on and home is None else None
+        client = ensure_peer(console.say) if not running and not on and home is None else None
         yield client if client is not None else reach(home, on).client
 
 

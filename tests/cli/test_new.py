@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from cli_process import ROOT, environment
 
-from meshwit.cli.commands.new import Names, controller_names
+from meshwit.client.device.new_controller import Names, controller_names
 from meshwit.client.errors import CommandError
 
 

@@ -18,6 +18,7 @@ import pytest
 from meshwit.cli.commands import service
 from meshwit.cli.commands.service import checked_options
 from meshwit.cli.restarted import run_restarted
+from meshwit.client.device import login_service
 from meshwit.client.errors import CommandError
 from meshwit.system.macos import MacOS
 from meshwit.system.service_plans import Account, plan, systemd_quoted, systemd_unit, windows_quoted
@@ -206,8 +207,8 @@ def system(tmp_path, monkeypatch) -> Callable[[str, str], Path]:
         monkeypatch.chdir(tmp_path)
         monkeypatch.setenv("HOME", str(tmp_path))
         monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-        monkeypatch.setattr(service, "SYSTEM", {"darwin": MacOS, "win32": Windows}[platform]())
-        monkeypatch.setattr(service, "TRY_AGAIN_S", 0.0)
+        monkeypatch.setattr(login_service, "SYSTEM", {"darwin": MacOS, "win32": Windows}[platform]())
+        monkeypatch.setattr(login_service, "TRY_AGAIN_S", 0.0)
         return calls
 
     return play
@@ -250,7 +251,7 @@ def test_launchd_is_asked_whether_the_mac_has_a_screen(system, capsys, code, dom
 def test_the_status_is_that_of_the_peer_on_macos_and_windows(system, capsys, platform, answer, running):
     """Both end with 0 for a service whose peer is dead, and schtasks answers in the language of the system."""
     system(platform, f"case $0 in *schtasks) echo 'Status: Bereit';; *) echo '{answer}';; esac")
-    file = Path(service.this_plan([]).path)
+    file = Path(login_service.plan_service([]).path)
     file.parent.mkdir(parents=True)
     file.touch()
 

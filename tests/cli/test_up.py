@@ -457,7 +457,7 @@ def test_the_next_peer_takes_the_place_of_one_that_waits(home):
         _, err = process.communicate(timeout=60)
 
     assert "takes its place" in err
-    assert psutil.Process(started.pid).status() == psutil.STATUS_ZOMBIE
+    assert not psutil.pid_exists(started.pid)
 
 
 # --- the log -----------------------------------------------------------------------------------------------------

@@ -55,9 +55,9 @@ try:
 finally:
     control.down()
 list(events)
-control.up()
+assert "desk" in control.up()
 assert [each.name for each in meshwit.peers()] == ["desk"]
-control.leave()
+assert "left" in control.leave()
 print("all done")
 """
 
@@ -83,7 +83,7 @@ def test_values_that_the_commands_refuse_are_refused(command, value):
         command(value)
 
 
-def test_commands_that_need_no_peer(tmp_path):
+def test_commands_that_need_no_peer(tmp_path, capsys):
     assert control.fmt("Job:Main(){Trace(1);}") == "Job:Main()\n{\n    Trace(1);\n}\n"
     assert control.activities()["Text.Lines"].forms
     assert control.new("primes", tmp_path) == tmp_path / "meshwit-primes"
@@ -92,10 +92,13 @@ def test_commands_that_need_no_peer(tmp_path):
     for command in (control.install, control.render):
         with pytest.raises(meshwit.PeerError, match="-nothing"):
             command("-nothing")
+    with pytest.raises(meshwit.PeerError, match="--slots"):
+        control.up("--slots", "many")
+    assert capsys.readouterr() == ("", "")
 
 
 def test_each_function_can_be_awaited():
     names = {name for name, each in vars(control).items() if getattr(each, "__module__", "") == control.__name__}
     assert "rest" in names
-    for name in {*names, "peers", "jobs", "submit", "attach"} - {"events", "_command"}:
+    for name in {*(each for each in names if each[0] != "_"), "peers", "jobs", "submit", "attach"} - {"events"}:
         assert inspect.iscoroutinefunction(getattr(aio, name)), name

@@ -10,9 +10,10 @@ import msgspec
 
 from meshwit.cli.command_line import Argument, CommandLine, Option
 from meshwit.cli.commands.mine import is_mine
-from meshwit.cli.local_peer import AsJson, Home, On, errors_reported, reach
+from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 from meshwit.cli.output.columns import format_table
 from meshwit.cli.output.terminal import duration_text
+from meshwit.client.device.local_peer import reach
 from meshwit.client.device.peer_names import pick, shown
 from meshwit.client.errors import CommandError
 from meshwit.peer.control.api import PendingView

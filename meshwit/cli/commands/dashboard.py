@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import sys
 import webbrowser
 from textwrap import wrap
 from typing import TYPE_CHECKING, Annotated, Final
@@ -11,9 +10,11 @@ from typing import TYPE_CHECKING, Annotated, Final
 import msgspec
 
 from meshwit.cli.command_line import CommandLine, Option
-from meshwit.cli.local_peer import AsJson, Home, On, errors_reported, reach
+from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 from meshwit.cli.output.terminal import count_text, harmless, is_terminal
+from meshwit.client import console
 from meshwit.client.connection.control_client import ControlClient
+from meshwit.client.device.local_peer import reach
 from meshwit.client.errors import CommandError
 from meshwit.lazy import lazy_module
 from meshwit.peer.control.views import May
@@ -69,11 +70,11 @@ def dashboard(
             return
         address = client.dashboard_url(behind)
     if as_json:
-        print(json.dumps({"address": address}))
+        console.show(json.dumps({"address": address}))
     elif show or behind or not SYSTEM.has_screen() or not webbrowser.open(address):
-        print(address)
+        console.show(address)
         where = "" if behind else ", in a browser on this device"
-        print(f"open it within a minute{where}; it works once", file=sys.stderr)
+        console.say(f"open it within a minute{where}; it works once")
 
 
 def _shared(client: ControlClient, share: str, may: str, unshare: str, *, as_json: bool) -> None:
@@ -85,19 +86,19 @@ def _shared(client: ControlClient, share: str, may: str, unshare: str, *, as_jso
             raise CommandError(f"--may is one of view, submit, all, not {may}")
         link = client.share_page(share, _ACCESS_LEVELS[may])
         if as_json:
-            print(msgspec.json.encode(link).decode())
+            console.show(msgspec.json.encode(link).decode())
             return
-        print(link.address)
-        if is_terminal(sys.stdout):
+        console.show(link.address)
+        if is_terminal(console.stdout()):
             segno.make(link.address, error="l").terminal(compact=True)
-        print(_WARNING.format(mark="\n  ".join(wrap(link.fingerprint, 48))), file=sys.stderr)
+        console.say(_WARNING.format(mark="\n  ".join(wrap(link.fingerprint, 48))))
         return
     found = client.page_shares()
     if as_json:
-        print(msgspec.json.encode(found).decode())
+        console.show(msgspec.json.encode(found).decode())
         return
     for each in found:
         started = f", started {count_text(each.jobs, 'job')}" if each.jobs else ""
-        print(f"{harmless(each.name)}: {_MAY[each.may]}{started}")
+        console.show(f"{harmless(each.name)}: {_MAY[each.may]}{started}")
     if not found:
-        print("nobody else has a link to the page", file=sys.stderr)
+        console.say("nobody else has a link to the page")

@@ -14,9 +14,10 @@ import msgspec
 from meshwit.blob import size_text
 from meshwit.cli import bug_report
 from meshwit.cli.command_line import CommandLine, Option
-from meshwit.cli.local_peer import AsJson, Home, On, Yes, confirmed, errors_reported, reach
+from meshwit.cli.local_peer import AsJson, Home, On, Yes, confirmed, errors_reported
 from meshwit.cli.output.terminal import colorize, count_text, harmless
 from meshwit.client.connection.control_client import find_all
+from meshwit.client.device.local_peer import reach
 from meshwit.client.device.peer_names import shown
 from meshwit.client.errors import ExitCode
 from meshwit.peer.control.api import Finding

@@ -7,7 +7,8 @@ import sys
 from typing import Annotated
 
 from meshwit.cli.command_line import Argument, CommandLine
-from meshwit.cli.local_peer import AsJson, Home, On, Yes, confirmed, errors_reported, reach
+from meshwit.cli.local_peer import AsJson, Home, On, Yes, confirmed, errors_reported
+from meshwit.client.device.local_peer import reach
 from meshwit.client.device.peer_names import pick, shown
 from meshwit.client.errors import CommandError
 from meshwit.model.ids import short

@@ -10,8 +10,9 @@ import msgspec
 
 from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.commands.mine import is_mine
-from meshwit.cli.local_peer import AsJson, Home, On, errors_reported, reach
+from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 from meshwit.cli.output.terminal import colorize, duration_text, is_terminal
+from meshwit.client.device.local_peer import reach
 from meshwit.client.device.peer_names import shown
 from meshwit.peer.control.api import InviteView
 

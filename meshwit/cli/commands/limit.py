@@ -7,7 +7,8 @@ import sys
 from typing import Annotated
 
 from meshwit.cli.command_line import Argument, CommandLine
-from meshwit.cli.local_peer import AsJson, Home, On, errors_reported, reach
+from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
+from meshwit.client.device.local_peer import reach
 
 app = CommandLine()
 

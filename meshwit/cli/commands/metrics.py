@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from meshwit.cli.command_line import CommandLine
-from meshwit.cli.local_peer import Home, On, errors_reported, reach
+from meshwit.cli.local_peer import Home, On, errors_reported
+from meshwit.client.device.local_peer import reach
 
 app = CommandLine()
 

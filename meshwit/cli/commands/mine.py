@@ -13,8 +13,9 @@ import click
 
 from meshwit.cli.command_line import Argument, CommandLine, Option
 from meshwit.cli.hosting.up_table import offer_texts
-from meshwit.cli.local_peer import AsJson, Home, On, confirmed, errors_reported, reach
+from meshwit.cli.local_peer import AsJson, Home, On, confirmed, errors_reported
 from meshwit.cli.output.terminal import is_terminal
+from meshwit.client.device.local_peer import reach
 from meshwit.client.device.peer_names import pick, shown
 from meshwit.client.errors import CommandError
 from meshwit.model.ids import short

@@ -11,11 +11,13 @@ import msgspec
 
 from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.hosting.up_table import OPEN, LiveTable, offer_texts, other_meshes_text, pending_texts
-from meshwit.cli.local_peer import AsJson, Home, On, errors_reported, reach
+from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 from meshwit.cli.output.peer_formatting import mesh_text, peer_lines
 from meshwit.cli.output.peer_requirements import Capable, parse_requirement_option
 from meshwit.cli.output.terminal import colorize, harmless, is_terminal
+from meshwit.client import console
 from meshwit.client.connection.control_client import ControlClient
+from meshwit.client.device.local_peer import reach
 from meshwit.client.errors import CommandError
 from meshwit.client.working_alone import notice_texts
 from meshwit.peer.control.api import MeshView, PeerView
@@ -51,27 +53,26 @@ def peers(
         capable = Capable(requirement, views) if requirement is not None else None
         if as_json:
             fields = views if capable is None else [capable.as_json(one) for one in views]
-            print(msgspec.json.encode({"mesh": found.client.mesh(), "peers": fields}).decode())
+            console.show(msgspec.json.encode({"mesh": found.client.mesh(), "peers": fields}).decode())
         else:
             print_table(found.mesh, views, capable)
 
 
 def print_table(mesh: MeshView, views: list[PeerView], capable: Capable | None = None) -> None:
     """Print the table on stdout, everything else on stderr."""
-    width = shutil.get_terminal_size().columns if is_terminal(sys.stdout) else None
+    width = shutil.get_terminal_size().columns if is_terminal(console.stdout()) else None
     if capable is not None:
         views = [capable.noted(one) for one in views]
-    print("\n".join(peer_lines(views, width, keep="note" if capable is not None else "")))
-    sys.stdout.flush()
-    print(mesh_text(mesh), file=sys.stderr)
+    console.show("\n".join(peer_lines(views, width, keep="note" if capable is not None else "")))
+    console.say(mesh_text(mesh))
     if capable is not None:
-        print(capable.summary(), file=sys.stderr)
+        console.say(capable.summary())
     if mesh.open:
-        print(colorize(OPEN, "red", sys.stderr), file=sys.stderr)
+        console.say(colorize(OPEN, "red", console.stderr()))
     for text in (*notice_texts(mesh.notices), *pending_texts(mesh.pending), *offer_texts(mesh.offers)):
-        print(text, file=sys.stderr)
+        console.say(text)
     if mesh.other_meshes:
-        print(other_meshes_text(mesh), file=sys.stderr)
+        console.say(other_meshes_text(mesh))
 
 
 def _watch(client: ControlClient, *, as_json: bool) -> None:
@@ -81,7 +82,7 @@ def _watch(client: ControlClient, *, as_json: bool) -> None:
             for event in client.events():
                 if event is not None:
                     text = msgspec.json.encode(event).decode() if as_json else harmless(event.text)
-                    print(text, flush=True)
+                    console.show(text)
             return
         with LiveTable(sys.stdout, "Ctrl-C ends this view") as table:
             while True:

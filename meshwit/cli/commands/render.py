@@ -2,24 +2,18 @@
 
 from __future__ import annotations
 
-import sys
-from functools import partial
 from pathlib import Path
 from typing import Annotated
 
 import click
-import msgspec
 
 from meshwit.cli.command_line import Argument, CommandLine, Option
+from meshwit.client import console
 from meshwit.client.errors import CommandError, ExitCode
-from meshwit.client.executor.executor import Executor
-from meshwit.client.render.frame_jobs import frames_of_job, resume_renders
-from meshwit.client.render.frame_making import CUTS, RenderRun, Work
-from meshwit.client.render.scene_finding import find_scene
-from meshwit.peer.control.api import PeerError
-from meshwit.plugins.blender.scene_archive import SHOWN_MAX
+from meshwit.client.render.frame_jobs import resume_renders
+from meshwit.client.render.frame_making import CUTS
+from meshwit.client.render.scene_rendering import render_scene
 from meshwit.plugins.blender.scene_types import SceneSettingsValue
-from meshwit.plugins.blender.version_choice import requirement
 
 app = CommandLine()
 
@@ -67,40 +61,13 @@ def render(
     repeated = None if again == "all" else _parse_frames(again)
     wanted = _parse_frames(frames) or repeated or []
     try:
-        with Executor() as executor:
-            found = find_scene(executor, file, scene, camera, wanted, ignore_missing=ignore_missing, unsaved=unsaved)
-            plan = found.plan
-            runs_scripts = trust and bool(plan.scripts)
-            if plan.scripts and not trust:
-                shown = ", ".join(plan.scripts[:SHOWN_MAX])
-                print(f"Python code of the scene does not run without --trust: {shown}", file=sys.stderr)
-            if cut and plan.uncut:
-                raise CommandError(f"the frames cannot be split: {plan.uncut}", "leave out --cut")
-            versions = found.versions if fast else found.versions[:1]
-            devices = found.devices_with(versions, own=runs_scripts)
-            print(f"rendering on {', '.join(devices)}", file=sys.stderr)
-            exact = {"needs": plan.needs} if fast else {"blender": "{}.{}".format(*versions[0])}
-            settings = msgspec.structs.replace(settings, scripts=runs_scripts, **exact)
-            needed = requirement(versions, plan.needs)
-            work = Work(
-                found.source, settings, plan, str(file.absolute()), str(out.absolute()) if out else "",
-                f"mine and ({needed})" if runs_scripts else needed, repeated, every, cut, len(devices),
-            )  # fmt: skip
-            make = None if executor.here else partial(frames_of_job, work)
-            by_frame = not executor.here and not runs_scripts  # code may change which caches a frame reads
-            RenderRun(executor, work, partial(found.store, by_frame), make).run()
+        render_scene(
+            file, settings, frames=wanted, again=repeated, every=every, cut=cut, trust=trust, fast=fast, out=out,
+            unsaved=unsaved, ignore_missing=ignore_missing,
+        )  # fmt: skip
     except KeyboardInterrupt:
-        print("stopped; run the command again to continue", file=sys.stderr)
+        console.say("stopped; run the command again to continue")
         raise click.exceptions.Exit(ExitCode.CANCELLED) from None
-    except PeerError as reason:
-        raise CommandError(reason.message, reason.hint, ExitCode.FAILED) from None
-    except OSError as reason:
-        raise CommandError(f"{reason.filename or file}: {reason.strerror or reason}") from None
-    except (ValueError, RuntimeError) as reason:
-        raise CommandError(str(reason).replace("Render.Scene(path, ignoreMissing: true)", "--ignore-missing")) from None
-    finally:
-        if unsaved is not None:
-            unsaved.unlink(missing_ok=True)
 
 
 def _parse_frames(text: str) -> list[int]:

@@ -7,8 +7,9 @@ import sys
 from typing import Annotated
 
 from meshwit.cli.command_line import Argument, CommandLine, Option
-from meshwit.cli.local_peer import AsJson, Home, On, errors_reported, reach
+from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 from meshwit.cli.run_options import parse_duration
+from meshwit.client.device.local_peer import reach
 
 app = CommandLine()
 

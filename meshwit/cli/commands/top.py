@@ -11,9 +11,10 @@ from meshwit.cli.command_line import CommandLine
 from meshwit.cli.commands.jobs import peers_text
 from meshwit.cli.hosting.up_table import Line, LiveTable, view_lines
 from meshwit.cli.key_presses import key_presses
-from meshwit.cli.local_peer import Home, On, errors_reported, reach
+from meshwit.cli.local_peer import Home, On, errors_reported
 from meshwit.cli.output.columns import format_table
 from meshwit.cli.output.terminal import duration_text, is_terminal
+from meshwit.client.device.local_peer import reach
 from meshwit.client.device.peer_names import shown
 from meshwit.peer.control.api import JobView
 from meshwit.peer.control.views import UNFINISHED

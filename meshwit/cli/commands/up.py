@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import contextlib
 import importlib
 import shlex
 import sys
-import time
 from collections.abc import Callable
-from typing import Annotated, Final, Literal
+from typing import Annotated, Literal
 
 import msgspec
 
@@ -20,21 +18,23 @@ from meshwit.cli.hosting.up_run import run_peer
 from meshwit.cli.hosting.up_screens import JsonScreen, LiveScreen, PlainScreen, Screen
 from meshwit.cli.local_peer import Home, errors_reported
 from meshwit.cli.output.terminal import is_terminal
-from meshwit.client.connection.control_client import RunningPeer, find_all
-from meshwit.client.connection.waiting_peers import end_waiting
-from meshwit.client.device.background_peer import BackgroundPeer, start_in_background
-from meshwit.client.device.peer_names import shown
-from meshwit.client.device.startup_lock import hold_startup_lock
+from meshwit.client import console
+from meshwit.client.connection.control_client import RunningPeer
+from meshwit.client.device.background_peer import (
+    BackgroundPeer,
+    await_neighbours,
+    start_in_background,
+)
+from meshwit.client.device.startup_lock import (
+    prepare_start,
+)
 from meshwit.client.device.up_options import PORT_MAX, read_functions, read_host, read_properties
 from meshwit.client.errors import CommandError
-from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.options import JoinPrompt, MakePeer, UpOptions
-from meshwit.peer.control.runtime_file import home_folder, profile_folders
+from meshwit.peer.control.runtime_file import home_folder
 
 app = CommandLine()
 
-MEET_WITHIN_S: Final = 1.5
-"""Seconds after which a background peer is shown even if it has met no other."""
 
 EPILOG = """\b
 The first device on a network creates the mesh. On the next device the same command
@@ -138,12 +138,10 @@ def up(
         if child:  # the parent command holds the startup lock
             _run_with_log(options, lambda: None, child=True, asks=asks)
             return
-        with hold_startup_lock(home, lambda: _is_another(options, find_all(home)[0])) as end_turn:
-            _report_replaced_properties(options)
+        with prepare_start(options, unattended=log) as end_turn:
             if log:
                 _run_with_log(options, end_turn, child=False, asks=asks)
                 return
-            _warn_of_others(options)
             if not background:
                 run_peer(_make(), options, _prompt(as_json=as_json), _screen(plain=plain, as_json=as_json), end_turn)
                 return
@@ -173,7 +171,7 @@ def _prompt(*, as_json: bool) -> JoinPrompt:
 
 def _is_interactive(*, as_json: bool) -> bool:
     """True if a user can see and answer prompts."""
-    return not as_json and sys.stdin.isatty() and sys.stderr.isatty()
+    return not as_json and console.is_interactive()
 
 
 def _screen(*, plain: bool, as_json: bool) -> Screen:
@@ -182,71 +180,20 @@ def _screen(*, plain: bool, as_json: bool) -> Screen:
     return PlainScreen() if plain or not is_terminal(sys.stderr) else LiveScreen()
 
 
-def _warn_of_others(options: UpOptions) -> None:
-    """Warn if another peer is running here. Stop one that is only waiting to join.
-
-    Raises:
-        CommandError: a user starts the same peer twice. Both would compete for the cores, so a second
-            one needs its own name, port or mesh. Programs are exempt.
-    """
-    if end_waiting(home_folder(options.home)):
-        print("stopped the peer that waited in the background: this one takes its place", file=sys.stderr)
-    running = find_all(options.home)[0]
-    if running:
-        names = ", ".join(shown(one.mesh.me.name) for one in running)
-        verb = "run" if len(running) > 1 else "runs"
-        if not _is_another(options, running) and sys.stdin.isatty() and sys.stderr.isatty():
-            raise CommandError(
-                f"{names} already {verb} on this device",
-                "to see it: meshwit peers; to start it with other options: meshwit down first\n"
-                "for a second peer beside it: meshwit up --name NAME",
-            )
-        print(f"{names} already {verb} on this device: see `meshwit peers`, `meshwit down`", file=sys.stderr)
-        print("starting another peer beside it", file=sys.stderr)
-
-
-def _report_replaced_properties(options: UpOptions) -> None:
-    """Report which saved properties the new ones replace."""
-    folders = profile_folders(home_folder(options.home)) if options.properties else []
-    if folders and not find_all(options.home)[0]:
-        saved = importlib.import_module("meshwit.peer.mesh.saved_state").load_state(folders[0]).properties
-        if dropped := [f"{name}={value}" for name, value in saved.items() if name not in (options.properties or {})]:
-            print(f"--property replaces all remembered ones: {shown(', '.join(dropped))} is gone", file=sys.stderr)
-
-
-def _is_another(options: UpOptions, running: list[RunningPeer]) -> bool:
-    """True if the options request an additional peer."""
-    return bool(options.port or options.new or options.name not in ("", *(one.mesh.me.name for one in running)))
-
-
 def _show_started(started: BackgroundPeer, options: UpOptions, *, as_json: bool) -> None:
-    found = next((one for one in find_all(options.home)[0] if one.client.folder == started.folder), None)
-    if found is not None:
-        found = _settled(found)
-        if options.mine and not found.mesh.me.person:
-            print("this device has no owner yet: set one with `meshwit mine`", file=sys.stderr)
+    found = await_neighbours(started, options.home)
+    if found is not None and options.mine and not found.mesh.me.person:
+        console.say("this device has no owner yet: set one with `meshwit mine`")
     if as_json:
-        print(msgspec.json.encode(_as_json(started, found)).decode())
+        console.show(msgspec.json.encode(_as_json(started, found)).decode())
         return
     elsewhere = f" --home {shlex.quote(str(options.home))}" if options.home else ""
     if found is None:
-        print(
-            f"the peer waits in the background and joins once it is admitted; its log: {started.log}", file=sys.stderr
-        )
-        print(f"`meshwit peers{elsewhere}` shows it after that; stop it: meshwit down{elsewhere}", file=sys.stderr)
+        console.say(f"the peer waits in the background and joins once it is admitted; its log: {started.log}")
+        console.say(f"`meshwit peers{elsewhere}` shows it after that; stop it: meshwit down{elsewhere}")
         return
     print_table(found.mesh, found.client.peers())
-    print(f"the peer runs in the background; its log: {started.log}; stop it: meshwit down{elsewhere}", file=sys.stderr)
-
-
-def _settled(found: RunningPeer) -> RunningPeer:
-    """The peer after it has met others, or after `MEET_WITHIN_S`."""
-    until = time.monotonic() + MEET_WITHIN_S
-    with contextlib.suppress(PeerError):
-        while found.mesh.peers_alive <= 1 and time.monotonic() < until:
-            time.sleep(MEET_WITHIN_S / 10)
-            found = RunningPeer(found.client, found.client.mesh())
-    return found
+    console.say(f"the peer runs in the background; its log: {started.log}; stop it: meshwit down{elsewhere}")
 
 
 def _as_json(started: BackgroundPeer, found: RunningPeer | None) -> dict[str, object]:

@@ -14,9 +14,12 @@ from typing import IO, Final, NamedTuple
 
 import msgspec
 
+from meshwit.client import console
+from meshwit.client.connection.control_client import RunningPeer, find_all
 from meshwit.client.device.up_options import as_arguments
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.model.display_text import harmless
+from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.options import UpOptions
 from meshwit.system import SYSTEM
 from meshwit.system.start_watch import StartWatch
@@ -30,6 +33,8 @@ _ERROR_CHARS_MAX: Final = 20_000
 _TYPED_BYTES_MAX: Final = 1000
 LAST_KINDS: Final = ("waits", "ready")
 """Kinds of message after which no other follows."""
+MEET_WITHIN_S: Final = 1.5
+"""Seconds after which a background peer is shown even if it has met no other."""
 
 
 class BackgroundPeer(NamedTuple):
@@ -80,7 +85,7 @@ def start_in_background(options: UpOptions, command: list[str] | None = None, *,
     except BaseException:
         _end(process)
         raise
-    process.returncode = 0  # it keeps running and is never waited for
+    threading.Thread(target=process.wait, daemon=True).start()  # a caller that outlives the peer must reap it
     return started
 
 
@@ -122,15 +127,15 @@ def _awaited(process: subprocess.Popen[str]) -> BackgroundPeer:
             readers[1].join(EXIT_WITHIN_S)
             raise _failed(process, "".join(errors))
         if message.kind == "ask":
-            print(harmless(message.text), end="", file=sys.stderr, flush=True)
+            console.say(harmless(message.text), end="")
             if keyboard is None:
                 keyboard = threading.Thread(target=_forward_input, args=(process,), daemon=True)
                 keyboard.start()
         elif message.text:
-            print(harmless(message.text), file=sys.stderr, flush=True)
+            console.say(harmless(message.text))
         if message.kind in LAST_KINDS:
             readers[1].join(EXIT_WITHIN_S)
-            sys.stderr.write(harmless("".join(errors)))  # warnings, such as of a broken controller
+            console.stderr().write(harmless("".join(errors)))  # warnings, such as of a broken controller
             return BackgroundPeer(process.pid, Path(message.folder) if message.folder else None, message.log)
 
 
@@ -184,3 +189,16 @@ class ChildMessage(msgspec.Struct, frozen=True):
     text: str = ""
     folder: str = ""
     log: str = ""
+
+
+def await_neighbours(started: BackgroundPeer, home: Path | None) -> RunningPeer | None:
+    """Return the peer after it has met others, or after `MEET_WITHIN_S`; None if it still awaits approval."""
+    found = next((one for one in find_all(home)[0] if one.client.folder == started.folder), None)
+    if found is None:
+        return None
+    until = time.monotonic() + MEET_WITHIN_S
+    with contextlib.suppress(PeerError):
+        while found.mesh.peers_alive <= 1 and time.monotonic() < until:
+            time.sleep(MEET_WITHIN_S / 10)
+            found = RunningPeer(found.client, found.client.mesh())
+    return found

@@ -10,12 +10,12 @@ within `in_process_peer()`, and has left the mesh when that block ends. On a dev
 from __future__ import annotations
 
 import contextlib
-import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from meshwit.client import console
 from meshwit.lazy import lazy_module
 from meshwit.model.display_text import harmless
 from meshwit.peer.control import runtime_file
@@ -84,7 +84,9 @@ class InProcessPeerBlock:
         while self.patient and self._peer is not None and self._peer.irreplaceable:
             looks += 1
             if looks == MESSAGE_AT_LOOK:
-                to_stderr("this command still leads work of other programs, which would end with it (Ctrl-C ends both)")
+                console.say(
+                    "this command still leads work of other programs, which would end with it (Ctrl-C ends both)"
+                )
             time.sleep(LOOK_AT_JOBS_EVERY_S)
 
     def end(self) -> None:
@@ -137,8 +139,3 @@ def member_folder(home: Path | None = None) -> Path | None:
         return next((each for each in folders if (each / MEMBERSHIP_FILE).exists()), None)
     except (OSError, RuntimeError):  # RuntimeError: a user without a home
         return None
-
-
-def to_stderr(text: str) -> None:
-    """Print a line on stderr; for `ensure_peer`."""
-    print(text, file=sys.stderr, flush=True)

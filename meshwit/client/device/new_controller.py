@@ -1,7 +1,16 @@
-"""The files of a new controller package, as templates with the fields `@controller@`, `@module@`, `@distribution@` and
+"""Create a controller package from templates with the fields `@controller@`, `@module@`, `@distribution@` and
 `@entry@`."""
 
 from __future__ import annotations
+
+import keyword
+import re
+from pathlib import Path
+from typing import NamedTuple
+
+from meshwit.client.errors import CommandError, ExitCode
+from meshwit.client.jobs.compiling import installed_registry
+from meshwit.plugins import __all__ as sdk_names
 
 _PYPROJECT = """\
 [build-system]
@@ -97,6 +106,8 @@ Methods marked `@activity` in `@module@/__init__.py` are the activities. More mo
 exception in an activity fails the item, with its message.
 """
 
+_NAME = re.compile(r"[A-Za-z][A-Za-z0-9]*(?:[-_][A-Za-z0-9]+)*")
+_NAME_CHARS = 60
 FILES = {
     "pyproject.toml": _PYPROJECT,
     "@module@/__init__.py": _MODULE,
@@ -105,3 +116,58 @@ FILES = {
     "README.md": _README,
     ".gitignore": "__pycache__/\n*.egg-info/\ndist/\n.pytest_cache/\n",
 }
+
+
+def create_controller(name: str, folder: Path) -> Path:
+    """Create a package in `folder`, and return its path. Raises CommandError."""
+    names = controller_names(name)
+    target = folder / names.distribution
+    if target.exists():
+        raise CommandError(f"{target} already exists", "choose another name, or another --folder")
+    _check_free(names.controller)
+    try:
+        for path, text in FILES.items():
+            file = target / filled(path, names)
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(filled(text, names), encoding="utf-8")
+    except OSError as reason:
+        raise CommandError(f"cannot write {reason.filename}: {reason.strerror}", code=ExitCode.FAILED) from None
+    return target
+
+
+class Names(NamedTuple):
+    """The names derived from one: `prime-numbers` is the class `PrimeNumbers` in `meshwit_prime_numbers`."""
+
+    controller: str
+    module: str
+    distribution: str
+    entry: str
+
+
+def controller_names(name: str) -> Names:
+    """The names derived from this one. Raises CommandError if it cannot name a controller."""
+    if not _NAME.fullmatch(name) or len(name) > _NAME_CHARS:
+        raise CommandError(
+            f"`{name}` cannot name a controller",
+            f"letters, digits, - and _, {_NAME_CHARS} at most, the first a letter: PrimeNumbers",
+        )
+    words = re.findall(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+|\d+", name)
+    camel = "".join(word[:1].upper() + word[1:] for word in words)
+    if camel in sdk_names or keyword.iskeyword(camel):
+        raise CommandError(f"`{camel}` cannot name a controller: the name is reserved", "choose another name")
+    snake = "_".join(word.lower() for word in words)
+    return Names(camel, f"meshwit_{snake}", f"meshwit-{snake.replace('_', '-')}", snake.replace("_", "-"))
+
+
+def _check_free(name: str) -> None:
+    """Raises CommandError if an installed activity has this name or prefix."""
+    for activity in installed_registry().offer.activities:
+        if activity.partition(".")[0].casefold() == name.casefold():
+            raise CommandError(f"`{activity}` is already an activity: `{name}` would clash", "choose another name")
+
+
+def filled(template: str, names: Names) -> str:
+    """The template with `@controller@` and the other fields replaced."""
+    for field, value in names._asdict().items():
+        template = template.replace(f"@{field}@", value)
+    return template

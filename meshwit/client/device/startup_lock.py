@@ -7,19 +7,39 @@ responds.
 from __future__ import annotations
 
 import contextlib
-import sys
+import importlib
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
+from meshwit.client import console
+from meshwit.client.connection.control_client import RunningPeer, find_all
+from meshwit.client.connection.waiting_peers import end_waiting
 from meshwit.client.device.in_process_peer import member_folder
+from meshwit.client.device.peer_names import shown
 from meshwit.client.device.peer_thread import TURN_FILE
+from meshwit.client.errors import CommandError
 from meshwit.peer.control import runtime_file
+from meshwit.peer.control.options import UpOptions
+from meshwit.peer.control.runtime_file import home_folder, profile_folders
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.file_lock import LOCK_FILE, FileLock
 
 LOOK_EVERY_S: Final = 0.1
+
+
+@contextlib.contextmanager
+def prepare_start(options: UpOptions, *, unattended: bool = False) -> Iterator[Callable[[], None]]:
+    """Hold the startup lock, and report what the new peer replaces. Yields as `hold_startup_lock`.
+
+    An `unattended` start, such as that of a service, ignores other peers. Raises CommandError.
+    """
+    with hold_startup_lock(options.home, lambda: _is_another(options, find_all(options.home)[0])) as release:
+        _report_replaced_properties(options)
+        if not unattended:
+            _warn_of_others(options)
+        yield release
 
 
 @contextlib.contextmanager
@@ -54,12 +74,10 @@ def _commands_as_peers(home: Path | None) -> dict[Path, int]:
 def _wait_for(commands: dict[Path, int]) -> None:
     """Return when these commands have freed their profiles."""
     for folder, pid in commands.items():
-        print(
+        console.say(
             f"a command (process {pid}) is the peer of this device while it runs: this one starts after it\nto "
             "start it now: meshwit down, in another terminal; jobs of scripts continue, programs continue "
-            "alone",
-            file=sys.stderr,
-            flush=True,
+            "alone"
         )
         while _is_held_by_command(folder):
             time.sleep(LOOK_EVERY_S)
@@ -68,3 +86,40 @@ def _wait_for(commands: dict[Path, int]) -> None:
 def _is_held_by_command(folder: Path) -> bool:
     found = runtime_file.read(folder)  # a peer that stops removes it before it frees the profile
     return (found is None or found.for_command) and not FileLock.is_free(folder / LOCK_FILE)
+
+
+def _warn_of_others(options: UpOptions) -> None:
+    """Warn if another peer is running here. Stop one that is only waiting to join.
+
+    Raises:
+        CommandError: a user starts the same peer twice. Both would compete for the cores, so a second
+            one needs its own name, port or mesh. Programs are exempt.
+    """
+    if end_waiting(home_folder(options.home)):
+        console.say("stopped the peer that waited in the background: this one takes its place")
+    running = find_all(options.home)[0]
+    if running:
+        names = ", ".join(shown(one.mesh.me.name) for one in running)
+        verb = "run" if len(running) > 1 else "runs"
+        if not _is_another(options, running) and console.is_interactive():
+            raise CommandError(
+                f"{names} already {verb} on this device",
+                "to see it: meshwit peers; to start it with other options: meshwit down first\n"
+                "for a second peer beside it: meshwit up --name NAME",
+            )
+        console.say(f"{names} already {verb} on this device: see `meshwit peers`, `meshwit down`")
+        console.say("starting another peer beside it")
+
+
+def _report_replaced_properties(options: UpOptions) -> None:
+    """Report which saved properties the new ones replace."""
+    folders = profile_folders(home_folder(options.home)) if options.properties else []
+    if folders and not find_all(options.home)[0]:
+        saved = importlib.import_module("meshwit.peer.mesh.saved_state").load_state(folders[0]).properties
+        if dropped := [f"{name}={value}" for name, value in saved.items() if name not in (options.properties or {})]:
+            console.say(f"--property replaces all remembered ones: {shown(', '.join(dropped))} is gone")
+
+
+def _is_another(options: UpOptions, running: list[RunningPeer]) -> bool:
+    """True if the options request an additional peer."""
+    return bool(options.port or options.new or options.name not in ("", *(one.mesh.me.name for one in running)))

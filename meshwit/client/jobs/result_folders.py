@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import os
-import sys
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
+from meshwit.client import console
 from meshwit.files.atomic_write import whole_file
 from meshwit.model.display_text import harmless
 from meshwit.system import SYSTEM
@@ -32,7 +32,7 @@ def out_of(job: str, given: Path | None, *, quiet: bool) -> Path:
     if given is not None or (known := _read().get(job)) is None:
         return given or Path()
     if not quiet:
-        print(harmless(f"its files go to {os.fsdecode(known)}, as in the original run"), file=sys.stderr)
+        console.say(harmless(f"its files go to {os.fsdecode(known)}, as in the original run"))
     return Path(os.fsdecode(known))
 
 

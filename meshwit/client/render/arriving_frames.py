@@ -34,8 +34,8 @@ def arriving_frames(job: MeshJob, work: Work, numbers: Sequence[int]) -> Calls:
             yield from frames.failed(event.failure)
     outcome = job.result()
     if outcome.state is not JobState.COMPLETED:
-        said = outcome.error.message if outcome.error else f"the job was {outcome.state}"
-        raise CommandError(said, code=ExitCode.FAILED)
+        message = outcome.error.message if outcome.error else f"the job was {outcome.state}"
+        raise CommandError(message, code=ExitCode.FAILED)
     yield from frames.rest(outcome.variables["shots"])
 
 
@@ -47,7 +47,7 @@ class _Frames:
         self._blobs = BlobStore(user_folder())
         self._waiting = dict(enumerate(numbers))
         self._names = dict(zip(work.plan.frames, work.plan.names, strict=True))
-        self._fault = ""
+        self._error = ""
         """Error of the last failed part."""
 
     def made(self, file: events.ItemFile) -> Calls:
@@ -73,26 +73,26 @@ class _Frames:
                 yield self._ended(failure.item, None, failure.message)
             return
         if failure.activity != OF_PARTS:  # the frame fails soon, since a part of it is missing
-            self._fault = failure.message
+            self._error = failure.message
             return
         for place, number in list(self._waiting.items()):
             if failure.item_text == str(number):
-                yield self._ended(place, None, self._fault or failure.message)
+                yield self._ended(place, None, self._error or failure.message)
 
     def rest(self, made: Sequence[Blob | None]) -> Calls:
         """The frames that no event reported."""
         for place in list(self._waiting):
             frame = made[place]
             files = None if frame is None else self._files(place, frame)
-            yield self._ended(place, files, self._fault or "it has failed")
+            yield self._ended(place, files, self._error or "it has failed")
 
     def _files(self, place: int, frame: Blob) -> list[SceneFileValue]:
         return unbundle_files(frame, self._work.plan.folders[0], self._names[self._waiting[place]], self._blobs)
 
-    def _ended(self, place: int, files: list[SceneFileValue] | None, fault: str = "") -> tuple[int, Future[Any]]:
+    def _ended(self, place: int, files: list[SceneFileValue] | None, error: str = "") -> tuple[int, Future[Any]]:
         number, call = self._waiting.pop(place), Future[Any]()
         if files is None:
-            call.set_exception(TaskError(fault))
+            call.set_exception(TaskError(error))
         else:
             call.set_result(files)
         return number, call

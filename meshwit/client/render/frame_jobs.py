@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import os
 import signal
-import sys
 import time
 from collections.abc import Sequence
 from functools import partial
@@ -17,7 +16,7 @@ from typing import Any, Final
 
 import msgspec
 
-from meshwit.client import session
+from meshwit.client import console, session
 from meshwit.client.errors import CommandError
 from meshwit.client.executor.executor import Executor
 from meshwit.client.jobs.starting import JobRequest, attach_on_mesh
@@ -108,7 +107,8 @@ def frames_of_job(work: Work, stored: StoredScene, numbers: Sequence[int]) -> Ca
     try:
         write_private(kept, msgspec.json.encode(PendingRenderJob(job.id, work, list(numbers), refs[0], refs[1:])))
         lock = FileLock.take(kept)
-        _outlive_terminal()
+        if not console.is_captured():
+            _outlive_terminal()
         yield from arriving_frames(job, work, numbers)
     except BaseException:
         job.cancel()
@@ -135,12 +135,12 @@ def resume_renders() -> None:
                 make = partial(_followed, job)
                 RenderRun(executor, job.work, partial(_same, stored), make, job.numbers).run()
         except (FrameDeliveryError, PeerError) as reason:
-            print(f"{job.work.blend}: {reason}", file=sys.stderr)
+            console.say(f"{job.work.blend}: {reason}")
             if time.time() - kept.stat().st_mtime < KEEP_S:  # the next start tries again
                 lock.release()
                 continue
         except CommandError as reason:  # the job has ended without some of them
-            print(f"{job.work.blend}: {reason}", file=sys.stderr)
+            console.say(f"{job.work.blend}: {reason}")
         _forget(kept, lock)
 
 

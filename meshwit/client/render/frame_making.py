@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shutil
-import sys
 import time
 from collections.abc import Callable, Generator, Sequence
 from concurrent.futures import Future, as_completed
@@ -16,10 +15,11 @@ import msgspec
 
 from meshwit.bench.durations import duration_text
 from meshwit.blob import size_text
+from meshwit.client import console
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.executor.executor import Executor
 from meshwit.client.jobs.result_files import write_blob
-from meshwit.client.render.scene_finding import result_of, said
+from meshwit.client.render.scene_finding import first_line, result_of
 from meshwit.client.task_errors import TaskError
 from meshwit.peer.blobs.store import BlobStore, user_folder
 from meshwit.plugins.blender.frame_paths import FramePaths, RenderedFrames
@@ -118,22 +118,22 @@ class RenderRun:
         steps = {after - before for before, after in pairwise(numbers)} or {1}
         if len(steps) > 1 or min(steps) < 1:
             raise CommandError("the frames of a video must be evenly spaced", "for example, --frames 10-50 --every 2")
-        film = self._places.place(self._work.plan.folders[0], self._work.plan.film)
-        known = self._made_in(film.parent)
-        if known.is_made(film) and self._work.again == []:
-            print(f"{film} already exists", file=sys.stderr)
+        video = self._places.place(self._work.plan.folders[0], self._work.plan.film)
+        known = self._made_in(video.parent)
+        if known.is_made(video) and self._work.again == []:
+            console.say(f"{video} already exists")
             return
-        self._places.frames = film.with_name(f".{film.name}.frames")
+        self._places.frames = video.with_name(f".{video.name}.frames")
         files = self._make_frames()
         blobs = BlobStore(user_folder())
         frames, stored = [blobs.put_file(each, "image/png") for each in files], self._store()
         made = self._executor.submit(
             "Render.Film", stored.scene, frames, numbers[0], min(steps), self._work.plan.scene, stored.files
         )
-        write_blob(result_of(made), film)
-        known.made(film)
+        write_blob(result_of(made), video)
+        known.made(video)
         shutil.rmtree(self._places.frames)
-        print(film, flush=True)
+        console.show(video)
 
     def _make_frames(self) -> list[Path]:
         """Render missing frames, saving each as it finishes. Returns all frames."""
@@ -149,27 +149,27 @@ class RenderRun:
             or not (known.is_made(path) or (path.is_file() and not self._work.plan.overwrite))
         ]
         if len(wanted) < len(shots):
-            print(f"{len(shots) - len(wanted):,} of {len(shots):,} frames already exist", file=sys.stderr)
+            console.say(f"{len(shots) - len(wanted):,} of {len(shots):,} frames already exist")
         if not wanted:
             return list(shots.values())
         stored, began = self._store(), time.monotonic()
         close_blender()  # idle, but holding a scene in memory
         failed: dict[int, str] = {}
-        told = began
+        reported_at = began
         with closing(self._make(stored, _preview_order(wanted))) as calls:
             for count, (number, future) in enumerate(calls, start=1):
                 try:
                     size = self._deliver(future.result())
                 except TaskError as reason:
-                    failed[number] = said(reason)
-                    print(f"frame {number} failed: {failed[number]}", file=sys.stderr)
+                    failed[number] = first_line(reason)
+                    console.say(f"frame {number} failed: {failed[number]}")
                     if count == len(failed) >= FAILED_MAX:
                         self._executor.cancel()
                         break
                     continue
                 known.made(shots[number])
-                if count in (1, 3) or time.monotonic() > told + REPORT_EVERY_S:
-                    told = time.monotonic()
+                if count in (1, 3) or time.monotonic() > reported_at + REPORT_EVERY_S:
+                    reported_at = time.monotonic()
                     _notify(count, len(wanted), time.monotonic() - began, size, folder)
         if failed:
             raise CommandError(
@@ -177,7 +177,7 @@ class RenderRun:
                 "run the command again to retry them",
                 ExitCode.FAILED,
             )
-        print(f"{len(wanted):,} frames in {duration_text(time.monotonic() - began)}", file=sys.stderr)
+        console.say(f"{len(wanted):,} frames in {duration_text(time.monotonic() - began)}")
         return list(shots.values())
 
     def _whole(self, stored: StoredScene, numbers: Sequence[int]) -> Calls:
@@ -216,7 +216,7 @@ class RenderRun:
                 hint = "finished frames stay; run the command again to continue"
                 raise FrameDeliveryError(f"cannot write {path}: {reason.strerror}", hint, ExitCode.FAILED) from None
             if not self._work.plan.film:
-                print(path, flush=True)
+                console.show(path)
         return sum(each.content.size for each in files)
 
 
@@ -224,10 +224,10 @@ def _notify(count: int, total: int, took_s: float, size: int, folder: Path) -> N
     """Report the remaining time and disk space needed; warn if space is short."""
     left = total - count
     time_left, disk_left = duration_text(took_s / count * left), size_text(size * left)
-    print(f"{count:,} of {total:,} frames; the rest needs about {time_left} and {disk_left}", file=sys.stderr)
+    console.say(f"{count:,} of {total:,} frames; the rest needs about {time_left} and {disk_left}")
     room = shutil.disk_usage(folder).free
     if size * left > room:
-        print(f"the disk has only {size_text(room)}", file=sys.stderr)
+        console.say(f"the disk has only {size_text(room)}")
 
 
 def _preview_order(numbers: Sequence[int]) -> list[int]:

@@ -7,12 +7,12 @@ it determines which local files are sent and where frames are written.
 from __future__ import annotations
 
 import re
-import sys
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache, partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from meshwit.client import console
 from meshwit.client.connection.control_client import first_peer
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.executor.executor import Executor
@@ -121,7 +121,7 @@ def _baked(executor: Executor, stored: StoredScene, unbaked: Sequence[str], scen
     """A scene after a device has baked its simulations."""
     if not unbaked:
         return stored
-    print(f"baking {', '.join(unbaked)}", file=sys.stderr)
+    console.say(f"baking {', '.join(unbaked)}")
     return StoredScene(result_of(executor.submit("Render.Bake", stored.scene, scene, stored.files)), stored.files)
 
 
@@ -185,9 +185,9 @@ def result_of(future: Any) -> Any:
     try:
         return future.result()
     except (TaskError, StreamEndedError) as reason:
-        raise CommandError(said(reason), code=ExitCode.FAILED) from None
+        raise CommandError(first_line(reason), code=ExitCode.FAILED) from None
 
 
-def said(reason: Exception) -> str:
+def first_line(reason: Exception) -> str:
     """The first line of an error, without the exception name."""
     return re.sub(r"^\w+Error: ", "", str(reason).splitlines()[0])

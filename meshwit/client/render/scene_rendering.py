@@ -1,0 +1,75 @@
+"""Render a scene: choose its devices and Blender versions, then produce its frames."""
+
+from __future__ import annotations
+
+from functools import partial
+from pathlib import Path
+
+import msgspec
+
+from meshwit.client import console
+from meshwit.client.errors import CommandError, ExitCode
+from meshwit.client.executor.executor import Executor
+from meshwit.client.render.frame_jobs import frames_of_job
+from meshwit.client.render.frame_making import RenderRun, Work
+from meshwit.client.render.scene_finding import find_scene
+from meshwit.peer.control.api import PeerError
+from meshwit.plugins.blender.scene_archive import SHOWN_MAX
+from meshwit.plugins.blender.scene_types import SceneSettingsValue
+from meshwit.plugins.blender.version_choice import requirement
+
+
+def render_scene(
+    file: Path,
+    settings: SceneSettingsValue,
+    *,
+    frames: list[int],
+    again: list[int] | None,
+    every: int = 1,
+    cut: str = "",
+    trust: bool = False,
+    fast: bool = False,
+    out: Path | None = None,
+    unsaved: Path | None = None,
+    ignore_missing: bool = False,
+) -> None:
+    """Render a scene and save its frames. The arguments are the options of `meshwit render`. Raises CommandError.
+
+    Args:
+        frames: empty for those of the scene.
+        again: frames to render even if they exist; None for all.
+    """
+    try:
+        with Executor() as executor:
+            found = find_scene(
+                executor, file, settings.scene, settings.camera, frames, ignore_missing=ignore_missing, unsaved=unsaved
+            )
+            plan = found.plan
+            runs_scripts = trust and bool(plan.scripts)
+            if plan.scripts and not trust:
+                shown = ", ".join(plan.scripts[:SHOWN_MAX])
+                console.say(f"Python code of the scene does not run without --trust: {shown}")
+            if cut and plan.uncut:
+                raise CommandError(f"the frames cannot be split: {plan.uncut}", "leave out --cut")
+            versions = found.versions if fast else found.versions[:1]
+            devices = found.devices_with(versions, own=runs_scripts)
+            console.say(f"rendering on {', '.join(devices)}")
+            exact = {"needs": plan.needs} if fast else {"blender": "{}.{}".format(*versions[0])}
+            settings = msgspec.structs.replace(settings, scripts=runs_scripts, **exact)
+            needed = requirement(versions, plan.needs)
+            work = Work(
+                found.source, settings, plan, str(file.absolute()), str(out.absolute()) if out else "",
+                f"mine and ({needed})" if runs_scripts else needed, again, every, cut, len(devices),
+            )  # fmt: skip
+            make = None if executor.here else partial(frames_of_job, work)
+            by_frame = not executor.here and not runs_scripts  # code may change which caches a frame reads
+            RenderRun(executor, work, partial(found.store, by_frame), make).run()
+    except PeerError as reason:
+        raise CommandError(reason.message, reason.hint, ExitCode.FAILED) from None
+    except OSError as reason:
+        raise CommandError(f"{reason.filename or file}: {reason.strerror or reason}") from None
+    except (ValueError, RuntimeError) as reason:
+        raise CommandError(str(reason).replace("Render.Scene(path, ignoreMissing: true)", "--ignore-missing")) from None
+    finally:
+        if unsaved is not None:
+            unsaved.unlink(missing_ok=True)
