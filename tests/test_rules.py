@@ -35,7 +35,7 @@ SHARED = {
     "meshwit.model.records",
     "meshwit.version",
     "meshwit.files.encoding",
-    "meshwit.files.written_files",
+    "meshwit.files.store",
     "meshwit.files.atomic_write",
     "meshwit.system",
     "meshwit.extras",

@@ -30,7 +30,7 @@ from meshwit.client.jobs.starting import (
     start_on_mesh,
     start_unchecked,
 )
-from meshwit.files.older_files import JobFolder
+from meshwit.files.reports import JobFolder
 from meshwit.lang.gc_pause import startup_imports
 from meshwit.lang.hints.suggestions import did_you_mean
 from meshwit.lang.program import CheckedJob, Program

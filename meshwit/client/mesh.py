@@ -29,7 +29,7 @@ from meshwit.client.jobs.job_notes import JobNotes
 from meshwit.client.jobs.starting import JobRequest, attach_on_mesh, python_request, start_on_mesh
 from meshwit.client.jobs.watched_job import WatchedJob
 from meshwit.events import JobEvent
-from meshwit.files.older_files import JobFolder
+from meshwit.files.reports import JobFolder
 from meshwit.lang.program import Program
 from meshwit.model.display_text import harmless
 from meshwit.outcome import Outcome

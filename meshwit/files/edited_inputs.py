@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
 from meshwit.events import FilesRead
-from meshwit.files.older_files import JobFolder, path_lines
+from meshwit.files.reports import JobFolder, path_lines
 from meshwit.model.display_text import count_text
 
 

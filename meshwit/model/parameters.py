@@ -14,7 +14,7 @@ from meshwit.blob import BlobSource
 from meshwit.lang import program as ir
 from meshwit.lang.offer import Offer
 from meshwit.lang.types import CollectionType, ScriptType
-from meshwit.plugins.owned_files import media_type_of
+from meshwit.plugins.file_access.paths import media_type_of
 
 
 class ParameterError(ValueError):

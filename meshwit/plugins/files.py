@@ -18,12 +18,12 @@ from meshwit.blob import size_text
 from meshwit.lang.hints.declared import Advice, Given, Hints
 from meshwit.lazy import is_installed, lazy_module
 from meshwit.model.activity_warnings import warn
-from meshwit.plugins import file_operations
 from meshwit.plugins.annotations import Blob, Bool, DateTime, Long, String, StringCollection
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
-from meshwit.plugins.file_patterns import listed_files
-from meshwit.plugins.owned_files import existing_file, found_path, media_type_of, save
+from meshwit.plugins.file_access import operations
+from meshwit.plugins.file_access.paths import existing_file, found_path, media_type_of, save
+from meshwit.plugins.file_access.patterns import listed_files
 from meshwit.plugins.saved_files import Replaced
 from meshwit.plugins.text import TEXT_BYTES_MAX, decode_text
 
@@ -133,17 +133,17 @@ class Files(Controller):
         If the target is a folder or ends with `/`, the file keeps its name. Creates folders. Fails if the file
         already exists.
         """
-        return file_operations.copy(context, path, target)
+        return operations.copy(context, path, target)
 
     @activity(local=True, effect=True)
     def Move(self, context: Context, path: String, target: String) -> String:
         """Moves or renames a file and returns its new path; the target is as for `Files.Copy`, and never replaced."""
-        return file_operations.move(context, path, target)
+        return operations.move(context, path, target)
 
     @activity(local=True, effect=True)
     def Delete(self, context: Context, path: String) -> None:
         """Permanently deletes a file; folders and links are refused."""
-        file_operations.delete(context, path)
+        operations.delete(context, path)
 
     @activity(local=True, volatile=True)
     def Changed(self, context: Context, path: String) -> DateTime:

@@ -13,9 +13,10 @@ import pytest
 from calling import Desk
 
 from meshwit.blob import Blob
-from meshwit.files.written_files import WrittenFiles
-from meshwit.plugins import file_patterns, files
+from meshwit.files.store import WrittenFiles
+from meshwit.plugins import files
 from meshwit.plugins.context import Context
+from meshwit.plugins.file_access import patterns
 from meshwit.plugins.files import Files, media_type_of
 from meshwit.plugins.text import Text
 
@@ -93,10 +94,10 @@ def test_patterns_stay_below_the_first_folder(desk: Desk, pattern: str) -> None:
 
 
 def test_too_many_files_are_refused(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(file_patterns, "FOUND_MAX", 1)
+    monkeypatch.setattr(patterns, "FOUND_MAX", 1)
     with pytest.raises(ValueError, match="matches more than 1 files"):
         desk("Files.Glob", "*")
-    monkeypatch.setattr(file_patterns, "LOOKED_AT_MAX", 3)
+    monkeypatch.setattr(patterns, "LOOKED_AT_MAX", 3)
     with pytest.raises(ValueError, match="examines more than 3 names"):
         desk("Files.Glob", "**/nothing")
 

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, Protocol
 
-from meshwit.files.older_files import JobFolder
+from meshwit.files.reports import JobFolder
 from meshwit.model.display_text import one_line
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import OF_A_PROGRAM, RUNS, UNFINISHED, JobView, PeerView

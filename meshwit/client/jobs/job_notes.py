@@ -9,7 +9,7 @@ from typing import Final
 
 from meshwit import events
 from meshwit.client.jobs.report import build_report
-from meshwit.files.older_files import JobFolder
+from meshwit.files.reports import JobFolder
 from meshwit.lang.lines import LineIndex
 from meshwit.lang.program import Program
 from meshwit.model.display_text import harmless

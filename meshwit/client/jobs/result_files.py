@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from meshwit.blob import Blob
 from meshwit.client.jobs.sources import write_whole
-from meshwit.files.written_files import WrittenFiles
+from meshwit.files.store import WrittenFiles
 from meshwit.lang.value_files import digits_of, file_stem, places
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM

@@ -34,8 +34,8 @@ from meshwit.peer.replication.replication_service import ReplicationService
 from meshwit.peer.replication.store.job_store import StoreError
 from meshwit.peer.replication.store.replay import Replay
 from meshwit.peer.replication.takeover_handler import CannotLeadError, TakenOverJob
-from meshwit.plugins import file_patterns
 from meshwit.plugins.context import Context
+from meshwit.plugins.file_access import patterns
 
 REPEATED_NAMED_MAX: Final = 3
 LOOK_S: Final = 2.0
@@ -162,7 +162,7 @@ def _changed_at(folder: str, name: str) -> float:
 
 def _matching(folder: str, pattern: str) -> list[str]:
     try:
-        return file_patterns.matching_files(Context(BlobStore(user_folder()), [Path(folder)], Path(folder)), pattern)
+        return patterns.matching_files(Context(BlobStore(user_folder()), [Path(folder)], Path(folder)), pattern)
     except (OSError, ValueError):  # its folder is gone
         return []
 

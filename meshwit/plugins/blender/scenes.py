@@ -36,7 +36,7 @@ from meshwit.plugins.blender.types import (
 )
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
-from meshwit.plugins.owned_files import existing_file
+from meshwit.plugins.file_access.paths import existing_file
 
 if TYPE_CHECKING:
     from meshwit.plugins.blender import frame_files, scene_archive, stored_scenes

@@ -25,6 +25,7 @@ from meshwit.plugins.annotations import (
 )
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
+from meshwit.plugins.file_access.paths import existing_file, save
 from meshwit.plugins.image.coding import (
     MEDIA_TYPES,
     Picture,
@@ -56,7 +57,6 @@ from meshwit.plugins.image.metadata.photo_facts import photo_facts
 from meshwit.plugins.image.placing import middle_part
 from meshwit.plugins.image.sheet import contact_sheet, write_text
 from meshwit.plugins.image.types import IMAGE, Image, ImageCollection
-from meshwit.plugins.owned_files import existing_file, save
 from meshwit.plugins.variables.controller import ColorValue
 from meshwit.plugins.variables.simple import Color
 

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Final
 from meshwit.blob import Blob
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import warn
+from meshwit.plugins.file_access.paths import preserve_camera_file
 from meshwit.plugins.image.coding import Picture, opened_image
 from meshwit.plugins.image.metadata.exif import is_original, preserved_exif, taken_at
-from meshwit.plugins.owned_files import preserve_camera_file
 from meshwit.plugins.saved_files import Replaced
 
 if TYPE_CHECKING:

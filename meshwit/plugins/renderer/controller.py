@@ -11,8 +11,8 @@ from meshwit.lazy import lazy_module
 from meshwit.plugins.annotations import Blob, Int, String
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
+from meshwit.plugins.file_access.paths import existing_file
 from meshwit.plugins.image import Image, load_image, store_image
-from meshwit.plugins.owned_files import existing_file
 from meshwit.plugins.renderer import scene as engine
 from meshwit.plugins.renderer.tiles import assemble, checked_tile
 from meshwit.plugins.renderer.types import (

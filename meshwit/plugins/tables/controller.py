@@ -18,7 +18,7 @@ from meshwit.model.activity_warnings import warn
 from meshwit.plugins.annotations import Bool, Int, Script, String, StringCollection
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
-from meshwit.plugins.owned_files import existing_file, inside, save
+from meshwit.plugins.file_access.paths import existing_file, inside, save
 from meshwit.plugins.tables.joining import joined_rows
 from meshwit.plugins.tables.writing import cells_of, columns_of, json_cell, table_text, unify_column_names, without_nan
 from meshwit.plugins.text import TEXT_BYTES_MAX, decode_text

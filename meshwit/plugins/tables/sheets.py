@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
 from meshwit.extras import install_command
-from meshwit.files.written_files import set_aside
+from meshwit.files.store import set_aside
 from meshwit.lazy import is_installed, lazy_module
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.tables.column import ValueFormat

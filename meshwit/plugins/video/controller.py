@@ -10,8 +10,8 @@ from meshwit.lazy import lazy_module
 from meshwit.plugins.annotations import Blob, Bool, Double, Int, Script, String
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
+from meshwit.plugins.file_access.paths import existing_file, save
 from meshwit.plugins.image import Image, ImageCollection, store_image
-from meshwit.plugins.owned_files import existing_file, save
 from meshwit.plugins.video.types import VIDEO, VIDEO_INFO, Video, VideoCollection, VideoInfo
 
 if TYPE_CHECKING:

@@ -9,10 +9,10 @@ from typing import Final
 
 from meshwit.blob import Blob
 from meshwit.model.activity_warnings import warn
+from meshwit.plugins.file_access.paths import media_type_of, sidecar_of
 from meshwit.plugins.image.coding import label_of, opened_image
 from meshwit.plugins.image.metadata.exif import taken_at
 from meshwit.plugins.image.metadata.keywords import dates_in_xmp
-from meshwit.plugins.owned_files import media_type_of, sidecar_of
 from meshwit.plugins.video.decoding import recorded_at
 
 _WITH_SIDECARS: Final = (

@@ -7,9 +7,9 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from meshwit.lazy import lazy_module
+from meshwit.plugins.file_access.paths import composed
 from meshwit.plugins.image.metadata.exif import preserved_exif, text_of_tag
 from meshwit.plugins.image.metadata.keywords import preserved_xmp, texts_in_xmp
-from meshwit.plugins.owned_files import composed
 
 if TYPE_CHECKING:
     from PIL import Image

@@ -7,10 +7,10 @@ from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
 from meshwit.lang.types import describe
+from meshwit.plugins.file_access.paths import composed
 from meshwit.plugins.image.metadata.exif import with_texts
 from meshwit.plugins.image.metadata.keywords import texts_in_xmp, with_fields
 from meshwit.plugins.image.metadata.photo_facts import LEVELS, OF_PRESS
-from meshwit.plugins.owned_files import composed
 
 
 class _FactPlaces(NamedTuple):

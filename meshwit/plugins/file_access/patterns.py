@@ -13,10 +13,10 @@ from functools import lru_cache
 from itertools import takewhile
 from pathlib import Path
 
-from meshwit.files.written_files import WrittenFiles
+from meshwit.files.store import WrittenFiles
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.context import Context
-from meshwit.plugins.owned_files import composed, inside
+from meshwit.plugins.file_access.paths import composed, inside
 
 FOUND_MAX = 100_000
 """Files that one pattern may match."""

@@ -16,7 +16,7 @@ from pathlib import Path, PurePath
 from meshwit.files.atomic_write import rename_to_new, whole_file
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.context import Context
-from meshwit.plugins.owned_files import (
+from meshwit.plugins.file_access.paths import (
     composed,
     existing_file,
     inside,

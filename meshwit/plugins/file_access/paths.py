@@ -11,7 +11,7 @@ from typing import BinaryIO, TypeAlias
 
 from meshwit.blob import SUFFIXES, Blob, usual_types
 from meshwit.files.atomic_write import whole_file
-from meshwit.files.written_files import keep_original, set_aside
+from meshwit.files.store import keep_original, set_aside
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.context import Context
 from meshwit.plugins.saved_files import Replaced, SavedFile, checksum_of

@@ -1,0 +1,1 @@
+"""File access for activities: paths, saving, copying and patterns."""
