@@ -20,7 +20,6 @@ from meshwit.client import session
 from meshwit.client.executor.executor import Executor
 from meshwit.client.working_alone import in_task
 from meshwit.plugins.python import pickled
-from meshwit.pycall.caller_state.cleared_caches import may_clear_caches
 from meshwit.pycall.function_calls import dumps_with_files
 
 
@@ -91,8 +90,8 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
         return self.effective_n_jobs(n_jobs)
 
     def start_call(self) -> None:
-        """Begin a call; a `with Parallel()` block makes several, and may clear caches between them."""
-        if self._executor is not None and self._executor._streams.is_used and may_clear_caches():
+        """Begin a call with empty caches; a `with Parallel()` block makes several."""
+        if self._executor is not None and self._executor._streams.is_used:
             self.terminate()
         self._started()
 
@@ -130,7 +129,7 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
     def _started(self) -> Executor:
         if self._executor is None:
             cores = self._cores or self.inner_max_num_threads or 0
-            self._executor = self._open(self._tasks_max, cores=cores)._with_warm_caches()
+            self._executor = self._open(self._tasks_max, cores=cores)._reuse_processes()
         return self._executor
 
 

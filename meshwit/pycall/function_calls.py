@@ -47,11 +47,14 @@ def pack_function(function: Callable[..., Any], blobs: BlobStore) -> PackedFunct
     """Pack a function. Raises pickling errors."""
     try:
         head = _dumps(function)
-        if _MAIN not in head:
-            return PackedFunction(function)
     except Exception:  # pickle can raise anything for unnamed objects
-        head = b""
-    head = dumps_with_files(function)
+        head = _MAIN
+    if by_value := _MAIN in head:
+        head = dumps_with_files(function)
+    if holds_generator(head) or b"Random" in head:  # pickle may abbreviate the module name
+        _generators.check_function(function)
+    if not by_value:
+        return PackedFunction(function)
     return PackedFunction(None, head if len(head) <= INLINE_BYTES_MAX else blobs.put(head))
 
 
@@ -66,7 +69,7 @@ def pack_call(function: PackedFunction, arguments: tuple[Any, ...], named: dict[
     if _MAIN in head:
         head, buffers = pickled(call, dumps_with_files)
     if holds_generator(head):
-        _generators.packed((arguments, named))
+        _generators.check_call((arguments, named))
     return *_snapshot_buffers(*with_short_head(head, buffers)), *code
 
 

@@ -6,26 +6,19 @@ immutable: numbers, strings, modules, and other such functions.
 
 from __future__ import annotations
 
-import weakref
 from collections import OrderedDict
 from collections.abc import Callable
-from contextlib import suppress
-from functools import partial
-from types import CodeType, FunctionType, ModuleType
+from types import FunctionType, ModuleType
 from typing import Any, Final, Generic, TypeVar
 
-from meshwit.pycall.caller_state.program_state import is_own_file
-from meshwit.pycall.outer_variables import tell_of_lost_additions, unbound
 from meshwit.pycall.pickling.fresh_callables import FIXED
 from meshwit.pycall.pickling.used_names import computes_names, names_in
-from meshwit.pycall.shared_randomness import tell_of_randomness
 
 P = TypeVar("P")
 REMEMBERED_MAX: Final = 64
 _CONSTANT: Final = FIXED | {ModuleType}
 _MAIN: Final = ("__main__", "__mp_main__")
 _ABSENT: Final = object()
-_seen: weakref.WeakSet[CodeType] = weakref.WeakSet()
 
 
 class PackedFunctions(Generic[P]):
@@ -37,7 +30,6 @@ class PackedFunctions(Generic[P]):
 
     def packed(self, function: Callable[..., Any]) -> P:
         """The packed function. Raises what `pack` raises."""
-        warn_shared_state(function)
         parts = parts_of(function)
         if parts is None:
             return self._pack(function)
@@ -49,18 +41,6 @@ class PackedFunctions(Generic[P]):
         while len(self._known) > REMEMBERED_MAX:
             self._known.popitem(last=False)
         return packed
-
-
-def warn_shared_state(function: object) -> None:
-    """Warn once per function that relies on state shared between calls."""
-    method, plain = unbound(function)
-    if type(plain) is FunctionType and plain.__code__ not in _seen:
-        _seen.add(plain.__code__)
-        bound = function if type(function) is partial else partial(plain)
-        with suppress(Exception):  # proxies and the like can raise anything when inspected
-            tell_of_randomness(plain, bound, getattr(method, "__self__", None))
-            if is_own_file(plain.__code__.co_filename):
-                tell_of_lost_additions(plain)
 
 
 def _same(one: object, other: object) -> bool:

@@ -1,10 +1,65 @@
-"""Finds the name by which another process can import a function."""
+"""Choose how a Python call reaches a worker process."""
 
 from __future__ import annotations
 
+import enum
 import importlib
+from collections.abc import Callable
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
+
+
+class CallRoute(enum.Enum):
+    """How calls are sent. A call that cannot complete on another route is sent again as `PICKLED`."""
+
+    BY_NAME = enum.auto()
+    """The function's name and plain arguments, which other users' devices can accept."""
+    PICKLED = enum.auto()
+    """One pickled call per task."""
+    GROUPED = enum.auto()
+    """Many pickled calls in one task."""
+    DIRECT = enum.auto()
+    """Over a connection to a local worker process, while the caller waits for each call."""
+
+
+class CallPattern(enum.Enum):
+    """How the caller makes its calls: by `submit`, by `map`, or by a `map` whose calls have proved short."""
+
+    SINGLE = enum.auto()
+    MAP = enum.auto()
+    SHORT_MAP = enum.auto()
+
+
+class PoolFeatures(NamedTuple):
+    """Which options of a process pool an executor uses."""
+
+    initializer: bool = False
+    max_workers: bool = False
+    max_tasks_per_child: bool = False
+
+
+def choose_route(
+    pattern: CallPattern,
+    pool: PoolFeatures,
+    retries: int,
+    fits_by_name: Callable[[], object] = bool,
+    *,
+    has_large_code: bool = False,
+) -> CallRoute:
+    """Choose the route of calls.
+
+    Args:
+        fits_by_name: true if another device allows the function by name and the arguments are plain. It is costly, so
+            it is called only if the answer matters.
+        has_large_code: the function is sent as a blob, which a group cannot carry.
+    """
+    if not any(pool) and fits_by_name():
+        return CallRoute.BY_NAME
+    if retries or pool.max_tasks_per_child:  # both count tasks, so each call must be one
+        return CallRoute.PICKLED
+    if pattern is CallPattern.SINGLE:
+        return CallRoute.DIRECT
+    return CallRoute.GROUPED if pattern is CallPattern.SHORT_MAP and not has_large_code else CallRoute.PICKLED
 
 
 def import_name(fn: object) -> str:

@@ -1,12 +1,10 @@
-"""A program is told if the random numbers of its function are others in worker processes than in a loop."""
+"""Tasks that get copies of one random generator cause a warning."""
 
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
-
-from meshwit.pycall.packed_functions import warn_shared_state
 
 PROGRAM = """
 import functools, random, sys, numpy as np, meshwit
@@ -23,17 +21,11 @@ def within(item): return settings["tables"][0]["dice"].random()
 def apart(item): return spawned[item].random()
 def by_helper(item): return shared(item)
 def bound(dice, item): return dice.random()
-def sampled(table): return table.sample(1)
-def measured(row): return row.sample is None
-def sampled_alike(table): return table.sample(1, random_state=3)
 
 class Table:
     def __init__(self): self.dice = random.Random(2)
     def draw(self, item): return self.dice.random()
     def count(self, item): return item
-
-class Rows:
-    def sample(self, count, random_state=None): return count
 
 def enclosing():
     dice = random.Random(1)
@@ -44,8 +36,6 @@ def with_seed():
     np.random.seed(1)
     for function in (seeded, own, plain):
         list(meshwit.map(function, range(2)))
-    for function in (sampled, measured, sampled_alike):
-        list(meshwit.map(function, [Rows()]))
     list(meshwit.map(given, rng.spawn(2)))
     print("one generator for all", file=sys.stderr)
     list(meshwit.map(given, [rng] * 3))
@@ -81,25 +71,20 @@ print(*map(len, drawn.values()))
 """)
     done = subprocess.run([sys.executable, "draw.py"], cwd=tmp_path, capture_output=True, text=True, timeout=120)
     assert done.stdout.split() == ["20"] * 5, done.stderr
-    told = [line.partition(":")[0] for line in done.stderr.splitlines() if "generator" in line]
-    assert told == ["from_own draws the same numbers from `seeded` in each process"]
+    assert "generator" not in done.stderr
 
 
-def test_shared_generators_and_seeds_of_the_program_are_told_once(tmp_path: Path) -> None:
+def test_each_copied_generator_is_reported_once(tmp_path: Path) -> None:
     (tmp_path / "simulate.py").write_text(PROGRAM)
     done = subprocess.run([sys.executable, "simulate.py"], cwd=tmp_path, capture_output=True, text=True, timeout=120)
     assert done.returncode == 0, done.stderr
     assert [line.partition(":")[0] for line in done.stderr.splitlines() if "generator" in line] == [
-        "shared draws the same numbers from `rng` in each process",
-        "enclosed draws the same numbers from `dice` in each process",
-        "by_helper draws the same numbers from `rng` in each process",
-        "bound draws the same numbers from `args[0]` in each process",
-        "draw draws the same numbers from `self.dice` in each process",
-        "within draws the same numbers from `settings` in each process",
-        "a seed of the program does not reach seeded",
-        "a seed of the program does not reach sampled",
+        *(
+            f"{name} is sent with a copy of a random generator"
+            for name in ("shared", "enclosed", "by_helper", "bound", "draw", "within")
+        ),
         "one generator for all",
-        "calls get copies of one random generator, and draw the same numbers from them",
+        "calls get copies of one random generator",
     ]
 
 
@@ -120,26 +105,3 @@ with meshwit.Executor() as executor:
 """)
     done = subprocess.run([sys.executable, "record.py"], cwd=tmp_path, capture_output=True, text=True, timeout=120)
     assert done.stdout == "(6, 1)\n", done.stderr
-
-
-def test_a_list_that_tasks_only_add_to_is_told(caplog):
-    refused, seen = [], set()
-    warn_shared_state(lambda item: item in seen or seen.add(item))
-    assert not caplog.text
-    warn_shared_state(lambda item: refused.append(item) if item < 0 else item)
-    assert "adds to a copy of `refused`" in caplog.text
-
-
-def test_a_dict_that_tasks_only_assign_into_is_told(caplog):
-    known, totals = {}, {}
-
-    def cached(item):
-        known[item] = known.get(item) or item * 2
-
-    def counted(item):
-        totals[known[item]] += 1
-
-    warn_shared_state(cached)
-    assert not caplog.text
-    warn_shared_state(counted)
-    assert "adds to a copy of `totals`" in caplog.text

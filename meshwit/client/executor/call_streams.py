@@ -1,8 +1,4 @@
-"""An executor's call streams: choose how each function is serialized and which peers may run it.
-
-Devices that may run any of the caller's functions get all calls in one form. If another device allows a package's
-functions only by name, those calls are sent by name with plain arguments so it can help.
-"""
+"""An executor's streams: send each call by the route that `pycall.routing` chooses, with the caller's state."""
 
 from __future__ import annotations
 
@@ -50,7 +46,7 @@ from meshwit.pycall.function_calls import PackedFunction, pack_call, pack_functi
 from meshwit.pycall.packed_functions import PackedFunctions
 from meshwit.pycall.pickling.package_versions import loaded_packages
 from meshwit.pycall.pickling_errors import annotate_pickling_error
-from meshwit.pycall.routing import import_name
+from meshwit.pycall.routing import CallPattern, CallRoute, PoolFeatures, choose_route, import_name
 from meshwit.pycall.shared_arrays import SharedArrays
 from meshwit.pycall.worker.grouped_calls import FlatCalls
 
@@ -118,7 +114,7 @@ class CallSeries:
 
     function: Callable[..., Any] | str
     needs: StreamNeeds
-    moment: CallerSnapshot = field(default_factory=CallerSnapshot)
+    snapshot: CallerSnapshot = field(default_factory=CallerSnapshot)
     packed: PackedFunction | None = None
     copies: bool = False
 
@@ -145,6 +141,7 @@ class CallStreams:
         self._tasks_max = tasks_max
         self._limit = None if tasks_max is None else TaskLimit(tasks_max)
         self._initializer = initializer
+        self._pool = PoolFeatures(initializer is not None, tasks_max is not None, per_process > 0)
         self.id = uuid.uuid4().hex
         """Worker processes clear function caches for each new id."""
         self.reuses_processes = False
@@ -191,19 +188,12 @@ class CallStreams:
         function = series.function
         if not callable(function):
             raise TypeError(f"{type(function).__name__} is not a function")
-        is_plain = self._initializer is None and self._tasks_max is None and not self._per_process
-        peer = self._peer if is_plain else None
-        if peer is not None and (module := self._shared.module_of(function, peer, series.needs)):
-            items = [(import_name(function), list(args), named or None) for args, named in calls]
-            try:
-                self._codec.encode(items)
-            except CodecError:  # its arguments need pickle
-                pass
-            else:
-                hint = NO_FUNCTION.format(package=module.partition(".")[0])
-                form = CallForm(BY_NAME, 3, needed_for(module), hint)
-                stream = self._stream(form, series.needs, series.moment)
-                return stream.submit_many(self._copied(items) if series.copies else items, places)
+        pattern = CallPattern.SINGLE if len(calls) == 1 and not places else CallPattern.MAP
+        route = choose_route(
+            pattern, self._pool, series.needs.retries, lambda: self._fits_by_name(function, series.needs, calls)
+        )
+        if route is CallRoute.BY_NAME:
+            return self._call_by_name(series, calls, places)
         self._check_open()
         try:
             packed = series.packed = series.packed or self._functions.packed(function)
@@ -211,13 +201,13 @@ class CallStreams:
             annotate_pickling_error(reason, function)
             return [_failed(reason) for _ in calls]
         form = self._form_for(packed)
-        stream = self._stream(form, series.needs, series.moment)
+        stream = self._stream(form, series.needs, series.snapshot)
         found = [self._packed(function, packed, call, always_code=form is BY_VALUE) for call in calls]
         if stream.takes_blobs:
             self._arrays.share([each[1] for each in found if isinstance(each, tuple)])
         for buffers in (each[1] for each in found if series.copies and isinstance(each, tuple)):
             buffers[:] = [each if isinstance(each, Blob) else memoryview(bytes(each)) for each in buffers]
-        if len(found) == 1 and isinstance(found[0], tuple) and not places and stream.shortcut is not None:
+        if route is CallRoute.DIRECT and isinstance(found[0], tuple) and stream.shortcut is not None:
             return [stream.shortcut.submit(found[0]) or stream.submit(found[0])]
         good = [at for at, each in enumerate(found) if isinstance(each, tuple)]
         submitted = iter(stream.submit_many([found[at] for at in good], [places[at] for at in good] if places else ()))
@@ -226,11 +216,15 @@ class CallStreams:
     def call_group(self, series: CallSeries, calls: FlatCalls, first: int) -> CallGroup | None:
         """Run `map` calls from index `first` as one task; None if they must run individually."""
         packed = series.packed
-        if packed is None or isinstance(packed.code, Blob) or series.needs.retries or self._per_process:
+        if packed is None:  # its earlier calls were not pickled
+            return None
+        is_large = isinstance(packed.code, Blob)
+        route = choose_route(CallPattern.SHORT_MAP, self._pool, series.needs.retries, has_large_code=is_large)
+        if route is not CallRoute.GROUPED:
             return None
         try:
             form = self._form_for(packed)
-            stream = self._stream(form, series.needs, series.moment)
+            stream = self._stream(form, series.needs, series.snapshot)
             return CallGroup(stream, packed, calls, first, with_code=form is BY_VALUE) if stream.takes_blobs else None
         except Exception:  # one by one, each call gets its own error
             return None
@@ -252,10 +246,10 @@ class CallStreams:
         """Run a call that is already pickled. Raises RuntimeError once closed."""
         stream = self._stream(PICKLED if b"cloudpickle" not in call else CODE_PICKLED, needs)
         call, buffers = with_short_head(call, buffers)
-        crossing: list[Any] = [*buffers]
+        sent: list[Any] = [*buffers]
         if stream.takes_blobs:
-            self._arrays.share([crossing])
-        return stream.submit((call, crossing))
+            self._arrays.share([sent])
+        return stream.submit((call, sent))
 
     def close(self, *, cancel_waiting: bool = False) -> None:
         """Stop accepting calls; `cancel_waiting` cancels unsent ones."""
@@ -276,6 +270,22 @@ class CallStreams:
                 stream.wait()
 
     # --- inside ------------------------------------------------------------------------------------------------------
+
+    def _fits_by_name(self, function: Callable[..., Any], needs: StreamNeeds, calls: list[Call]) -> bool:
+        if (peer := self._peer) is None or not self._shared.module_of(function, peer, needs):
+            return False
+        try:
+            self._codec.encode(_named_items(function, calls))
+        except CodecError:  # the arguments need pickle
+            return False
+        return True
+
+    def _call_by_name(self, series: CallSeries, calls: list[Call], places: Sequence[int]) -> list[Future[Any]]:
+        module = import_name(series.function).partition(":")[0]
+        form = CallForm(BY_NAME, 3, needed_for(module), NO_FUNCTION.format(package=module.partition(".")[0]))
+        items = _named_items(series.function, calls)
+        stream = self._stream(form, series.needs, series.snapshot)
+        return stream.submit_many(self._copied(items) if series.copies else items, places)
 
     def _all(self) -> list[Stream]:
         return [*self._former, *(stream for _, stream in self._streams.values())]
@@ -316,52 +326,52 @@ class CallStreams:
             code = [None]
         return head, buffers, *code
 
-    def _stream(self, form: CallForm, needs: StreamNeeds, moment: CallerSnapshot | None = None) -> Stream:
-        moment = moment or CallerSnapshot()
+    def _stream(self, form: CallForm, needs: StreamNeeds, snapshot: CallerSnapshot | None = None) -> Stream:
+        snapshot = snapshot or CallerSnapshot()
         with self._lock:
             self._check_open()
-            opened_for, stream = self._streams.get((form, needs), (moment, None))
-            if stream is not None and not stream.has_ended and opened_for.version == moment.version:
-                moment.programs = opened_for.programs
+            opened_for, stream = self._streams.get((form, needs), (snapshot, None))
+            if stream is not None and not stream.has_ended and opened_for.version == snapshot.version:
+                snapshot.programs = opened_for.programs
             else:
                 if stream is not None:  # its functions may be older than the program now
                     stream.close()
                     self._add_former(stream)
-                former, stream = stream, self._open(form, needs, moment)
+                former, stream = stream, self._open(form, needs, snapshot)
                 if former is not None and former.pending and self._tasks_max is not None:
                     stream.begin_after(former)
                 if self._peer is not None:
-                    stream.successor = partial(self._open_here, form, needs, moment)
+                    stream.successor = partial(self._open_here, form, needs, snapshot)
                     activity = installed().offer.activities.get(form.activity)
                     stream.repeatable = activity is None or not activity.once
-                self._streams[form, needs] = moment, stream
+                self._streams[form, needs] = snapshot, stream
             return stream
 
-    def _open_here(self, form: CallForm, needs: StreamNeeds, moment: CallerSnapshot) -> Stream:
+    def _open_here(self, form: CallForm, needs: StreamNeeds, snapshot: CallerSnapshot) -> Stream:
         """Open the in-process fallback stream for when the local peer is gone."""
         with self._lock:
             if self._peer is not None:
                 self._peer = None
                 _log.warning("the peer of this device has stopped: the program continues alone, on this device")
-            return self._open(form, needs, moment)
+            return self._open(form, needs, snapshot)
 
-    def _open(self, form: CallForm, needs: StreamNeeds, moment: CallerSnapshot) -> Stream:
-        stream = self._opened(form, needs, moment)
+    def _open(self, form: CallForm, needs: StreamNeeds, snapshot: CallerSnapshot) -> Stream:
+        stream = self._opened(form, needs, snapshot)
         stream.hint = form.hint
         stream.tasks_max, stream.limit = self._tasks_max or stream.tasks_max, self._limit
         if form.activity == PICKLED.activity:
             stream.convert = _unpickled
             stream.fault = self._task_exception
-            if not (needs.retries or self._per_process):
-                stream.shortcut = DirectCalls(stream, partial(self._lend, needs, moment))
+            if choose_route(CallPattern.SINGLE, self._pool, needs.retries) is CallRoute.DIRECT:
+                stream.shortcut = DirectCalls(stream, partial(self._lend, needs, snapshot))
         elif form.activity == BY_NAME:
             stream.convert = with_own_arrays
-            stream.instead = RepeatedCalls(self._shared, partial(self._open_for_repeats, needs, moment)).again
+            stream.instead = RepeatedCalls(self._shared, partial(self._open_for_repeats, needs, snapshot)).again
         return stream
 
-    def _open_for_repeats(self, needs: StreamNeeds, moment: CallerSnapshot) -> Stream:
+    def _open_for_repeats(self, needs: StreamNeeds, snapshot: CallerSnapshot) -> Stream:
         """A stream of pickled calls, also if the executor is shut down by now."""
-        stream = self._open(PICKLED, needs, moment)
+        stream = self._open(PICKLED, needs, snapshot)
         with self._lock:
             self._add_former(stream)
         return stream
@@ -370,7 +380,7 @@ class CallStreams:
         """Keep a stream for `wait` and `cancel`, and drop those that have ended. The caller holds the lock."""
         self._former = [*(each for each in self._former if not each.wait(0)), stream]
 
-    def _lend(self, needs: StreamNeeds, moment: CallerSnapshot) -> Stream:
+    def _lend(self, needs: StreamNeeds, snapshot: CallerSnapshot) -> Stream:
         """A stream to this device alone."""
         if self._peer is not None:
             name = next(each.name for each in self._peer.peers() if each.me)
@@ -378,12 +388,12 @@ class CallStreams:
             needs = msgspec.structs.replace(
                 needs, requires=f"({needs.requires}) and {here}" if needs.requires else here
             )
-        return self._opened(PICKLED, needs, moment)
+        return self._opened(PICKLED, needs, snapshot)
 
-    def _opened(self, form: CallForm, needs: StreamNeeds, moment: CallerSnapshot) -> Stream:
-        calling = moment.programs.get(form.activity)
+    def _opened(self, form: CallForm, needs: StreamNeeds, snapshot: CallerSnapshot) -> Stream:
+        calling = snapshot.programs.get(form.activity)
         if calling is None and form.activity.casefold().startswith("python."):
-            calling = moment.programs[form.activity] = self._program(form)
+            calling = snapshot.programs[form.activity] = self._program(form)
         if self._peer is None:
             return session.stream(
                 form.activity, arguments=form.arguments, requires=needs.requires, retries=needs.retries,
@@ -436,6 +446,11 @@ class CallStreams:
             self._broken = fault.message
             logging.getLogger("concurrent.futures").critical("%s\n%s", self._broken, fault.traceback)
         return BrokenExecutor(self._broken)
+
+
+def _named_items(function: object, calls: list[Call]) -> list[Any]:
+    name = import_name(function)
+    return [(name, list(args), named or None) for args, named in calls]
 
 
 def _failed(reason: Exception) -> Future[Any]:

@@ -35,8 +35,6 @@ from meshwit.client.executor.map_runs import CHUNK_MAX as CHUNK_MAX
 from meshwit.client.executor.map_runs import MapRun
 from meshwit.client.executor.progress_line import ProgressLine
 from meshwit.peer.protocol.stream_needs import StreamNeeds
-from meshwit.pycall.caller_state.cleared_caches import may_clear_caches, tell_of_kept_caches
-from meshwit.pycall.caller_state.program_state import settings_version
 from meshwit.pycall.routing import import_name as import_name
 from meshwit.pycall.worker.grouped_calls import FlatCalls
 
@@ -160,7 +158,7 @@ class Executor(FuturesExecutor):
             RuntimeError: after `shutdown`.
             BrokenExecutor: the initializer has failed.
         """
-        return self._submit(self._series_of(fn), [(args, kwargs)])[0]
+        return self._submit(CallSeries(fn, self._needs), [(args, kwargs)])[0]
 
     def map(
         self,
@@ -190,7 +188,7 @@ class Executor(FuturesExecutor):
         if buffersize is not None and buffersize < 1:
             raise ValueError("buffersize must be None or > 0")
         sizes = [len(each) for each in iterables if isinstance(each, Sized)]
-        series = self._series_of(fn)
+        series = CallSeries(fn, self._needs)
 
         def submit(calls: FlatCalls, first: int, may_change: bool) -> list[Future[Any]]:
             series.copies = may_change
@@ -232,13 +230,9 @@ class Executor(FuturesExecutor):
         """Number of pickled calls that can run at the same time."""
         return self._streams.slots
 
-    def _with_warm_caches(self) -> Executor:
-        """This executor for `map` or joblib, which reuse their worker processes. `functools.cache` outlasts it, unless
-        the program may have cleared one."""
+    def _reuse_processes(self) -> Executor:
+        """Share worker processes between calls of `meshwit.map` and joblib. Each still starts with empty caches."""
         self._streams.reuses_processes = True
-        settings_version()  # reads the modules that are new
-        if not may_clear_caches():
-            self._streams.id = ""
         return self
 
     def submit_pickled(self, call: bytes, buffers: list[memoryview]) -> Future[Any]:
@@ -246,11 +240,6 @@ class Executor(FuturesExecutor):
         return self._streams.call_pickled(call, buffers, self._needs)
 
     # --- inside --------------------------------------------------------------------------------------------------
-
-    def _series_of(self, function: Function) -> CallSeries:
-        if self._streams.is_used:
-            tell_of_kept_caches(function)
-        return CallSeries(function, self._needs)
 
     def _submit(self, series: CallSeries, calls: list[Call], places: Sequence[int] = ()) -> list[Future[Any]]:
         if isinstance(series.function, str):
@@ -305,7 +294,7 @@ def map(fn: Function, /, *iterables: Iterable[Any], timeout: float | None = None
     Raises:
         TypeError, ValueError: as `Executor.submit`.
     """
-    executor = Executor(here=here)._with_warm_caches()
+    executor = Executor(here=here)._reuse_processes()
     executor.on_demand = True  # unconsumed results are not computed
     return _mapped(executor, executor.map(fn, *iterables, timeout=timeout))
 

@@ -12,7 +12,7 @@ from meshwit.client.executor import progress_line
 from meshwit.lazy import lazy_pattern
 from meshwit.pycall.worker.task_logging import HANDLED, logs_elsewhere
 
-_told: set[tuple[str, str]] = set()
+_logged: set[tuple[str, str]] = set()
 _log = logging.getLogger("meshwit")
 _FILES = lazy_pattern(r"\(((?:uses the file|starts another program|uses shared state).*?)\); it is tried again")
 """The errors of `worker.file_guard`, in the reason for a device that is left out."""
@@ -30,8 +30,8 @@ def show_left_out(peers: Mapping[str, str]) -> None:
     news: dict[str, list[str]] = {}
     for name, reason in peers.items():
         key = name, _NUMBERS.sub("", reason)
-        if key not in _told:
-            _told.add(key)
+        if key not in _logged:
+            _logged.add(key)
             news.setdefault(reason, []).append(name)
     for reason, names in news.items():
         files = _FILES.search(reason)

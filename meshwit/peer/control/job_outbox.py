@@ -10,18 +10,14 @@ from __future__ import annotations
 import asyncio
 import itertools
 from collections.abc import AsyncIterator
-from typing import Final
 
 import msgspec
 
 from meshwit.events import ItemFailed, JobEvent, LanesChanged, Printed, Progressed, Traced
 from meshwit.outcome import Outcome
 from meshwit.peer.control.api import JobRun, JobsApi
-from meshwit.peer.control.job_messages import happened
+from meshwit.peer.control.job_messages import Happened, decode_to_client, event_of, happened
 from meshwit.peer.protocol.event_encoding import shortened, text_chars
-
-EVENT_BYTES: Final = 1024
-"""Estimated memory of an event without its text."""
 
 
 class ReaderTooSlow(Exception):  # noqa: N818  it is an ending
@@ -94,33 +90,6 @@ class JobOutbox:
             await self._changed.wait()
 
 
-class _Backlog:
-    """Events that wait for one reader. Once `bytes_max` are waiting, the next event ends the stream with an error."""
-
-    def __init__(self, bytes_max: int) -> None:
-        self._queue: asyncio.Queue[JobEvent | None] = asyncio.Queue()
-        self._room = bytes_max
-        self._overflowed = False
-
-    def put(self, event: JobEvent) -> None:
-        self._overflowed |= self._room <= 0
-        if not self._overflowed:
-            self._room -= EVENT_BYTES + text_chars(event)
-            self._queue.put_nowait(event)
-
-    def end(self) -> None:
-        if not self._overflowed:
-            self._queue.put_nowait(None)
-
-    async def get(self) -> JobEvent | None:
-        if self._overflowed and self._queue.empty():
-            raise ReaderTooSlow
-        event = await self._queue.get()
-        if event is not None:
-            self._room += EVENT_BYTES + text_chars(event)
-        return event
-
-
 async def job_events(
     jobs: JobsApi, job: str, after: int | None, search: str, waiting_bytes_max: int
 ) -> AsyncIterator[JobEvent]:
@@ -133,18 +102,18 @@ async def job_events(
         PeerError: there is no such job.
         ReaderTooSlow: from the iterator, if the backlog exceeds `waiting_bytes_max`.
     """
-    backlog = _Backlog(waiting_bytes_max)
+    outbox = JobOutbox(waiting_bytes_max)
     words = search.casefold()
 
     def put(event: JobEvent) -> None:
         found = matching(event, words) if words else event
         if found is not None and not isinstance(found, LanesChanged):
-            backlog.put(found)
+            outbox.put(found)
 
     run = await jobs.attach(job, put, after or 0)
     ending = asyncio.ensure_future(run.outcome())
-    ending.add_done_callback(lambda _: backlog.end())
-    return _until_the_end(run, ending, backlog)
+    ending.add_done_callback(lambda _: outbox.end())
+    return _until_the_end(run, ending, outbox)
 
 
 def matching(event: JobEvent, words: str) -> JobEvent | None:
@@ -163,10 +132,12 @@ def matching(event: JobEvent, words: str) -> JobEvent | None:
     return msgspec.structs.replace(event, text="\n".join(lines)) if lines else None
 
 
-async def _until_the_end(run: JobRun, ending: asyncio.Future[Outcome], backlog: _Backlog) -> AsyncIterator[JobEvent]:
+async def _until_the_end(run: JobRun, ending: asyncio.Future[Outcome], outbox: JobOutbox) -> AsyncIterator[JobEvent]:
     try:
-        while (event := await backlog.get()) is not None:
-            yield event
+        while (message := await outbox.next()) is not None:
+            decoded = decode_to_client(message)
+            if isinstance(decoded, Happened) and (event := event_of(decoded)) is not None:
+                yield event
     finally:
         run.detach()
         ending.cancel()

@@ -1,4 +1,9 @@
-"""Analyze module source for the names it assigns, their dependencies, and the names it may mutate."""
+"""Analyze module source for the names it assigns, their dependencies, and the names it may mutate.
+
+This analysis is frozen: do not add patterns. It misses indirect changes to a computed value, such as
+`mock.patch("conf.LIMIT", 6)`. Comparing values with a fresh import is no substitute: that repeats the module's side
+effects, and mistakes per-process values such as `os.getpid()` for changed settings.
+"""
 
 from __future__ import annotations
 
@@ -189,14 +194,6 @@ def parsed(text: str | bytes) -> ast.Module:
             return ast.parse(text)
     except (SyntaxError, ValueError):  # a C module, or a cell with an error
         return ast.Module([], [])
-
-
-def name_of(node: ast.AST) -> str:
-    """The name of a variable, an attribute or an import; empty for other nodes."""
-    match node:
-        case ast.Name(name) | ast.Attribute(_, name) | ast.alias(name):
-            return name
-    return ""
 
 
 def _literal(node: ast.expr) -> Any:

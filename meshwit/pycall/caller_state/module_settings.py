@@ -25,7 +25,6 @@ from types import FunctionType, ModuleType
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from meshwit.pycall.caller_state.derived_names import DerivedNames
-from meshwit.pycall.caller_state.module_files import ModuleFiles
 from meshwit.pycall.caller_state.module_names import ALL, INSIDE, ValueOrigin, changed_names, origins
 from meshwit.pycall.caller_state.watched_names import WatchedNames
 from meshwit.pycall.pickling.by_value import dumps_by_value
@@ -83,19 +82,15 @@ class ModuleSettings:
         """Values that are not pickled for each call."""
         self._assigned: set[str] = set()
         self._derived = DerivedNames()
-        self._files = ModuleFiles()
         self._cells = 0
         self._found: tuple[object, object] = {}, {}
         self._packed = PackedSettings()
         self._look: _ScanSnapshot | None = None
-        self.sources: tuple[bytes, ...] = ()
-        """Source of the caller's sibling modules read so far."""
 
     def invalidate_cache(self) -> None:
         """Pickle large values again at the next call: they may have been changed in place."""
         with self._lock:
             self._kept.clear()
-            self._files.invalidate_cache()
 
     def current(self, modules: Mapping[str, ModuleType]) -> PackedSettings:
         """The settings in the caller's modules, given by name in a mapping that is reused until they change."""
@@ -109,7 +104,6 @@ class ModuleSettings:
                     self._found = found
                     packed = (pickle.dumps(each) if each else b"" for each in found)
                     self._packed = PackedSettings(self._packed.version + 1, *packed)
-            self._files.tell_of_changes()
             return self._packed
 
     def _holds(self, look: _ScanSnapshot, modules: Mapping[str, ModuleType]) -> bool:
@@ -204,9 +198,9 @@ class ModuleSettings:
         except Exception as reason:  # pickle can raise anything
             data = b""
             if self._texts[module].is_beside:
-                _tell_once(f"tasks do not get the current value of {module}.{name}: {reason}")
+                _warn_once(f"tasks do not get the current value of {module}.{name}: {reason}")
         if holds_generator(data):
-            _tell_once(f"{module}.{name} holds a random generator, from which each process draws the same numbers")
+            _warn_once(f"{module}.{name} holds a random generator, from which each process draws the same numbers")
         is_large = len(data) > COMPARED_BYTES_MAX and not (is_literal and type(value) in _PLAIN)
         if not data or is_large or type(value) in FIXED:
             self._kept[module, name] = value, data
@@ -221,10 +215,7 @@ class ModuleSettings:
             found = origins(text)
             computed = self._derived.read(name, module, text, found) if is_beside else ()
             classes = sorted({each.partition(".")[0] for each in (*found, *computed) if "." in each})
-            if is_beside:
-                self._files.loaded(name, module, text)
-                self.sources += (text,) if text not in self.sources else ()
-            else:
+            if not is_beside:
                 found = {each: origin for each, origin in found.items() if not isinstance(origin, ValueOrigin)}
             known = self._texts[name] = _ModuleText(module.__spec__, found, classes, is_beside)
             self._assigned |= changed_names(text, name.rpartition(".")[2]) if is_beside else set()
@@ -232,7 +223,7 @@ class ModuleSettings:
 
     def _read_program(self) -> bool:
         """Note the names that the main file assigns to, or new cells of a notebook. True if there was more text."""
-        cells = main_texts()
+        cells = _main_sources()
         if len(cells) == self._cells:
             return False
         self._cells = len(cells)
@@ -330,7 +321,7 @@ def _read(file: str | None) -> bytes:
     return b""
 
 
-def main_texts() -> list[str | bytes]:
+def _main_sources() -> list[str | bytes]:
     """The notebook's cells so far, or the main source of any other caller."""
     return vars(sys.modules["__main__"]).get("_ih") or [_main_text()]
 
@@ -344,5 +335,5 @@ def _main_text() -> bytes:
 
 
 @cache
-def _tell_once(text: str) -> None:
+def _warn_once(text: str) -> None:
     _log.warning("%s", text)

@@ -69,8 +69,8 @@ class FunctionLoader:
         try:
             function(*arguments)
         except Exception as reason:
-            told = f"the initializer failed: {type(reason).__name__}: {reason}"
-            raise RuntimeError(told).with_traceback(reason.__traceback__) from None
+            message = f"the initializer failed: {type(reason).__name__}: {reason}"
+            raise RuntimeError(message).with_traceback(reason.__traceback__) from None
         for found, old in before:
             self._initial |= {name: value for name, value in found.items() if name not in old or value is not old[name]}
 

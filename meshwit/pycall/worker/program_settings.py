@@ -14,6 +14,7 @@ from functools import cache, reduce
 from types import ModuleType
 from typing import Any, Final
 
+from meshwit.moved_modules import use_released_name
 from meshwit.pycall.pickling.by_value import FUNCTIONS
 from meshwit.pycall.worker.import_watch import ImportWatch
 
@@ -176,3 +177,6 @@ def _clear_caches(modules: list[ModuleType]) -> None:
         for value in list(vars(module).values()):
             if type(value) is _CACHED:
                 value.cache_clear()
+
+
+use_released_name(__name__)

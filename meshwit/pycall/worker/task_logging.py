@@ -10,6 +10,8 @@ import warnings
 from collections.abc import Sequence
 from typing import Any, Final, TypeAlias
 
+from meshwit.moved_modules import use_released_name
+
 WarningFilter: TypeAlias = tuple[str, re.Pattern[str] | None, tuple[str, str], re.Pattern[str] | str | None, int]
 """As in `warnings.filters`, with module and name in place of the category: tasks may never need its package."""
 HANDLED: Final = "!"
@@ -77,3 +79,6 @@ def logs_elsewhere() -> bool:
     return any(getattr(each, "stream", each) is not sys.stderr for each in logging.root.handlers) or any(
         not isinstance(each, logging.NullHandler) for logger in named_loggers() for each in logger.handlers
     )
+
+
+use_released_name(__name__)
