@@ -88,5 +88,5 @@ def test_a_peer_starts_and_works_beside_broken_controllers_and_names_them(site, 
     assert json.loads(out)["variables"]["places"] == ["ash:0", "ash:1"]
     assert [each["state"] for each in json.loads(site.tell("jobs", "--json"))["jobs"]] == ["completed"]
     for module, (_, reason) in BROKEN.items():
-        warnings = [line for line in site.said().splitlines() if f"the controller {module}:Broken is off" in line]
+        warnings = [line for line in site.said().splitlines() if f"the controller {module}:Broken is disabled" in line]
         assert warnings and reason in warnings[0], site.said()

@@ -119,7 +119,7 @@ def test_a_failed_job_asks_before_it_repeats_what_must_not_run_twice(studio, tmp
     job = json.loads(failed.stdout)["id"]
     notes.parent.mkdir()
     refused = leader.run("resume", job, patience_s=30)
-    assert refused.returncode and "already: Studio.Send" in refused.stderr and "--again" in refused.stderr
+    assert refused.returncode and "already made: Studio.Send" in refused.stderr and "--again" in refused.stderr
     assert json.loads(leader.tell("status", job, "--json"))["state"] == "failed" and not notes.exists()
     assert json.loads(leader.tell("resume", job, "--again", "--json"))["variables"]["sent"] in (41, [41])
     assert Notes(notes).began()[SENT] == 1

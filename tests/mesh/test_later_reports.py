@@ -223,7 +223,7 @@ def test_members_that_are_away_are_named_beside_what_may_be_old(tmp_path):
             assert "d1 is unreachable" in json.loads(here.tell("result", "Quick", "--json"))["doubt"]
             program = [sys.executable, "-c", "import meshwit; meshwit.attach('Quick').result()"]
             asked = here.host.popen(program, env=here.environment, stderr=subprocess.PIPE)
-            assert b"d1 is out of reach" in asked.communicate(timeout=60)[1]
+            assert b"d1 is unreachable" in asked.communicate(timeout=60)[1]
             assert "no answer from d1" in here.run("doctor").stdout
             assert "another mesh" not in there.run("doctor").stdout
         finally:
