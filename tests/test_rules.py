@@ -35,6 +35,7 @@ SHARED = {
     "meshwit.model.records",
     "meshwit.version",
     "meshwit.files.encoding",
+    "meshwit.files.ledger",
     "meshwit.files.store",
     "meshwit.files.atomic_write",
     "meshwit.system",

@@ -1,14 +1,18 @@
-"""Report stale files among a script's results, such as a photo that is no longer selected."""
+"""Compare a finished job's ledger with the disk: results of earlier runs, and inputs that were edited since."""
 
 from __future__ import annotations
 
 import math
+import os
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-from meshwit.lazy import lazy_module, lazy_pattern
+from meshwit.events import FilesRead
+from meshwit.files.store import FileStore
+from meshwit.lazy import lazy_module
 from meshwit.model.display_text import count_text, one_line
 from meshwit.model.incidents import SHOWN_MAX
 from meshwit.system import SYSTEM
@@ -17,9 +21,6 @@ if TYPE_CHECKING:
     import glob
 else:
     glob = lazy_module("glob")
-
-_SET_ASIDE = lazy_pattern(r"\.own\d+\.\w+$")
-"""Such a file had a note of its own."""
 
 
 class JobFolder(NamedTuple):
@@ -31,13 +32,14 @@ class JobFolder(NamedTuple):
 
 
 def older_files(folder: JobFolder, filled: Mapping[str, int]) -> list[str]:
-    """The files matching a pattern, except the newest, which the job wrote. A drive's clock may differ."""
+    """Files that scripts saved under a pattern, except the newest, which are this job's. A drive's clock may differ."""
     root, began = folder
+    store = FileStore()
     found: set[str] = set()
     for pattern, written in filled.items():
         with suppress(OSError, ValueError):
             matches = glob.glob("*".join(map(glob.escape, pattern.split("*"))), root_dir=root)
-            there = [path for path in matches if not _SET_ASIDE.search(path)]
+            there = [path for path in matches if store.was_saved(Path(os.path.realpath(root / path)))]
             if len(there) > written:
                 made = {
                     path: SYSTEM.changed_at_ns((root / path).lstat()) for path in there if not (root / path).is_dir()
@@ -59,3 +61,23 @@ def path_lines(paths: Sequence[str], more: str) -> Iterator[str]:
     yield from (f"  {one_line(path, 200)}" for path in paths[:SHOWN_MAX])
     if len(paths) > SHOWN_MAX:
         yield f"  and {len(paths) - SHOWN_MAX:,} more{more}"
+
+
+def edited_inputs(folder: JobFolder, read: FilesRead | None) -> list[str]:
+    """The files modified between the job's read and now."""
+    if read is None:
+        return []
+    now = time.time()
+    found = []
+    for path, at in read.files.items():
+        with suppress(OSError, ValueError):
+            if read.began + at < (folder.root / path).stat().st_mtime <= now:
+                found.append(path)
+    return found
+
+
+def edited_lines(paths: Sequence[str], more: str = ": --json lists them") -> Iterator[str]:
+    """Format the edited files for display."""
+    if paths:
+        yield f"the job read {count_text(len(paths), 'file')} that changed afterwards; its results may be out of date:"
+        yield from path_lines(paths, more)

@@ -1,54 +1,121 @@
-"""Track files written by earlier commands, so results never overwrite user files.
+"""The store of files that meshwit wrote for this user, which distinguishes earlier results from the user's own work.
 
-A file that is unrecorded or modified since counts as the user's, and is renamed first.
+It is a cache of 256 shards, chosen by the hash of a path. Processes append to a shard concurrently, and a key's last
+entry wins. A file without an entry counts as the user's, so a store that cannot be read or written is not an error.
 """
 
 from __future__ import annotations
 
 import contextlib
+import enum
 import filecmp
+import io
 import os
 import stat
+import struct
+import time
+import zlib
 from collections.abc import Iterable, Iterator
+from functools import cached_property
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, BinaryIO, Final, NamedTuple, TypeAlias
 
 import msgspec
 
 from meshwit.blob import Blob
+from meshwit.files.atomic_write import whole_file
+from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
-from meshwit.system.shared_files import replace_file
 
-RECORDED_MAX: Final = 100_000
-_State = tuple[int, int]
-"""Size and modification time."""
+if TYPE_CHECKING:
+    import hashlib
+else:
+    hashlib = lazy_module("hashlib")
+
+_Checksum: TypeAlias = tuple[int, int]
+"""The size, and the CRC of the first `_CHECKED_BYTES`. Times would not do: backups and sync programs change them."""
+_ENTRY: Final = struct.Struct("<16sqI")
+"""The hash of a path, and a checksum."""
+_FORGOTTEN: Final = -1, 0
+_EXPORTED: Final = "exported"
+_KEPT_MAX: Final = 1000
+"""Entries in each shard; the oldest are forgotten."""
+_CHECKED_BYTES: Final = 64 << 20
+_READ_BYTES: Final = 1 << 20
 
 
-class WrittenFiles:
-    """One user's record of written files. A context manager that saves on exit."""
+class Replaced(enum.Enum):
+    """The file that a script is about to replace."""
 
-    def __init__(self, file: Path | None = None) -> None:
-        self._file = file or SYSTEM.cache_folder() / "written-files.json"
-        self._known: dict[str, _State] = {}
-        self._news: dict[str, _State] = {}
+    NOTHING = "none, or one with the new content"
+    RESULT = "an earlier result as it was"
+    LATER = "the result of a run of the same script that began after this one"
+    CHANGED = "an earlier result that was changed since"
+    UNKNOWN = "one that no script is known to have written"
 
-    def __enter__(self) -> WrittenFiles:
-        self._known = self._read()
-        return self
 
-    def __exit__(self, *_: object) -> None:
-        if not self._news:
-            return
-        kept = {**self._read(), **self._news}  # another command may have written in the meantime
-        for path in list(kept)[: max(0, len(kept) - RECORDED_MAX)]:
-            del kept[path]
-        fresh = self._file.with_name(f"{self._file.name}.{os.getpid()}.part")
-        with contextlib.suppress(OSError):  # then the next command keeps these files under other names
-            self._file.parent.mkdir(parents=True, exist_ok=True)
-            fresh.write_bytes(msgspec.json.encode(kept))
-            replace_file(fresh, self._file)
+class RunStart(NamedTuple):
+    """Identifies a run of a script: `script` names file, job and arguments, `at_ms` counts from 1970."""
 
-    def is_own(self, path: Path, blob: Blob) -> bool:
+    script: str
+    at_ms: int
+
+
+class FileStore:
+    """A view of the store for one operation; it does not see later writes by other processes.
+
+    A path has up to three kinds of entries: the checksum of what a script saved, the start of each script's latest
+    run that saved it, and the size and time of a returned value that a command exported.
+    """
+
+    def __init__(self) -> None:
+        self._folder = SYSTEM.cache_folder() / "saved-files"
+        self._shards: dict[int, bytes] = {}
+
+    def classify(self, file: Path, new: _Checksum, start: RunStart | None = None) -> Replaced:
+        """The kind of file that a script's new content would replace."""
+        try:
+            if not file.is_file():
+                return Replaced.NOTHING
+            with file.open("rb") as source:
+                there = _checksum(source)
+        except OSError:
+            return Replaced.UNKNOWN
+        if there == new:
+            return Replaced.NOTHING
+        if start:
+            began_ms, crc = self._get(file, start.script)
+            if crc == there[1] and start.at_ms < began_ms <= 1000 * time.time():  # a clock may have been set back
+                return Replaced.LATER
+        known = self._get(file)
+        return Replaced.RESULT if there == known else Replaced.UNKNOWN if known == _FORGOTTEN else Replaced.CHANGED
+
+    def record_saved(self, file: Path, content: _Checksum, start: RunStart | None = None) -> None:
+        """Record what a script has written."""
+        self._put(file, {"": content} | ({start.script: (start.at_ms, content[1])} if start else {}))
+
+    def was_saved(self, file: Path) -> bool:
+        """True if a script has written this path."""
+        return self._get(file) != _FORGOTTEN
+
+    def forget(self, file: Path) -> None:
+        """Record that a user's file was copied or moved to this path."""
+        if self.was_saved(file):
+            self.record_saved(file, _FORGOTTEN)
+
+    def record_exported(self, path: Path) -> None:
+        """Record a file that a command has just written."""
+        if stamp := _stamp(path):
+            self._put(path.absolute(), {_EXPORTED: stamp})
+
+    def exported(self, paths: Iterable[Path]) -> Iterator[Path]:
+        """Yield the absolute paths that a command wrote and that are unchanged since."""
+        for path in paths:
+            known = [self._get(path, _EXPORTED), self._legacy.get(str(path), _FORGOTTEN)]
+            if known != [_FORGOTTEN] * 2 and _stamp(path) in known:
+                yield path
+
+    def is_user_file(self, path: Path, blob: Blob) -> bool:
         """True if the path is a user file that differs from the blob."""
         return self._is_unknown(path) and not holds(path, blob)
 
@@ -57,7 +124,7 @@ class WrittenFiles:
         return self._is_unknown(path) and holds(path, blob)
 
     def _is_unknown(self, path: Path) -> bool:
-        return _state(path) not in (None, tuple(self._known.get(str(path.absolute()), ())))
+        return os.path.isfile(path) and not any(self.exported([path.absolute()]))
 
     def make_room(self, path: Path, blob: Blob) -> Path | None:
         """Rename a user file that the blob would overwrite.
@@ -68,24 +135,69 @@ class WrittenFiles:
         Raises:
             OSError: it cannot be renamed.
         """
-        return set_aside(path) if self.is_own(path, blob) else None
+        return set_aside(path) if self.is_user_file(path, blob) else None
 
-    def wrote(self, path: Path) -> None:
-        """Note a file that was written just now."""
-        state = _state(path)
-        if state is not None:
-            self._known[str(path.absolute())] = self._news[str(path.absolute())] = state
-
-    def among(self, paths: Iterable[Path]) -> Iterator[Path]:
-        """Those files that an earlier command wrote, and nobody has changed since."""
-        known = self._read()
-        return (path for path in paths if known and tuple(known.get(str(path), ())) == _state(path))
-
-    def _read(self) -> dict[str, _State]:
+    @cached_property
+    def _legacy(self) -> dict[str, _Checksum]:
+        """The exported files that releases up to f2d1104 recorded."""
         try:
-            return msgspec.json.decode(self._file.read_bytes(), type=dict[str, _State])
+            data = self._folder.with_name("written-files.json").read_bytes()
+            known = msgspec.json.decode(data, type=dict[str, tuple[int, int]])
         except (OSError, msgspec.DecodeError, UnicodeDecodeError):
             return {}
+        return {path: (size, zlib.crc32(b"%d" % changed)) for path, (size, changed) in known.items()}
+
+    def _shard(self, number: int) -> bytes:
+        """A shard's entries; empty if it is truncated."""
+        if number not in self._shards:
+            try:
+                data = (self._folder / f"{number:02x}").read_bytes()
+            except OSError:
+                data = b""
+            self._shards[number] = b"" if len(data) % _ENTRY.size else data
+        return self._shards[number]
+
+    def _get(self, file: Path, kind: str = "") -> _Checksum:
+        data = self._shard(_key_of(file)[0])
+        at = data.rfind(_key_of(file, kind)) if data else -1
+        return _FORGOTTEN if at < 0 else _ENTRY.unpack_from(data, at)[1:]
+
+    def _put(self, file: Path, by_kind: dict[str, _Checksum]) -> None:
+        number = _key_of(file)[0]
+        path = self._folder / f"{number:02x}"
+        self._shards.pop(number, None)
+        try:
+            self._folder.mkdir(parents=True, exist_ok=True)
+            with path.open("ab") as shard:
+                shard.write(b"".join(_ENTRY.pack(_key_of(file, kind), *value) for kind, value in by_kind.items()))
+                size = shard.tell()
+            if size > 2 * _KEPT_MAX * _ENTRY.size or size % _ENTRY.size:
+                latest: dict[bytes, bytes] = {}
+                for key, *value in _ENTRY.iter_unpack(self._shard(number)):
+                    latest.pop(key, None)
+                    latest[key] = _ENTRY.pack(key, *value)
+                with whole_file(path) as compacted:
+                    compacted.writelines(list(latest.values())[-_KEPT_MAX:])
+        except OSError:
+            with contextlib.suppress(OSError):
+                path.unlink()  # or this result would look user-modified
+
+
+def _key_of(file: Path, kind: str = "") -> bytes:
+    return hashlib.blake2b(os.fsencode(f"{file}\0{kind}" if kind else file), digest_size=16).digest()
+
+
+def checksum_of(content: Blob | bytes) -> _Checksum:
+    """The checksum recorded for some content. Raises OSError."""
+    with io.BytesIO(content) if isinstance(content, bytes) else content.open() as source:
+        return _checksum(source)
+
+
+def _checksum(source: BinaryIO) -> _Checksum:
+    crc = 0
+    while source.tell() < _CHECKED_BYTES and (piece := source.read(_READ_BYTES)):
+        crc = zlib.crc32(piece, crc)
+    return source.seek(0, io.SEEK_END), crc
 
 
 def set_aside(path: Path) -> Path:
@@ -111,9 +223,10 @@ def holds(path: Path, blob: Blob) -> bool:
         return False
 
 
-def _state(path: Path) -> _State | None:
+def _stamp(path: Path) -> _Checksum | None:
+    """The size of a regular file, and the CRC of its modification time."""
     try:
         found = path.stat()
     except OSError:
         return None
-    return (found.st_size, found.st_mtime_ns) if stat.S_ISREG(found.st_mode) else None
+    return (found.st_size, zlib.crc32(b"%d" % found.st_mtime_ns)) if stat.S_ISREG(found.st_mode) else None

@@ -113,6 +113,7 @@ class Activity(msgspec.Struct, frozen=True):
         cores, memory_bytes: that each task takes on its device; 0 for one core, and for what it happens to need.
         missing: what to install before it can run, or empty.
         light: takes microseconds if its arguments are small, and has no side effects.
+        writes: the parameter that names the file it replaces, or empty.
     """
 
     name: str
@@ -141,6 +142,7 @@ class Activity(msgspec.Struct, frozen=True):
     memory_max_bytes: int | None = None
     missing: str = ""
     light: bool = False
+    writes: str = ""
 
     @property
     def control(self) -> bool:

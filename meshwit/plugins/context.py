@@ -9,9 +9,13 @@ import tempfile
 import warnings
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple, NoReturn
+from typing import TYPE_CHECKING, NoReturn
 
 from meshwit.blob import Blob, BlobSource
+from meshwit.files.ledger import (
+    FileAccess,
+)
+from meshwit.files.store import RunStart
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import warn
 
@@ -19,13 +23,6 @@ if TYPE_CHECKING:
     from meshwit.plugins.programs import one_run
 else:
     one_run = lazy_module("meshwit.plugins.programs.one_run")
-
-
-class RunStart(NamedTuple):
-    """Identifies a run of a script: `script` names file, job and arguments, `at_ms` counts from 1970."""
-
-    script: str
-    at_ms: int
 
 
 class Context:
@@ -59,6 +56,7 @@ class Context:
         cores: int = 0,
         start: RunStart | None = None,
         progress: Callable[[float], None] = lambda fraction: None,
+        ledger: Callable[[str], None] = lambda entry: None,
     ) -> None:
         self.blobs = blobs
         self.roots = tuple(root.resolve() for root in roots)
@@ -70,6 +68,7 @@ class Context:
         self.cores = cores
         self.start = start
         self._progress = progress
+        self._ledger = ledger
         self._warned = False
         self._cache = scratch
         self._first = os.path.join(self.roots[0], "") if self.roots else ""
@@ -110,7 +109,17 @@ class Context:
         """
         return one_run.run_program([w.path if isinstance(w, Blob) else w for w in command], self.scratch, given)
 
+    def record(self, access: FileAccess, file: Path | str) -> None:
+        """Add a resolved path to the job's file ledger, which `resume` and the job's report query."""
+        self._ledger(access + str(file).removeprefix(self._first).replace(os.sep, "/"))
+
     def inside_roots(self, path: str) -> Path:
+        """`resolve` a path, and record it as written if the activity is an `effect`, otherwise as read."""
+        file = self.resolve(path)
+        self.record(FileAccess.OPEN, file)
+        return file
+
+    def resolve(self, path: str) -> Path:
         """The absolute path, if it is inside an allowed root after resolving links. Otherwise raises
         PermissionError.
 

@@ -58,6 +58,7 @@ def activity(
     local: bool = False,
     once: bool = False,
     effect: bool = False,
+    writes: str = "",
     exclusive: bool = False,
     cores: int = 0,
     memory_bytes: int = 0,
@@ -84,6 +85,7 @@ def activity(function: Any = None, /, **options: Any) -> Any:
             local: runs on the leader's device;
             once: must never run twice;
             effect: called for its effect, so its result may be unused (the path of a written file);
+            writes: the parameter that names the file it replaces, so that parallel items cannot write the same one;
             exclusive: at most one at a time on a device, for code that is not parallel safe;
             cores, memory_bytes: that a task takes: a device runs no more at a time than fit; `ALL_CORES` for a program
                 that uses all that the device gives, see `Context.cores`;
@@ -220,6 +222,11 @@ def read_controller(
         earlier = activities.get(name)
         properties = {key: value for key, value in note.properties.items() if value not in (None, "", False, ())}
         properties.pop("control", None)  # belongs to the form
+        names = {each.name for each in form.parameters}
+        if {"local", "effect"} <= properties.keys() and names & {"path", "target"} == {"path"}:
+            properties.setdefault("writes", note.properties.get("writes", "path"))  # as before `writes` existed
+        if properties.get("writes") and properties["writes"] not in names:
+            raise TypeError(f"{method.__qualname__}: `writes` must name one of its parameters")
         if earlier is None:
             doc = inspect.getdoc(method) or ""
             made = Activity(

@@ -15,6 +15,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from meshwit.blob import size_text
+from meshwit.files.ledger import (
+    FileAccess,
+)
+from meshwit.files.store import Replaced
 from meshwit.lang.hints.declared import Advice, Given, Hints
 from meshwit.lazy import is_installed, lazy_module
 from meshwit.model.activity_warnings import warn
@@ -24,15 +28,14 @@ from meshwit.plugins.controller import Controller, activity
 from meshwit.plugins.file_access import operations
 from meshwit.plugins.file_access.paths import existing_file, found_path, media_type_of, save
 from meshwit.plugins.file_access.patterns import listed_files
-from meshwit.plugins.saved_files import Replaced
 from meshwit.plugins.text import TEXT_BYTES_MAX, decode_text
 
 if TYPE_CHECKING:
     from meshwit.plugins.image import originals as photos
-    from meshwit.plugins.video import originals as films
+    from meshwit.plugins.video import originals as videos
 else:
     photos = lazy_module("meshwit.plugins.image.originals")
-    films = lazy_module("meshwit.plugins.video.originals")
+    videos = lazy_module("meshwit.plugins.video.originals")
 
 READ_BYTES = 1 << 16
 """Bytes that are hashed at a time: more are slower for small files, and no faster for large ones."""
@@ -98,7 +101,7 @@ class Files(Controller):
             raise ValueError(f"{path} has {size_text(size)}, more than a String holds: {advice}")
         return decode_text(file.read_bytes(), encoding, path)
 
-    @activity(local=True, effect=True)
+    @activity(local=True, effect=True, writes="path")
     def Write(self, context: Context, path: String, blob: Blob) -> String:
         """Writes a blob to a file and returns its path. Creates folders, and replaces an existing file entirely.
 
@@ -113,7 +116,7 @@ class Files(Controller):
             )
         return save(context, path, blob, lambda file, was: _preserve_original(file, path, blob, was))
 
-    @activity(local=True, effect=True)
+    @activity(local=True, effect=True, writes="path")
     def WriteText(self, context: Context, path: String, text: String, encoding: String = "utf-8") -> String:
         """Writes a string to a file and returns its path. Creates folders, and replaces an existing file entirely."""
         try:
@@ -140,7 +143,7 @@ class Files(Controller):
         """Moves or renames a file and returns its new path; the target is as for `Files.Copy`, and never replaced."""
         return operations.move(context, path, target)
 
-    @activity(local=True, effect=True)
+    @activity(local=True, effect=True, writes="")
     def Delete(self, context: Context, path: String) -> None:
         """Permanently deletes a file; folders and links are refused."""
         operations.delete(context, path)
@@ -148,7 +151,7 @@ class Files(Controller):
     @activity(local=True, volatile=True)
     def Changed(self, context: Context, path: String) -> DateTime:
         """When a file was last modified, in this device's local time."""
-        return datetime.fromtimestamp(int(existing_file(context, path).stat().st_mtime))
+        return datetime.fromtimestamp(int(existing_file(context, path, FileAccess.INSPECT).stat().st_mtime))
 
     @activity(local=True, volatile=True)
     def Hash(self, context: Context, path: String, algorithm: String = "sha256") -> String:
@@ -156,7 +159,7 @@ class Files(Controller):
         if algorithm not in HASHES:
             raise ValueError(f'there is no hash "{algorithm}" here: choose from {", ".join(HASHES)}')
         found = hashlib.new(algorithm)
-        with existing_file(context, path).open("rb", buffering=0) as file:
+        with existing_file(context, path, FileAccess.INSPECT).open("rb", buffering=0) as file:
             while part := file.read(READ_BYTES):
                 found.update(part)
         return found.hexdigest()
@@ -164,12 +167,14 @@ class Files(Controller):
     @activity(local=True, volatile=True)
     def Size(self, context: Context, path: String) -> Long:
         """The size of a file in bytes."""
-        return existing_file(context, path).stat().st_size
+        return existing_file(context, path, FileAccess.INSPECT).stat().st_size
 
     @activity(local=True, volatile=True)
     def Exists(self, context: Context, path: String) -> Bool:
         """True if there is a file or folder of that name."""
-        return found_path(context, path).exists()
+        file = found_path(context, path)
+        context.record(FileAccess.CHECK, file)
+        return file.exists()
 
     @activity(inline=True)
     def Name(self, path: String) -> String:
@@ -178,9 +183,9 @@ class Files(Controller):
 
 
 def _preserve_original(file: Path, path: str, blob: Blob, was: Replaced) -> bool:
-    """Preserve a camera photo or video, or warn that it is replaced; see `owned_files.Spare`."""
+    """Preserve a camera photo or video, or warn that it is replaced; see `file_access.paths.Spare`."""
     keeps = was is not Replaced.RESULT
     if blob.media_type.startswith("image/"):
         return is_installed("PIL") and photos.preserve_photo(file, path, blob, was, keeps=keeps)
     is_video = blob.media_type.startswith("video/") and is_installed("av")
-    return is_video and films.preserve_video(file, path, blob, was, keeps=keeps)
+    return is_video and videos.preserve_video(file, path, blob, was, keeps=keeps)

@@ -358,21 +358,6 @@ def test_an_end_without_its_standby_is_told_as_open(tmp_path):
             there.stop()
 
 
-def test_pictures_that_are_saved_over_themselves_are_told(device, tmp_path):
-    for name in ("a.png", "b.png"):
-        Image.new("L", (4, 2)).save(tmp_path / "work" / name)
-    for target, is_told in (('"turned/" + p', False), ("p", True)):
-        step = f'Grid.ForEach(p in Files.Glob("*.png")) => Image.Save(Image.Rotate(Image.Open(p), 90), {target});'
-        (tmp_path / "work" / "turn.wit").write_text(f"Job:Main() {{ {step} }}")
-        told = device.run("run", "turn.wit").stderr
-        assert ("and 1 more are opened and saved under one name" in told) is is_told and "matches" not in told, told
-    (tmp_path / "work" / "copy.wit").write_text(
-        'Job:Main() { Files.Copy("a.png", "c/"); Image.Save(Image.Rotate(Image.Open("c/a.png"), 90), "c/a.png"); }'
-    )
-    done = device.run("run", "copy.wit")
-    assert done.returncode == 0 and "under one name" not in done.stderr
-
-
 def test_the_log_of_a_resumed_job_has_the_time_of_day(device, tmp_path):
     (tmp_path / "work" / "late.wit").write_text('Job:Main() { Trace(Files.ReadText("late.txt")); }')
     assert device.run("run", "late.wit").returncode

@@ -265,3 +265,14 @@ def test_a_repair_is_seen_wherever_the_item_looked(desk, one):
     for name in ("a.txt", "b.txt"):
         (desk.work / name).write_text("1")
     assert desk.resume(again=True).returned == [[1]]
+
+
+def test_reads_of_computed_paths_are_known_after_two_resumes(desk):
+    (desk.work / "a").write_text("1")
+    one = 'If(x == 11) { Lab.Fussy(x, notes, missing); } Else { Pause(200); Grid.ForEach(p in ["A"]) => READ; }'
+    one = one.replace("READ", "Files.ReadText(Text.Lower(p))")
+    desk.run(f"Grid.ForEach(x in [11, 1], {SKIP}) => One(x, notes, missing);", one)
+    desk.resume()
+    (desk.work / "a").write_text("2")
+    desk.resume()
+    assert [each.message[:15] for each in desk.told if isinstance(each, events.WarningFound)] == ['"a" has changed']

@@ -13,7 +13,7 @@ import pytest
 from calling import Desk
 
 from meshwit.blob import Blob
-from meshwit.files.store import WrittenFiles
+from meshwit.files.store import FileStore
 from meshwit.plugins import files
 from meshwit.plugins.context import Context
 from meshwit.plugins.file_access import patterns
@@ -353,8 +353,8 @@ def test_errors_name_the_file_of_a_blob(desk: Desk) -> None:
 def test_results_of_earlier_runs_among_the_files_are_told(desk: Desk, tmp_path, monkeypatch, capsys) -> None:
     """A script that looks for `**/*.jpg` would take its own results for photos, more with each run."""
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
-    with WrittenFiles() as record:
-        record.wrote(desk.root / "photos" / "cat.JPG")
+    store = FileStore()
+    store.record_exported(desk.root / "photos" / "cat.JPG")
     assert len(desk("Files.Glob", "**/*.{jpg,JPG}")) == 3
     assert "what an earlier run wrote, photos/cat.JPG" in capsys.readouterr().out
     (desk.root / "photos" / "cat.JPG").write_bytes(b"changed since")

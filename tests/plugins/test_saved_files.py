@@ -6,10 +6,10 @@ import pytest
 from calling import Desk
 from PIL import Image as Pillow
 
+from meshwit.files.store import FileStore, Replaced, checksum_of
 from meshwit.plugins.context import RunStart
 from meshwit.plugins.files import Files
 from meshwit.plugins.image.controller import Images
-from meshwit.plugins.saved_files import Replaced, SavedFile, checksum_of
 from meshwit.plugins.tables.controller import Tables
 
 
@@ -73,18 +73,19 @@ def test_a_picture_that_a_script_has_moved_there_is_not_retouched(desk):
     assert not list(desk.root.glob("*.own*"))
 
 
-def test_the_record_stays_small_and_survives_a_cut(desk, tmp_path):
+def test_the_record_stays_small_and_survives_a_cut(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     (file := tmp_path / "a.txt").write_bytes(b"old")
-    saved = SavedFile(file)
     for _ in range(5000):
-        saved.note(checksum_of(b"old"))
-    assert saved.before(checksum_of(b"new")) is Replaced.RESULT
-    assert saved._part.stat().st_size < 60_000
-    saved._part.write_bytes(saved._part.read_bytes()[:-1])
-    assert saved.before(checksum_of(b"new")) is Replaced.UNKNOWN
+        FileStore().record_saved(file, checksum_of(b"old"))
+    assert FileStore().classify(file, checksum_of(b"new")) is Replaced.RESULT
+    (shard,) = tmp_path.rglob("saved-files/*")
+    assert shard.stat().st_size < 60_000
+    shard.write_bytes(shard.read_bytes()[:-1])
+    assert FileStore().classify(file, checksum_of(b"new")) is Replaced.UNKNOWN
     for _ in range(2):
-        saved.note(checksum_of(b"old"))
-    assert saved.before(checksum_of(b"new")) is Replaced.RESULT
+        FileStore().record_saved(file, checksum_of(b"old"))
+    assert FileStore().classify(file, checksum_of(b"new")) is Replaced.RESULT
 
 
 def test_an_earlier_picture_is_replaced_with_a_note_unless_it_stays_the_same(desk, capsys):

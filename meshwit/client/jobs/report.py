@@ -6,8 +6,7 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from meshwit.client.jobs.results import JobResults, notes, results_json
-from meshwit.files.edited_inputs import edited_inputs, edited_lines
-from meshwit.files.reports import JobFolder, older_files, older_lines
+from meshwit.files.reports import JobFolder, edited_inputs, edited_lines, older_files, older_lines
 from meshwit.lang.diagnostic_output import to_json
 from meshwit.lang.diagnostics import Diagnostic, Severity
 from meshwit.lang.program import CheckedJob, Program

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from meshwit.blob import Blob
 from meshwit.client.jobs.sources import write_whole
-from meshwit.files.store import WrittenFiles
+from meshwit.files.store import FileStore
 from meshwit.lang.value_files import digits_of, file_stem, places
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM
@@ -61,9 +61,9 @@ def write_result(name: str, value: Any, out: Path) -> Written | None:
         return Written({}, out / name, 0, [f"`{name}` holds more than {FILES_MAX:,} files: none was written"], 0)
     if isinstance(value, Blob):
         path = out / f"{name}{value.suffix}"
-        with WrittenFiles() as record:
-            if record.is_own(path, value):
-                return _write(None, {out / f"{name}-result{value.suffix}": value})._replace(kept=path)
+        store = FileStore()
+        if store.is_user_file(path, value):
+            return _write(None, {out / f"{name}-result{value.suffix}": value})._replace(kept=path)
         return _write(None, {path: value})
     digits = digits_of(found)
     files = {f"{file_stem(place.at, digits)}{place.blob.suffix}": place.blob for place in found}
@@ -75,7 +75,7 @@ def write_result(name: str, value: Any, out: Path) -> Written | None:
 
 def holds_results(folder: Path) -> bool:
     """True for a folder with a file that a command has written."""
-    return bool(found := _files_in(folder)) and any(WrittenFiles().among(found))
+    return bool(found := _files_in(folder)) and any(FileStore().exported(found))
 
 
 def _files_in(folder: Path) -> list[Path]:
@@ -87,7 +87,7 @@ def _files_in(folder: Path) -> list[Path]:
 
 def _is_user_folder(folder: Path) -> bool:
     """True for a user folder: it has files, none written by a command."""
-    return bool(found := _files_in(folder)) and not any(WrittenFiles().among(found))
+    return bool(found := _files_in(folder)) and not any(FileStore().exported(found))
 
 
 def _write(folder: Path | None, named: dict[Path, Blob]) -> Written:
@@ -96,22 +96,22 @@ def _write(folder: Path | None, named: dict[Path, Blob]) -> Written:
     moved: dict[Path, Path] = {}
     failed: dict[str, list[Path]] = {}
     count = 0
-    with WrittenFiles() as record:
-        for path, blob in named.items():
-            try:
-                path.parent.mkdir(parents=True, exist_ok=True)
-                if not record.is_user_copy(path, blob):
-                    if (own := record.make_room(path, blob)) is not None:
-                        moved[path] = own
-                    if blob not in fresh or not _try_hardlink(fresh[blob], path):
-                        write_blob(blob, path)
-                    record.wrote(path)
-                    fresh.setdefault(blob, path)
-            except OSError as reason:
-                failed.setdefault(reason.strerror or str(reason), []).append(path)
-            else:
-                files.setdefault(blob, path)
-                count += 1
+    store = FileStore()
+    for path, blob in named.items():
+        try:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            if not store.is_user_copy(path, blob):
+                if (own := store.make_room(path, blob)) is not None:
+                    moved[path] = own
+                if blob not in fresh or not _try_hardlink(fresh[blob], path):
+                    write_blob(blob, path)
+                store.record_exported(path)
+                fresh.setdefault(blob, path)
+        except OSError as reason:
+            failed.setdefault(reason.strerror or str(reason), []).append(path)
+        else:
+            files.setdefault(blob, path)
+            count += 1
     return Written(files, folder, count, list(_errors(failed, len(named))), _older(folder, named), moved)
 
 

@@ -23,7 +23,7 @@ class Trail(NamedTuple):
     step on."""
 
     failure: Failure
-    wishes: list[Path]
+    commands: list[Path]
 
 
 class Retracer(Interpreter):
@@ -85,10 +85,10 @@ class Retracer(Interpreter):
             self._uncaught.pop(strand, None)
 
     def _trails(self, strand: Strand, failure: Failure) -> list[Trail]:
-        wishes, inner = self._commands.get(strand, []), self._uncaught.pop(strand, [])
+        commands, inner = self._commands.get(strand, []), self._uncaught.pop(strand, [])
         if strand.branch is None:
-            return inner or [Trail(failure, wishes)]
-        return [Trail(each.failure, wishes + each.wishes) for each in inner] or [Trail(failure, wishes)]
+            return inner or [Trail(failure, commands)]
+        return [Trail(each.failure, commands + each.commands) for each in inner] or [Trail(failure, commands)]
 
     def _strand_ended(self, strand: Strand, value: Any, error: BaseException | None) -> None:
         if isinstance(error, Failed):

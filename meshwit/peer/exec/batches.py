@@ -54,6 +54,7 @@ class BatchResults:
         worker: slot in which they ran; -1 for none.
         finished: no more results follow for this batch.
         blobs: hash and size of the blobs that the values refer to.
+        files: the batch of `files.ledger` entries of these tasks; empty if they used no files.
     """
 
     batch_id: int
@@ -67,6 +68,7 @@ class BatchResults:
     _encoded: tuple[LargeBytes, list[Buffer]] | None = field(repr=False)
     blobs: Sequence[tuple[str, int]] = ()
     warnings: dict[int, list[ActivityWarning]] = field(default_factory=dict)
+    files: bytes = b""
 
     @property
     def encoded(self) -> tuple[LargeBytes, list[Buffer]] | None:

@@ -138,6 +138,7 @@ class RunResults(msgspec.Struct, frozen=True, array_like=True, tag=12):
         outputs: printed text by position in the run, for positions that printed any.
         finished: no more results follow for this run; later positions were recalled.
         blobs: hash and size of the blobs that the values refer to.
+        files: the batch of `files.ledger` entries of these tasks; empty if they used no files.
     """
 
     serial: int
@@ -150,6 +151,7 @@ class RunResults(msgspec.Struct, frozen=True, array_like=True, tag=12):
     finished: bool = False
     blobs: list[tuple[str, int]] = []
     warnings: dict[int, list[ActivityWarning]] = {}
+    files: bytes = b""
 
 
 class Recalled(msgspec.Struct, frozen=True, array_like=True, tag=13):

@@ -145,6 +145,7 @@ class OpenBatch:
             encoded,
             results.blobs,
             {numbers[at - results.first]: each for at, each in results.warnings.items()},
+            results.files,
         )
 
     def fail(

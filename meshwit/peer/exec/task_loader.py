@@ -21,6 +21,10 @@ import msgspec
 
 import meshwit
 from meshwit.codec import Codec, WireType
+from meshwit.files.ledger import (
+    TASK_ENTRIES,
+)
+from meshwit.files.store import RunStart
 from meshwit.lang.runtime.task_unpacking import load_task
 from meshwit.model.job_environment import CallerEnvironment
 from meshwit.peer.blobs.store import BlobStore
@@ -28,7 +32,7 @@ from meshwit.peer.exec.messages import UnfitWorkerError
 from meshwit.peer.exec.output_capture import Capture
 from meshwit.peer.exec.progress_page import report_progress
 from meshwit.peer.exec.task_threads import THREADS
-from meshwit.plugins.context import Context, RunStart, leave_scratch
+from meshwit.plugins.context import Context, leave_scratch
 from meshwit.plugins.controller import Controller
 from meshwit.plugins.packages import ControllerPackage, compatible, first_package_change, package_of
 from meshwit.plugins.registry import Registry, load_controller
@@ -222,7 +226,7 @@ class WorkerEnvironment(Codec):
         return Context(
             self._blobs, folders, self._scratch, functions=functions, pickles=pickles, own=own,
             led_on=led_on, for_program=for_program, cores=cores, progress=report_progress,
-            start=RunStart(*start) if start else None,
+            start=RunStart(*start) if start else None, ledger=TASK_ENTRIES.append,
         )  # fmt: skip
 
     def function_of(self, activity: str, form: int, context: Context | None = None) -> Callable[..., Any]:

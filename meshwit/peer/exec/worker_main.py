@@ -31,6 +31,11 @@ from typing import Any, Final
 import msgspec
 
 from meshwit.codec import Codec, CodecError
+from meshwit.files.ledger import (
+    TASK_ENTRIES,
+    drop_reads,
+    pack_uses,
+)
 from meshwit.lang.gc_pause import startup_imports
 from meshwit.model.activity_warnings import ActivityWarning, collect_warnings
 from meshwit.peer.exec import progress_page
@@ -96,7 +101,19 @@ class WorkerConfig(msgspec.Struct, frozen=True):
 class _RunState:
     """A run in progress. The main thread appends results, `WorkerRuntime.flush` takes them from the front."""
 
-    __slots__ = ("failures", "inline", "outputs", "position", "run", "seconds", "sent", "stop", "values", "warnings")
+    __slots__ = (
+        "failures",
+        "files",
+        "inline",
+        "outputs",
+        "position",
+        "run",
+        "seconds",
+        "sent",
+        "stop",
+        "values",
+        "warnings",
+    )
 
     def __init__(self, run: RunItems, inline: memoryview) -> None:
         self.run = run
@@ -109,6 +126,7 @@ class _RunState:
         self.failures: dict[int, TaskFailure] = {}
         self.outputs: dict[int, str] = {}
         self.warnings: dict[int, list[ActivityWarning]] = {}
+        self.files: list[str] = []
 
 
 class WorkerRuntime:
@@ -283,6 +301,7 @@ class WorkerRuntime:
         cells, capture_fd, stderr_fd = self._page.cells, self._capture.fd, self._capture.stderr_fd
         lseek, clock = os.lseek, time.perf_counter_ns
         add_value, add_seconds = state.values.append, state.seconds.append
+        files = TASK_ENTRIES
         flushed = now = clock()
         for position in range(state.run.count):
             cells[2] = now  # STARTED_NS; literal indices, since this loop is the cost of a no-op task
@@ -300,6 +319,9 @@ class WorkerRuntime:
             if warnings:
                 state.warnings[position] = warnings.copy()
                 warnings.clear()
+            if files:
+                state.files += drop_reads(files) if position in state.failures else files
+                files.clear()
             add_value(value)
             value = None
             started, now = now, clock()
@@ -321,6 +343,8 @@ class WorkerRuntime:
             failures = {p: state.failures[p] for p in list(state.failures) if first <= p < end}
             outputs = {p: state.outputs.pop(p) for p in list(state.outputs) if p < end}
             warnings = {p: state.warnings.pop(p) for p in list(state.warnings) if p < end}
+            files = state.files[:]
+            del state.files[: len(files)]
             encoded, inline, blobs = self._encode(values, first, failures)
             del values
             self._send(
@@ -335,6 +359,7 @@ class WorkerRuntime:
                     finished,
                     blobs,
                     warnings,
+                    pack_uses(files),
                 ),
                 inline,
             )

@@ -93,11 +93,12 @@ class DeliverOutcomes(msgspec.Struct, frozen=True):
 
 
 class RecordAnswer(msgspec.Struct, frozen=True):
-    """Record a command's result: a value or a failure. `since` as in `replication.records`."""
+    """Record a command's result: a value or a failure. `since` and `files` as in `replication.records`."""
 
     path: Path
     since: int
     answer: Answer
+    files: list[bytes] = []
 
 
 class RecordResults(msgspec.Struct, frozen=True):
@@ -111,6 +112,7 @@ class RecordResults(msgspec.Struct, frozen=True):
     numbers: Sequence[int]
     values: Sequence[Any]
     given_up: str = ""
+    files: list[bytes] = []
 
 
 class RecordConclusion(msgspec.Struct, frozen=True):

@@ -37,18 +37,19 @@ from meshwit.peer.leader.effects import Effect, JobEnded, RunInline
 from meshwit.peer.leader.progress.progress_reporter import ProgressReporter
 from meshwit.peer.leader.progress.timeline import Timeline
 from meshwit.peer.leader.script.command_results import CommandResults
+from meshwit.peer.leader.script.file_summary import FileSummary
 from meshwit.peer.leader.script.hold_reasons import Question, files_elsewhere, may_have_run, uncertain_commands
 from meshwit.peer.leader.script.job_steps import JobSteps, StepAnswer
 from meshwit.peer.leader.script.journal import Answer, Journal
 from meshwit.peer.leader.script.pending_commands import PendingCommands, is_inline
 from meshwit.peer.leader.script.recovered_work import KeptWork, RecoveredBatch
-from meshwit.peer.leader.script.script_warnings import ScriptWarnings
 from meshwit.peer.leader.steps.item_estimates import ItemEstimates
 from meshwit.peer.leader.steps.step_run import StepOutcomes, StepRun
 from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.job_account import JobAccount
 from meshwit.peer.protocol.software import ControllerVersion
+from meshwit.peer.protocol.tasks import TaskResults
 
 
 class JobLeader(Leader):
@@ -117,7 +118,7 @@ class JobLeader(Leader):
         self._begun = self._only_replays = False
         self._traced = 0
         self._warnings: list[Diagnostic] = []
-        self._remarks = ScriptWarnings(program, job)
+        self._files = FileSummary(program, job)
 
     @property
     def journal(self) -> Journal:
@@ -190,6 +191,13 @@ class JobLeader(Leader):
         return min((each for each in due if each is not None), default=None)
 
     # --- work that others did ----------------------------------------------------------------------------------
+
+    def take_notes(self, peer: PeerId, report: TaskResults, now: float) -> list[Effect]:
+        """Handle the warnings and ledger entries in a worker's report; call before `results`."""
+        step = self._given(report.step, peer)
+        if step is not None and report.files and self._files.add(step.path, report.files):
+            self.journal_effects.used_files(step.path, report.files)
+        return super().take_notes(peer, report, now)
 
     def refused(self, step: int, peer: PeerId, reason: str, now: float) -> list[Effect]:
         """Handle a worker that refuses a step; the step fails if no other can run it."""
@@ -331,12 +339,17 @@ class JobLeader(Leader):
             case Tracing():
                 self._trace(request, now)
             case Diagnostic():
-                self._notify(self._remarks.warning(request, self.elapsed(now)))
+                line, at = self.program.line_of(request.span), self.elapsed(now)
+                self._notify(
+                    events.WarningFound(request.code, request.message, request.help, line, request.span, at=at)
+                )
             case Withdrawal(path=path):
                 self._withdraw(path)
             case CallCommand() | StepCommand() | SleepCommand():
                 if not isinstance(request, SleepCommand):
-                    self._remarks.called(request, self.elapsed(now))
+                    self._files.open(request, self.elapsed(now))
+                    for batch in self.journal.files.get(request.path, ()):
+                        self._files.add(request.path, batch)
                 self._reporter.reached(request.span, now)
                 answer = self.journal.answer_to(request)
                 if answer is None:
@@ -348,11 +361,11 @@ class JobLeader(Leader):
 
     def _hold(self, now: float) -> bool:
         """True if a command cannot start here. The job becomes HELD, though for missing files only once resumed."""
-        wishes = self._made.new
-        uncertain = uncertain_commands(wishes, self.journal, self._dispatcher, self._defaults)
+        commands = self._made.new
+        uncertain = uncertain_commands(commands, self.journal, self._dispatcher, self._defaults)
         self.questions = [question for _, question in uncertain]
         failure = may_have_run(uncertain, self._id, self.names) if uncertain else None
-        failure = failure or files_elsewhere(wishes, self._files_at, self._id)
+        failure = failure or files_elsewhere(commands, self._files_at, self._id)
         if failure is not None and (uncertain or not self._dispatcher.paused):
             self.failure = failure
             self._end(JobState.HELD, events.JobHeld(at=self.elapsed(now), failure=failure))
@@ -360,6 +373,7 @@ class JobLeader(Leader):
 
     def _answer(self, path: Path, answer: Answer, *, concludes: bool = False) -> None:
         self._made.over(path)
+        self._files.close(path)
         self._answers.record(path, answer, concludes=concludes)
         self._interpreter.answer(path, answer.value, answer.failure)
 
@@ -371,6 +385,7 @@ class JobLeader(Leader):
 
     def _withdraw(self, path: Path) -> None:
         self._made.over(path)
+        self._files.close(path)
         self._waits.drop(path)
         self._answers.withdraw(path)
         step = self._steps.at(path)
@@ -379,7 +394,7 @@ class JobLeader(Leader):
 
     def _interpreter_ended(self, now: float) -> None:
         at = self.elapsed(now)
-        for event in self._remarks.at_end(at):
+        for event in self._files.at_end(at):
             self._notify(event)
         if self._interpreter.state is InterpreterState.FAILED:
             assert self._interpreter.failure is not None
@@ -403,7 +418,7 @@ class JobLeader(Leader):
         self._made.clear()
         self._reporter.due = None
 
-    # --- wishes ------------------------------------------------------------------------------------------------
+    # --- commands ----------------------------------------------------------------------------------------------
 
     def _begin(self, command: ScriptCommand, now: float) -> None:
         is_whole = not isinstance(command, StepCommand) or self._recovered.answers(command.path)

@@ -71,7 +71,7 @@ def take_report(
     outputs = {item: rest for item, text in done.outputs.items() if (rest := text[done.told.get(item, 0) :])}
     for item, warnings in done.warnings.items():
         outputs[item] = outputs.get(item, "").removesuffix(as_output(warnings))
-    effects = leader.take_notes(report.peer, done, now) if done.warnings else []
+    effects = leader.take_notes(report.peer, done, now) if done.warnings or done.files else []
     effects += leader.results(
         done.step, report.peer, read.numbers, read.values, read.seconds, read.faults, outputs, done.worker, now,
         read.size,

@@ -182,6 +182,7 @@ class TaskResults(msgspec.Struct, frozen=True, array_like=True, tag=14):
         number: counts these messages of a step from 1, if they are retained until `ResultsDurable`.
         told: characters at the start of `outputs` that were sent as `PrintedLines`, by item number.
         warnings: by item number. `outputs` ends with the same as text, for leaders of older releases.
+        files: the batch of `files.ledger` entries of these tasks; empty if they used no files.
     """
 
     step: int
@@ -195,6 +196,7 @@ class TaskResults(msgspec.Struct, frozen=True, array_like=True, tag=14):
     number: int = 0
     told: dict[int, int] = {}
     warnings: dict[int, list[ActivityWarning]] = {}
+    files: bytes = b""
 
 
 class ItemsReturned(msgspec.Struct, frozen=True, array_like=True, tag=15):

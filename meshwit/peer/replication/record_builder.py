@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
@@ -52,17 +52,18 @@ RECENT_MAX: Final = 2000
 class _Chunk:
     """Results of one step that become one record; more can be added until the record is closed."""
 
-    __slots__ = ("buffers", "bytes", "parts", "path", "since")
+    __slots__ = ("buffers", "bytes", "files", "parts", "path", "since")
 
     def __init__(self, path: Path, since: int) -> None:
         self.path = path
         self.since = since
         self.parts: list[Part] = []
         self.buffers: list[Buffer] = []
+        self.files: list[bytes] = []
         self.bytes = 0
 
     def record(self, timeline: bytes) -> LogRecord:
-        return LogRecord(ResultsRecord(self.path, self.since, self.parts, timeline), self.buffers)
+        return LogRecord(ResultsRecord(self.path, self.since, self.parts, timeline, files=self.files), self.buffers)
 
 
 class RecordBuilder:
@@ -109,9 +110,9 @@ class RecordBuilder:
                 self._add_results(effect, report)
             case RecordAnswer(path=path, since=since, answer=answer):
                 if answer.failure is not None:
-                    self.add(AnswerRecord(path, since, None, answer.failure))
+                    self.add(AnswerRecord(path, since, None, answer.failure, files=effect.files))
                 else:
-                    self._add_answer(path, since, answer.value, report)
+                    self._add_answer(effect, report)
             case RecordConclusion(path=path, since=since, failure=failure):
                 self._chunks.pop(path, None)
                 self.add(StepEndRecord(path, since, failure))
@@ -160,13 +161,14 @@ class RecordBuilder:
 
     # --- inside ------------------------------------------------------------------------------------------------------
 
-    def _add_answer(self, path: Path, since: int, value: Any, report: WorkerReport | None) -> None:
+    def _add_answer(self, effect: RecordAnswer, report: WorkerReport | None) -> None:
+        path, since, value = effect.path, effect.since, effect.answer.value
         try:
             content, buffers = _as_reported(value, report) or content_of(self._codec, value)
         except (CodecError, OSError) as reason:
             self.add(AnswerRecord(path, since, None, Failure(f"the value could not be recorded: {reason}")))
             return
-        self.add(AnswerRecord(path, since, content), buffers)
+        self.add(AnswerRecord(path, since, content, files=effect.files), buffers)
 
     def _add_results(self, effect: RecordResults, report: WorkerReport | None) -> None:
         place = self._chunks.get(effect.path, -1)
@@ -190,6 +192,7 @@ class RecordBuilder:
         sizes = [memoryview(each).nbytes for each in buffers]
         chunk.parts.append(Part(span(numbers), Content(header, sizes, list(blobs)), effect.given_up))
         chunk.buffers += buffers
+        chunk.files += effect.files
         chunk.bytes += len(header) + sum(sizes)
         if report is not None and report.done.number:
             self._reports.setdefault(place, []).append((report.done.step, report.peer, report.done.number))
@@ -214,6 +217,8 @@ def record_size(record: LogRecord) -> int:
     size = 256 + sum(memoryview(each).nbytes for each in record.buffers)
     if isinstance(record.body, WithEvents):
         size += sum(map(len, record.body.events))
+    if isinstance(record.body, AnswerRecord | ResultsRecord):
+        size += sum(map(len, record.body.files))
     if isinstance(record.body, ResultsRecord):
         size += len(record.body.timeline) + sum(len(part.content.header) for part in record.body.parts)
     elif isinstance(record.body, AnswerRecord) and record.body.content is not None:

@@ -64,6 +64,7 @@ class AnswerRecord(msgspec.Struct, frozen=True, array_like=True, tag=2):
     Attributes:
         since: number of results in this log when the command was issued.
         events: output and traces since the last record with events; see `leader.progress.recorded_events`.
+        files: batches of the `files.ledger` entries of its tasks.
     """
 
     path: Path
@@ -71,6 +72,7 @@ class AnswerRecord(msgspec.Struct, frozen=True, array_like=True, tag=2):
     content: Content | None = None
     failure: Failure | None = None
     events: list[bytes] = []
+    files: list[bytes] = []
 
 
 class ResultsRecord(msgspec.Struct, frozen=True, array_like=True, tag=3):
@@ -78,7 +80,7 @@ class ResultsRecord(msgspec.Struct, frozen=True, array_like=True, tag=3):
 
     Attributes:
         timeline: timeline entries since the last such record; see `leader.progress.timeline`.
-        events: as in `AnswerRecord`.
+        events, files: as in `AnswerRecord`.
     """
 
     path: Path
@@ -86,6 +88,7 @@ class ResultsRecord(msgspec.Struct, frozen=True, array_like=True, tag=3):
     parts: list[Part]
     timeline: bytes = b""
     events: list[bytes] = []
+    files: list[bytes] = []
 
 
 class StepEndRecord(msgspec.Struct, frozen=True, array_like=True, tag=4):

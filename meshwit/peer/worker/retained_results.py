@@ -160,4 +160,4 @@ def detach_buffer(buffer: Buffer) -> Buffer:
 def _size(key: StepKey, done: TaskResults) -> int:
     names = len(key[0]) + _NUMBER_BYTES * (len(key[1]) + len(done.items.listed) + 2 * len(done.blobs))
     texts = 4 * sum(map(len, done.outputs.values())) + _NUMBER_BYTES * len(done.outputs)
-    return _OVERHEAD_BYTES + names + texts + len(done.header) + len(done.seconds)
+    return _OVERHEAD_BYTES + names + texts + len(done.header) + len(done.seconds) + len(done.files)

@@ -373,6 +373,7 @@ class WorkerService:
                 list(results.blobs),
                 told=told,
                 warnings=results.warnings,
+                files=results.files,
             )
             self._perform(self.host.batches.done(results.batch_id, message, buffers))
         self._count_ended(results.batch_id, len(results.numbers), over=results.finished)

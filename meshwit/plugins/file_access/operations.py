@@ -14,18 +14,22 @@ from contextlib import contextmanager
 from pathlib import Path, PurePath
 
 from meshwit.files.atomic_write import rename_to_new, whole_file
+from meshwit.files.ledger import (
+    FileAccess,
+)
+from meshwit.files.store import FileStore
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.context import Context
 from meshwit.plugins.file_access.paths import (
     composed,
     existing_file,
+    found_path,
     inside,
     make_folder,
     media_type_of,
     shown_path,
     sidecar_of,
 )
-from meshwit.plugins.saved_files import SavedFile
 
 
 def copy(context: Context, path: str, target: str) -> str:
@@ -33,9 +37,11 @@ def copy(context: Context, path: str, target: str) -> str:
     source = existing_file(context, path)
     there = _place(context, source.name, target)
     if context.led_on and there.is_file() and filecmp.cmp(there, source, shallow=False):
+        context.record(FileAccess.ADD, there)
         return shown_path(context, there)
     with _new_file(context, source, target) as file:
         _copy_atomically(source, file)
+    context.record(FileAccess.ADD, file)
     return shown_path(context, file)
 
 
@@ -49,6 +55,14 @@ def move(context: Context, path: str, target: str) -> str:
         ValueError: the path names a folder, a link or a device.
         OSError: the disk refuses it; then nothing has changed.
     """
+    source = found_path(context, path)
+    moved = _move(context, path, target)
+    context.record(FileAccess.REMOVE, source)
+    context.record(FileAccess.ADD, moved)
+    return moved
+
+
+def _move(context: Context, path: str, target: str) -> str:
     there = _place(context, PurePath(path).name, target)
     if context.led_on and there.is_file() and not inside(context, path).exists():
         warn(
@@ -78,14 +92,16 @@ def move(context: Context, path: str, target: str) -> str:
 
 def delete(context: Context, path: str) -> None:
     """Delete a file permanently. Raises as `move`."""
+    file = found_path(context, path)
     if not context.led_on or inside(context, path).exists():
         _own_entry(context, path).unlink()
+    context.record(FileAccess.REMOVE, file)
 
 
 def _own_entry(context: Context, path: str) -> Path:
     """The file with exactly that name. Links are rejected: their target may be needed or stored elsewhere."""
     name = PurePath(path).name
-    file = existing_file(context, path)
+    file = existing_file(context, path, FileAccess.CHECK)
     entry = inside(context, str(PurePath(path).parent)) / name
     if entry.is_symlink():
         raise ValueError(f'"{path}" is a link: name the file itself, {file}')
@@ -124,7 +140,7 @@ def _new_file(context: Context, source: Path, target: str) -> Iterator[Path]:
             "extension-mismatch",
             f'"{shown_path(context, place)}" has another extension, but its format stays: `Image.Save` converts it',
         )
-    SavedFile(place).forget()
+    FileStore().forget(place)
     if (sidecar := sidecar_of(source)) and not sidecar_of(place):
         warn(
             "files-skipped",

@@ -11,10 +11,12 @@ from typing import BinaryIO, TypeAlias
 
 from meshwit.blob import SUFFIXES, Blob, usual_types
 from meshwit.files.atomic_write import whole_file
-from meshwit.files.store import keep_original, set_aside
+from meshwit.files.ledger import (
+    FileAccess,
+)
+from meshwit.files.store import FileStore, Replaced, checksum_of, keep_original, set_aside
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.context import Context
-from meshwit.plugins.saved_files import Replaced, SavedFile, checksum_of
 
 Spare: TypeAlias = Callable[[Path, Replaced], bool]
 """Handles a file that is about to be overwritten; True if it has reported what happens to it."""
@@ -47,7 +49,7 @@ def inside(context: Context, path: str) -> Path:
     if path.startswith("~/") and not (context.roots and (context.roots[0] / "~").exists()):
         raise ValueError(f'"{path}": `~` is not expanded here, write the path relative to the job\'s folder')
     try:
-        return context.inside_roots(path)
+        return context.resolve(path)
     except PermissionError:
         raise
     except OSError as reason:
@@ -72,8 +74,8 @@ def found_path(context: Context, path: str) -> Path:
     return inside(context, str(found))
 
 
-def existing_file(context: Context, path: str) -> Path:
-    """The regular file that a script names. Pipes and devices are refused, since reading them might never end.
+def existing_file(context: Context, path: str, access: FileAccess = FileAccess.READ) -> Path:
+    """Find the regular file that a script names, and record the access. Pipes and devices are refused.
 
     Raises:
         PermissionError: outside the roots.
@@ -82,6 +84,7 @@ def existing_file(context: Context, path: str) -> Path:
     """
     file = found_path(context, path)
     if file.is_file():
+        context.record(access, file)
         return file
     if file.exists():
         raise ValueError(f'"{path}" is a {"folder" if file.is_dir() else "device"}, not a file')
@@ -105,6 +108,7 @@ def write_file(context: Context, path: str, fill: Callable[[BinaryIO], object]) 
             fill(out)
     except OSError as reason:
         raise OSError(reason.errno, f'"{path}" cannot be written: {reason.strerror}') from None
+    context.record(FileAccess.WRITE, file)
     return shown_path(context, file)
 
 
@@ -130,24 +134,25 @@ def save(context: Context, path: str, content: Blob | bytes, spare: Spare = lamb
     run of the script wrote it.
     """
     file = inside(context, path)
-    saved, checksum = SavedFile(file, context.start), checksum_of(content)
-    replaced = saved.before(checksum)
+    store, checksum = FileStore(), checksum_of(content)
+    replaced = store.classify(file, checksum, context.start)
     if replaced is Replaced.LATER:
-        stays = _is_picture_or_film(file)
+        stays = _is_image_or_video(file)
         warn(
             "newer-result",
             f'"{path}" is the result of a later run of this script, and {"stays" if stays else "is replaced"}',
         )
         if stays:
+            context.record(FileAccess.WRITE, file)
             return shown_path(context, file)
         replaced = Replaced.RESULT
     if replaced is not Replaced.NOTHING and spare(file, replaced):
         replaced = Replaced.NOTHING
-    elif replaced is Replaced.CHANGED and _is_picture_or_film(file):
+    elif replaced is Replaced.CHANGED and _is_image_or_video(file):
         warn("file-kept", f'"{path}" was changed since a script wrote it: it is kept as "{set_aside(file).name}"')
         replaced = Replaced.NOTHING
     shown = _write(context, path, content)
-    saved.note(checksum)
+    store.record_saved(file, checksum, context.start)
     if replaced is Replaced.CHANGED:
         warn("file-replaced", f'"{path}" was changed since a script wrote it, and is replaced')
     elif replaced is Replaced.UNKNOWN:
@@ -155,17 +160,17 @@ def save(context: Context, path: str, content: Blob | bytes, spare: Spare = lamb
     return shown
 
 
-def _is_picture_or_film(file: Path) -> bool:
+def _is_image_or_video(file: Path) -> bool:
     return media_type_of(file.name).startswith(("image/", "video/"))
 
 
 def preserve_camera_file(file: Path, path: str, kind: str, *, is_other: bool, keeps: bool) -> None:
-    """Gives a photo or film from a camera another name before it is replaced, and prints that. Raises OSError.
+    """Rename a camera's photo or video before it is replaced, with a warning. Raises OSError.
 
     Args:
         kind: `photo` or `video`.
         is_other: the new content was not made of it.
-        keeps: False only prints that it is replaced.
+        keeps: False only warns that it is replaced.
     """
     what = f"another {kind}" if is_other else f"the original of this {kind}"
     if keeps:

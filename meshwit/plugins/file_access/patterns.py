@@ -13,7 +13,10 @@ from functools import lru_cache
 from itertools import takewhile
 from pathlib import Path
 
-from meshwit.files.store import WrittenFiles
+from meshwit.files.ledger import (
+    FileAccess,
+)
+from meshwit.files.store import FileStore
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.context import Context
 from meshwit.plugins.file_access.paths import composed, inside
@@ -34,6 +37,7 @@ def listed_files(context: Context, pattern: str) -> list[str]:
     """Implement `Files.Glob`, with its warnings. Raises ValueError and OSError."""
     root, walk = inside(context, "."), _Walk(context)
     paths = _all_matches(walk, root, pattern)
+    context.record(FileAccess.LIST, pattern)
     _warn_about_matches(pattern, root, paths, walk.in_other_case)
     for name in walk.in_two_ways[:1]:
         warn(
@@ -83,7 +87,7 @@ def _warn_about_matches(pattern: str, root: Path, paths: list[str], in_other_cas
         warn("no-match", _no_match_message(pattern, root))
     elif missing := _missing_choice(pattern, root):
         warn("no-match", f'"{pattern}" names the folder {missing}, which does not exist')
-    if results := list(WrittenFiles().among(root / path for path in paths)):
+    if results := list(FileStore().exported(root / path for path in paths)):
         first = results[0].relative_to(root).as_posix()
         more = f" and {len(results) - 1:,} more" if len(results) > 1 else ""
         warn("output-as-input", f'"{pattern}" also matches what an earlier run wrote, {first}{more}')
@@ -253,7 +257,7 @@ class _Walk:
         if not entry.is_symlink():
             return True
         try:
-            self._context.inside_roots(entry.path)
+            self._context.resolve(entry.path)
         except OSError:
             self.passed["it links to a place outside of the allowed folders"].append(Path(entry.path))
             return False

@@ -446,7 +446,7 @@ class Images(Controller):
         whole.info = joined_info([each.info for each in pictures])
         return whole
 
-    @activity(local=True, effect=True)
+    @activity(local=True, effect=True, writes="path")
     def Save(self, context: Context, image: Image, path: String, quality: Int | None = None) -> None:
         """Writes the image to a file on the leading device, in the format given by its extension.
 

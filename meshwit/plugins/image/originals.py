@@ -7,12 +7,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from meshwit.blob import Blob
+from meshwit.files.store import Replaced
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.file_access.paths import preserve_camera_file
 from meshwit.plugins.image.coding import Picture, opened_image
 from meshwit.plugins.image.metadata.exif import is_original, preserved_exif, taken_at
-from meshwit.plugins.saved_files import Replaced
 
 if TYPE_CHECKING:
     from PIL import ImageOps
@@ -25,7 +25,7 @@ _ALIKE_FROM: Final = 0.8
 
 
 def preserve_photo(file: Path, path: str, image: Blob, was: Replaced, *, keeps: bool = True) -> bool:
-    """Handle a photo that is about to be replaced; see `owned_files.Spare`.
+    """Handle a photo that is about to be replaced; see `file_access.paths.Spare`.
 
     Args:
         keeps: if False, only warn that an original is replaced.

@@ -5,15 +5,13 @@ from __future__ import annotations
 import contextlib
 import json
 import logging
-import os
-import tempfile
 from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
 
+from meshwit.files.atomic_write import whole_file
 from meshwit.plugins.programs.locations import Command, file_of
 from meshwit.system import SYSTEM
-from meshwit.system.shared_files import replace_file
 
 _log = logging.getLogger(__name__)
 
@@ -59,7 +57,5 @@ def _write(store: Path, known: dict[str, Any]) -> None:
         if store.exists() and store.read_text(encoding="utf-8") == text:
             return
         store.parent.mkdir(parents=True, exist_ok=True)
-        handle, fresh = tempfile.mkstemp(dir=store.parent)
-        with os.fdopen(handle, "w", encoding="utf-8") as file:
-            file.write(text)
-        replace_file(fresh, store)
+        with whole_file(store) as file:
+            file.write(text.encode())

@@ -113,7 +113,7 @@ class Tables(Controller):
         """The rows of a table in a delimited string; see `Table.Read`."""
         return text_tables.read_text(text, "the text", cells.spelling_of(decimal, dates, texts or ()), header=header)
 
-    @activity(local=True, effect=True)
+    @activity(local=True, effect=True, writes="path")
     def Write(
         self,
         context: Context,

@@ -192,7 +192,7 @@ class Videos(Controller):
         """The video in a blob, for example from `Files.Read`; fails if it is corrupt or not a video."""
         return blob.retyped(decoding.identify(blob))
 
-    @activity(local=True, effect=True)
+    @activity(local=True, effect=True, writes="path")
     def Save(self, context: Context, video: Video, path: String) -> None:
         """Writes the video to a file on the leading device; the extension must match its format.
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 from meshwit.blob import Blob
+from meshwit.files.store import Replaced
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.file_access.paths import preserve_camera_file
-from meshwit.plugins.saved_files import Replaced
 from meshwit.plugins.video.decoding import open_video
 from meshwit.plugins.video.metadata import VideoMetadata
 

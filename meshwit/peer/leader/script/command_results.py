@@ -47,6 +47,12 @@ class CommandResults:
         for path, reasons in work.given_up.items():
             for item, reason in reasons.items():
                 self.journal.give_up(path, [item], reason)
+        for path, batches in work.files.items():
+            recorded = set(self.journal.files.get(path, ()))
+            self.journal.files[path] = batches
+            for batch in batches:
+                if batch not in recorded:
+                    self._effects.used_files(path, batch)
         self._recovered.keep(work, self.journal.settled)
 
     def withdraw(self, path: Path) -> None:

@@ -31,8 +31,9 @@ class JournalEffects:
         self.answers = 0
         self._effects = effects
         self._since: dict[Path, int] = {}
+        self._files: dict[Path, list[bytes]] = {}
 
-    # --- open wishes -------------------------------------------------------------------------------------------
+    # --- open commands -----------------------------------------------------------------------------------------
 
     def issued(self, path: Path, since: int) -> None:
         """Add a command with no journal result, issued after `since` results."""
@@ -49,16 +50,22 @@ class JournalEffects:
     def withdrawn(self, path: Path) -> None:
         """Drop a command."""
         self._since.pop(path, None)
+        self._files.pop(path, None)
 
     # --- records -----------------------------------------------------------------------------------------------
 
+    def used_files(self, path: Path, batch: bytes) -> None:
+        """Add a batch of ledger entries to the next record of a command's results."""
+        if self.on:
+            self._files.setdefault(path, []).append(batch)
+
     def answered(self, path: Path, answer: Answer, *, concludes: bool = False) -> None:
         """Record a command's result; with `concludes`, the end of a Grid step whose item results are recorded."""
-        since = self._since.pop(path, None)
+        since, files = self._since.pop(path, None), self._files.pop(path, [])
         if self.on and since is not None:
             self.answers += 1
             self._effects.append(
-                RecordConclusion(path, since, answer.failure) if concludes else RecordAnswer(path, since, answer)
+                RecordConclusion(path, since, answer.failure) if concludes else RecordAnswer(path, since, answer, files)
             )
 
     def results(
@@ -67,7 +74,8 @@ class JournalEffects:
         """Record results of items of a Grid step; `peer` reported them, or is empty. `given_up` tells why there are
         none."""
         if self.on and numbers:
-            self._effects.append(RecordResults(path, self._since.get(path, 0), step, peer, numbers, values, given_up))
+            since, files = self._since.get(path, 0), self._files.pop(path, [])
+            self._effects.append(RecordResults(path, since, step, peer, numbers, values, given_up, files))
 
     def slept(self, path: Path, until: float) -> None:
         """Record the end of a wait that began, in seconds after the start of the job."""

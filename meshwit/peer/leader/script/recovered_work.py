@@ -55,6 +55,7 @@ class KeptWork(msgspec.Struct, frozen=True):
         given_up: why some of those results are None.
         warnings: about files changed since that work read them.
         failed: failed commands to reissue; they have done nothing yet.
+        files: the ledger batches of that work.
     """
 
     answers: dict[Path, Answer] = {}
@@ -62,6 +63,7 @@ class KeptWork(msgspec.Struct, frozen=True):
     given_up: dict[Path, dict[int, str]] = {}
     warnings: list[Diagnostic] = []
     failed: set[Path] = set()
+    files: dict[Path, list[bytes]] = {}
 
     def __contains__(self, path: object) -> bool:
         return path in self.answers or path in self.results

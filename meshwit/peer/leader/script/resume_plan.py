@@ -8,20 +8,26 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Container, Iterator, Sequence
 from functools import cached_property
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 import msgspec
 
+from meshwit.files.ledger import (
+    CHANGES,
+    READS,
+    FileAccess,
+    FileUse,
+    changed_inputs,
+    unpack_uses,
+)
 from meshwit.lang.diagnostics import Diagnostic, Severity
+from meshwit.lang.offer import Activity
 from meshwit.lang.runtime.commands import CallCommand, Path, ScriptCommand, SleepCommand, StepCommand
-from meshwit.lang.runtime.file_uses import FileAccess, FileUse, changed_inputs, file_uses, targets_of
 from meshwit.lang.runtime.retracing import Retracer, Trail
 from meshwit.lang.syntax.tree import Span
 from meshwit.peer.leader.script.journal import Answer, Journal
 from meshwit.peer.leader.script.recovered_work import KeptWork
 from meshwit.peer.leader.steps.step_factory import activities_of
-
-_READING: Final = (FileAccess.LOOK, FileAccess.READ)
 
 
 class ResumePlan(msgspec.Struct, frozen=True):
@@ -75,15 +81,13 @@ class _EndedRun:
         self.given_up: dict[Path, list[int]] = {}
         self._uses: dict[Path, list[FileUse]] = {}
         self.answered: set[Path] = set()
-        self._targets: set[str] = set()
+        self._unrecorded: dict[Path, Activity] = {}
+        """Successful local calls without ledger entries, as in jobs of older releases."""
         self._calls: set[Path] = set()
         self._spans: dict[Path, Span] = {}
-        self._lists: list[tuple[CallCommand, list[str]]] = []
+        self._lists: list[tuple[Path, str, list[str]]] = []
         self._once: dict[Path, list[str]] = {}
         for command in script.requests():
-            if isinstance(command, CallCommand):  # even without a result: it may have been in flight
-                written = (file for how, file in file_uses(command, files.folder) if how not in _READING)
-                self._targets.update(written, targets_of(command))
             if isinstance(command, ScriptCommand) and (answer := journal.answer_to(command)) is not None:
                 self._note(command, answer, journal)
                 script.answer(command.path, answer.value, answer.failure)
@@ -102,20 +106,19 @@ class _EndedRun:
             missing = {item for item in reasons if results.get(item) is None}
             if missing and answer.failure is None:
                 self.given_up[path] = sorted(missing)
-            if missing or answer.failure is not None:  # only the other items have done their work
-                done = [each for item, each in enumerate(command.items) if item in results and item not in missing]
-                command = msgspec.structs.replace(command, items=done)
-        elif isinstance(command, SleepCommand) or answer.failure is not None:
-            return
-        elif command.call.activity.name == "Files.Glob":
-            self._lists.append((command, answer.value))
-        if uses := file_uses(command, self._files.folder):
+        effect = isinstance(command, CallCommand) and command.call.activity.effect
+        if uses := list(unpack_uses(journal.files.get(path, ()), effect=effect)):
             self._uses[path], self._spans[path] = uses, command.span
-            self._calls.update([path] if isinstance(command, CallCommand) else ())
+        if isinstance(command, CallCommand) and answer.failure is None:
+            if uses:
+                self._calls.add(path)
+                self._lists += [(path, pattern, answer.value) for access, pattern in uses if access is FileAccess.LIST]
+            elif command.call.activity.local:
+                self._unrecorded[path] = command.call.activity
 
     @cached_property
     def _own(self) -> set[str]:
-        return self._targets | {file for uses in self._uses.values() for how, file in uses if how not in _READING}
+        return {file for uses in self._uses.values() for how, file in uses if how in CHANGES}
 
     def _is_changed(self, file: str) -> bool:
         _, changed_at, began_at, ended_at, _ = self._files
@@ -123,18 +126,20 @@ class _EndedRun:
 
     def _changed_reads(self, path: Path) -> list[str]:
         """The files a command read that were changed outside the job."""
-        return [file for access, file in self._uses[path] if access in _READING and self._is_changed(file)]
+        return [file for access, file in self._uses[path] if access in READS and self._is_changed(file)]
 
     def causes(self, trails: Sequence[Trail]) -> Iterator[Path]:
         """The failed commands behind the failures: all attempts, except those the script handled."""
-        for failure, wishes in trails:
-            for path in filter(self.failures.__contains__, wishes):
-                if path == wishes[-1] or self.failures[path] == failure.message:
+        for failure, commands in trails:
+            for path in filter(self.failures.__contains__, commands):
+                if path == commands[-1] or self.failures[path] == failure.message:
                     yield path
 
     def stale(self, trails: Sequence[Trail]) -> set[Path]:
-        """The calls before failures that read a file which was changed since."""
-        return set(filter(self._changed_reads, self._calls & {path for trail in trails for path in trail.wishes}))
+        """The calls before failures that read a file which was changed since, or may have."""
+        before = {path for trail in trails for path in trail.commands}
+        unknown = {path for path, activity in self._unrecorded.items() if activity.volatile and not activity.effect}
+        return {*filter(self._changed_reads, self._calls & before), *(unknown & before)}
 
     def outdated(self, kept: Container[Path]) -> Iterator[Diagnostic]:
         """A warning for each place of the script whose kept work has read files that were changed since."""
@@ -147,19 +152,15 @@ class _EndedRun:
                 message = f'"{changed[0]}"{more} has changed since the job began, and counts as it was read here'
                 help = "to read it again, run the script again"
                 yield Diagnostic("WIT906", message, span, help=help, severity=Severity.WARNING)
-        latest = {
-            (command.span, command.arguments[0]): (command, found)
-            for command, found in self._lists
-            if command.path in kept
-        }
-        others = {command.span: each for command, found in latest.values() for each in self._other(command, found)}
+        latest = {(self._spans[path], pattern): found for path, pattern, found in self._lists if path in kept}
+        others = {span: each for (span, pattern), found in latest.items() for each in self._other(pattern, found)}
         for span, message in others.items():
             help = "to list the files again, run the script again"
             yield Diagnostic("WIT906", message, span, help=help, severity=Severity.WARNING)
 
-    def _other(self, command: CallCommand, found: list[str]) -> Iterator[str]:
+    def _other(self, pattern: str, found: list[str]) -> Iterator[str]:
         """How the files of a pattern differ by now, except by what the job did itself."""
-        now = {*self._files.matching(command.arguments[0])}
+        now = {*self._files.matching(pattern)}
         if gone := {*found} - now - self._own:
             yield f'"{min(gone)}" is gone since it was listed here, and still counts'
         if new := [file for file in now - {*found} if self._is_changed(file)]:
@@ -169,7 +170,8 @@ class _EndedRun:
         """See `ResumePlan.repeated`; the `skipped` items of a step may have failed after such an activity."""
         once = (name for path, names in self._once.items() if path not in kept or path in skipped for name in names)
         files = changed_inputs(use for path, uses in self._uses.items() if path not in kept for use in uses)
-        return [*files, *dict.fromkeys(once)]
+        unknown = (each.name for path, each in self._unrecorded.items() if each.effect and path not in kept)
+        return list(dict.fromkeys((*files, *unknown, *once)))
 
 
 def outdated_inputs(script: Retracer, journal: Journal, files: JobFiles) -> list[Diagnostic]:
@@ -232,3 +234,5 @@ def _keep(script: Retracer, journal: Journal, plan: ResumePlan) -> None:
             if answer.failure is not None or not isinstance(command, StepCommand):
                 kept.answers[path] = answer
             script.answer(path, answer.value, answer.failure)
+        if path in kept and path in journal.files:
+            kept.files[path] = journal.files[path]

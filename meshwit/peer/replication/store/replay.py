@@ -209,6 +209,8 @@ def _check_memory(job: str) -> None:
 
 def _add_to_journal(journal: Journal, record: LogRecord, codec: Codec) -> None:
     body: Body = record.body
+    if isinstance(body, AnswerRecord | ResultsRecord) and body.files:
+        journal.files.setdefault(body.path, []).extend(body.files)
     match body:
         case AnswerRecord(path=path):
             journal.record(path, _decode_answer(body, record.buffers, codec))
