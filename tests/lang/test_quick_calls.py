@@ -6,7 +6,7 @@ import pytest
 
 from meshwit.lang.check.checker import compile_script
 from meshwit.lang.runtime.interpreter import Interpreter
-from meshwit.lang.runtime.quick_calls import VALUES_MAX
+from meshwit.lang.runtime.statement_compiler import VALUES_MAX
 from meshwit.plugins.discovery import installed
 
 

@@ -6,7 +6,7 @@ import pytest
 from calling import Desk
 
 from meshwit.plugins.collections.controller import Collections
-from meshwit.plugins.natural_order import key_for
+from meshwit.plugins.collections.natural_order import key_for
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Sequence
 from typing import Any, Final
 
 from meshwit.lang import program as ir
@@ -19,12 +19,14 @@ from meshwit.lang.runtime.frames import YIELD_TURN, AwaitTurn, Frame, Push, Wait
 from meshwit.lang.runtime.inplace_append import added_parts, growing_store
 from meshwit.lang.runtime.job_tasks import step_task
 from meshwit.lang.runtime.meter import Meter
-from meshwit.lang.runtime.quick_calls import are_few, may_be_quick
 from meshwit.lang.runtime.run_warnings import OnWarning, RunWarnings
 
 STATEMENTS_AT_ONCE: Final = 50
 """Statements of a block that are compiled in one piece, which takes up to 10 ms."""
 _NOTHING = Code(lambda frame: None)
+VALUES_MAX: Final = 1024
+"""Values in all arguments of a quick call. Higher, and a product of two matrices holds up the leader."""
+CHARACTERS_PER_VALUE: Final = 64
 
 
 class StatementCompiler:
@@ -410,3 +412,28 @@ class StatementCompiler:
 def _ends_early(block: ir.Block) -> bool:
     """True if a loop may end before its last item: its block has a `Break` or `Return`."""
     return any(isinstance(each, Activity) and each.leaves for each in nodes_in(block))
+
+
+def may_be_quick(activity: Activity) -> bool:
+    """True if calls of an activity are quick wherever they get few values.
+
+    A step costs 2 ms however short its task. Light activities are pure, so their results need not be recorded.
+    """
+    return activity.light and not activity.requires and not activity.missing
+
+
+def are_few(values: Sequence[Any]) -> bool:
+    """True if the arguments hold only a few numbers, strings, collections and dense arrays."""
+    total = 0
+    pending = [*values]
+    while pending and total <= VALUES_MAX:
+        value = pending.pop()
+        if isinstance(value, list | tuple | dict):
+            total += len(value)
+            if total <= VALUES_MAX:
+                pending += value.values() if isinstance(value, dict) else value
+            continue
+        size = 1 if value is None or isinstance(value, int | float) else getattr(value, "size", None)
+        size = 1 + len(value) // CHARACTERS_PER_VALUE if isinstance(value, str) else size
+        total += size if isinstance(size, int) else VALUES_MAX + 1
+    return total <= VALUES_MAX

@@ -11,7 +11,7 @@ from typing import Any, Final
 from meshwit.lang.equality import same
 from meshwit.lang.types import describe
 from meshwit.lang.value_text import NESTING_MAX
-from meshwit.plugins.natural_order import Key, key_for
+from meshwit.plugins.collections.natural_order import Key, key_for
 
 _PARTS_MAX: Final = 1_000_000
 """Parts of one value that are compared. An array can effectively contain itself, and so be endless."""
