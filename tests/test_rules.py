@@ -35,6 +35,7 @@ SHARED = {
     "meshwit.model.records",
     "meshwit.version",
     "meshwit.files.encoding",
+    "meshwit.files.sent_files",
     "meshwit.files.ledger",
     "meshwit.files.store",
     "meshwit.files.atomic_write",
@@ -97,6 +98,7 @@ SHELLS = {
     "meshwit/peer/leader/running_job.py",
     "meshwit/peer/leader/progress/job_feed.py",
     "meshwit/peer/leader/progress/lanes_reporter.py",
+    "meshwit/peer/leader/task_folder.py",
     "meshwit/peer/leader/held_messages.py",
     *(
         f"meshwit/peer/leader/process/{name}.py"

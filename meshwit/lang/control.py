@@ -125,6 +125,8 @@ class Spread(msgspec.Struct, frozen=True):
     arrow: Arrow
     items: Sequence[Any]
     options: Any = None
+    summed: bool = False
+    """Resume with the sum of the results instead; see `runtime.sums`."""
 
 
 class Sleep(msgspec.Struct, frozen=True):

@@ -114,6 +114,7 @@ class Activity(msgspec.Struct, frozen=True):
         missing: what to install before it can run, or empty.
         light: takes microseconds if its arguments are small, and has no side effects.
         writes: the parameter that names the file it replaces, or empty.
+        reads, computes, deferrable: let a `local` activity be part of a task on any device; see `plugins.activity`.
     """
 
     name: str
@@ -143,6 +144,9 @@ class Activity(msgspec.Struct, frozen=True):
     missing: str = ""
     light: bool = False
     writes: str = ""
+    reads: str = ""
+    computes: bool = False
+    deferrable: bool = False
 
     @property
     def control(self) -> bool:

@@ -150,6 +150,17 @@ class RunJob(msgspec.Struct, frozen=True, gc=False):
     place: Expression | None = None
 
 
+class TaskFiles(msgspec.Struct, frozen=True, gc=False):
+    """The files of a task, as expressions of its item and captured values; see `runtime.task_files`.
+
+    Attributes:
+        write: the call that writes a file, with its path as such an expression.
+    """
+
+    reads: tuple[Expression, ...]
+    write: tuple[Invoke, Expression] | None = None
+
+
 class StepTask(msgspec.Struct, frozen=True, gc=False):
     """What a Grid step applies to each item, for worker processes.
 
@@ -162,6 +173,8 @@ class StepTask(msgspec.Struct, frozen=True, gc=False):
     call: Expression | None = None
     captured: tuple[Load, ...] = ()
     numbered: bool = False
+    files: TaskFiles | None = None
+    """Set if the task uses files and can still run on any device."""
 
 
 class BodyPart(msgspec.Struct, frozen=True, gc=False):
@@ -303,6 +316,13 @@ class Program(msgspec.Struct, frozen=True, dict=True):
     text: str
     filename: str
     offer: Offer
+    file_tasks: bool = True
+    """False to issue each file access of a Grid item as its own call, as releases up to f2d1104 do. It changes the
+    job's records, so it is fixed when the job is submitted."""
+
+    def with_file_tasks(self, enabled: bool) -> Program:
+        """The program with that value of `file_tasks`."""
+        return self if enabled == self.file_tasks else msgspec.structs.replace(self, file_tasks=enabled)
 
     @cached_property
     def names_by_job(self) -> dict[str, tuple[list[str], set[str]]]:

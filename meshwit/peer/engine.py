@@ -205,6 +205,7 @@ class JobEngine:
             package_change=lambda controllers: first_package_change(controllers, self._packages),
         )
         self.services = JobServices(device, self.mesh)
+        self.leader_service.blobs = self.blobs
         stack.push_async_callback(self.services.close)
         await self.services.open()
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import os
 import shutil
+import stat
 import tempfile
 import warnings
 from collections.abc import Callable, Iterable, Sequence
@@ -15,6 +16,7 @@ from meshwit.blob import Blob, BlobSource
 from meshwit.files.ledger import (
     FileAccess,
 )
+from meshwit.files.sent_files import SentFile, place_copy, sent_content
 from meshwit.files.store import RunStart
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import warn
@@ -40,6 +42,7 @@ class Context:
         for_program: true for a Python caller, which receives the original exceptions.
         cores: cores that the task may use; 0 if unspecified.
         start: identifies this run of the job, if this device leads it and can tell runs apart.
+        sent_files: the current task's files by path, if the job's folder is on another device.
     """
 
     def __init__(
@@ -67,6 +70,7 @@ class Context:
         self.for_program = for_program
         self.cores = cores
         self.start = start
+        self.sent_files: dict[str, SentFile] | None = None
         self._progress = progress
         self._ledger = ledger
         self._warned = False
@@ -115,9 +119,30 @@ class Context:
 
     def inside_roots(self, path: str) -> Path:
         """`resolve` a path, and record it as written if the activity is an `effect`, otherwise as read."""
+        if self.sent_files is not None:
+            self.record(FileAccess.READ, path)
+            return place_copy(sent_content(self.sent_files, path), path, self.scratch)
         file = self.resolve(path)
         self.record(FileAccess.OPEN, file)
         return file
+
+    def plain_file(self, path: str) -> tuple[str, int] | None:
+        """The full name and size of a regular file that a relative path reaches without links; otherwise None.
+
+        This is the usual case of `resolve`, at a fifth of its cost.
+        """
+        parts = path.split("/")
+        if not self._first or "\\" in path or ":" in path or any(not part.strip(". ") for part in parts):
+            return None
+        name = self._first[:-1]
+        try:
+            for part in parts:
+                found = os.lstat(name := name + os.sep + part)
+                if stat.S_ISLNK(found.st_mode) or getattr(found, "st_reparse_tag", False):
+                    return None
+        except (OSError, ValueError):
+            return None
+        return (name, found.st_size) if stat.S_ISREG(found.st_mode) else None
 
     def resolve(self, path: str) -> Path:
         """The absolute path, if it is inside an allowed root after resolving links. Otherwise raises

@@ -59,6 +59,9 @@ def activity(
     once: bool = False,
     effect: bool = False,
     writes: str = "",
+    reads: str = "",
+    computes: bool = False,
+    deferrable: bool = False,
     exclusive: bool = False,
     cores: int = 0,
     memory_bytes: int = 0,
@@ -86,6 +89,10 @@ def activity(function: Any = None, /, **options: Any) -> Any:
             once: must never run twice;
             effect: called for its effect, so its result may be unused (the path of a written file);
             writes: the parameter that names the file it replaces, so that parallel items cannot write the same one;
+            reads: the parameter that names the only file that a `local` activity opens; a Grid step can then run it
+                on any device, where `Context.inside_roots` returns a copy of that file;
+            computes: it does enough work on that file to be worth sending, even with no other activity in the task;
+            deferrable: it only `writes` its arguments and returns the path, so the leader can do that for a task;
             exclusive: at most one at a time on a device, for code that is not parallel safe;
             cores, memory_bytes: that a task takes: a device runs no more at a time than fit; `ALL_CORES` for a program
                 that uses all that the device gives, see `Context.cores`;

@@ -26,7 +26,7 @@ from meshwit.plugins.annotations import Blob, Bool, DateTime, Long, String, Stri
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
 from meshwit.plugins.file_access import operations
-from meshwit.plugins.file_access.paths import existing_file, found_path, media_type_of, save
+from meshwit.plugins.file_access.paths import existing_file, found_path, media_type_of, read_small, save
 from meshwit.plugins.file_access.patterns import listed_files
 from meshwit.plugins.text import TEXT_BYTES_MAX, decode_text
 
@@ -77,31 +77,31 @@ class Files(Controller):
 
         `*` matches any part of a name, `?` one character, `[a-z]` one of a set, `{jpg,png}` one of the alternatives,
         and `**` any number of folders. Names starting with a dot match only if the pattern has the dot; non-Unicode
-        names never match. Fails for more than 100,000 files.
+        names never match. Fails for more than 5,000,000 files.
         """
         return listed_files(context, pattern)
 
-    @activity(local=True, volatile=True)
+    @activity(local=True, volatile=True, reads="path")
     def Read(self, context: Context, path: String) -> Blob:
         """The content of a file as a blob; the name determines its media type."""
         file = existing_file(context, path)
         return context.blobs.put_file(file, media_type_of(file.name), path)
 
-    @activity(local=True, volatile=True)
+    @activity(local=True, volatile=True, reads="path")
     def ReadText(self, context: Context, path: String, encoding: String = "utf-8") -> String:
         """The content of a file of at most 256 MB as a string.
 
         A byte-order mark overrides `encoding`, except for "latin-1", which reads each byte as a character. Given
         several encodings, as in "utf-8, windows-1252", the first that works is used.
         """
-        file = existing_file(context, path)
-        size = file.stat().st_size
-        if size > TEXT_BYTES_MAX:
+        content = read_small(context, path, TEXT_BYTES_MAX)
+        if isinstance(content, Path):
+            size = content.stat().st_size
             advice = f"use Files.Read for more than {size_text(TEXT_BYTES_MAX)}"
             raise ValueError(f"{path} has {size_text(size)}, more than a String holds: {advice}")
-        return decode_text(file.read_bytes(), encoding, path)
+        return decode_text(content, encoding, path)
 
-    @activity(local=True, effect=True, writes="path")
+    @activity(local=True, effect=True, writes="path", deferrable=True)
     def Write(self, context: Context, path: String, blob: Blob) -> String:
         """Writes a blob to a file and returns its path. Creates folders, and replaces an existing file entirely.
 
@@ -116,7 +116,7 @@ class Files(Controller):
             )
         return save(context, path, blob, lambda file, was: _preserve_original(file, path, blob, was))
 
-    @activity(local=True, effect=True, writes="path")
+    @activity(local=True, effect=True, writes="path", deferrable=True)
     def WriteText(self, context: Context, path: String, text: String, encoding: String = "utf-8") -> String:
         """Writes a string to a file and returns its path. Creates folders, and replaces an existing file entirely."""
         try:
@@ -153,7 +153,7 @@ class Files(Controller):
         """When a file was last modified, in this device's local time."""
         return datetime.fromtimestamp(int(existing_file(context, path, FileAccess.INSPECT).stat().st_mtime))
 
-    @activity(local=True, volatile=True)
+    @activity(local=True, volatile=True, reads="path")
     def Hash(self, context: Context, path: String, algorithm: String = "sha256") -> String:
         """The hash of a file's content in hex digits: sha256, sha512, sha1, md5, blake2b, blake2s or sha3_256."""
         if algorithm not in HASHES:

@@ -38,7 +38,7 @@ FULL = Registry([*REGISTRY.controllers.values(), Files(), Python()]).offer
 
 def task_of(body: str) -> RunJob | None:
     program = compile_script(SCRIPT.format(body=body), FULL)
-    return next((task for task, _ in grid_tasks(program, "Main") if isinstance(task, RunJob)), None)
+    return next((task for task, *_ in grid_tasks(program, "Main") if isinstance(task, RunJob)), None)
 
 
 def test_a_whole_job_gives_what_its_leader_would():

@@ -5,7 +5,8 @@ A path is the chain of sites and counters leading to a call. It is the same on e
 
 from __future__ import annotations
 
-from typing import Any, TypeAlias
+from collections.abc import Iterable
+from typing import Any, Protocol, TypeAlias
 
 import msgspec
 
@@ -26,6 +27,29 @@ class CallCommand(msgspec.Struct, frozen=True):
     span: Span
 
 
+class Grouping(msgspec.Struct, frozen=True):
+    """Each item of a step is a list; its result is the sum for that list, with the positions that failed.
+
+    Attributes:
+        count: the script's items in all lists; 0 for a step that only merges totals, which is not shown.
+        skips: a failed position does not fail the task.
+        is_last: the sum is returned as a value, however large.
+    """
+
+    count: int = 0
+    skips: bool = False
+    is_last: bool = False
+
+
+class StepPaths(Protocol):
+    """See `task_files.ItemPaths`."""
+
+    write_call: ir.Invoke | None
+
+    def read_by(self, items: Iterable[Any]) -> list[str]: ...
+    def written_by(self, items: Iterable[Any]) -> list[str]: ...
+
+
 class StepCommand(msgspec.Struct, frozen=True):
     """Apply a task to every item, on any peer; returns the results in order."""
 
@@ -37,6 +61,9 @@ class StepCommand(msgspec.Struct, frozen=True):
     type: str
     """The script type of the list of results."""
     span: Span
+    paths: StepPaths | None = None
+    """Set if the task uses files that can be sent with its items."""
+    grouping: Grouping | None = None
 
 
 class SleepCommand(msgspec.Struct, frozen=True):

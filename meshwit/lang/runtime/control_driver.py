@@ -26,6 +26,7 @@ from meshwit.lang.control import (
     Spread,
     Text,
 )
+from meshwit.lang.offer import Offer
 from meshwit.lang.runtime.commands import (
     ItemFailure,
     JobReturn,
@@ -39,6 +40,8 @@ from meshwit.lang.runtime.commands import (
 from meshwit.lang.runtime.expression_compiler import Code, fail_with
 from meshwit.lang.runtime.frames import YIELD_TURN, Branch, BranchGroup, Fork, Frame, Waiting
 from meshwit.lang.runtime.meter import Meter
+from meshwit.lang.runtime.sums import Total, sum_in_groups
+from meshwit.lang.runtime.task_files import ItemPaths
 from meshwit.lang.syntax.tree import Span
 from meshwit.lang.value_text import short_text
 
@@ -64,6 +67,7 @@ class ControlParts(NamedTuple):
     task: ir.StepTask
     captured: list[Code]
     owned: list[tuple[int, int, int]]
+    offer: Offer
 
 
 class ControlDriver:
@@ -88,6 +92,7 @@ class ControlDriver:
         self.task = parts.task
         self.captured = parts.captured
         self.owned = parts.owned
+        self.offer = parts.offer
 
     def drive_transform(self, frame: Frame, control: Generator[Any, Any, Any]) -> Waiting:
         """Drive a transform, collecting its arrow's results."""
@@ -188,24 +193,42 @@ class ControlDriver:
         return (yield from self.arrow.run(inner)) if self.arrow.waits else self.arrow.run(inner)
 
     def _spread(self, operation: Spread, frame: Frame, path: Path) -> Waiting:
-        node, part, arrow = self.node, self.node.arrow, self.arrow
+        node = self.node
+        items = operation.items if type(operation.items) is list else list(operation.items)
+        step = self._step(items, operation.options, frame, path)
+        try:
+            if step is not None and operation.summed and not (step.paths and step.paths.write_call):
+                result = yield from sum_in_groups(step)
+            else:
+                result = (yield step) if step else (yield from self._fork_items(items, operation, frame, path))
+                result = Total(result).value() if operation.summed else result
+        except Failed as reason:
+            inside_job = step is not None and reason.failure.span != node.span
+            raise called_in(reason, self.line_of(node.span)) if inside_job else reason from None
+        except ValueError as reason:
+            raise fail_with(reason, node.span, node.activity.name) from reason
+        if step is not None:
+            self.meter.made(result, node.span, parts=True)
+        return result
+
+    def _step(self, items: list[Any], options: Any, frame: Frame, path: Path) -> StepCommand | None:
+        """The command that runs the items on workers; None if they must run here."""
+        task = self.task
+        if task.call is None:
+            return None
+        if task.numbered:
+            first = zlib.crc32(repr(path).encode())
+            items = list(zip(range(first, first + len(items)), items, strict=True))
+        captured = [code.run(frame) for code in self.captured]
+        paths = ItemPaths(task.files, captured, self.offer) if task.files else None
+        if paths and paths.write_call and (frame.branch is not None or not paths.are_independent(items)):
+            return None  # `file_claims` must see these writes, and each must follow its recorded read
+        return StepCommand(path, task.call, items, captured, options, self.node.type, self.node.span, paths)
+
+    def _fork_items(self, items: list[Any], operation: Spread, frame: Frame, path: Path) -> Waiting:
+        part, arrow = self.node.arrow, self.arrow
         assert part is not None
         assert arrow is not None
-        items = operation.items if type(operation.items) is list else list(operation.items)
-        if self.task.call is not None:
-            if self.task.numbered:
-                first = zlib.crc32(repr(path).encode())
-                items = list(zip(range(first, first + len(items)), items, strict=True))
-            captured = [code.run(frame) for code in self.captured]
-            try:
-                results = yield StepCommand(
-                    path, self.task.call, items, captured, operation.options, node.type, node.span
-                )
-            except Failed as reason:
-                inside_job = reason.failure.span != node.span
-                raise called_in(reason, self.line_of(node.span)) if inside_job else reason from None
-            self.meter.made(results, node.span, parts=True)
-            return results
 
         def attempt(index: int, number: int) -> Waiting:
             place = (*path, index, -number) if number else (*path, index)

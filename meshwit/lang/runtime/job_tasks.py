@@ -1,7 +1,7 @@
 """Job calls as tasks: a worker runs the whole job for each item of `Grid.ForEach(x in xs) => OwnJob(x)`.
 
-A job that uses files, messages to watchers, waits or its own steps must stay at the leader, which sends each of its
-calls to a suitable device.
+A job that uses messages to watchers, waits, its own steps, or files that `runtime.task_files` cannot predict, stays
+at the leader, which sends each of its calls to a suitable device.
 """
 
 from __future__ import annotations
@@ -14,31 +14,40 @@ from meshwit.lang import program as ir
 from meshwit.lang.check.job_analysis import names_used, nodes_of
 from meshwit.lang.check.shared_variables import children
 from meshwit.lang.offer import Activity
-from meshwit.lang.runtime.task_packing import task_arrow
+from meshwit.lang.runtime.task_files import predict_files
+from meshwit.lang.runtime.task_packing import activities_in, task_arrow
 from meshwit.lang.syntax.tree import Span
 
 OWN: Final = "meshwit.plugins."
 
 
-def grid_tasks(program: ir.Program, job: str) -> list[tuple[ir.Expression, Span]]:
-    """The tasks of the possible Grid steps of a job and of the jobs it calls, in source order, with their spans.
+def grid_tasks(program: ir.Program, job: str) -> list[tuple[ir.Expression, Span, bool]]:
+    """The tasks of the possible Grid steps of a job and of the jobs it calls, in source order, with their spans
+    and whether files are sent with them.
 
     Excludes arrows that must run at the leader.
     """
     steps = (
-        (step_task(program, node.arrow).call, node.span)
+        (step_task(program, node.arrow), node.span)
         for node in nodes_of(program, job)
         if isinstance(node, ir.InvokeControl) and node.activity.leader and node.arrow is not None
     )
-    return [(task, span) for task, span in steps if task is not None]
+    return [(task.call, span, task.files is not None) for task, span in steps if task.call is not None]
 
 
 def step_task(program: ir.Program, arrow: ir.ArrowPart) -> ir.StepTask:
     """The task of a Grid step."""
-    if arrow.task is not None:
-        return ir.StepTask(arrow.task, arrow.captured)
     numbered = _uses_randomness(program, arrow.call)
-    return ir.StepTask(*task_arrow(arrow.call, lambda call: _whole_job(program, call), numbered=numbered), numbered)
+    call, captured = task_arrow(arrow.call, lambda job: _whole_job(program, job), numbered=numbered, with_files=True)
+    activities = [each.activity for each in activities_in(call)] if call else []
+    if call is None or not any(each.local for each in activities):
+        return ir.StepTask(call, captured, numbered)
+    is_worth_sending = arrow.task is None or any(each.computes for each in activities)
+    # A numbered task would draw other random numbers than the script has drawn so far.
+    may_send = program.file_tasks and not numbered and not any(each.once for each in activities)
+    if is_worth_sending and may_send and (files := predict_files(program, call)):
+        return ir.StepTask(call, captured, files=files)
+    return ir.StepTask(arrow.task, arrow.captured)
 
 
 def _uses_randomness(program: ir.Program, call: ir.Expression) -> bool:
@@ -58,7 +67,8 @@ def _needs_leader(activity: Activity) -> bool:
     One with its own requirements or limits is better scheduled separately, and may never be reached.
     """
     foreign = any(form.control for form in activity.forms) and not activity.controller.startswith(OWN)
-    of_leader = activity.local or activity.once or activity.leader or activity.parallel
+    is_tied = activity.local and not (activity.reads or activity.deferrable)
+    of_leader = is_tied or activity.once or activity.leader or activity.parallel
     special = activity.requires or activity.missing or activity.timeout_s or activity.memory_max_bytes
     return bool(of_leader or foreign or special)
 

@@ -335,7 +335,7 @@ class StatementCompiler:
             captured = [self.expressions.compile(load) for load in task.captured]
         start = self._arguments(node, implementation)
         owned = [(branch, hops, slot) for branch, variable, hops, slot in node.owned if variable not in around]
-        parts = ControlParts(lazies, bodies, arrow, task, captured, owned)
+        parts = ControlParts(lazies, bodies, arrow, task, captured, owned, self.program.offer)
         driver = ControlDriver(node, self.meter, self.expressions.text, self.program.line_of, parts)
         drive = driver.drive if node.arrow is None else driver.drive_transform
 

@@ -27,11 +27,11 @@ WholeJob: TypeAlias = Callable[[ir.InvokeJob], ir.RunJob | None]
 
 
 def task_arrow(
-    call: ir.Expression, whole_job: WholeJob = lambda _: None, *, numbered: bool = False
+    call: ir.Expression, whole_job: WholeJob = lambda _: None, *, numbered: bool = False, with_files: bool = False
 ) -> tuple[ir.Expression | None, tuple[ir.Load, ...]]:
     """The call as a task, with the variables it captures; (None, ()) if it must run at the leader.
 
-    With `numbered` the task takes pairs of a number and the item.
+    With `numbered` the task takes pairs of a number and the item. `with_files` allows any mix of activities.
     """
     maker = _TaskMaker(whole_job, numbered)
     try:
@@ -40,7 +40,7 @@ def task_arrow(
         return None, ()
     activities = [each.activity for each in activities_in(task)]
     tied = [each for each in activities if each.local]
-    if tied and not all(each.inline or (each.local and not each.effect) for each in activities):
+    if tied and not with_files and not all(each.inline or (each.local and not each.effect) for each in activities):
         return None, ()
     # The captured variables are loaded at the place of the transform, one space above the arrow's own.
     outer = tuple(msgspec.structs.replace(load, hops=load.hops - 1) for load in maker.captured.values())

@@ -25,13 +25,13 @@ from meshwit.files.ledger import (
     TASK_ENTRIES,
 )
 from meshwit.files.store import RunStart
-from meshwit.lang.runtime.task_unpacking import load_task
 from meshwit.model.job_environment import CallerEnvironment
 from meshwit.peer.blobs.store import BlobStore
 from meshwit.peer.exec.messages import UnfitWorkerError
 from meshwit.peer.exec.output_capture import Capture
 from meshwit.peer.exec.progress_page import report_progress
 from meshwit.peer.exec.task_threads import THREADS
+from meshwit.peer.exec.task_wrappers import load_wrapped
 from meshwit.plugins.context import Context, leave_scratch
 from meshwit.plugins.controller import Controller
 from meshwit.plugins.packages import ControllerPackage, compatible, first_package_change, package_of
@@ -330,7 +330,15 @@ def load(program: Mapping[str, Any]) -> Callable[[Any], Any]:
             start=program.get("start"),
         )
     function_of = partial(_workshop.function_of, context=context)
-    function = load_task(program["task"], program["captured"], _workshop.registry.offer, function_of)
+    function = load_wrapped(
+        program["task"],
+        program["captured"],
+        _workshop.registry.offer,
+        function_of,
+        context,
+        _workshop,
+        is_remote=program.get("is_remote", False),
+    )
     if _workshop.foreign_files is not None and calling is not None:
         function = _with_equal_packages(_workshop.foreign_files.checked(function), calling["packages"], _workshop)
     function = THREADS.limited(function, program.get("cores", 0))

@@ -224,9 +224,11 @@ class JobRequests:
         job = asked.job or next(iter(program.jobs))
         leader_service = self.engine.leader_service
         lines: list[str] = []
-        for task, span in grid_tasks(program, job):
+        for task, span, sends_files in grid_tasks(program, job):
             activities = [call.activity for call in activities_in(task)]
-            shares, left_out = intended_shares(leader_service.workers.values(), activities, leader_service.owners)
+            shares, left_out = intended_shares(
+                leader_service.workers.values(), activities, leader_service.owners, sends_files=sends_files
+            )
             lines += plan_lines(program.line_of(span), activities, shares, left_out)
         last = last_run(self.known_jobs.views(job), asked.filename, job)
         free = shutil.disk_usage(self.engine.blobs.folder).free

@@ -111,7 +111,11 @@ def _plan(
     items: Collection[int] | None, is_submitter: bool,
 ) -> tuple[ResumePlan, PackedWork]:  # fmt: skip
     assert replay.end is not None
-    program, codec, job = runtime.compile(spec.text, spec.filename), runtime.codec, spec.id
+    program, codec, job = (
+        runtime.compile(spec.text, spec.filename).with_file_tasks(spec.file_tasks),
+        runtime.codec,
+        spec.id,
+    )
     if not is_submitter and _has_files(program, spec.name):
         raise PeerError(f"the job works on files on {spec.submitter_name}", f"there: meshwit resume {job}")
     plan = plan_resume(
@@ -129,7 +133,7 @@ def _plan(
 def _outdated(
     runtime: ScriptRuntime, spec: JobSpec, buffers: Sequence[Buffer], replay: Replay, folder: str
 ) -> list[Diagnostic]:
-    program, codec = runtime.compile(spec.text, spec.filename), runtime.codec
+    program, codec = runtime.compile(spec.text, spec.filename).with_file_tasks(spec.file_tasks), runtime.codec
     script = Retracer(program, spec.name, codec.decode(spec.arguments.header, buffers))
     timeout = threading.Timer(LOOK_S, setattr, (script, "is_stopped", True))
     timeout.start()

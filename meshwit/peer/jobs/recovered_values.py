@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from meshwit.codec import Buffer, Codec, CodecError
+from meshwit.files.sent_files import has_deferred_write
 from meshwit.lang.diagnostics import Diagnostic
 from meshwit.peer.leader.effects import Effect
 from meshwit.peer.leader.job_leader import JobLeader
@@ -62,7 +63,7 @@ def learn_results(
         values = codec.decode(message.header, buffers)
     except CodecError:
         return []
-    is_valid = isinstance(values, list) and len(values) == len(numbers)
+    is_valid = isinstance(values, list) and len(values) == len(numbers) and not any(map(has_deferred_write, values))
     return leader.learned(message.path, numbers, values, now) if is_valid else []
 
 

@@ -145,6 +145,7 @@ class ReplicatedJobs:
             standbys=safety.standbys,
             software=wanted_for(names_used(program, job), self._leader_service.owners)
             | {"meshwit": meshwit.__version__},
+            file_tasks=all(each.takes_files for each in self._leader_service.workers.values()),
         )
         return self.begin(spec, program, arguments, buffers, on_event, roots)
 
@@ -158,6 +159,7 @@ class ReplicatedJobs:
         roots: tuple[Path, ...] = (),
     ) -> RunningJob:
         """Lead a new job by its specification; `buffers` are those of the arguments."""
+        program = program.with_file_tasks(spec.file_tasks)
         defaults = self._defaults(spec.time_limit_s, spec.memory_max_bytes)
         leader = self._leader_service.leader_of(
             program, spec.name, arguments, defaults, host=self._scripts, replicated_id=spec.id
@@ -220,7 +222,7 @@ class ReplicatedJobs:
         prepared = self._prepared.pop(spec.id, None)
         if isinstance(prepared, ScriptError):
             raise prepared
-        return prepared or self._compile_script(spec.text, spec.filename)
+        return (prepared or self._compile_script(spec.text, spec.filename)).with_file_tasks(spec.file_tasks)
 
     def check_leadable(self, spec: JobSpec) -> ir.Program:
         """Compile the script of a job. Raises CannotLeadError if the job cannot be led here."""

@@ -101,7 +101,7 @@ def _replay_outcome(
 ) -> _Read:  # fmt: skip
     assert replay.end is not None
     try:
-        program, job = runtime.compile(spec.text, spec.filename), spec.id
+        program, job = runtime.compile(spec.text, spec.filename).with_file_tasks(spec.file_tasks), spec.id
     except ScriptError as reason:
         raise LookupError(str(reason)) from None
     arguments = runtime.codec.decode(spec.arguments.header, buffers)

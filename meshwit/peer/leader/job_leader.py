@@ -46,6 +46,7 @@ from meshwit.peer.leader.script.recovered_work import KeptWork, RecoveredBatch
 from meshwit.peer.leader.steps.item_estimates import ItemEstimates
 from meshwit.peer.leader.steps.step_run import StepOutcomes, StepRun
 from meshwit.peer.leader.steps.step_settings import StepSettings
+from meshwit.peer.leader.task_folder import TaskFolder
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.job_account import JobAccount
 from meshwit.peer.protocol.software import ControllerVersion
@@ -68,6 +69,7 @@ class JobLeader(Leader):
         replicated: the job outlives this leader, so what becomes known is handed out for recording.
         id: of the job, for messages.
         files_at: name of the device whose files the job works on; empty for this one.
+        folder: kept for the shell, which reads and writes the files of tasks (`value_effects`).
         clock: read after the script has run, since one statement can take seconds.
 
     Attributes:
@@ -93,6 +95,7 @@ class JobLeader(Leader):
         id: str = "JOB",
         files_at: str = "",
         clock: Callable[[], float] | None = None,
+        folder: TaskFolder | None = None,
     ) -> None:
         super().__init__(workers=workers, peer=peer, owners=owners, replicated=replicated)
         self.program = program
@@ -102,6 +105,7 @@ class JobLeader(Leader):
         self.questions: list[Question] = []
         self._interpreter = Interpreter(program, job, arguments, limits=limits)
         self._clock = clock
+        self.folder = folder
         self._numbers = numbers
         self._limits = limits
         self._defaults = defaults
@@ -191,6 +195,11 @@ class JobLeader(Leader):
         return min((each for each in due if each is not None), default=None)
 
     # --- work that others did ----------------------------------------------------------------------------------
+
+    def file_step(self, number: int, peer: PeerId) -> StepRun | None:
+        """A running step whose tasks use the job's folder, if the peer was given items of it."""
+        step = self._given(number, peer)
+        return step if step is not None and step.paths is not None else None
 
     def take_notes(self, peer: PeerId, report: TaskResults, now: float) -> list[Effect]:
         """Handle the warnings and ledger entries in a worker's report; call before `results`."""
@@ -355,7 +364,7 @@ class JobLeader(Leader):
                 if answer is None:
                     self._made.add(request, since)
                     return
-                if isinstance(request, StepCommand) and request.items:
+                if isinstance(request, StepCommand) and (request.grouping.count if request.grouping else request.items):
                     self._reporter.passed()
                 self._answer(request.path, answer)
 

@@ -15,6 +15,7 @@ from typing import Any, Final, assert_never
 import msgspec
 
 from meshwit.bench.memory import job_memory_bytes
+from meshwit.blob import BlobSource
 from meshwit.codec import Buffer, Codec
 from meshwit.events import Lane
 from meshwit.lang import program as ir
@@ -52,7 +53,8 @@ from meshwit.peer.leader.steps.activity_estimates import ActivityEstimates
 from meshwit.peer.leader.steps.blob_origins import BlobOrigins
 from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.leader.stream_leader import StreamLeader
-from meshwit.peer.leader.value_effects import call_inline, fail_unencodable, learn_from_step
+from meshwit.peer.leader.task_folder import TaskFolder
+from meshwit.peer.leader.value_effects import attach_files, call_inline, fail_unencodable, learn_from_step, open_folder
 from meshwit.peer.leader.worker_messenger import BufferStore, WorkerMessenger
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.leader.worker_reports import Fetch, WorkerReports
@@ -119,6 +121,8 @@ class LeaderService:
         self.ended = EndedJobs()
         self.on_change: Callable[[RunningJob], None] = lambda _: None
         self.owners = owners
+        self.blobs: BlobSource | None = None
+        """Stores the files of tasks; None in simulations, whose jobs have no folder."""
         self._registry = registry
         self._wall = wall
         self._codec = codec
@@ -187,9 +191,11 @@ class LeaderService:
             for worker in self.workers.values():
                 proxy.worker_joined(worker, self._loop.time())
             return proxy
+        folder = None if self.blobs is None else TaskFolder(self._registry, self.blobs)
         return JobLeader(
             program, job, arguments, workers=self.workers.values(), numbers=self._numbers, clock=self._loop.time,
-            estimates=ActivityEstimates(self._registry, self._codec, self.lengths, self._holders), **options,
+            estimates=ActivityEstimates(self._registry, self._codec, self.lengths, self._holders, folder),
+            folder=folder, **options,
         )  # fmt: skip
 
     def apply(
@@ -205,6 +211,7 @@ class LeaderService:
         assert isinstance(running.leader, ScriptLeader)
         self.jobs.append(running)
         self.on_change(running)
+        self.apply(running.leader, open_folder, running.roots, running.run_start)
         self.perform(running, running.leader.start(self._loop.time(), elapsed))
 
     def step_down(self, running: RunningJob, *, over: bool = False) -> None:
@@ -385,6 +392,8 @@ class LeaderService:
     def _assign(self, job: RunningJob, effect: Assign) -> None:
         if self._held.holds(effect.step, effect):
             return
+        if isinstance(job.leader, JobLeader):
+            effect = attach_files(job.leader, effect, self.me)
         unsendable = self._messenger.assign(effect)
         if unsendable is not None:
             self._loop.call_soon(self._fail_unsendable, effect, unsendable)

@@ -4,17 +4,20 @@ from __future__ import annotations
 
 import array
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 from typing import Any
 
 import msgspec
 
 from meshwit.codec import Buffer, Codec, CodecError, EncodedValue
-from meshwit.lang.exception_messages import exception_message
+from meshwit.files.ledger import pack_uses
+from meshwit.lang.exception_messages import exception_message, type_name
 from meshwit.lang.offer import Offer
 from meshwit.lang.runtime.expression_compiler import fail_with
 from meshwit.lang.runtime.task_packing import activities_in, pack
 from meshwit.lang.value_sizes import NO_SIZE, ValueSize, size_of
-from meshwit.model.activity_warnings import as_output
+from meshwit.model.activity_warnings import as_output, collect_warnings
+from meshwit.model.ids import PeerId
 from meshwit.model.joined_output import split_streams
 from meshwit.outcome import TaskFault
 from meshwit.peer.leader.common_leader import Leader
@@ -32,11 +35,68 @@ def encode_task(codec: Codec, effect: PrepareStep) -> EncodedTask | str:
     """Encode the task of a step with its captured values, or return why that is impossible."""
     if isinstance(effect.task, EncodedTask | str):
         return effect.task
+    packed, settings = pack(effect.task), effect.settings
+    if settings.sends_files or settings.grouping:
+        packed = [
+            "wrapped",
+            packed,
+            settings.sends_files,
+            settings.grouping and msgspec.structs.astuple(settings.grouping),
+        ]
     try:
-        value = codec.encode_with_blobs({"task": pack(effect.task), "captured": effect.captured})
+        value = codec.encode_with_blobs({"task": packed, "captured": effect.captured})
     except Exception as reason:  # a controller's own types may raise anything
         return str(reason) or "its values cannot be encoded"
     return EncodedTask(value, [call.activity.name for call in activities_in(effect.task)])
+
+
+def open_folder(
+    leader: JobLeader, _codec: Codec, _now: float, roots: Sequence[Path], start: tuple[str, int] | None
+) -> list[Effect]:
+    """See `TaskFolder.open`."""
+    if leader.folder is not None:
+        leader.folder.open(roots, start)
+    return []
+
+
+def attach_files(leader: JobLeader, assign: Assign, me: PeerId) -> Assign:
+    """Pair each item of a batch for another peer with the files that it reads."""
+    step = leader.file_step(assign.step, assign.peer)
+    if assign.peer == me or step is None or step.paths is None or leader.folder is None:
+        return assign
+    groups, others = (
+        (assign.items, step.items[0]) if step.settings.grouping else ([[each] for each in assign.items], step.items)
+    )
+    files = leader.folder.files_for(step.number, step.paths, groups, others)
+    return msgspec.structs.replace(assign, items=[[*pair] for pair in zip(assign.items, files, strict=True)])
+
+
+def _write_files(
+    leader: JobLeader, report: WorkerReport, read: ReportedResults, now: float
+) -> tuple[list[Effect], ReportedResults]:
+    """Write the files of the items that a report settles; an item whose file cannot be written fails."""
+    step, folder = leader.file_step(report.done.step, report.peer), leader.folder
+    if step is None or step.paths is None or step.paths.write_call is None or folder is None:
+        return [], read
+    values, faults, warnings = list(read.values), dict(read.faults), {}
+    for place, number in enumerate(read.numbers):
+        if number in faults or number >= step.total or step.settled(number):
+            continue
+        result, values[place] = values[place], None
+        with collect_warnings() as warnings[number]:
+            try:
+                _, value, arguments = result
+                folder.write(step.paths, step.items[number], arguments)
+                values[place] = value
+            except Exception as reason:
+                message = exception_message(type_name(reason), str(reason))
+                faults[number] = TaskFault("raised", message, span=step.paths.write_call.span)
+    notes = msgspec.structs.replace(
+        report.done, warnings={item: each for item, each in warnings.items() if each}, files=pack_uses(folder.ledger)
+    )
+    folder.ledger.clear()
+    read = msgspec.structs.replace(read, values=values, faults=faults, unfit=True, size=size_of([values]))
+    return leader.take_notes(report.peer, notes, now), read
 
 
 def encode_batch(codec: Codec, assign: Assign) -> EncodedValue | dict[int, str]:
@@ -72,6 +132,9 @@ def take_report(
     for item, warnings in done.warnings.items():
         outputs[item] = outputs.get(item, "").removesuffix(as_output(warnings))
     effects = leader.take_notes(report.peer, done, now) if done.warnings or done.files else []
+    if isinstance(leader, JobLeader):
+        written, read = _write_files(leader, report, read, now)
+        effects += written
     effects += leader.results(
         done.step, report.peer, read.numbers, read.values, read.seconds, read.faults, outputs, done.worker, now,
         read.size,

@@ -35,6 +35,11 @@ class WorkerPeer(msgspec.Struct, frozen=True, eq=False):
     own: bool = False
 
     @property
+    def takes_files(self) -> bool:
+        """False for a peer of version 0.1.0, which cannot run tasks on files that are sent with them."""
+        return (self.controllers or {}).get("meshwit.plugins.files:Files") != "0.1.0"
+
+    @property
     def offered(self) -> Mapping[str, object] | None:
         """Its capabilities, plus `mine` if it has the same owner as the leader; a peer cannot claim that itself."""
         if self.capabilities is None:

@@ -200,6 +200,8 @@ class JobSpec(msgspec.Struct, frozen=True, kw_only=True):
     keep_s: float = 86_400.0
     standbys: int = 2
     software: dict[str, str] | None = None
+    file_tasks: bool = False
+    """See `Program.file_tasks`."""
 
     @property
     def listed(self) -> JobSpec:

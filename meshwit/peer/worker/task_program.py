@@ -1,7 +1,8 @@
 """Task programs: checks the step that a leader sent, and makes what worker processes need to run its tasks.
 
 Nothing that a leader sends chooses what is imported: a step names activities, and this peer's own registry says which
-controllers provide them. Activities that touch the files of a device run for its own jobs only.
+controllers provide them. Activities that touch the files of a device run for its own jobs only, or on files that
+were sent with the task.
 """
 
 from __future__ import annotations
@@ -127,6 +128,7 @@ class TaskPrograms:
             "roots": opened.roots if has_files else [],
             "functions": None if any_function else self._functions,
             "pickles": any_function or Permission.SEND_PICKLES in of_members,
+            "is_remote": not has_files,
             "own": Permission.RUN_ANY_CODE in granted,
             "for_program": opened.any_function,
             "start": opened.start if has_files else None,
@@ -137,6 +139,10 @@ class TaskPrograms:
         """Controllers of the activities and types that a packed task names, and the outermost activity."""
         offer, owners = self._registry.offer, self._registry.owners
         controllers = {owners["type Int"]: None}
+        is_wrapped = False
+        match task:
+            case ["wrapped", inner, bool(), None | [int(), bool(), bool()]]:
+                task, is_wrapped = inner, True
         calls, types, jobs = _names_in(task)
         for name in {name for names in jobs.values() for name in names}:
             if name not in offer.types:
@@ -152,7 +158,8 @@ class TaskPrograms:
             if activity.missing:
                 raise StepRefusedError(f"{name} needs something that is not installed: {activity.missing}")
             signature = activity.forms[form]
-            if (signature.control and not jobs) or (activity.local and Permission.USE_LOCAL_FILES not in granted):
+            is_tied = activity.local and not (is_wrapped and (activity.reads or activity.deferrable))
+            if (signature.control and not jobs) or (is_tied and Permission.USE_LOCAL_FILES not in granted):
                 raise StepRefusedError(f"{name} runs only on the device that leads the job")
             controllers[owners[activity.name]] = None
             types |= {*(parameter.type for parameter in signature.parameters), signature.returns or "Object"}

@@ -14,6 +14,7 @@ from meshwit.files.atomic_write import whole_file
 from meshwit.files.ledger import (
     FileAccess,
 )
+from meshwit.files.sent_files import sent_content
 from meshwit.files.store import FileStore, Replaced, checksum_of, keep_original, set_aside
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.context import Context
@@ -82,6 +83,8 @@ def existing_file(context: Context, path: str, access: FileAccess = FileAccess.R
         ValueError: not a regular file.
         FileNotFoundError: there is none.
     """
+    if context.sent_files is not None:
+        return context.inside_roots(path)
     file = found_path(context, path)
     if file.is_file():
         context.record(access, file)
@@ -89,6 +92,19 @@ def existing_file(context: Context, path: str, access: FileAccess = FileAccess.R
     if file.exists():
         raise ValueError(f'"{path}" is a {"folder" if file.is_dir() else "device"}, not a file')
     raise FileNotFoundError(f'there is no file "{path}" ({file})')
+
+
+def read_small(context: Context, path: str, bytes_max: int) -> bytes | Path:
+    """The content of a file, or as `existing_file` if it has more than `bytes_max`."""
+    if context.sent_files is not None and isinstance(content := sent_content(context.sent_files, path), bytes):
+        context.record(FileAccess.READ, path)
+        return content
+    if (plain := context.plain_file(path)) is not None and plain[1] <= bytes_max:
+        context.record(FileAccess.READ, path)
+        with open(plain[0], "rb", buffering=0) as opened:
+            return opened.readall()
+    file = existing_file(context, path)
+    return file.read_bytes() if file.stat().st_size <= bytes_max else file
 
 
 def write_file(context: Context, path: str, fill: Callable[[BinaryIO], object]) -> str:

@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import lru_cache
-from itertools import takewhile
+from itertools import groupby, takewhile
 from pathlib import Path
 
 from meshwit.files.ledger import (
@@ -21,12 +21,13 @@ from meshwit.model.activity_warnings import warn
 from meshwit.plugins.context import Context
 from meshwit.plugins.file_access.paths import composed, inside
 
-FOUND_MAX = 100_000
+FOUND_MAX = 5_000_000
 """Files that one pattern may match."""
-LOOKED_AT_MAX = 1_000_000
+LOOKED_AT_MAX = 20_000_000
 """Names that one pattern may examine."""
 CHOICES_MAX = 1000
 """Maximum `{a,b}` expansions in one part of a pattern."""
+_SAMPLED_PER_FOLDER = 100
 _CHOICE = re.compile(r"\{([^{}]*,[^{}]*)\}")
 _LITTER = re.compile(r"\.DS_Store|\._.*|\.directory|\.git\w+|\.~lock\..*#")
 """Hidden files that systems and programs leave in folders."""
@@ -59,6 +60,7 @@ def matching_files(context: Context, pattern: str) -> list[str]:
 
 def _all_matches(walk: _Walk, root: Path, pattern: str) -> list[str]:
     found: set[str] = set()
+    prefix = len(os.path.join(root, ""))
     for one in _paths_in(pattern):
         parts = _pattern_parts(one)
         if parts[0] == "~" and not (root / "~").exists():
@@ -66,7 +68,7 @@ def _all_matches(walk: _Walk, root: Path, pattern: str) -> list[str]:
         for path in walk.matches(root, parts):
             if len(found) >= FOUND_MAX:
                 raise ValueError(f'"{pattern}" matches more than {FOUND_MAX:,} files: make it narrower')
-            found.add(path.relative_to(root).as_posix())
+            found.add(path[prefix:].replace(os.sep, "/"))
     return sorted(found)
 
 
@@ -87,7 +89,12 @@ def _warn_about_matches(pattern: str, root: Path, paths: list[str], in_other_cas
         warn("no-match", _no_match_message(pattern, root))
     elif missing := _missing_choice(pattern, root):
         warn("no-match", f'"{pattern}" names the folder {missing}, which does not exist')
-    if results := list(FileStore().exported(root / path for path in paths)):
+    store, results = FileStore(), list[Path]()
+    for _, group in groupby(paths, lambda path: path.rpartition("/")[0]):
+        names = list(group)  # a lookup costs more than listing the file, so large folders are sampled first
+        if any(store.exported(root / name for name in names[:: 1 + len(names) // _SAMPLED_PER_FOLDER])):
+            results += store.exported(root / name for name in names)
+    if results:
         first = results[0].relative_to(root).as_posix()
         more = f" and {len(results) - 1:,} more" if len(results) > 1 else ""
         warn("output-as-input", f'"{pattern}" also matches what an earlier run wrote, {first}{more}')
@@ -146,11 +153,15 @@ def _expand_braces(part: str) -> tuple[str, ...]:
 
 def _matches(name: str, choices: tuple[str, ...]) -> bool:
     """True if a name matches, or equals one of the choices: names may have brackets."""
-    name = composed(name)
-    return any(
-        (fnmatch.fnmatchcase(name, one) or name == one) and (one.startswith(".") or not name.startswith("."))
-        for one in choices
+    return _compiled(choices).match(composed(name)) is not None
+
+
+@lru_cache(maxsize=64)
+def _compiled(choices: tuple[str, ...]) -> re.Pattern[str]:
+    forms = (
+        ("" if one[:1] == "." else r"(?!\.)") + rf"(?:{fnmatch.translate(one)}|{re.escape(one)}\Z)" for one in choices
     )
+    return re.compile("|".join(forms))
 
 
 def _is_hidden_match(name: str, choices: tuple[str, ...]) -> bool:
@@ -201,7 +212,7 @@ class _Walk:
         self.in_two_ways: list[str] = []
         self.passed: defaultdict[str, list[Path]] = defaultdict(list)
 
-    def matches(self, folder: Path, parts: list[str]) -> Iterator[Path]:
+    def matches(self, folder: Path, parts: list[str]) -> Iterator[str]:
         """The files below `folder` that match the parts of a pattern; `**` does not follow links to folders."""
         part, rest = parts[0], parts[1:]
         if part == "**":
@@ -220,7 +231,7 @@ class _Walk:
                 if _is_folder(entry) and self._isinside(entry):
                     yield from self.matches(Path(entry.path), rest)
             elif _is_file(entry) and self._isinside(entry):
-                yield Path(entry.path)
+                yield entry.path
 
     def _entries(self, folder: Path, part: str, *, is_last: bool = False) -> list[os.DirEntry[str]]:
         try:

@@ -140,7 +140,7 @@ class Images(Controller):
     extra = "media"
     script_hints = _HINTS
 
-    @activity(local=True, volatile=True)
+    @activity(local=True, volatile=True, reads="path")
     def Open(self, context: Context, path: String) -> Image:
         """The image in a file on the leading device, unchanged; the file must be in an allowed folder."""
         file = existing_file(context, path)

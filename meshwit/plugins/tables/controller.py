@@ -54,7 +54,7 @@ class Tables(Controller):
     prefix = "Table"
     script_hints = _HINTS
 
-    @activity(local=True, volatile=True)
+    @activity(local=True, volatile=True, reads="path", computes=True)
     def Read(
         self,
         context: Context,

@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from itertools import chain
+from operator import itemgetter
 from typing import Any
 
 from meshwit.lang.types import describe
@@ -15,6 +16,7 @@ from meshwit.lang.types import describe
 PART_CHARS = 128 * 1024
 
 _PLAIN_WORD = re.compile(r"[^\W_]+(?:'[^\W_]+)*")
+_FOLDED = bytes(ord(chr(code).lower()) if code < 128 and chr(code).isalnum() else 32 for code in range(256))
 _BLOCK = 256
 _BLANK = re.compile(r"[ \t\n]")
 _OTHER_THAN_ASCII = re.compile(r"[^\x00-\x7f]+")
@@ -38,7 +40,7 @@ def _parts(text: str) -> Iterator[str]:
 
 def _words_of_part(text: str) -> list[str]:
     if text.isascii():
-        return _PLAIN_WORD.findall(text.lower())
+        return _PLAIN_WORD.findall(text.lower()) if "'" in text else text.encode().translate(_FOLDED).decode().split()
     folded = unicodedata.normalize("NFC", text).lower()  # `casefold` would turn `Straße` into `strasse`
     for ligature in _LIGATURES:
         folded = folded.replace(ligature, ligature.casefold())
@@ -67,27 +69,26 @@ def ranked(counts: Counter[str], top: int | None) -> list[tuple[Any, ...]]:
     """
     if top is not None and top < 0:
         raise ValueError(f"top is {top}: it must not be negative")
-    return sorted(counts.items(), key=lambda pair: (-pair[1], pair[0]))[:top]
+    return sorted(sorted(counts.items(), key=itemgetter(0)), key=itemgetter(1), reverse=True)[:top]
 
 
 def merged(collections: Iterable[object]) -> Counter[str]:
     """The sum of collections of (word, count), without those that are None. Raises ValueError for anything else."""
-    total: Counter[str] = Counter()
+    total: dict[str, int] = {}
+    get = total.get
     for position, collection in enumerate(collections):
         for item in () if collection is None else _iterable(collection, position):
-            word, count = _frequency(item, position)
-            total[word] += count
-    return total
+            try:
+                word, count = item
+            except (TypeError, ValueError):
+                word = count = None
+            if type(word) is not str or type(count) is not int:
+                raise ValueError(f"item {position} holds {describe(item)} where a tuple (word, count) is needed")
+            total[word] = get(word, 0) + count
+    return Counter(total)
 
 
-def _iterable(collection: object, position: int) -> Iterable[object]:
+def _iterable(collection: object, position: int) -> Iterable[Any]:
     if isinstance(collection, (list, tuple)):
         return collection
     raise ValueError(f"item {position} is {describe(collection)}: a collection of (word, count) is needed")
-
-
-def _frequency(item: object, position: int) -> tuple[str, int]:
-    match item:
-        case (str(word), int(count)) if not isinstance(count, bool):
-            return word, count
-    raise ValueError(f"item {position} holds {describe(item)} where a tuple (word, count) is needed")

@@ -181,7 +181,7 @@ class Videos(Controller):
             sound_tracks.add_sound(images, sound, path)
             return context.blobs.put_file(path, "video/mp4")
 
-    @activity(local=True, volatile=True)
+    @activity(local=True, volatile=True, reads="path")
     def Open(self, context: Context, path: String) -> Video:
         """The video in a file on the leading device, unchanged; the file must be in an allowed folder."""
         file = existing_file(context, path)

@@ -38,6 +38,7 @@ from meshwit.peer.leader.script.hold_reasons import Question
 from meshwit.peer.leader.script.journal import Answer
 from meshwit.peer.leader.steps.activity_estimates import ActivityEstimates
 from meshwit.peer.leader.steps.blob_origins import BlobOrigins
+from meshwit.peer.leader.task_folder import TaskFolder
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.job_account import JobAccount
 from meshwit.peer.sched.effects import Assign
@@ -93,13 +94,13 @@ class HostedLeader:
     """Is stored in `runtime.objects` under `key`, and a large outcome under `-key`.
 
     Args:
-        script: source, file name and job name.
+        script: source, file name, job name and `Program.file_tasks`.
         experience: the peer's pickled `PeerSpeeds` and `ItemDurations`.
         options: further arguments of `JobLeader`.
     """
 
     def __init__(
-        self, runtime: ScriptRuntime, key: int, me: PeerId, script: tuple[str, str, str], arguments: EncodedValue,
+        self, runtime: ScriptRuntime, key: int, me: PeerId, script: tuple[str, str, str, bool], arguments: EncodedValue,
         experience: bytes, options: dict[str, Any],
     ) -> None:  # fmt: skip
         self._runtime, self._codec, self._key, self._me = runtime, runtime.codec, key, me
@@ -107,12 +108,15 @@ class HostedLeader:
         self._origins = BlobOrigins()
         self._sent_tasks: set[int] = set()
         self._inline: deque[RunInline] = deque()
-        text, filename, job = script
+        text, filename, job, file_tasks = script
+        assert runtime.blobs is not None
+        folder = TaskFolder(runtime.registry, runtime.blobs)
         self._leader = JobLeader(
-            runtime.compile(text, filename), job, self._codec.decode(arguments.header, arguments.buffers),
-            workers=(), numbers=itertools.count(key << 32), clock=time.monotonic,
+            runtime.compile(text, filename).with_file_tasks(file_tasks), job,
+            self._codec.decode(arguments.header, arguments.buffers),
+            workers=(), numbers=itertools.count(key << 32), clock=time.monotonic, folder=folder,
             estimates=ActivityEstimates(
-                runtime.registry, self._codec, self._durations, partial(self._origins.holders, me)
+                runtime.registry, self._codec, self._durations, partial(self._origins.holders, me), folder
             ),
             **options,
         )  # fmt: skip
@@ -192,7 +196,9 @@ class HostedLeader:
                     self._sent_tasks.add(effect.step)
                     encoded.append(replace(effect, task=task, captured=[]))
                 case Assign():
-                    batch = value_effects.encode_batch(codec, effect)
+                    batch = value_effects.encode_batch(
+                        codec, value_effects.attach_files(self._leader, effect, self._me)
+                    )
                     if isinstance(batch, dict):
                         pending += value_effects.fail_unencodable(self._leader, codec, time.monotonic(), effect, batch)
                     else:

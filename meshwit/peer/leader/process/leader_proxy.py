@@ -86,7 +86,7 @@ class LeaderProxy:
         self._steps: dict[int, tuple[Path, set[PeerId]]] = {}
         self._process, self._key = processes.choose(), next(processes.keys)
         self._process.request(
-            self._check, create_leader, self._key, me, (program.text, program.filename, job),
+            self._check, create_leader, self._key, me, (program.text, program.filename, job, program.file_tasks),
             self._codec.encode_with_blobs(list(arguments)), pickle.dumps((speeds, durations)), options,
         )  # fmt: skip
         self._process.users[self._key] = self._check

@@ -48,8 +48,11 @@ def _load_runtime(version: str, path: list[str], references: list[str], blobs: s
         with contextlib.suppress(Exception):  # uninstalled meanwhile; a script that uses it fails to compile
             controllers.append(load_controller(reference))
     registry = Registry(controllers, {})
-    codec = registry.codec(BlobStore(Path(blobs)).wire_type())
-    return ScriptRuntime(registry, codec, lambda text, filename: compile_script(text, registry.offer, filename), {})
+    store = BlobStore(Path(blobs))
+    codec = registry.codec(store.wire_type())
+    return ScriptRuntime(
+        registry, codec, lambda text, filename: compile_script(text, registry.offer, filename), {}, store
+    )
 
 
 def _call(runtime: ScriptRuntime, function: Callable[..., Any], arguments: tuple[Any, ...]) -> object:

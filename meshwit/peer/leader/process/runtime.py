@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, NamedTuple, TypeVar
 
+from meshwit.blob import BlobSource
 from meshwit.codec import Codec
 from meshwit.lang import program as ir
 from meshwit.outcome import Outcome
@@ -26,6 +27,7 @@ class ScriptRuntime(NamedTuple):
     codec: Codec
     compile: Callable[[str, str], ir.Program]
     objects: dict[int, Any]
+    blobs: BlobSource | None = None
 
 
 class ScriptHost:

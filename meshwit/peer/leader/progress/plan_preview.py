@@ -12,13 +12,19 @@ from meshwit.peer.protocol.software import ControllerVersion
 
 
 def intended_shares(
-    workers: Iterable[WorkerPeer], activities: Sequence[Activity], owners: Mapping[str, ControllerVersion]
+    workers: Iterable[WorkerPeer],
+    activities: Sequence[Activity],
+    owners: Mapping[str, ControllerVersion],
+    *,
+    sends_files: bool,
 ) -> tuple[list[tuple[str, float]], dict[str, str]]:
     """Return the share (0 to 1) of each peer that can run such a step, largest first, and why the others cannot.
 
     Limits that a script sets at run time (`Requires`, `MaxClients`) are not known yet.
     """
-    eligible, left_out = eligible_workers(workers, activities, StepSettings(requires=required(activities)), owners)
+    eligible, left_out = eligible_workers(
+        workers, activities, StepSettings(requires=required(activities), sends_files=sends_files), owners
+    )
     return planned_shares(eligible, activities[0].name if activities else ""), left_out
 
 

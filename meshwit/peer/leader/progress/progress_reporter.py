@@ -7,6 +7,8 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
+import msgspec
+
 from meshwit import events
 from meshwit.lang import program as ir
 from meshwit.lang.syntax.tree import Span
@@ -82,6 +84,8 @@ class ProgressReporter:
 
     def began(self, step: StepRun, span: Span, planned: dict[str, float], now: float) -> None:
         """Report that a Grid step begins, with the `planned` share of each peer, and which peers are left out of it."""
+        if not step.shown(step.total):
+            return
         place = next(self._places)
         self._progress[step.number] = StepProgress(place, now, step.done)
         self.explanations[place] = step
@@ -90,7 +94,9 @@ class ProgressReporter:
         at, line = self._elapsed(now), self._program.line_of(span)
         planned = dict(itertools.islice(planned.items(), PLANNED_MAX))
         self._notify(
-            events.StepStarted(at=at, step=place, activity=step.activity, line=line, total=step.total, planned=planned)
+            events.StepStarted(
+                at=at, step=place, activity=step.activity, line=line, total=step.shown(step.total), planned=planned
+            )
         )
         self.left_out(step, now)
         if step.done:
@@ -99,7 +105,7 @@ class ProgressReporter:
     def finished(self, step: StepRun, items: Sequence[int], now: float) -> None:
         """Report the results of items that are files."""
         values = step.values
-        if are_plain(step.values_at(items)):
+        if step.settings.grouping or are_plain(step.values_at(items)):
             return
         files = [
             events.ItemFile(item, file.hash, file.size, file.media_type)
@@ -136,13 +142,13 @@ class ProgressReporter:
 
     def over(self, step: StepRun) -> None:
         """Stop reporting a step."""
-        done_by = {self._name_of(peer): count for peer, count in step.done_by.items()}
+        done_by = {self._name_of(peer): step.shown(count) for peer, count in step.done_by.items()}
         if step.single:
             self._calls_by.update(done_by)
         elif self._progress.pop(step.number, None) is not None:
             self._over.append(step)
-            self.done += step.done
-            self.total += step.total
+            self.done += step.shown(step.done)
+            self.total += step.shown(step.total)
             self.failed += step.failed
             self.done_by.update(done_by)
 
@@ -179,5 +185,13 @@ class ProgressReporter:
         """Report how far a Grid step is."""
         progress = self._progress.get(step.number)
         if progress is not None:
-            done_by = {self._name_of(peer): count for peer, count in step.done_by.items()}
-            self._notify(progress.event(step, done_by, self._elapsed(now), now))
+            done_by = {self._name_of(peer): step.shown(count) for peer, count in step.done_by.items()}
+            event = progress.event(step, done_by, self._elapsed(now), now)
+            if step.settings.grouping:
+                event = msgspec.structs.replace(
+                    event,
+                    done=step.shown(event.done),
+                    total=step.shown(event.total),
+                    rate=float(step.shown(event.rate)),
+                )
+            self._notify(event)

@@ -40,7 +40,7 @@ class FileSummary:
     def __init__(self, program: ir.Program, job: str) -> None:
         self._program, self._job = program, job
         self._open: dict[Path, tuple[ir.Invoke | None, float]] = {}
-        """The call (None for a Grid step) and start of each command that may use files."""
+        """The call (for a Grid step the one that writes, or None) and start of each command that may use files."""
         self._inputs: dict[str, float] = {}
         self._room = _INPUT_BYTES_MAX
         self._writes: dict[str, int] = {}
@@ -53,7 +53,8 @@ class FileSummary:
     def open(self, command: CallCommand | StepCommand, at: float) -> None:
         """Expect entries for a command; its start counts as the time of its reads."""
         if any(each.local for each in activities_of(command)):
-            self._open[command.path] = command.call if isinstance(command, CallCommand) else None, at
+            call = command.call if isinstance(command, CallCommand) else getattr(command.paths, "write_call", None)
+            self._open[command.path] = call, at
 
     def close(self, path: Path) -> None:
         """Forget a command that has ended."""

@@ -10,9 +10,11 @@ import msgspec
 
 from meshwit.codec import Codec, CodecError
 from meshwit.lang import program as ir
+from meshwit.lang.runtime.commands import StepCommand
 from meshwit.lang.value_sizes import LARGE_ITEMS, extent, is_large
 from meshwit.model.ids import PeerId
 from meshwit.peer.leader.steps.item_estimates import ItemEstimates
+from meshwit.peer.leader.task_folder import TaskFolder
 from meshwit.peer.rates.item_durations import ITEMS_MAX, ItemDurations
 from meshwit.peer.sched.config import LINK_BYTES_PER_S
 from meshwit.peer.sched.data_locality import DataLocality
@@ -36,8 +38,14 @@ class ActivityEstimates(ItemEstimates):
     """
 
     def __init__(
-        self, registry: Registry, codec: Codec, lengths: ItemDurations, holders: Callable[[str], frozenset[PeerId]]
+        self,
+        registry: Registry,
+        codec: Codec,
+        lengths: ItemDurations,
+        holders: Callable[[str], frozenset[PeerId]],
+        folder: TaskFolder | None = None,
     ) -> None:
+        self._folder = folder
         self._registry = registry
         self._codec = codec
         self._lengths = lengths
@@ -57,6 +65,13 @@ class ActivityEstimates(ItemEstimates):
             return float(work(item))
         except Exception:
             return None  # a failed estimate only worsens the order; it never fails the job
+
+    def file_bytes(self, command: StepCommand) -> float:
+        if self._folder is None or command.paths is None:
+            return 0.0
+        if command.grouping:
+            return len(command.items[0]) * self._folder.item_bytes(command.paths, command.items[0])
+        return self._folder.item_bytes(command.paths, command.items)
 
     def item_bytes(self, items: Sequence[Any]) -> float:
         sample = [items[0], items[len(items) // 2], items[-1]] if len(items) > 3 else items

@@ -50,7 +50,7 @@ def _ineligibility_reason(
     worker: WorkerPeer, activities: Sequence[Activity], settings: StepSettings, owners: Mapping[str, ControllerVersion]
 ) -> str:
     """Why a peer cannot run a step; empty if it can."""
-    if not worker.home and any(each.local for each in activities):
+    if not (worker.home or settings.sends_files) and any(each.local for each in activities):
         return "the step works on files on the device that leads it"
     if worker.controllers is not None:
         for activity in activities:

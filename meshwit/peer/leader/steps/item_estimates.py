@@ -21,6 +21,10 @@ class ItemEstimates:
         """Work of each item as measured in an earlier run; None if unknown."""
         return None
 
+    def file_bytes(self, command: StepCommand) -> float:
+        """Size of the files that are sent with one item."""
+        return 0.0
+
     def item_bytes(self, items: Sequence[Any]) -> float:
         """Mean size of an item in a message; 0 if unknown."""
         return 0.0

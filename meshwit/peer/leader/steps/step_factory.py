@@ -26,7 +26,13 @@ def settings_of(command: CallCommand | StepCommand, defaults: StepSettings) -> S
     """Settings of a command's step."""
     if isinstance(command, CallCommand):
         return call_settings(command.call.activity, defaults)
-    return grid_settings(activities_in(command.task), command.options, defaults)
+    settings = grid_settings(activities_in(command.task), command.options, defaults)
+    timeout_s = settings.timeout_s
+    if timeout_s and command.grouping:
+        timeout_s *= len(command.items[0])
+    return msgspec.structs.replace(
+        settings, timeout_s=timeout_s, sends_files=command.paths is not None, grouping=command.grouping
+    )
 
 
 def call_step(command: CallCommand, number: int, defaults: StepSettings) -> StepRun:
@@ -47,8 +53,12 @@ def grid_step(
     """Make a Grid step; `results` holds those that exist already, by item."""
     activities = activities_of(command)
     name = activities[0].name if activities else ""
-    return StepRun(
+    works = None if command.grouping else expected_works(estimates, name, command)
+    item_bytes = estimates.item_bytes(command.items) + estimates.file_bytes(command)
+    step = StepRun(
         number, command.path, command.task, command.captured, command.items, settings_of(command, defaults),
-        activity=name, span=command.span, single=False, works=expected_works(estimates, name, command), results=results,
-        config=SCHEDULING.for_items_of(estimates.item_bytes(command.items)), near=estimates.near(command.items),
+        activity=name, span=command.span, single=False, works=works, results=results,
+        config=SCHEDULING.for_items_of(item_bytes), near=estimates.near(command.items),
     )  # fmt: skip
+    step.paths = command.paths
+    return step

@@ -17,7 +17,7 @@ from meshwit.bench.cores import ALL_CORES
 from meshwit.blob import Blob
 from meshwit.lang import program as ir
 from meshwit.lang.control import Failure
-from meshwit.lang.runtime.commands import Path
+from meshwit.lang.runtime.commands import Path, StepPaths
 from meshwit.lang.syntax.tree import Span
 from meshwit.lang.value_sizes import NO_SIZE
 from meshwit.lang.value_text import short_text
@@ -84,6 +84,7 @@ class StepRun:
         """`results` holds earlier results by item; a step that is not `complete` gets more items through `append`."""
         self.number = number
         self.since = 0
+        self.paths: StepPaths | None = None
         self.path = path
         self.task = task
         self.captured = captured
@@ -145,7 +146,7 @@ class StepRun:
         self._total = self.total
         taken: list[object] = [self.items, self.values, self.captured]
         self.items, self.values, self.captured = [], [], []
-        self._captured_blobs = None
+        self._captured_blobs = self.paths = None
         return taken
 
     def release(self) -> None:
@@ -159,6 +160,10 @@ class StepRun:
     def total(self) -> int:
         """Count of all items."""
         return self._total or len(self.items)
+
+    def shown(self, count: float) -> int:
+        """Convert a number of tasks to the script's items, of which a grouped task has many."""
+        return round(count * self.settings.grouping.count / self.total if self.settings.grouping else count)
 
     @property
     def slots(self) -> int:

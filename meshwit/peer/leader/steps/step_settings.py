@@ -10,6 +10,7 @@ import msgspec
 from meshwit.bench.requirements import NOTHING, Requirement, all_of, parse_requirement
 from meshwit.lang import program as ir
 from meshwit.lang.offer import Activity
+from meshwit.lang.runtime.commands import Grouping
 from meshwit.peer.protocol.stream_needs import StreamNeeds
 
 
@@ -42,6 +43,9 @@ class StepSettings(msgspec.Struct, frozen=True):
     cores: int = 0
     memory_bytes: int = 0
     changes_files: bool = False
+    sends_files: bool = False
+    """Its `local` activities can run on any device; see `TaskFolder`."""
+    grouping: Grouping | None = None
 
 
 def required(activities: Sequence[Activity], expression: str = "") -> Requirement:

@@ -1,0 +1,47 @@
+"""The form in which a job's files travel with its tasks, and their writes come back."""
+
+from __future__ import annotations
+
+import re
+import shutil
+from pathlib import Path
+from typing import Any, Final, TypeAlias
+
+from meshwit.blob import Blob
+from meshwit.system import SYSTEM
+
+SentFile: TypeAlias = bytes | Blob | tuple[str, str]
+"""A small file, a large one, or the name and message of the error that reading it raised."""
+DEFERRED_WRITE: Final = "\0write"
+"""Begins the result `(DEFERRED_WRITE, value, arguments)` of a task whose write the leader performs."""
+_ERRORS: Final = {each.__name__: each for each in (FileNotFoundError, PermissionError, ValueError)}
+_UNPORTABLE: Final = re.compile(r'[\x00-\x1f<>:"|?*]')
+
+
+def has_deferred_write(result: Any) -> bool:
+    """True if a task's result is not final until the leader has written its file."""
+    return type(result) is tuple and len(result) == 3 and type(result[0]) is str and result[0] == DEFERRED_WRITE
+
+
+def sent_content(files: dict[str, SentFile], path: str) -> bytes | Blob:
+    """The content that was sent for a path. Raises the error that the job's device had, or PermissionError."""
+    match files.get(path):
+        case bytes() | Blob() as content:
+            return content
+        case (kind, message):
+            raise _ERRORS.get(kind, OSError)(message)
+    raise PermissionError(f'"{path}" was not sent with this task')
+
+
+def place_copy(content: bytes | Blob, path: str, folder: Path) -> Path:
+    """Put sent content into a folder, under a name that ends like the original. Raises OSError."""
+    file = folder / ("_" + _UNPORTABLE.sub("_", re.split(r"[/\\]", path)[-1])[-60:])
+    file.unlink(missing_ok=True)
+    if isinstance(content, bytes):
+        file.write_bytes(content)
+        return file
+    try:
+        SYSTEM.hard_link(content.path, file)
+    except OSError:
+        shutil.copyfile(content.path, file)
+    return file

@@ -1,0 +1,181 @@
+"""Predicts which files a task will use, so that the leader can send them with its item.
+
+A worker never asks for a file. The leader computes each path itself, so a worker gets only what its tasks name. That
+requires every access to be unconditional, with a path that depends only on the item and captured values. Other tasks
+stay at the leader, which issues their calls one by one.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Callable, Iterable, Sequence
+from itertools import islice
+from typing import Any, Final, TypeAlias
+
+from msgspec.structs import replace
+
+from meshwit.lang import program as ir
+from meshwit.lang.check.job_analysis import nodes_in
+from meshwit.lang.check.shared_variables import children
+from meshwit.lang.offer import Activity, Offer
+from meshwit.lang.runtime.expression_compiler import Code, ExpressionCompiler
+from meshwit.lang.runtime.frames import Frame
+from meshwit.lang.runtime.run_warnings import RunWarnings
+from meshwit.model.activity_warnings import collect_warnings
+
+_NODES_MAX: Final = 500
+"""Size limit for a predicted value: `s = s + s` doubles it."""
+_JOBS_MAX: Final = 32
+"""Job calls that are followed."""
+_Slots: TypeAlias = dict[int, ir.Expression | None]
+"""The predicted value of each variable of a job; None if unknown."""
+
+
+class _UnpredictableError(Exception):
+    pass
+
+
+def predict_files(program: ir.Program, task: ir.Expression) -> ir.TaskFiles | None:
+    """The files of a task; None if they cannot be predicted, or if it writes more than one."""
+    tracer = _Tracer(program)
+    try:
+        tracer.value(task, None)
+    except (_UnpredictableError, RecursionError):
+        return None
+    return ir.TaskFiles(tuple(tracer.reads), *tracer.writes) if len(tracer.writes) <= 1 else None
+
+
+class _Tracer:
+    """Follows a task's straight-line code, and substitutes variables by their values."""
+
+    def __init__(self, program: ir.Program) -> None:
+        self.reads: list[ir.Expression] = []
+        self.writes: list[tuple[ir.Invoke, ir.Expression]] = []
+        self._program = program
+        self._jobs = 0
+
+    def value(self, node: ir.Expression, slots: _Slots | None) -> ir.Expression | None:
+        """Note the node's file accesses, and return its value if predictable. `slots` is None outside of jobs."""
+        match node:
+            case ir.Constant():
+                return node
+            case ir.Load():
+                return node if slots is None else slots.get(node.slot)
+            case ir.RunJob() | ir.InvokeJob():
+                return self._job(node.job, [self.value(each, slots) for each in node.arguments])
+            case ir.Logic():
+                self._require_no_files(node.right)
+            case ir.InvokeControl():
+                self._require_no_files((node.lazies, node.bodies, node.arrow))
+        parts = [self.value(each, slots) for each in children(node)]
+        if isinstance(node, ir.Invoke) and node.activity.local:
+            self._access(node, parts)
+        known = [each for each in parts if each is not None]
+        value = _with_children(node, known) if len(known) == len(parts) else None
+        return value if sum(1 for _ in islice(nodes_in(value), _NODES_MAX)) < _NODES_MAX else None
+
+    def _job(self, name: str, arguments: list[ir.Expression | None]) -> ir.Expression | None:
+        self._jobs += 1
+        statements, slots = self._program.jobs[name].body.statements, dict(enumerate(arguments))
+        followed = 0
+        for statement in statements if self._jobs <= _JOBS_MAX else ():
+            followed += 1
+            if isinstance(statement, ir.Store):
+                slots[statement.slot] = statement.value and self.value(statement.value, slots)
+                continue
+            self.value(statement.call, slots)
+            nodes = list(nodes_in(statement.call))
+            slots |= {each.slot: None for each in nodes if isinstance(each, ir.Store)}
+            if any(isinstance(each, Activity) and each.leaves and not each.inside_loop for each in nodes):
+                break
+        self._require_no_files(statements[followed:])
+        return None
+
+    def _access(self, call: ir.Invoke, arguments: list[ir.Expression | None]) -> None:
+        activity = call.activity
+        names = (each.name for each in activity.forms[call.form].parameters)
+        path = dict(zip(names, arguments, strict=False)).get(activity.writes if activity.deferrable else activity.reads)
+        if path is None:
+            raise _UnpredictableError
+        if activity.deferrable:
+            self.writes.append((call, path))
+        else:
+            self.reads.append(path)
+
+    def _require_no_files(self, part: object) -> None:
+        if any(isinstance(each, Activity) and each.local for each in nodes_in(part, self._program)):
+            raise _UnpredictableError
+
+
+def _with_children(node: ir.Expression, parts: list[ir.Expression]) -> ir.Expression | None:
+    """The node with other `children`; None unless it is cheap and always gives the same value."""
+    match node:
+        case ir.Convert():
+            return replace(node, operand=parts[0])
+        case ir.Operate():
+            return replace(node, left=node.left and parts[0], right=parts[-1])
+        case ir.MemberOf():
+            return replace(node, target=parts[0])
+        case ir.ItemAt():
+            return replace(node, target=parts[0], index=parts[1])
+        case ir.MakeArray():
+            return replace(node, items=tuple(parts))
+        case ir.Invoke() if node.activity.inline and not node.activity.volatile:
+            return replace(node, arguments=tuple(parts))
+    return None
+
+
+class ItemPaths:
+    """Computes the paths of one step's items, without counting against the job's limits.
+
+    Attributes:
+        write_call: the call that writes a file, if any.
+    """
+
+    def __init__(self, files: ir.TaskFiles, captured: Sequence[Any], offer: Offer) -> None:
+        self._offer, self._captured = offer, captured
+        self._compiler = ExpressionCompiler(offer, self, RunWarnings("", lambda _: None))
+        self._reads = [self._compiler.compile(each).run for each in files.reads]
+        self.write_call = files.write[0] if files.write else None
+        self._writes = [self._compiler.compile(files.write[1]).run] if files.write else []
+
+    def compile_call(self, node: ir.Invoke | ir.InvokeJob | ir.InvokeControl | ir.RunJob) -> Code:
+        """Compile an inline call, for `ExpressionCompiler`."""
+        assert isinstance(node, ir.Invoke)
+        function = self._offer.implementation(node.activity.name, node.form)
+        assert function is not None
+        parts = [self._compiler.compile(each).run for each in node.arguments]
+        return Code(lambda frame: function(*[part(frame) for part in parts]))
+
+    def read_by(self, items: Iterable[Any]) -> list[str]:
+        """The paths that these items read."""
+        return self._paths(self._reads, items)
+
+    def written_by(self, items: Iterable[Any]) -> list[str]:
+        """The paths that these items write."""
+        return self._paths(self._writes, items)
+
+    def _paths(self, codes: list[Callable[[Frame], Any]], items: Iterable[Any]) -> list[str]:
+        paths = []
+        with collect_warnings():  # the task evaluates the same expressions, and reports their warnings and errors
+            for item in items:
+                frame = Frame([item, *self._captured], None, (), None, 0)
+                for code in codes:
+                    try:
+                        paths.append(code(frame))
+                    except Exception:
+                        break
+        return [path for path in paths if type(path) is str]
+
+    def are_independent(self, items: Sequence[Any]) -> bool:
+        """True if every item writes its own file and none reads one of these, so that tasks can safely run twice."""
+        written, read = self.written_by(items), self.read_by(items)
+        if not all(map(_is_canonical, (*written, *read))):
+            return False
+        names = set(map(str.casefold, written))
+        return len(names) == len(written) and names.isdisjoint(map(str.casefold, read))
+
+
+def _is_canonical(path: str) -> bool:
+    """True for a relative path that has no other spelling."""
+    return path == posixpath.normpath(path) and not (path.startswith(("/", "..")) or "\\" in path or ":" in path)

@@ -1,0 +1,91 @@
+"""Wraps a task's function in a worker process: gives it its files, defers its write, or sums it over a group."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final, TypeAlias
+
+import msgspec
+
+from meshwit.blob import Blob
+from meshwit.codec import Codec
+from meshwit.files.sent_files import DEFERRED_WRITE
+from meshwit.lang.control import Failed, Failure
+from meshwit.lang.exception_messages import exception_message, type_name
+from meshwit.lang.offer import Offer
+from meshwit.lang.runtime.commands import Grouping
+from meshwit.lang.runtime.sums import Total
+from meshwit.lang.runtime.task_unpacking import load_task
+from meshwit.lang.value_text import short_text
+from meshwit.plugins.context import Context
+
+Task: TypeAlias = Callable[[Any], Any]
+TOTAL_BYTES_MAX: Final = 4096
+"""A larger total is returned as a blob, so that the leader's memory does not grow with the number of groups."""
+_TOTAL: Final = "application/x-meshwit-total"
+
+
+def load_wrapped(
+    packed: list[Any], captured: list[Any], offer: Offer, function_of: Callable[[str, int], Callable[..., Any]],
+    context: Context, codec: Codec, *, is_remote: bool,
+) -> Task:  # fmt: skip
+    """As `load_task`, also for the form that `value_effects.encode_task` gives a task with files or groups."""
+    if packed[0] != "wrapped":
+        return load_task(packed, captured, offer, function_of)
+    _, inner, has_files, grouping = packed
+    writes: list[list[Any]] = []
+
+    def function_or_deferred(name: str, form: int) -> Callable[..., Any]:
+        activity = offer.activities[name]
+        if not activity.deferrable:
+            return function_of(name, form)
+        at = [each.name for each in activity.forms[form].parameters].index(activity.writes)
+
+        def defer(*arguments: Any) -> Any:
+            writes.append(list(arguments))
+            return arguments[at]
+
+        return defer
+
+    compute = load_task(inner, captured, offer, function_or_deferred)
+    if grouping is not None:
+        compute = _summing(compute, Grouping(*grouping), context, codec)
+
+    def run(item: Any) -> Any:
+        writes.clear()
+        if has_files and is_remote:
+            item, context.sent_files = item
+        value = compute(item)
+        return (DEFERRED_WRITE, value, writes.pop()) if writes else value
+
+    return run
+
+
+def _summing(compute: Task, grouping: Grouping, context: Context, codec: Codec) -> Task:
+    def run(group: list[Any]) -> tuple[Any, list[int]]:
+        total, failed = Total(), []
+        for place, item in enumerate(group):
+            context.progress(place / len(group))
+            try:
+                value = compute(item)
+            except Exception as reason:
+                if not grouping.skips:
+                    raise _naming(item, reason) from reason
+                failed.append(place)
+                continue
+            if isinstance(value, Blob) and value.media_type == _TOTAL:
+                value = codec.decode(*msgspec.msgpack.decode(value.path.read_bytes()))
+            total.add(value)
+        value = total.value(ranked=grouping.is_last)
+        if not grouping.is_last and len(data := msgspec.msgpack.encode(codec.encode(value))) > TOTAL_BYTES_MAX:
+            value = context.blobs.put(data, _TOTAL)
+        return value, failed
+
+    return run
+
+
+def _naming(item: Any, reason: Exception) -> Failed:
+    failure = (
+        reason.failure if isinstance(reason, Failed) else Failure(exception_message(type_name(reason), str(reason)))
+    )
+    return Failed(msgspec.structs.replace(failure, message=f"item {short_text(item)}: {failure.message}"))

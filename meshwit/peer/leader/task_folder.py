@@ -1,0 +1,102 @@
+"""The job's folder, as its leader uses it for tasks: sends the files that they read, and writes theirs. Adapter.
+
+Small files travel in the batch of their item, which workers receive ahead of time. Large files, and those that
+several items read, become blobs, which a device fetches once. The leader's own workers read the folder directly.
+A task's file is written when its first result arrives, so duplicate and lost attempts leave nothing behind.
+"""
+
+from __future__ import annotations
+
+import tempfile
+from collections import Counter
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from meshwit.blob import Blob, BlobSource
+from meshwit.files.sent_files import SentFile
+from meshwit.files.store import RunStart
+from meshwit.lang.runtime.commands import StepPaths
+from meshwit.lang.runtime.file_claims import written_path
+from meshwit.plugins.context import Context
+from meshwit.plugins.file_access.paths import read_small
+from meshwit.plugins.registry import Registry
+
+SMALL_BYTES_MAX: Final = 256 * 1024
+"""Lower: more files cost a hash, a copy and a request. Higher: a batch that is taken back wastes more."""
+BATCH_BYTES_MAX: Final = 32 * 1024 * 1024
+"""Further files of one batch become blobs, however small."""
+_REMEMBERED_MAX: Final = 10_000
+_SAMPLES: Final = 16
+
+
+class TaskFolder:
+    """All access goes through a `Context`, so the rules are those of `local` activities.
+
+    Attributes:
+        ledger: entries for the files that `write` has written.
+    """
+
+    def __init__(self, registry: Registry, blobs: BlobSource) -> None:
+        self.ledger: list[str] = []
+        self._registry, self._blobs = registry, blobs
+        self._stored: dict[tuple[int, str], Blob] = {}
+        self.open((), None)
+
+    def open(self, roots: Sequence[Path], start: tuple[str, int] | None) -> None:
+        """Set the job's folders, and its `RunStart`."""
+        place = self._blobs, roots, Path(tempfile.gettempdir())
+        self._reading = Context(*place)
+        self._writing = Context(*place, start=RunStart(*start) if start else None, ledger=self.ledger.append)
+
+    def item_bytes(self, paths: StepPaths, items: Sequence[Any]) -> float:
+        """Estimate the size of one item's files from a sample; files that the items share do not count."""
+        sample = _sample(items)
+        found = map(self._reading.plain_file, set(paths.read_by(sample)) - _shared(paths, items))
+        return sum(each[1] for each in found if each) / max(1, len(sample))
+
+    def files_for(
+        self, step: int, paths: StepPaths, groups: Sequence[Sequence[Any]], others: Sequence[Any]
+    ) -> list[dict[str, SentFile]]:
+        """The files of each group of items in a batch. Shared files are recognised among the `others` of the step."""
+        shared, room = _shared(paths, others), BATCH_BYTES_MAX
+        found = []
+        for group in groups:
+            files = {}
+            for path in dict.fromkeys(paths.read_by(group)):
+                content = files[path] = self._read(step, path, -1 if path in shared else min(SMALL_BYTES_MAX, room))
+                room -= len(content) if isinstance(content, bytes) else 0
+            shared.update(files)
+            found.append(files)
+        return found
+
+    def _read(self, step: int, path: str, bytes_max: int) -> SentFile:
+        try:
+            if (blob := self._stored.get((step, path))) is not None:
+                return blob
+            if isinstance(content := read_small(self._reading, path, bytes_max), bytes):
+                return content
+            if len(self._stored) >= _REMEMBERED_MAX:
+                self._stored.clear()
+            return self._stored.setdefault((step, path), self._blobs.put_file(content))
+        except (OSError, ValueError) as reason:
+            return type(reason).__name__, str(reason)
+
+    def write(self, paths: StepPaths, item: Any, arguments: list[Any]) -> None:
+        """Make a task's deferred call, with the path that its item names here. Raises the activity's errors."""
+        call = paths.write_call
+        assert call is not None
+        code, at = self._registry.implementations[call.activity.name, call.form], written_path(call)
+        assert at is not None and code.context_at is not None
+        [arguments[at]] = paths.written_by([item])
+        arguments.insert(code.context_at, self._writing)
+        code.function(*arguments)
+
+
+def _sample(items: Sequence[Any]) -> Sequence[Any]:
+    return items[:: 1 + len(items) // _SAMPLES]
+
+
+def _shared(paths: StepPaths, items: Sequence[Any]) -> set[str]:
+    counts = Counter(path for item in _sample(items) for path in set(paths.read_by([item])))
+    return {path for path, count in counts.items() if count > 1}
