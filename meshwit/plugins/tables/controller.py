@@ -24,9 +24,10 @@ from meshwit.plugins.tables.writing import cells_of, columns_of, json_cell, tabl
 from meshwit.plugins.text import TEXT_BYTES_MAX, decode_text
 
 if TYPE_CHECKING:
-    from meshwit.plugins.tables import cells, sheets
+    from meshwit.plugins.tables import cells, formats, sheets
     from meshwit.plugins.tables import delimited as text_tables
 else:  # every command that reads a script loads this controller; few need the patterns of the readers
+    formats = lazy_module("meshwit.plugins.tables.formats")
     cells = lazy_module("meshwit.plugins.tables.cells")
     sheets, text_tables = lazy_module("meshwit.plugins.tables.sheets"), lazy_module("meshwit.plugins.tables.delimited")
 
@@ -82,22 +83,22 @@ class Tables(Controller):
         or `Dec 31, 2025`, with an optional time. Quotes around a cell are removed, whatever the separator. A second
         `Rating` column becomes `Rating 2`.
         """
-        file = existing_file(context, path)
-        kind = file.suffix.lower()
-        if skip < 0 or (skip and kind in (*_LINES, ".json")):
-            raise ValueError(f"{path}: `skip` is a number of lines above the column names, not {skip}")
         spelling = cells.spelling_of(decimal, dates, texts or ())
-        if kind in sheets.KINDS:
-            return sheets.read_sheet(file, sheet, path, spelling, header=header, skip=skip)
-        if file.stat().st_size > TEXT_BYTES_MAX:
-            raise ValueError(
-                f"{path} has {size_text(file.stat().st_size)}: at most {size_text(TEXT_BYTES_MAX)} are read"
-            )
-        text = decode_text(file.read_bytes(), encoding, path)
-        if kind in _LINES:
+        kinds = formats.TableFormat
+        with formats.open_table(existing_file(context, path), path, encoding) as (file, kind):
+            if skip < 0 or (skip and kind not in (kinds.TEXT, kinds.SPREADSHEET)):
+                raise ValueError(f"{path}: `skip` is a number of lines above the column names, not {skip}")
+            if kind is kinds.SPREADSHEET:
+                return sheets.read_sheet(file, sheet, path, spelling, header=header, skip=skip)
+            if kind not in (kinds.TEXT, kinds.JSON, kinds.JSON_LINES):
+                raise formats.unsupported(path, kind.value)
+            if (size := file.stat().st_size) > TEXT_BYTES_MAX:
+                raise ValueError(f"{path} has {size_text(size)}: at most {size_text(TEXT_BYTES_MAX)} are read")
+            text = decode_text(file.read_bytes(), encoding, path)
+        if kind is kinds.JSON_LINES:
             lines = io.StringIO(text, newline=None)  # `splitlines` would split at U+2028 in a text too
             return [_object(line, f"{path}, line {at}") for at, line in enumerate(lines, 1) if line.strip()]
-        if kind == ".json":
+        if kind is kinds.JSON:
             return _objects(text, path)
         return text_tables.read_text(text, path, spelling, header=header, skip=skip)
 

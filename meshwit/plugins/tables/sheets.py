@@ -26,7 +26,6 @@ if TYPE_CHECKING:
 else:
     calamine, xlsxwriter = lazy_module("python_calamine"), lazy_module("xlsxwriter")
 
-KINDS: Final = (".xlsx", ".xlsm", ".xlsb", ".xls", ".ods")
 _ROWS_MAX: Final = 1_048_576
 _COLUMNS_MAX: Final = 16_384
 _CHARACTERS_MAX: Final = 32_767
