@@ -85,6 +85,10 @@ class ScriptType:
             return value
         raise ValueError(f"{describe(value)} is not {article(self.name)} {self.name}")
 
+    def holds_all(self, values: list[Any]) -> bool:
+        """True if a quick check shows that `adopt` would change none of these values."""
+        return False
+
     def takes_unchanged(self, narrower: str) -> bool:
         """True if each value of a type that this one widens from is a value of this type as it is."""
         return False
@@ -157,6 +161,8 @@ class CollectionType(ScriptType):
         return self._each(value, self.element_type.literal)
 
     def adopt(self, value: object, blobs: Any) -> object:
+        if type(value) is list and len(value) <= COLLECTION_ITEMS_MAX and self.element_type.holds_all(value):
+            return value.copy()
         return self._each(value, lambda item: self.element_type.adopt(item, blobs))
 
     def _each(self, value: object, convert: Callable[[object], object]) -> object:

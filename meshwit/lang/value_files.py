@@ -6,6 +6,7 @@ import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from decimal import Decimal
+from itertools import chain
 from typing import Any, NamedTuple
 
 import msgspec
@@ -49,15 +50,23 @@ _PLAIN = frozenset((int, float, str, bool, type(None), datetime, timedelta, Deci
 """Scalar types, so rows of a million numbers are skipped quickly."""
 
 
-def are_plain(values: Sequence[Any]) -> bool:
+def are_plain(values: Iterable[Any]) -> bool:
     """True if their types show that none of the values is or holds a file."""
     return set(map(type, values)) <= _PLAIN
+
+
+def _is_plain_table(values: Sequence[Any]) -> bool:
+    """True for scalars, or for tuples or maps of scalars."""
+    kinds = set(map(type, values))
+    if kinds in ({tuple}, {dict}):
+        return are_plain(chain.from_iterable(map(dict.values, values) if dict in kinds else values))
+    return kinds <= _PLAIN
 
 
 def _parts(value: Any) -> Iterable[tuple[int | str, Any]]:
     match value:
         case list() | tuple():
-            return () if are_plain(value) else enumerate(value)
+            return () if _is_plain_table(value) else enumerate(value)
         case dict() | Mapping():
             return value.items()
         case msgspec.Struct():

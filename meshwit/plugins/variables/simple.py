@@ -6,6 +6,7 @@ import operator
 import re
 import uuid
 from collections.abc import Iterable, Iterator
+from itertools import chain
 from typing import Any
 
 import msgspec
@@ -14,6 +15,7 @@ from meshwit.blob import Blob, size_text
 from meshwit.codec import WireType
 from meshwit.lang.offer import Operator
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, STRING_CHARS_MAX, Member, ScriptType, article, describe
+from meshwit.lang.value_files import are_plain
 from meshwit.lang.value_text import text_of
 from meshwit.plugins.variables.maps import MapType, merged, named_value
 from meshwit.plugins.variables.numbers import comparisons, plain_number
@@ -143,6 +145,9 @@ class TupleType(ScriptType):
 
     def holds(self, value: object) -> bool:
         return isinstance(value, tuple)
+
+    def holds_all(self, values: list[Any]) -> bool:
+        return set(map(type, values)) == {tuple} and are_plain(chain.from_iterable(values))
 
     def coerce(self, value: object) -> object:
         return tuple(value) if isinstance(value, list) else super().coerce(value)
