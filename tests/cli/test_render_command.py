@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import shutil
 import subprocess
@@ -11,6 +12,7 @@ from pathlib import Path
 import pytest
 from PIL import Image
 
+from meshwit import aio
 from meshwit.plugins.blender.installations import installed_blenders
 from tests.plugins.blender_scenes import changed, inside, new_scene, real_blender
 from tests.plugins.test_scene_archive import picture, scene_with
@@ -145,3 +147,10 @@ def test_a_frame_that_crashes_blender_costs_no_other(blend, tmp_path, monkeypatc
     assert {Path(each).name for each in done.stdout.split()} == {f"shot_00{number}.png" for number in (1, 2, 4)}
     monkeypatch.setenv("MESHWIT_BLENDER", program[0])
     assert Path(render(blend).stdout.strip()).name == "shot_003.png"
+
+
+@pytest.mark.long
+def test_a_program_renders_from_a_thread_and_gets_the_output(blend, capsys):
+    output = asyncio.run(aio.render(blend, "--frames", "1"))
+    assert Path(output.splitlines()[0]).is_file() and "rendering on" in output
+    assert capsys.readouterr().out == ""

@@ -1,6 +1,6 @@
 """The interface between a peer and its owner's programs: `PeerApi` for the mesh, `JobsApi` for jobs.
 
-A peer implements both; `server.py` serves them on loopback, and `client.py` and `job_client.py` call them. The
+A peer implements both; `server.py` serves them on loopback, and `client.connection` calls them. The
 records they exchange are defined in `views.py` and re-exported here.
 """
 

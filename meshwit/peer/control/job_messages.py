@@ -76,7 +76,7 @@ class Submit(Asked, frozen=True, kw_only=True, tag="submit"):
         on_end: what the peer does at the end, see `job_ends`.
         surroundings: of the command, for the job's activities on this device.
         takes_fragments: the client knows `Fragment`.
-        brief: the beginnings of long values will do, see `brief_outcomes`.
+        brief: the beginnings of long values will do, see `job_socket`.
     """
 
     keep_s: float = 86400.0
