@@ -150,7 +150,8 @@ def test_a_frame_that_crashes_blender_costs_no_other(blend, tmp_path, monkeypatc
 
 
 @pytest.mark.long
-def test_a_program_renders_from_a_thread_and_gets_the_output(blend, capsys):
+def test_a_program_renders_from_a_thread_and_gets_the_output(blend, capsys, monkeypatch):
+    monkeypatch.setenv("MESHWIT_HOME", str(blend.parent / "no"))
     output = asyncio.run(aio.render(blend, "--frames", "1"))
     assert Path(output.splitlines()[0]).is_file() and "rendering on" in output
     assert capsys.readouterr().out == ""
