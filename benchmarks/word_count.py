@@ -74,7 +74,7 @@ def _run(peers: Peers, expected: str, *arguments: str) -> None:
 
 
 @contextlib.contextmanager
-def _folder_with_peer():
+def folder_with_peer():
     with tempfile.TemporaryDirectory() as name, contextlib.chdir(name):
         peers = Peers(Path(name, "peers"), "Chores", CONTROLLER)
         peers.command("up", "--background")
@@ -86,7 +86,7 @@ def _folder_with_peer():
 
 def word_count(options: argparse.Namespace) -> list[Verdict]:
     verdicts, medians, written = [], {}, 0
-    with _folder_with_peer() as peers:
+    with folder_with_peer() as peers:
         for count in (2_000, 5_000, 20_000):
             write_files(range(written, written := count))
             run = partial(_run, peers, _pool())
@@ -104,7 +104,7 @@ def word_count(options: argparse.Namespace) -> list[Verdict]:
 
 def million_files(_: argparse.Namespace) -> list[Verdict]:
     """The peak sum of the resident memory of the command, the peer and all their processes."""
-    with _folder_with_peer() as peers, ThreadPoolExecutor(1) as thread:
+    with folder_with_peer() as peers, ThreadPoolExecutor(1) as thread:
         write_files(range(1_000_000))
         [(_, running)] = runtime_file.running(peers.home)
         peer, peak, began = psutil.Process(running.pid), 0, time.perf_counter()

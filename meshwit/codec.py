@@ -14,16 +14,18 @@ others read. An aware ``datetime`` keeps its offset from UTC, not the name of it
 
 from __future__ import annotations
 
+import array
 import datetime
 import importlib
 import math
 import re
+import struct
 import sys
 import uuid
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
-from itertools import chain
+from itertools import chain, repeat
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 import msgspec
@@ -52,6 +54,11 @@ would never end here."""
 _TUPLE, _INT, _BYTES, _DECIMAL, _DATETIME, _TIMEDELTA, _UUID, _ARRAY, _SCALAR, _REGISTERED, _TUPLES = range(1, 12)
 _ENCODED: Final = 12
 """Only between a peer and its own worker processes: older peers do not know it."""
+_COLUMNS: Final = 13
+"""A `ColumnTable`. Peers of version 0.1.0 do not know it."""
+_CELL_TYPES: Final = ("I", "q", "d")
+_BLOCK_ROWS: Final = 512
+"""Rows that are built together; they fit into the processor's cache."""
 
 _PLAIN: Final = frozenset({type(None), bool, int, float, str})
 _NOTHING: Final[frozenset[type]] = frozenset()
@@ -85,6 +92,43 @@ class UnreadValue:
 
     header: Buffer | list[Buffer]
     buffers: Sequence[Buffer] = ()
+
+
+class ColumnValues(NamedTuple):
+    """A column's cells: `values` itself, or with `codes`, the value at each of those indexes."""
+
+    values: Sequence[Any]
+    codes: Sequence[int] | None = None
+
+    @property
+    def length(self) -> int:
+        """The number of cells."""
+        return len(self.values if self.codes is None else self.codes)
+
+    def cells(self, start: int = 0, stop: int | None = None) -> Iterable[Any]:
+        """The cells in a range of rows."""
+        values = self.values
+        return values[start:stop] if self.codes is None else [values[code] for code in self.codes[start:stop]]
+
+
+@dataclass(frozen=True, slots=True)
+class ColumnTable:
+    """A table of scalars, stored by column. It decodes as its `rows`, so the sender never has to build them."""
+
+    columns: dict[str, ColumnValues]
+
+    def rows(self) -> list[dict[str, Any]]:
+        """One dict per row. Raises ValueError if the columns differ in length."""
+        (count,) = {each.length for each in self.columns.values()} or {0}
+        empty: dict[str, Any] = dict.fromkeys(self.columns)
+        rows: list[dict[str, Any]] = []
+        for start in range(0, count, _BLOCK_ROWS):
+            block = list(map(dict.copy, repeat(empty, min(_BLOCK_ROWS, count - start))))
+            for name, column in self.columns.items():
+                for row, cell in zip(block, column.cells(start, start + _BLOCK_ROWS), strict=True):
+                    row[name] = cell
+            rows += block
+        return rows
 
 
 @dataclass(frozen=True, slots=True)
@@ -239,6 +283,8 @@ class _Encoding:
             return Ext(code, write(value))
         if kind is bytes or kind is bytearray or kind is memoryview:
             return self._bytes(value)
+        if kind is ColumnTable:
+            return _extension(_COLUMNS, {name: [*map(self._cells, each)] for name, each in value.columns.items()})
         if kind is UnreadValue:
             pieces = value.header if isinstance(value.header, list) else [value.header]
             places = [self._aside(memoryview(piece)) for piece in pieces]
@@ -267,6 +313,18 @@ class _Encoding:
         if not self.wide and kinds <= _PLAIN:
             return values
         return self._trees(values, depth)
+
+    def _cells(self, cells: Sequence[Any] | None) -> tuple[str, bytes | int] | None:
+        """An array's type code (empty for MessagePack), and the data or the index of its buffer."""
+        if cells is None:
+            return None
+        if isinstance(cells, array.array) and cells.typecode in _CELL_TYPES and sys.byteorder == "little":
+            code, data = str(cells.typecode), memoryview(cells).cast("B")
+        else:
+            count = self.count
+            code, data = "", memoryview(_ENCODER.encode(self._list(list(cells), 2)))
+            self.count = count  # `ITEMS_MAX` applies to each column separately
+        return code, bytes(data) if len(data) <= INLINE_BYTES_MAX else self._aside(data)
 
     def _trees(self, values: Sequence[Any], depth: int) -> list[object]:
         return [self.tree(value, depth + 1) for value in values]
@@ -396,7 +454,22 @@ class _Decoding:
                 return _FLAT_TUPLES.decode(data)
             case 12:  # _ENCODED
                 return self._encoded(*self._inner(data, tuple[int, ...]))
+            case 13:  # _COLUMNS
+                columns = self._inner(data, dict[str, list[tuple[str, bytes | int] | None]]).items()
+                return ColumnTable({name: ColumnValues(*map(self._cells, each)) for name, each in columns}).rows()
         raise CodecError(f"unknown extension {code}")
+
+    def _cells(self, part: tuple[str, bytes | int] | None) -> Any:
+        if part is None:
+            return None
+        code, data = part[0], self._buffer(part[1]) if isinstance(part[1], int) else part[1]
+        if not code:  # cells cannot refer to buffers, or a few bytes could expand without bound
+            return _Decoding(self.codec, (), self.depth + 1, []).value(data, type=list)
+        if code not in _CELL_TYPES:
+            raise CodecError(f"no column has the type {code!r}")
+        if sys.byteorder == "little":
+            return memoryview(data).cast("B").cast(code)  # type: ignore[call-overload]
+        return struct.unpack(f"<{len(data) // struct.calcsize(code)}{code}", data)
 
     def _inner(self, data: memoryview, shape: Any) -> Any:
         return self._deeper().value(data, type=shape)

@@ -119,6 +119,13 @@ class Apply(msgspec.Struct, frozen=True):
     item: Any
 
 
+class ApplyEach(msgspec.Struct, frozen=True):
+    """Equivalent to one `Apply` per item, but faster; resumed with the list of values."""
+
+    arrow: Arrow
+    items: Sequence[Any]
+
+
 class Spread(msgspec.Struct, frozen=True):
     """Apply the arrow's call to every item, on all peers that can; resumed with the list of results in order."""
 
@@ -161,5 +168,7 @@ class Leave(msgspec.Struct, frozen=True):
     values: tuple[Any, ...]
 
 
-Operation: TypeAlias = Evaluate | Run | RunAll | RunStatements | Apply | Spread | Sleep | Text | Emit | Fail | Leave
+Operation: TypeAlias = (
+    Evaluate | Run | RunAll | RunStatements | Apply | ApplyEach | Spread | Sleep | Text | Emit | Fail | Leave
+)
 Control: TypeAlias = Generator[Operation, Any, Any]

@@ -7,6 +7,7 @@ case.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from functools import lru_cache
 from typing import Any
 
 from meshwit.lang import program as ir
@@ -16,8 +17,17 @@ def known_name(map: Mapping[str, Any], name: str) -> str:
     """The map key matching a written name; empty if none or several match."""
     if name in map:
         return name
-    found = [each for each in map if bare_name(each) == bare_name(name)]
+    return (_cached_match if len(map) <= _CACHED_KEYS_MAX else _loose_match)(tuple(map), name)
+
+
+def _loose_match(keys: tuple[str, ...], name: str) -> str:
+    found = [each for each in keys if bare_name(each) == bare_name(name)]
     return found[0] if len(found) == 1 else ""
+
+
+_CACHED_KEYS_MAX = 100
+_cached_match = lru_cache(maxsize=256)(_loose_match)
+"""The rows of a table all have the same keys."""
 
 
 def changes_by_name(node: ir.Expression) -> bool:

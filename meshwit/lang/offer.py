@@ -255,7 +255,14 @@ class Offer:
                 return self.types["Array"]
             case tuple():
                 return self.types["Tuple"]
+            case dict() if self.types["Map"].holds(value):
+                return self.types["Map"]
         for kind in self.types.values():
             if kind.name != OBJECT and not isinstance(kind, CollectionType) and kind.holds(value):
                 return kind
         return self.types[OBJECT]
+
+
+def reads_table(activity: Activity) -> bool:
+    """True if an activity returns rows from the job's files; it may return them by column."""
+    return activity.local and not activity.effect and any(form.returns == "MapCollection" for form in activity.forms)

@@ -317,8 +317,8 @@ class Program(msgspec.Struct, frozen=True, dict=True):
     filename: str
     offer: Offer
     file_tasks: bool = True
-    """False to issue each file access of a Grid item as its own call, as releases up to f2d1104 do. It changes the
-    job's records, so it is fixed when the job is submitted."""
+    """False to issue each file access of a Grid item as its own call and to record tables by row, as releases up to
+    f2d1104 do. It changes the job's records, so it is fixed when the job is submitted."""
 
     def with_file_tasks(self, enabled: bool) -> Program:
         """The program with that value of `file_tasks`."""

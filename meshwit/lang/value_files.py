@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
@@ -13,6 +14,8 @@ import msgspec
 
 from meshwit.blob import Blob
 from meshwit.lang.value_text import NESTING_MAX
+
+_SAMPLED_ROWS = 500
 
 
 class Place(NamedTuple):
@@ -63,8 +66,18 @@ def _is_plain_table(values: Sequence[Any]) -> bool:
     return kinds <= _PLAIN
 
 
+def sample_rows(value: Any) -> list[dict[str, Any]]:
+    """Evenly spaced items of a list if they all are maps of scalars; otherwise empty."""
+    rows = value[:: len(value) // _SAMPLED_ROWS + 1] if type(value) is list else []
+    return rows if all(type(row) is dict and _PLAIN.issuperset(map(type, row.values())) for row in rows) else []
+
+
 def _parts(value: Any) -> Iterable[tuple[int | str, Any]]:
     match value:
+        case list() if len(value) > _SAMPLED_ROWS and sample_rows(value) and set(map(type, value)) == {dict}:
+            # Before Python 3.14, the collector does not track a dict of scalars, which spares a look at its values.
+            cells = chain.from_iterable(map(dict.values, filter(gc.is_tracked, value)))
+            return () if _PLAIN.issuperset(map(type, cells)) else enumerate(value)
         case list() | tuple():
             return () if _is_plain_table(value) else enumerate(value)
         case dict() | Mapping():

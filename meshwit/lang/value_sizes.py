@@ -8,6 +8,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from meshwit.lang.limits import JobLimits
+from meshwit.lang.value_files import sample_rows
 
 SMALL_TYPES: Final = frozenset({type(None), bool, int, float})
 PLAIN_TYPES: Final = SMALL_TYPES | {str}
@@ -60,8 +61,11 @@ def own_items(value: Any) -> int:
     return len(value) if kind is list or kind is tuple or kind is dict else 0
 
 
-def size_of(values: Any) -> ValueSize:
-    """The size of all values with what they contain, each counted once."""
+def size_of(values: Any, *, sampled: bool = False) -> ValueSize:
+    """The size of all values with what they contain, each counted once.
+
+    With `sampled`, a long table is estimated from some of its rows; use it for new values, which share no rows.
+    """
     total = array_bytes = 0
     seen: set[int] = set()
     pending = [values]
@@ -75,7 +79,9 @@ def size_of(values: Any) -> ValueSize:
             total += size
             array_bytes += length
             parts = value.values() if type(value) is dict else value
-            if size and type(value) is not str and not _holds_little(parts):
+            if sampled and size >= LARGE_ITEMS and (rows := sample_rows(value)):
+                total += size_of(rows).items * size // len(rows)
+            elif size and type(value) is not str and not _holds_little(parts):
                 pending.append(parts)
     return ValueSize(total, array_bytes)
 

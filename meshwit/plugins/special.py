@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from meshwit.lang import control
 from meshwit.lang.control import Control, Signal
 from meshwit.lang.hints.declared import Hints
@@ -80,7 +78,7 @@ class Special(Controller):
     @composite(name="ForEach")
     def transform(self, each: Each, arrow: Arrow) -> Control:
         """Applies a call to every item at the leader, in order. Returns the collection of results."""
-        return (yield from _in_order(each, arrow))
+        return (yield control.ApplyEach(arrow, each))
 
     @composite()
     def Invoke(self, body: Body) -> Control:
@@ -176,18 +174,11 @@ class Transform(Controller):
     @composite()
     def ForEach(self, each: Each, arrow: Arrow) -> Control:
         """Applies a call to every item at the leader, in order. Returns the collection of results."""
-        return (yield from _in_order(each, arrow))
+        return (yield control.ApplyEach(arrow, each))
 
 
 def _first_exit(signals: list[Signal | None]) -> Signal | None:
     return next((signal for signal in signals if signal is not None), None)
-
-
-def _in_order(each: Any, arrow: control.Arrow) -> Control:
-    results = []
-    for item in each:
-        results.append((yield control.Apply(arrow, item)))
-    return results
 
 
 def _wait(what: str, milliseconds: int, text: str) -> Control:

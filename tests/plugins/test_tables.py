@@ -162,7 +162,7 @@ def test_what_was_written_is_read_as_it_was(desk: Desk, name: str) -> None:
 def test_json_keeps_names_and_values(desk: Desk, name: str) -> None:
     rows = [{"name": "Köln", "parts": [1, {"a": None}]}, {"name": "x"}]
     desk("Table.Write", name, rows)
-    assert desk("Table.Read", name) == rows
+    assert desk("Table.Read", name) == [rows[0], rows[1] | {"parts": None}]
 
 
 def test_a_sheet_that_is_no_table(desk: Desk) -> None:
@@ -255,7 +255,7 @@ def test_any_text_comes_back_as_it_was(separator: str) -> None:
         names = [f"c{number}" for number in range(rng.randint(2, 5))]
         rows = [[random_cell(rng) for _ in names] for _ in range(rng.randint(1, 6))] + [["word"] * len(names)]
         text = table_text(names, rows, separator, ".")
-        read = read_text(text, "t", ValueFormat())
+        read = read_text(text, "t", ValueFormat()).rows()
         wanted = [
             [None if cell is None else cell_text(cell) for cell in row] for row in rows if any(map(is_there, row))
         ]
@@ -996,7 +996,7 @@ def test_times_that_a_workbook_holds_as_texts_are_reported(desk, capsys):
     ids=["gaps in one column", "empty row", "column named #", "savetxt", "typographic minus"],
 )
 def test_tables_of_statistics_programs(text, values):
-    assert [row["y"] for row in read_text(text, "y.csv", ValueFormat())] == values
+    assert [row["y"] for row in read_text(text, "y.csv", ValueFormat()).rows()] == values
 
 
 def test_numbers_that_excel_would_round_are_written_as_text(desk: Desk) -> None:

@@ -25,6 +25,8 @@ class CallCommand(msgspec.Struct, frozen=True):
     call: ir.Invoke
     arguments: tuple[Any, ...]
     span: Span
+    takes_columns: bool = False
+    """The result may be sent and recorded by column."""
 
 
 class Grouping(msgspec.Struct, frozen=True):

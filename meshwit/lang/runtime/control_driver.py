@@ -6,7 +6,9 @@ Operations are counted, and the count is part of the path of everything that an 
 from __future__ import annotations
 
 import zlib
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Sequence
+from contextlib import suppress
+from itertools import repeat
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -14,6 +16,8 @@ import msgspec
 from meshwit.lang import program as ir
 from meshwit.lang.control import (
     Apply,
+    ApplyEach,
+    Arrow,
     Emit,
     Evaluate,
     Fail,
@@ -44,6 +48,8 @@ from meshwit.lang.runtime.sums import Total, sum_in_groups
 from meshwit.lang.runtime.task_files import ItemPaths
 from meshwit.lang.syntax.tree import Span
 from meshwit.lang.value_text import short_text
+
+_BATCH_ITEMS: Final = 4096
 
 
 class CompiledBody(NamedTuple):
@@ -116,6 +122,16 @@ class ControlDriver:
             except (ValueError, ArithmeticError, LookupError, TypeError) as reason:
                 raise fail_with(reason, span, node.activity.name) from reason
             answer = failed = None
+            if type(operation) is ApplyEach:
+                answer = []
+                if results is not None:
+                    results.append(answer)
+                try:
+                    yield from self._apply_each(operation.items, frame, count, answer)
+                except Failed as reason:
+                    failed = reason
+                count += len(answer) + (failed is not None)
+                continue
             count += 1
             meter.step(span)
             if meter.steps >= meter.breath:
@@ -192,6 +208,31 @@ class ControlDriver:
         inner = frame.below(self.node.arrow.space_size, path, alone, operation.item)
         return (yield from self.arrow.run(inner)) if self.arrow.waits else self.arrow.run(inner)
 
+    def _apply_each(self, items: Sequence[Any], frame: Frame, count: int, values: list[Any]) -> Waiting:
+        """Append the arrow's value for each item. Steps and paths are those of single operations after `count`."""
+        arrow, part, meter, span = self.arrow, self.node.arrow, self.meter, self.node.span
+        assert arrow is not None
+        assert part is not None
+        run, place = arrow.run, (*frame.path, self.node.site)
+        inner = frame.below(part.space_size, place, frame.branch)  # code that never waits keeps no frame
+        for start in range(0, len(items), _BATCH_ITEMS):
+            batch = items[start : start + _BATCH_ITEMS]
+            if meter.steps + len(batch) <= meter.steps_max and (cells := _column(part.call, batch)) is not None:
+                values += cells
+                meter.steps += len(batch)
+                if meter.steps >= meter.breath:
+                    yield YIELD_TURN
+                continue
+            for number, item in enumerate(batch, count + start + 1):
+                meter.step(span)
+                if meter.steps >= meter.breath:
+                    yield YIELD_TURN
+                if arrow.waits:
+                    values.append((yield from self._apply(Apply(Arrow(), item), frame, (*place, number))))
+                else:
+                    inner.slots[0], inner.path = item, (*place, number)
+                    values.append(run(inner))
+
     def _spread(self, operation: Spread, frame: Frame, path: Path) -> Waiting:
         node = self.node
         items = operation.items if type(operation.items) is list else list(operation.items)
@@ -249,6 +290,18 @@ _HANDLERS: Final[dict[type, Callable[[ControlDriver, Any, Frame, Path], Waiting]
     Apply: ControlDriver._apply,
     Spread: ControlDriver._spread,
 }
+
+
+def _column(call: ir.Expression, rows: Sequence[Any]) -> list[Any] | None:
+    """The values of an arrow such as `row.Name` if each item is a map with exactly that key; otherwise None."""
+    match call:
+        case (
+            ir.MemberOf(target=ir.Load(hops=0, slot=0, type="Map" | "Object"), name=name)
+            | ir.ItemAt(target=ir.Load(hops=0, slot=0, type="Map" | "Object"), index=ir.Constant(value=str(name)))
+        ):
+            with suppress(KeyError, TypeError):
+                return list(map(dict.__getitem__, rows, repeat(name)))
+    return None
 
 
 def _of_item(path: Path, index: int, item: Any, options: Any, attempt: Callable[[int, int], Waiting]) -> Waiting:

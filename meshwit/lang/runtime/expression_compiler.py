@@ -25,7 +25,7 @@ from meshwit.lang.runtime.meter import Meter
 from meshwit.lang.runtime.run_warnings import RunWarnings
 from meshwit.lang.syntax.tree import Span
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, OBJECT, ScriptType, describe
-from meshwit.lang.value_sizes import PLAIN_TYPES
+from meshwit.lang.value_sizes import PLAIN_TYPES, SMALL_TYPES
 from meshwit.lang.value_text import text_of
 
 Plain = Callable[[Frame], Any]
@@ -34,6 +34,7 @@ PART_ITEMS = 640_000
 is a multiple of `ITEMS_PER_STEP`."""
 _LONG_TEXT = 64
 """Shorter strings do not count toward the job's memory limit: there cannot be enough of them."""
+_TYPES_BY_CLASS = frozenset((OBJECT, "Int", "Long", "Double", "String", "DateTime"))
 NULL_HAS_NO_VALUE = (
     "NULL has no value to compute with: it comes from an empty cell, a skipped item, or a job without "
     "`Return`; `x != NULL && …` skips it"
@@ -110,9 +111,7 @@ class ExpressionCompiler:
             case ir.Logic():
                 return self._logic(node)
             case ir.MemberOf():
-                get = node.get or self._dynamic_member(node.name)
-                target = self.compile(node.target, is_borrowed=True)
-                return self.combine([target], lambda value: get(_not_null(value)), node.span)
+                return self._member(node)
             case ir.ItemAt():
                 return self._item_at(node, is_borrowed=is_borrowed)
             case ir.MakeArray():
@@ -138,8 +137,10 @@ class ExpressionCompiler:
             return function
 
         def weighed(left: Any, right: Any) -> Any:
-            meter.weigh(left, span)
-            meter.weigh(right, span)
+            if type(left) not in SMALL_TYPES:
+                meter.weigh(left, span)
+            if type(right) not in SMALL_TYPES:
+                meter.weigh(right, span)
             result = function(left, right)
             kind = type(result)
             if kind not in PLAIN_TYPES or (kind is str and len(result) >= _LONG_TEXT):
@@ -184,17 +185,29 @@ class ExpressionCompiler:
     def _dynamic_operator(self, symbol: str, left_type: str, right_type: str) -> Callable[[Any, Any], Any]:
         offer = self.offer
 
-        def apply(left: Any, right: Any) -> Any:
+        known: dict[tuple[object, object], Callable[[Any, Any], Any]] = {}
+        is_cached = {left_type, right_type} <= _TYPES_BY_CLASS
+
+        def resolve(left: Any, right: Any) -> Callable[[Any, Any], Any]:
             a, b = self._operand(left_type, left, right_type), self._operand(right_type, right, left_type)
             if symbol in ("==", "!="):
-                return _equal(offer, left, right, a, b) is (symbol == "==")
+                return lambda left, right: _equal(offer, left, right, a, b) is (symbol == "==")
             for types in ((a.name, b.name), (a.name, OBJECT), (OBJECT, b.name)):
                 found = offer.operator(symbol, *types)
                 if found is not None and found.apply is not None:
-                    return found.apply(left, right)
+                    return found.apply
             if left is None or right is None:
                 raise ValueError(NULL_HAS_NO_VALUE)
             raise ValueError(f"`{symbol}` does not work between {describe(left)} and {describe(right)}")
+
+        def apply(left: Any, right: Any) -> Any:
+            classes = _scalar_class(left), _scalar_class(right)
+            function = known.get(classes)
+            if function is None:
+                function = resolve(left, right)
+                if is_cached and None not in classes:
+                    known[classes] = function
+            return function(left, right)
 
         return apply
 
@@ -209,12 +222,14 @@ class ExpressionCompiler:
             return both
 
         of_dates = self._dynamic_operator(symbol, OBJECT, OBJECT)
+        parsed: dict[object, object] = {}
 
         def apply(one: Any, two: Any) -> Any:
             value, text = (two, one) if literal is left else (one, two)
             if isinstance(value, datetime.date | datetime.timedelta):
                 with contextlib.suppress(ValueError):
-                    date = self.offer.type_of(value).literal(text)
+                    key = type(value), getattr(value, "tzinfo", None) is None
+                    date = parsed[key] = parsed.get(key) or self.offer.type_of(value).literal(text)
                     return of_dates(date, value) if literal is left else of_dates(value, date)
             return both(one, two)
 
@@ -239,6 +254,21 @@ class ExpressionCompiler:
             return found.apply(None, right)
 
         return apply
+
+    def _member(self, node: ir.MemberOf) -> Code:
+        name = node.name
+        get = node.get or self._dynamic_member(name)
+        target = self.compile(node.target, is_borrowed=True)
+        general = self.combine([target], lambda value: get(_not_null(value)), node.span)
+        if not isinstance(node.target, ir.Load) or node.target.type not in ("Map", OBJECT):
+            return general
+        variable, otherwise = target.run, general.run
+
+        def run(frame: Frame) -> Any:
+            value = variable(frame)
+            return value[name] if type(value) is dict and name in value else otherwise(frame)
+
+        return Code(run)
 
     def _dynamic_member(self, name: str) -> Callable[[Any], Any]:
         offer = self.offer
@@ -309,6 +339,14 @@ class ExpressionCompiler:
                 if len(part) >= PART_ITEMS and meter.steps >= meter.breath:
                     yield YIELD_TURN
         return items
+
+
+def _scalar_class(value: Any) -> type | None:
+    """The class of a value if it alone decides which of `_TYPES_BY_CLASS` hold the value; otherwise None."""
+    kind = type(value)
+    if kind is float or kind is str or value is None or (kind is int and -(2**31) <= value < 2**31):
+        return kind
+    return kind if kind is datetime.datetime and value.tzinfo is None else None
 
 
 def _temporary(index: int, frame: Frame) -> Any:

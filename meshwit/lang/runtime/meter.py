@@ -115,7 +115,7 @@ class HeldValues:
     def made(self, value: Any, statement: int, span: Span, *, parts: bool = False) -> int:
         """Counts a new value, and returns its size; raises Exceeded if the job holds too much. With `parts`, what it
         contains is new too."""
-        size, array_bytes = size_of([value]) if parts else (own_items(value), own_bytes(value))
+        size, array_bytes = size_of([value], sampled=True) if parts else (own_items(value), own_bytes(value))
         self._fresh = self._fresh + size if statement == self._statement else size
         self._statement = statement
         self._bound += size

@@ -10,7 +10,7 @@ from meshwit.lang.check.job_analysis import nodes_in
 from meshwit.lang.check.shared_variables import lift, touched
 from meshwit.lang.control import Arrow, Body, ClauseCall, Failed, Lazy
 from meshwit.lang.gc_pause import without_collecting
-from meshwit.lang.offer import Activity, Offer, Role
+from meshwit.lang.offer import Activity, Offer, Role, reads_table
 from meshwit.lang.runtime.commands import CallCommand, JobReturn, LimitExceeded, called_in
 from meshwit.lang.runtime.control_driver import CompiledBody, ControlDriver, ControlParts
 from meshwit.lang.runtime.expression_compiler import Code, ExpressionCompiler, fail_with
@@ -231,6 +231,7 @@ class StatementCompiler:
         parts = [self.expressions.compile(part) for part in node.arguments]
         site, span, meter = node.site, node.span, self.meter
         written = written_path(node)
+        takes_columns = self.program.file_tasks and reads_table(activity)
         function = self.offer.implementation(activity.name, node.form) if may_be_quick(activity) else None
         function = function and self.expressions.warnings.call(node, function)
 
@@ -247,7 +248,7 @@ class StatementCompiler:
                 return result
             if written is not None and frame.branch is not None:
                 claim_file(frame.branch, values[written], span, activity.name)
-            result = yield CallCommand((*frame.path, site), node, tuple(values), span)
+            result = yield CallCommand((*frame.path, site), node, tuple(values), span, takes_columns)
             values.clear()
             meter.made(result, span, parts=True)
             return result

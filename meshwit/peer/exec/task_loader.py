@@ -20,7 +20,7 @@ from typing import Any
 import msgspec
 
 import meshwit
-from meshwit.codec import Codec, WireType
+from meshwit.codec import Codec, ColumnTable, WireType
 from meshwit.files.ledger import (
     TASK_ENTRIES,
 )
@@ -254,7 +254,7 @@ class WorkerEnvironment(Codec):
         def checked(*values: Any) -> Any:
             result = finished(*values)
             try:
-                return adopt(result, blobs)
+                return result if type(result) is ColumnTable else adopt(result, blobs)
             except ValueError as reason:
                 raise TypeError(f"{activity} did not return a value of type {code.returns}: {reason}") from None
 

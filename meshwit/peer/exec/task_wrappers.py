@@ -29,10 +29,12 @@ def load_wrapped(
     packed: list[Any], captured: list[Any], offer: Offer, function_of: Callable[[str, int], Callable[..., Any]],
     context: Context, codec: Codec, *, is_remote: bool,
 ) -> Task:  # fmt: skip
-    """As `load_task`, also for the form that `value_effects.encode_task` gives a task with files or groups."""
+    """As `load_task`, also for the form that `value_effects.encode_task` gives a task with files, groups or columns."""
     if packed[0] != "wrapped":
         return load_task(packed, captured, offer, function_of)
     _, inner, has_files, grouping = packed
+    is_lone_call = inner[0] == "invoke" and all(each[0] in ("load", "constant") for each in inner[3])
+    context.takes_columns = is_lone_call and grouping is None
     writes: list[list[Any]] = []
 
     def function_or_deferred(name: str, form: int) -> Callable[..., Any]:

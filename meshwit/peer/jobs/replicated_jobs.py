@@ -23,6 +23,7 @@ from meshwit.codec import Buffer, CodecError
 from meshwit.lang import program as ir
 from meshwit.lang.check.job_analysis import names_used
 from meshwit.lang.diagnostics import ScriptError
+from meshwit.lang.offer import reads_table
 from meshwit.model.ids import PeerId
 from meshwit.outcome import Outcome
 from meshwit.peer.control.api import PeerError
@@ -38,7 +39,7 @@ from meshwit.peer.leader.progress.job_feed import OnEvent
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.replication import Term
-from meshwit.peer.protocol.software import installed, unlike, wanted_for
+from meshwit.peer.protocol.software import COLUMN_RECORDS, installed, unlike, wanted_for
 from meshwit.peer.protocol.tasks import HeldBatches, KeptResults
 from meshwit.peer.replication.record_builder import content_of
 from meshwit.peer.replication.records import EndRecord, JobSpec
@@ -84,7 +85,7 @@ class ReplicatedJobs:
         self._me = device.me
         self._name = device.name
         self._leader_service = leader_service
-        self._software = installed(leader_service.owners)
+        self._software = installed(leader_service.owners) | COLUMN_RECORDS
         self._codec = device.codec
         self._compile_script = device.compile_script
         self._wall = device.wall
@@ -130,6 +131,9 @@ class ReplicatedJobs:
     ) -> RunningJob:
         """Lead a new job that outlives this peer. Raises CodecError if its arguments cannot be encoded."""
         content, buffers = content_of(self._codec, list(arguments))
+        names = names_used(program, job)
+        file_tasks = all(each.takes_files for each in self._leader_service.workers.values())
+        has_tables = any(reads_table(each) for name in names if (each := program.offer.activities.get(name)))
         spec = JobSpec(
             id=new_id(),
             text=program.text,
@@ -143,9 +147,10 @@ class ReplicatedJobs:
             memory_max_bytes=memory_max_bytes,
             keep_s=safety.keep_s,
             standbys=safety.standbys,
-            software=wanted_for(names_used(program, job), self._leader_service.owners)
-            | {"meshwit": meshwit.__version__},
-            file_tasks=all(each.takes_files for each in self._leader_service.workers.values()),
+            software=wanted_for(names, self._leader_service.owners)
+            | {"meshwit": meshwit.__version__}
+            | (COLUMN_RECORDS if file_tasks and has_tables else {}),
+            file_tasks=file_tasks,
         )
         return self.begin(spec, program, arguments, buffers, on_event, roots)
 

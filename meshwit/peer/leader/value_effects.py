@@ -36,7 +36,7 @@ def encode_task(codec: Codec, effect: PrepareStep) -> EncodedTask | str:
     if isinstance(effect.task, EncodedTask | str):
         return effect.task
     packed, settings = pack(effect.task), effect.settings
-    if settings.sends_files or settings.grouping:
+    if settings.sends_files or settings.grouping or settings.takes_columns:
         packed = [
             "wrapped",
             packed,
@@ -95,7 +95,7 @@ def _write_files(
         report.done, warnings={item: each for item, each in warnings.items() if each}, files=pack_uses(folder.ledger)
     )
     folder.ledger.clear()
-    read = msgspec.structs.replace(read, values=values, faults=faults, unfit=True, size=size_of([values]))
+    read = msgspec.structs.replace(read, values=values, faults=faults, unfit=True, size=size_of([values], sampled=True))
     return leader.take_notes(report.peer, notes, now), read
 
 
@@ -200,7 +200,9 @@ def read_results(
         none = array.array("f", bytes(4 * len(numbers)))
         return ReportedResults(numbers, [None] * len(numbers), none, dict.fromkeys(numbers, unreadable), True)
     found = dict(faults) or {number: _fault_of(report, number) for number in report.failures}
-    return ReportedResults(numbers, values, seconds, found, bool(faults), size_of([values]) if measured else NO_SIZE)
+    return ReportedResults(
+        numbers, values, seconds, found, bool(faults), size_of([values], sampled=True) if measured else NO_SIZE
+    )
 
 
 def _fault_of(report: TaskResults, number: int) -> TaskFault:

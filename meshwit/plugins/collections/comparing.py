@@ -6,6 +6,9 @@ import math
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
+from datetime import datetime, timedelta
+from itertools import chain, groupby
+from operator import attrgetter, itemgetter, ne
 from typing import Any, Final
 
 from meshwit.lang.equality import same
@@ -13,6 +16,7 @@ from meshwit.lang.types import describe
 from meshwit.lang.value_text import NESTING_MAX
 from meshwit.plugins.collections.natural_order import Key, key_for
 
+_OWN_KEYS: Final = frozenset((type(None), int, float, str, datetime, timedelta))
 _PARTS_MAX: Final = 1_000_000
 """Parts of one value that are compared. An array can effectively contain itself, and so be endless."""
 
@@ -41,10 +45,15 @@ def _keys_by_place(values: Sequence[Any]) -> dict[int, dict[str, Key]]:
 def in_order(items: Sequence[Any], keys: Sequence[Any], *, descending: bool = False) -> list[Any]:
     """Stably sort items by their keys. NULL and NaN come last in either direction. Raises ValueError if keys are not
     comparable."""
+    if (plain := _scalar_keys(keys)) is not None:
+        return list(map(items.__getitem__, sorted(range(len(plain)), key=plain.__getitem__, reverse=descending)))
     given: list[int] = []
     missing: list[int] = []
     for at, key in enumerate(keys):
         (missing if key is None or (isinstance(key, float) and math.isnan(key)) else given).append(at)
+    if missing:
+        present = in_order([items[at] for at in given], [keys[at] for at in given], descending=descending)
+        return present + [items[at] for at in missing]
     try:
         made = [_with_missing_last(key, descending) if type(key) is tuple else key for key in sort_keys(keys)]
         # Tuples skip the ordering of equal keys, which maps and records do not support.
@@ -52,7 +61,7 @@ def in_order(items: Sequence[Any], keys: Sequence[Any], *, descending: bool = Fa
     except TypeError:
         message = "only values of one kind can be sorted, such as numbers, dates or strings"
         raise ValueError(message + describe_mixed_types([keys[at] for at in given])) from None
-    return [items[at] for part in (places, missing) for at in part]
+    return [items[at] for at in places]
 
 
 def _with_missing_last(key: tuple[Any, ...], descending: bool) -> tuple[Any, ...]:
@@ -78,6 +87,30 @@ class _NullPart:
 def identity(value: Any) -> Hashable:
     """A key shared only by equal values. Raises ValueError for values without one, such as images."""
     return _key(value, 0, [_PARTS_MAX])
+
+
+def identities(values: Sequence[Any]) -> Sequence[Hashable]:
+    """Keys shared only by equal ones of these values; the same sequence if they are their own keys."""
+    kinds = set(map(type, values))
+    if kinds <= _OWN_KEYS:
+        return values
+    if kinds in ({tuple}, {list}) and _OWN_KEYS.issuperset(map(type, chain.from_iterable(values))):
+        return list(map(tuple, values))
+    return list(map(identity, values))
+
+
+def _scalar_keys(values: Sequence[Any]) -> Sequence[Any] | None:
+    """Sort keys for numbers, dates without an offset, or strings; None if any is missing or of another type."""
+    kinds = set(map(type, values))
+    if kinds == {str}:
+        texts = set(values)
+        key = key_for(texts)
+        ordered = groupby(sorted((key(text), text) for text in texts), itemgetter(0))
+        ranks = {text: rank for rank, (_, equal) in enumerate(ordered) for _, text in equal}
+        return list(map(ranks.__getitem__, values))
+    if kinds == {datetime}:
+        return None if any(map(attrgetter("tzinfo"), values)) else values
+    return values if kinds <= {int, float} and not any(map(ne, values, values)) else None
 
 
 def _key(part: Any, depth: int, left: list[int]) -> Hashable:
@@ -111,6 +144,8 @@ def extreme(values: Sequence[Any], choose: Callable[..., Any], name: str) -> Any
     given = [value for value in values if value is not None]
     if not given:
         raise ValueError(f"{name} is undefined: the collection has no values")
+    if (plain := _scalar_keys(given)) is not None:
+        return given[plain.index(choose(plain))]
     if has_nan(given):
         return math.nan
     keys = [_with_missing_last(key, choose is max) if type(key) is tuple else key for key in sort_keys(given)]

@@ -8,8 +8,9 @@ from __future__ import annotations
 import datetime
 import decimal
 import math
+from collections import defaultdict
 from collections.abc import Sequence
-from itertools import compress, islice
+from itertools import compress, islice, repeat
 from typing import TYPE_CHECKING, Any
 
 from meshwit.lang import control
@@ -19,7 +20,14 @@ from meshwit.lang.offer import Gives
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, describe
 from meshwit.lazy import lazy_module
 from meshwit.plugins.annotations import Array, Arrow, Bool, Double, Each, Int, Object, Test
-from meshwit.plugins.collections.comparing import are_equal, describe_mixed_types, extreme, has_nan, identity, in_order
+from meshwit.plugins.collections.comparing import (
+    are_equal,
+    describe_mixed_types,
+    extreme,
+    has_nan,
+    identities,
+    in_order,
+)
 from meshwit.plugins.controller import Controller, activity, composite
 
 if TYPE_CHECKING:
@@ -92,7 +100,7 @@ class Collections(Controller):
     @composite(name="Transform.Distinct", gives=Gives.COLLECTION)
     def distinct_by(self, each: Each, arrow: Arrow) -> Control:
         """The first item for each distinct value after `=>`."""
-        return _first_of_each(each, (yield from _values(each, arrow)))
+        return _first_of_each(each, (yield control.ApplyEach(arrow, each)))
 
     # --- in another order ----------------------------------------------------------------------------------------
 
@@ -108,7 +116,7 @@ class Collections(Controller):
     @composite(name="Transform.Sort", gives=Gives.COLLECTION)
     def sort_by(self, each: Each, arrow: Arrow, descending: Bool = False) -> Control:
         """The items sorted by the value after `=>`; ties keep their order."""
-        return in_order(each, (yield from _values(each, arrow)), descending=descending)
+        return in_order(each, (yield control.ApplyEach(arrow, each)), descending=descending)
 
     @activity(inline=True, gives=Gives.COLLECTION)
     def Reverse(self, items: Array) -> Array:
@@ -120,16 +128,15 @@ class Collections(Controller):
     @composite(gives="TupleCollection")
     def GroupBy(self, each: Each, arrow: Arrow) -> Control:
         """Tuples (value, items) for each value after `=>`, in order of first appearance."""
-        values = yield from _values(each, arrow)
-        groups: list[tuple[Any, list[Any]]] = []
-        by_key: dict[object, list[Any]] = {}
-        for item, value in zip(each, values, strict=True):
-            key = identity(value)
-            members = by_key.setdefault(key, [])
-            if not members:
-                groups.append((value, members))
-            members.append(item)
-        return groups
+        values = yield control.ApplyEach(arrow, each)
+        keys = identities(values)
+        groups: defaultdict[object, list[Any]] = defaultdict(list)
+        for key, item in zip(keys, each, strict=True):
+            groups[key].append(item)
+        if keys is values:
+            return list(groups.items())
+        first = dict(zip(reversed(keys), reversed(values), strict=True))
+        return [(first[key], items) for key, items in groups.items()]
 
     @activity(inline=True, gives=Gives.ITEM)
     def Flatten(self, items: Array) -> Array:
@@ -139,7 +146,7 @@ class Collections(Controller):
     @composite(name="Transform.Flatten", gives=Gives.ITEM)
     def flatten_each(self, each: Each, arrow: Arrow) -> Control:
         """Concatenates the collections that the expression after `=>` returns."""
-        return _flat((yield from _values(each, arrow)))
+        return _flat((yield control.ApplyEach(arrow, each)))
 
     # --- one value -----------------------------------------------------------------------------------------------
 
@@ -151,7 +158,7 @@ class Collections(Controller):
     @composite(name="Transform.Sum", gives=Gives.ITEM)
     def sum_of(self, each: Each, arrow: Arrow) -> Control:
         """The sum of the values after `=>`."""
-        return _sum((yield from _values(each, arrow)))
+        return _sum((yield control.ApplyEach(arrow, each)))
 
     @activity(inline=True, gives=Gives.ITEM)
     def Min(self, items: Array) -> Object:
@@ -161,7 +168,7 @@ class Collections(Controller):
     @composite(name="Transform.Min", gives=Gives.ITEM)
     def min_of(self, each: Each, arrow: Arrow) -> Control:
         """The smallest of the values after `=>`."""
-        return extreme((yield from _values(each, arrow)), min, "Min")
+        return extreme((yield control.ApplyEach(arrow, each)), min, "Min")
 
     @activity(inline=True, gives=Gives.ITEM)
     def Max(self, items: Array) -> Object:
@@ -171,7 +178,7 @@ class Collections(Controller):
     @composite(name="Transform.Max", gives=Gives.ITEM)
     def max_of(self, each: Each, arrow: Arrow) -> Control:
         """The largest of the values after `=>`."""
-        return extreme((yield from _values(each, arrow)), max, "Max")
+        return extreme((yield control.ApplyEach(arrow, each)), max, "Max")
 
     @activity(inline=True)
     def Average(self, items: Array) -> Double:
@@ -181,7 +188,7 @@ class Collections(Controller):
     @composite(name="Transform.Average", gives="Double")
     def average_of(self, each: Each, arrow: Arrow) -> Control:
         """The mean of the values after `=>`."""
-        return _average((yield from _values(each, arrow)))
+        return _average((yield control.ApplyEach(arrow, each)))
 
     @activity(inline=True)
     def Median(self, items: Array) -> Double:
@@ -191,7 +198,7 @@ class Collections(Controller):
     @composite(name="Transform.Median", gives="Double")
     def median_of(self, each: Each, arrow: Arrow) -> Control:
         """The median of the values after `=>`."""
-        return _median((yield from _values(each, arrow)))
+        return _median((yield control.ApplyEach(arrow, each)))
 
     @activity(inline=True)
     def Deviation(self, items: Array) -> Double:
@@ -201,7 +208,7 @@ class Collections(Controller):
     @composite(name="Transform.Deviation", gives="Double")
     def deviation_of(self, each: Each, arrow: Arrow) -> Control:
         """The standard deviation of the values after `=>`."""
-        return _deviation((yield from _values(each, arrow)))
+        return _deviation((yield control.ApplyEach(arrow, each)))
 
     @composite(gives="Bool")
     def Any(self, each: Each, test: Test) -> Control:
@@ -224,16 +231,8 @@ class Collections(Controller):
         return any(are_equal(item, value) for item in items)
 
 
-def _values(items: Sequence[Any], arrow: control.Arrow) -> Control:
-    """Evaluate the arrow for each item, in order."""
-    values = []
-    for item in items:
-        values.append((yield control.Apply(arrow, item)))
-    return values
-
-
 def _truths(name: str, items: Sequence[Any], test: control.Arrow) -> Control:
-    values = yield from _values(items, test)
+    values = yield control.ApplyEach(test, items)
     if None in values:
         at = values.index(None)
         yield control.Fail(f"Transform.{name} needs true or false after `=>`, for item {at} it was NULL")
@@ -243,7 +242,7 @@ def _truths(name: str, items: Sequence[Any], test: control.Arrow) -> Control:
 def _first_of_each(items: Sequence[Any], values: Sequence[Any]) -> list[Any]:
     """The first item for each value."""
     first: dict[object, Any] = {}
-    for item, key in zip(items, map(identity, values), strict=True):
+    for item, key in zip(items, identities(values), strict=True):
         first.setdefault(key, item)
     return list(first.values())
 
@@ -263,8 +262,11 @@ def _flat(parts: Sequence[Any]) -> list[Any]:
     return [item for part in parts if part for item in part]
 
 
-def _numbers(values: Sequence[Any], name: str) -> list[Any]:
-    given = [value for value in values if value is not None]
+def _numbers(values: Sequence[Any], name: str) -> Sequence[Any]:
+    kinds = set(map(type, values))
+    given = [value for value in values if value is not None] if type(None) in kinds else values
+    if kinds <= {int, float, type(None)}:
+        return given
     numbers = (int, float, decimal.Decimal, datetime.timedelta)
     wrong = next((each for each in given if isinstance(each, bool) or not isinstance(each, numbers)), None)
     if wrong is not None:
@@ -275,7 +277,7 @@ def _numbers(values: Sequence[Any], name: str) -> list[Any]:
 def _sum(values: Sequence[Any]) -> Any:
     given = _numbers(values, "Sum")
     try:
-        if any(isinstance(each, float) for each in given):
+        if any(map(isinstance, given, repeat(float))):
             return math.fsum(given)
         return sum(islice(given, 1, None), start=given[0]) if given else 0
     except TypeError:
@@ -302,11 +304,11 @@ def _deviation(values: Sequence[Any]) -> float:
     return float(statistics.stdev(given)) if all(math.isfinite(each) for each in given) else math.nan
 
 
-def _plain_numbers(values: Sequence[Any], name: str) -> list[Any]:
+def _plain_numbers(values: Sequence[Any], name: str) -> Sequence[Any]:
     """At least one number, and no time spans."""
     given = _numbers(values, name)
     if not given:
         raise ValueError(f"{name} is undefined: the collection has no values")
-    if any(isinstance(each, datetime.timedelta) for each in given):
+    if any(map(isinstance, given, repeat(datetime.timedelta))):
         raise ValueError(f"Transform.{name} takes numbers, not time spans")
     return given

@@ -99,13 +99,14 @@ class Json(Controller):
 
     @activity(light=True)
     def Parse(self, text: String) -> Object:
-        """Parses a JSON string: an object becomes a Map, and `null` becomes NULL."""
+        """Parses a JSON string: an object becomes a Map, and `null` becomes NULL.
+
+        Arrays and objects may be nested 100 levels deep; deeper values cannot be sent between processes.
+        """
         try:
             return json.loads(text.removeprefix("\ufeff"), parse_constant=_refuse_constant)
         except json.JSONDecodeError as reason:
-            raise ValueError(
-                f"this is not valid JSON: {reason.msg}, line {reason.lineno} column {reason.colno}"
-            ) from None
+            raise ValueError(f"this is not valid JSON: {json_problem(reason)}") from None
         except RecursionError:
             raise ValueError("this JSON is nested too deeply") from None
 
@@ -113,6 +114,19 @@ class Json(Controller):
     def Text(self, value: Object, indent: Int = 0) -> String:
         """A value as JSON; dates and the like become strings. With `indent`, it spans several lines."""
         return json.dumps(value, ensure_ascii=False, indent=indent or None, default=_json_default, allow_nan=False)
+
+
+def json_problem(error: json.JSONDecodeError, *, with_line: bool = True) -> str:
+    """Describe a syntax error and its position."""
+    before, after = error.doc[: error.pos].rstrip(), error.doc[error.pos :]
+    if not before and not after:
+        return "it is empty"
+    problem = error.msg
+    if after.startswith(("//", "/*", "#")):
+        problem = "comments are not allowed"
+    elif "trailing comma" in problem or (before.endswith(",") and after.startswith(("]", "}"))):
+        problem = "a comma after the last item is not allowed"
+    return f"{problem}, {f'line {error.lineno} ' if with_line else ''}column {error.colno}"
 
 
 def _name(entry: Sequence[Any]) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import unicodedata
 from collections.abc import Callable
@@ -91,6 +92,8 @@ def existing_file(context: Context, path: str, access: FileAccess = FileAccess.R
         return file
     if file.exists():
         raise ValueError(f'"{path}" is a {"folder" if file.is_dir() else "device"}, not a file')
+    if re.match(r"\w{2,}://", path):
+        raise FileNotFoundError(f'"{path}" is a URL, and only files are read: download it into the job\'s folder')
     raise FileNotFoundError(f'there is no file "{path}" ({file})')
 
 

@@ -142,7 +142,10 @@ class Images(Controller):
 
     @activity(local=True, volatile=True, reads="path")
     def Open(self, context: Context, path: String) -> Image:
-        """The image in a file on the leading device, unchanged; the file must be in an allowed folder."""
+        """The image in a file on the leading device, unchanged; the file must be in an allowed folder.
+
+        An image may have at most 268,435,456 pixels (16,384 by 16,384).
+        """
         file = existing_file(context, path)
         dates.warn_about_sidecar(file, path)
         with file.open("rb") as content:

@@ -11,7 +11,7 @@ from meshwit.model.activity_warnings import warn
 from meshwit.plugins.tables.headings import has_values
 
 _GAP, _BLANKS = re.compile(r" {2,}"), re.compile(r" +")
-_NUMBER = re.compile(r"-?\d+(\.\d+)?([eE][+-]?\d+)?")
+_NUMBER = re.compile(r"-?\d+(\.\d+)?([eE][+-]?\d+)?|-?\d\.\d+D[+-]\d+|nan|-?inf")
 _RULE = re.compile(r"^ *+[-=]{3,}+(?: ++[-=]{2,}+)*+ *+\r?$", re.MULTILINE)
 """A rule below the header or above the totals."""
 _BETWEEN_WORDS = re.compile(r"(?<=\S) +(?=\S)")

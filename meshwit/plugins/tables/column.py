@@ -6,7 +6,10 @@ import re
 import unicodedata
 from collections.abc import Sequence
 from functools import cached_property
+from itertools import islice
 from typing import Any, Final, NamedTuple
+
+from meshwit.plugins.tables.stored_cells import StoredCells
 
 _CURRENCY = re.compile("[$€£¥]")
 _MONEY: Final = "$€£¥ "
@@ -29,6 +32,7 @@ _BARE_POINT = re.compile(r"^([-+]?)(?=[.,]\d)")
 _NO_CENTS = re.compile(r"(?<=\d[.,])[-\u2013\u2014]{1,2}$")
 """The dash of a round price: `60,-`."""
 _PLUS = re.compile(r"^\+(?=\d)")
+NEVER_NUMBER = re.compile(r"[a-df-zA-DF-Z:/]|[0-9]-[0-9]")
 NOTHING = re.compile(r"-{1,4}|[\u2013\u2014]|n/a|na|nan|null|none|#n/[a-z]!?|#nv|#[¡¿]?\w+(?:/0)?[!?]", re.IGNORECASE)
 """Missing-value markers among numbers or dates, including localized spreadsheet errors."""
 
@@ -41,7 +45,8 @@ class Column:
         cells: strings, None if empty, or typed spreadsheet values.
         lines: each cell's line number.
         what: the file name, for messages.
-        texts: its distinct strings.
+        examples: the cells that are parsed: all, or `StoredCells.examples`.
+        texts: the distinct strings among them.
         kinds: the types of its other values.
     """
 
@@ -50,7 +55,8 @@ class Column:
         self.name = name
         self.cells = cells
         self.lines = lines
-        values = {*cells} - {None}
+        self.examples: Sequence[Any] = cells.examples if isinstance(cells, StoredCells) else cells
+        values = {*self.examples} - {None}
         self.texts = {each for each in values if isinstance(each, str)}
         self.kinds = set(map(type, values - self.texts))
 
@@ -79,6 +85,8 @@ class Column:
     @cached_property
     def points(self) -> list[str]:
         """The decimal separators under which all strings parse as numbers; empty for mixed currencies."""
+        if any(NEVER_NUMBER.search(text) and not NOTHING.fullmatch(text) for text in islice(self.texts, 10)):
+            return []
         written = self.written.values()
         if len(self.currencies) > 1:
             return []
@@ -98,6 +106,9 @@ class ValueFormat(NamedTuple):
         plain: a lone point is always a decimal point, as in comma-separated files.
         texts: columns to keep verbatim.
         typed: the file distinguishes strings from numbers, as a spreadsheet does.
+        missing: cells that count as empty.
+        quotes: a key of `splitting.QUOTES`.
+        numeric_names: a header row may consist of numbers.
     """
 
     decimal: str = ""
@@ -105,6 +116,9 @@ class ValueFormat(NamedTuple):
     plain: bool = False
     texts: frozenset[str] = frozenset()
     typed: bool = False
+    missing: frozenset[str] = frozenset()
+    quotes: str = "double"
+    numeric_names: bool = False
 
 
 def has_currency(text: str) -> bool:

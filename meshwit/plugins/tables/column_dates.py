@@ -7,6 +7,7 @@ import re
 from collections import Counter
 from contextlib import suppress
 from functools import partial
+from itertools import filterfalse
 from typing import Any, Final
 
 from meshwit.lang.time_parsing import MONTH_NAMES
@@ -16,6 +17,7 @@ from meshwit.plugins.variables.times import parse_date
 
 _TIME = r"(?:[ T]+(\d{1,2}:\d{2}(?::\d{2}(?:\.\d+)?)?)(?:\s?([APap])\.?[Mm]\.?)?)?"
 _YEAR_FIRST = re.compile(r"\d{4}[-/.]\d{1,2}[-/.]\d{1,2}(?:[ T].*)?")
+_ISO = re.compile(r"\d{4}-\d\d-\d\d(?:[ T](?!24)\d\d:\d\d(?::\d\d(?:\.\d{1,6})?)?)?", re.ASCII)
 _YEAR_LAST = re.compile(rf"(\d{{1,2}})([-/.])(\d{{1,2}})\2(\d{{4}}|\d{{2}}){_TIME}")
 _MONTHS: Final = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
 _MONTH: Final = f"(?=({'|'.join(_MONTHS)}))(?:{MONTH_NAMES})"
@@ -35,6 +37,11 @@ YEAR_FIRST: Final = "y/m/d"
 """For two-digit years, and only if specified."""
 
 
+def looks_like_date(text: str) -> bool:
+    """True if a string has the form of a date, even an invalid one."""
+    return bool(_YEAR_FIRST.fullmatch(text) or _YEAR_LAST.fullmatch(text) or _MONTH_NAME.fullmatch(text))
+
+
 def orders_of(column: Column) -> dict[str, str]:
     """The day/month orders that some date in the column requires, each with that date."""
     orders = {}
@@ -51,9 +58,13 @@ def orders_of(column: Column) -> dict[str, str]:
 
 def dates_of(column: Column, orders: set[str], *, is_given: bool) -> dict[str, Any] | None:
     """Parse the strings as dates; None if any is not a date."""
-    texts = {text for text in column.texts if not NOTHING.fullmatch(text)}
-    if not texts:
+    first = next(filterfalse(NOTHING.fullmatch, column.texts), "")
+    if not looks_like_date(first):
         return None
+    texts = set(filterfalse(NOTHING.fullmatch, column.texts))
+    if all(map(_ISO.fullmatch, texts)):
+        with suppress(ValueError):
+            return dict(zip(texts, map(datetime.datetime.fromisoformat, texts), strict=True))
     if all(_YEAR_FIRST.fullmatch(text) or _MONTH_NAME.fullmatch(text) for text in texts):
         try:
             found = {text: _moment(text) for text in texts}

@@ -5,12 +5,25 @@ from __future__ import annotations
 import decimal
 import math
 import re
+import struct
+from array import array
+from collections.abc import Sequence
+from contextlib import suppress
+from itertools import filterfalse
 from typing import Any, Final
 
+import msgspec
+
 from meshwit.model.activity_warnings import warn
-from meshwit.plugins.tables.column import GROUPS, Column, ValueFormat
+from meshwit.plugins.tables.column import GROUPS, NEVER_NUMBER, NOTHING, Column, ValueFormat
+from meshwit.plugins.tables.stored_cells import NumberCells
 
 _UNGROUPED: Final = {".": str.maketrans("", "", f",{GROUPS}"), ",": str.maketrans(",", ".", f".{GROUPS}")}
+_NO_CURRENCY: Final = str.maketrans("", "", "$€£¥")
+_INFINITY = re.compile(r"[-+]?inf(?:inity)?", re.IGNORECASE | re.ASCII)
+_FORTRAN = re.compile(r"([-+]?\d+)\.(\d*)(?:(?:[eE]|[dD](?=[-+]))([-+]?\d+))?")
+_DEPENDS_ON_DIGITS = re.compile(r"(?<![.\d])\d{16}|[eE]\+?\d{3}")
+"""Whether such a number fits a Double does not follow from another one of the same pattern."""
 _OPEN = re.compile(r"-?[1-9]\d{0,2}[.,]\d{3}")
 """Ambiguous numbers: `1.234` may use a thousands or a decimal separator."""
 
@@ -53,6 +66,66 @@ def numbers_of(column: Column, given: ValueFormat, points: set[str]) -> dict[str
     # A column has one type: otherwise `row.Price / 4` would cut the fraction in some rows only.
     with_fractions = any(isinstance(value, float) for value in found.values())
     return {text: _as_double(value) for text, value in found.items() if value is not None} if with_fractions else found
+
+
+def scientific_numbers(column: Column, given: ValueFormat, points: set[str]) -> dict[str, Any] | None:
+    """Parse numbers among which are `inf`, `1.` or Fortran's `1.0D+03`; None for any other column."""
+    # In files with decimal commas, `1.` is an ordinal number.
+    has_points = given.decimal == "." or (given.plain and "," not in points)
+    infinite, usual = {}, {}
+    for text in filterfalse(NOTHING.fullmatch, column.texts):
+        if _INFINITY.fullmatch(text):
+            infinite[text] = float(text)
+        elif has_points and (found := _FORTRAN.fullmatch(text)):
+            usual[text] = f"{found[1]}.{found[2] or 0}e{found[3] or 0}" if found[3] or not found[2] else text
+        elif NEVER_NUMBER.search(text):
+            return None
+        else:
+            usual[text] = text
+    if not infinite and all(text == each for text, each in usual.items()):
+        return None
+    with suppress(ValueError):  # ambiguous
+        finite = Column(column.name, list(map(usual.get, column.cells)), column.lines, column.what)
+        if numbers := numbers_of(finite, given, points):
+            return infinite | {text: _as_double(numbers[each]) for text, each in usual.items()}
+    return None
+
+
+def all_numbers(cells: NumberCells, examples: Sequence[Any]) -> Sequence[Any] | None:
+    """Convert a whole column natively, given the values of its examples; None if that would give other values."""
+    kinds = set(map(type, examples)) - {type(None)}
+    if kinds not in ({int}, {float}):
+        return None
+    (kind,) = kinds
+    missing = {text for text, value in zip(cells.raw_examples, examples, strict=True) if value is None}
+    decode: Any = msgspec.json.Decoder(list[int] if kind is int else list[float]).decode
+
+    def convert(block: str, table: dict[int, Any]) -> list[Any]:
+        pairs = zip(block.split("\n"), block.translate(table).split("\n"), strict=True)
+        return [None if raw in missing else kind(plain) for raw, plain in pairs]
+
+    sample = "\n".join(cells.raw_examples)
+    for table in (each | _NO_CURRENCY for each in _UNGROUPED.values()):
+        with suppress(ValueError):
+            if repr(convert(sample, table)) != repr(list(examples)):
+                continue
+            if kind is float and _DEPENDS_ON_DIGITS.search(sample.translate(table)):
+                return None
+            code = "q" if kind is int else "d"
+            packed = array(code)
+            with_gaps: list[Any] = []
+            as_json = table | {ord("\n"): ","}
+            for block in cells.blocks:
+                try:
+                    numbers = decode(f"[{block.translate(as_json)}]") or convert(block, table)
+                except msgspec.DecodeError:
+                    numbers = convert(block, table)
+                if missing:
+                    with_gaps += numbers
+                else:
+                    packed.frombytes(struct.pack(f"{len(numbers)}{code}", *numbers))
+            return with_gaps if missing else packed
+    return None
 
 
 def _warn_thousands(column: Column, numbers: dict[str, Any], given: ValueFormat, point: str) -> None:

@@ -5,8 +5,9 @@ from __future__ import annotations
 import re
 from typing import Any
 
+from meshwit.lang.value_text import quote_text
 from meshwit.model.activity_warnings import warn
-from meshwit.plugins.tables.column import NUMBERS, Column, ValueFormat
+from meshwit.plugins.tables.column import NOTHING, NUMBERS, Column, ValueFormat
 from meshwit.plugins.tables.column_dates import stray_date
 
 _FRACTION = re.compile(r"[.,](\d+)$")
@@ -40,7 +41,7 @@ def _with_uneven_zeros(numbers: dict[str, Any]) -> list[str]:
 
 def warn_error_cells(column: Column) -> None:
     """Warn that a formula's error, such as `#DIV/0!`, is read as an empty cell."""
-    if text := min((text for text in column.texts - column.written.keys() if text[:1] == "#"), default=""):
+    if text := min((text for text in column.texts if text[0] == "#" and NOTHING.fullmatch(text)), default=""):
         warn("cells-empty", f'"{text}" is read as an empty cell', column.place(text))
 
 
@@ -50,14 +51,17 @@ def warn_mixed_column(column: Column, given: ValueFormat) -> None:
     strays = min(
         ({text for text, each in column.written.items() if not one.fullmatch(each)} for one in formats), key=len
     )
+    advice = ""
     if not strays and len(column.currencies) > 1:
         cell, other, *_ = column.currencies.values()
         reason = f'"{cell}" and "{other}" are of two currencies'
     elif 0 < 2 * len(strays) <= len(column.written):
         cell = next(filter(strays.__contains__, column.cells))
         reason = f'"{cell}" is not a number like the others'
+        if len(strays) == 1 and not re.search(r"\d", cell):
+            advice = f"; `missing: [{quote_text(cell)}]` reads it as an empty cell"
     elif stray := stray_date(column):
         cell, reason = stray
     else:
         return
-    warn("mixed-column", f"{reason}, so the whole column counts as text", column.place(cell))
+    warn("mixed-column", f"{reason}, so the whole column counts as text{advice}", column.place(cell))

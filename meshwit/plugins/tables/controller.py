@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import io
 import json
-import math
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, cast
 
 from meshwit.blob import size_text
+from meshwit.codec import ColumnTable
 from meshwit.lang.hints.declared import Hints
 from meshwit.lang.map_names import known_name
 from meshwit.lang.offer import Gives
-from meshwit.lang.types import describe
+from meshwit.lang.types import COLLECTION_ITEMS_MAX, describe
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.annotations import Bool, Int, Script, String, StringCollection
@@ -24,17 +24,16 @@ from meshwit.plugins.tables.writing import cells_of, columns_of, json_cell, tabl
 from meshwit.plugins.text import TEXT_BYTES_MAX, decode_text
 
 if TYPE_CHECKING:
-    from meshwit.plugins.tables import cells, formats, sheets
+    from meshwit.plugins.tables import cells, formats, json_tables, sheets
     from meshwit.plugins.tables import delimited as text_tables
 else:  # every command that reads a script loads this controller; few need the patterns of the readers
     formats = lazy_module("meshwit.plugins.tables.formats")
+    json_tables = lazy_module("meshwit.plugins.tables.json_tables")
     cells = lazy_module("meshwit.plugins.tables.cells")
     sheets, text_tables = lazy_module("meshwit.plugins.tables.sheets"), lazy_module("meshwit.plugins.tables.delimited")
 
 Rows = Annotated[list[dict[str, Any]], Script("MapCollection")]
 _LINES = (".jsonl", ".ndjson")
-_CONSTANTS = {"Infinity": math.inf, "-Infinity": -math.inf, "NaN": None}
-"""Python writes these into JSON."""
 _SEPARATORS = {".csv": ",", ".tsv": "\t", ".tab": "\t", ".txt": "\t"}
 
 
@@ -61,12 +60,14 @@ class Tables(Controller):
         context: Context,
         path: String,
         sheet: String = "",
-        header: Bool = True,
+        header: Bool | None = None,
         decimal: String = "",
         dates: String = "",
         encoding: String = "utf-8, windows-1252",
         texts: StringCollection | None = None,
         skip: Int = 0,
+        missing: StringCollection | None = None,
+        quotes: String = "double",
     ) -> Rows:
         """The rows of a table file: `.csv`, `.tsv`, `.txt`, `.jsonl`, `.json`, `.xlsx`, `.xls` or `.ods`.
 
@@ -82,25 +83,33 @@ class Tables(Controller):
         title that is not detected. Dates may be written as `2025-12-31`, `31.12.2025`, `12/31/2025`, `31 Dec 2025`
         or `Dec 31, 2025`, with an optional time. Quotes around a cell are removed, whatever the separator. A second
         `Rating` column becomes `Rating 2`.
+
+        `missing: ["?", "-999"]` reads further cells as empty. `quotes: "none"` keeps quotation marks as text, and
+        `quotes: "backslash"` reads those that a backslash escapes. Column names that are all numbers need
+        `header: true`. R's row names become `Column1`. Among numbers, `inf`, `1.` and `1.0D+03` are Doubles. In JSON,
+        a missing key is an empty cell, and values may be nested 99 levels deep, counting the row.
+
+        The format is detected from the content. A file may be compressed with gzip, zstd, bzip2, xz or zip, and
+        unpack to at most 2 GB. Text and JSON may have at most 256 MB.
         """
-        spelling = cells.spelling_of(decimal, dates, texts or ())
+        spelling = cells.spelling_of(decimal, dates, texts or (), missing or (), quotes)
+        spelling, header = spelling._replace(numeric_names=header is True), header is not False
         kinds = formats.TableFormat
         with formats.open_table(existing_file(context, path), path, encoding) as (file, kind):
             if skip < 0 or (skip and kind not in (kinds.TEXT, kinds.SPREADSHEET)):
                 raise ValueError(f"{path}: `skip` is a number of lines above the column names, not {skip}")
             if kind is kinds.SPREADSHEET:
-                return sheets.read_sheet(file, sheet, path, spelling, header=header, skip=skip)
+                return _result(context, sheets.read_sheet(file, sheet, path, spelling, header=header, skip=skip))
             if kind not in (kinds.TEXT, kinds.JSON, kinds.JSON_LINES):
                 raise formats.unsupported(path, kind.value)
             if (size := file.stat().st_size) > TEXT_BYTES_MAX:
                 raise ValueError(f"{path} has {size_text(size)}: at most {size_text(TEXT_BYTES_MAX)} are read")
             text = decode_text(file.read_bytes(), encoding, path)
         if kind is kinds.JSON_LINES:
-            lines = io.StringIO(text, newline=None)  # `splitlines` would split at U+2028 in a text too
-            return [_object(line, f"{path}, line {at}") for at, line in enumerate(lines, 1) if line.strip()]
+            return json_tables.read_json_lines(text, path)
         if kind is kinds.JSON:
-            return _objects(text, path)
-        return text_tables.read_text(text, path, spelling, header=header, skip=skip)
+            return json_tables.read_json(text, path)
+        return _result(context, text_tables.read_text(text, path, spelling, header=header, skip=skip))
 
     @activity
     def Parse(
@@ -110,9 +119,12 @@ class Tables(Controller):
         decimal: String = "",
         dates: String = "",
         texts: StringCollection | None = None,
+        missing: StringCollection | None = None,
+        quotes: String = "double",
     ) -> Rows:
         """The rows of a table in a delimited string; see `Table.Read`."""
-        return text_tables.read_text(text, "the text", cells.spelling_of(decimal, dates, texts or ()), header=header)
+        spelling = cells.spelling_of(decimal, dates, texts or (), missing or (), quotes)
+        return text_tables.read_text(text, "the text", spelling, header=header).rows()
 
     @activity(local=True, effect=True, writes="path")
     def Write(
@@ -172,44 +184,38 @@ class Tables(Controller):
         return [{name: row.get(name) for name in columns} for row in rows]
 
     @activity(inline=True)
-    def Join(self, context: Context, left: Rows, right: Rows, column: String, all: Bool | None = None) -> Rows:
+    def Join(
+        self, context: Context, left: Rows, right: Rows, column: String, all: Bool | None = None, to: String = ""
+    ) -> Rows:
         """Joins two tables on equal values in one or more columns, keeping the columns of both.
 
         Keys come from the left table. For other columns with the same name, the right table wins. A row with several
         matches appears once per match. `all: true` also keeps unmatched left rows; otherwise they are dropped with a
         warning, unless you pass `all: false` explicitly.
-        Empty cells never match.
+        Empty cells never match. If the right table's key has another name, pass it as `to`:
+        `Table.Join(orders, customers, "Customer", to: "Id")`. The result has only the left key.
         """
-        return joined_rows(context, left, right, [column], keeps_all=all)
+        return joined_rows(context, left, right, [column], keeps_all=all, right_columns=[to] if to else None)
 
     @activity(name="Table.Join", inline=True)
     def join_by_several(
-        self, context: Context, left: Rows, right: Rows, columns: StringCollection, all: Bool | None = None
+        self,
+        context: Context,
+        left: Rows,
+        right: Rows,
+        columns: StringCollection,
+        all: Bool | None = None,
+        to: StringCollection | None = None,
     ) -> Rows:
         """The same for rows that have the same values in several columns: `["Branch", "Date"]`."""
-        return joined_rows(context, left, right, columns, keeps_all=all)
+        return joined_rows(context, left, right, columns, keeps_all=all, right_columns=to)
 
 
-def _object(text: str, what: str) -> dict[str, Any]:
-    try:
-        value = json.loads(text, parse_constant=_CONSTANTS.get)
-    except json.JSONDecodeError as reason:
-        raise ValueError(f"{what} is not valid JSON: {reason.msg}, column {reason.colno}") from None
-    if not isinstance(value, dict):
-        raise ValueError(f"{what} is not an object with names and values: {describe(value)}")
-    return value
-
-
-def _objects(text: str, what: str) -> list[dict[str, Any]]:
-    try:
-        value = json.loads(text, parse_constant=_CONSTANTS.get)
-    except json.JSONDecodeError as reason:
-        raise ValueError(
-            f"{what} is not valid JSON: {reason.msg}, line {reason.lineno} column {reason.colno}"
-        ) from None
-    if not isinstance(value, list) or not all(isinstance(row, dict) for row in value):
-        raise ValueError(f"{what} is not a table: an array of objects is needed; `Json.Parse` reads any JSON")
-    return value
+def _result(context: Context, table: ColumnTable) -> Rows:
+    """A table as an activity's result: by column if the receiver builds the rows."""
+    if any(each.length > COLLECTION_ITEMS_MAX for each in table.columns.values()):
+        raise ValueError(f"a table holds at most {COLLECTION_ITEMS_MAX:,} rows")
+    return cast("Rows", table) if context.takes_columns else table.rows()
 
 
 def _json(value: Any, indent: int | None = None) -> str:

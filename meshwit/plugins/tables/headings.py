@@ -6,9 +6,10 @@ import re
 from collections import Counter
 from collections.abc import Sequence
 from datetime import datetime
-from itertools import pairwise, zip_longest
+from itertools import dropwhile, pairwise, zip_longest
 from typing import Any, Final, NamedTuple
 
+from meshwit.codec import ColumnTable
 from meshwit.lang.map_names import known_name
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.tables.cells import read_columns
@@ -30,15 +31,45 @@ class Row(NamedTuple):
     cells: list[Any]
 
 
-def named_rows(
+class TableLayout(NamedTuple):
+    """A table's column names, its rows of values, and its format with `texts` spelled as the names are."""
+
+    names: list[str]
+    body: list[Row]
+    spelling: ValueFormat
+
+
+def table_of(
     rows: Sequence[Row], what: str, spelling: ValueFormat, *, header: bool, gaps: Sequence[int] = ()
-) -> list[dict[str, Any]]:
-    """Key rows by column name. Skips empty rows, except the lines in `gaps`, and titles above the header. Raises
+) -> ColumnTable:
+    """Parse rows into named columns; see `find_layout`. Raises ValueError."""
+    names, body, spelling = find_layout(rows, what, spelling, header=header, gaps=gaps)
+    lines = [line for line, _ in body]
+    padded = [cells + [None] * (len(names) - len(cells)) for _, cells in body]
+    read = [Column(name, cells, lines, what) for name, cells in zip(names, zip(*padded, strict=True), strict=False)]
+    if header and spelling.typed:  # a sheet's left margin
+        read = list(
+            dropwhile(lambda each: re.fullmatch(r"Column\d+", each.name) and not (each.texts or each.kinds), read)
+        )
+    return parsed_table(read, spelling)
+
+
+def parsed_table(columns: Sequence[Column], spelling: ValueFormat) -> ColumnTable:
+    """Parse raw columns. Raises ValueError."""
+    values = read_columns(columns, spelling)
+    warn_total_rows(columns, values)
+    return ColumnTable({column.name: each for column, each in zip(columns, values, strict=True)})
+
+
+def find_layout(
+    rows: Sequence[Row], what: str, spelling: ValueFormat, *, header: bool, gaps: Sequence[int] = ()
+) -> TableLayout:
+    """Separate names from values. Skips empty rows, except the lines in `gaps`, and titles above the header. Raises
     ValueError."""
-    filled = [Row(line, _trimmed(cells)) for line, cells in rows if any(cell is not None for cell in cells)]
+    filled = [Row(line, _trimmed(cells)) for line, cells in rows if cells.count(None) < len(cells)]
     if not filled:
         warn("table-empty", f"{what} is empty: it has neither column names nor rows")
-        return []
+        return TableLayout([], [], spelling)
     width = Counter(len(cells) for _, cells in reversed(filled)).most_common(1)[0][0]
     first = next(at for at, row in enumerate(filled) if len(row.cells) > 1 or width == 1)
     if header:
@@ -59,7 +90,7 @@ def named_rows(
     wanted = len(next(cells for line, cells in rows if line == filled[first].line))
     unnamed = [None] * (min(columns, wanted) - len(filled[first].cells))
     names = (
-        _names(Row(filled[first].line, [*filled[first].cells, *unnamed]), what)
+        _names(Row(filled[first].line, [*filled[first].cells, *unnamed]), what, spelling)
         if header
         else [f"Column{number}" for number in range(1, columns + 1)]
     )
@@ -84,12 +115,7 @@ def named_rows(
         )
     if gaps:
         body = sorted([*body, *(Row(line, []) for line in gaps if line > filled[first].line or not header)])
-    lines = [line for line, _ in body]
-    padded = [cells + [None] * (len(names) - len(cells)) for _, cells in body]
-    read = [Column(name, cells, lines, what) for name, cells in zip(names, zip(*padded, strict=True), strict=False)]
-    values = read_columns(read, spelling)
-    warn_total_rows(read, values)
-    return [dict(zip(names, row, strict=True)) for row in zip(*values, strict=True)]
+    return TableLayout(names, body, spelling)
 
 
 def _without_repeated_names(names: Row, body: list[Row], what: str) -> list[Row]:
@@ -204,10 +230,15 @@ def _trimmed(cells: list[Any]) -> list[Any]:
     return cells
 
 
-def _names(row: Row, what: str) -> list[str]:
+def _names(row: Row, what: str, spelling: ValueFormat) -> list[str]:
     """The names of the columns: repeated ones get a number, missing ones too."""
-    if all(isinstance(cell, int | float) or re.fullmatch(r"-?\d+([.,]\d+)?", str(cell)) for cell in row.cells):
-        raise ValueError(f"{what}, line {row.line}: column names are needed, these are numbers: add `header: false`")
+    if not spelling.numeric_names and all(
+        isinstance(cell, int | float) or re.fullmatch(r"-?\d+([.,]\d+)?", str(cell)) for cell in row.cells
+    ):
+        raise ValueError(
+            f"{what}, line {row.line}: column names are needed, these are numbers: add `header: false`, "
+            "or pass `header: true` to Table.Read to use them as names"
+        )
     names: list[str] = []
     for number, cell in enumerate(row.cells, 1):
         name = wanted = " ".join(str(cell).split()) if cell is not None else f"Column{number}"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import unicodedata
 from collections.abc import Iterable, Sequence
+from datetime import datetime
 from decimal import Decimal
 from typing import Any, TypeAlias
 
@@ -18,7 +19,13 @@ _Rows: TypeAlias = list[dict[str, Any]]
 
 
 def joined_rows(
-    context: Context, left: _Rows, right: _Rows, columns: Sequence[str], *, keeps_all: bool | None
+    context: Context,
+    left: _Rows,
+    right: _Rows,
+    columns: Sequence[str],
+    *,
+    keeps_all: bool | None,
+    right_columns: Sequence[str] | None = None,
 ) -> _Rows:
     """Implement `Table.Join`. Empty cells never match. Unmatched rows are reported if `keeps_all` is None.
 
@@ -26,36 +33,46 @@ def joined_rows(
     """
     if not columns:
         raise ValueError("tables are joined on at least one column")
-    left, right = unify_column_names(left, columns), unify_column_names(right, columns)
-    for side, rows in (("left", left), ("right", right)):
-        for column in columns if rows else ():
+    others = columns if right_columns is None else right_columns
+    if len(others) != len(columns):
+        raise ValueError(f"`to` must name as many columns as the left key has: {len(columns)}, not {len(others)}")
+    left, right = unify_column_names(left, columns), unify_column_names(right, others)
+    for side, rows, wanted in (("left", left, columns), ("right", right, others)):
+        for column in wanted if rows else ():
             if not any(column in row for row in rows):
-                raise ValueError(f'the {side} table has no column "{column}": it has {", ".join(columns_of(rows))}')
-    both = left + right
-    cells = [[row.get(column) for row in both] for column in columns]
-    by_column = [_keys(each) for each in cells]
+                advice = "; `to` names the right table's key" if side == "right" and right_columns is None else ""
+                raise ValueError(
+                    f'the {side} table has no column "{column}": it has {", ".join(columns_of(rows))}{advice}'
+                )
+    by_column = [
+        _keys([row.get(one) for row in left] + [row.get(other) for row in right])
+        for one, other in zip(columns, others, strict=True)
+    ]
     keys = list(zip(*by_column, strict=True))
-    names = columns_of(right)
-    joined = []
+    names = [name for name in columns_of(right) if name not in others]
+    if clash := next((name for name in names if name in columns), None):
+        context.warn("column-replaced", f"the left table's key replaces the right one's {clash}")
+    dropped = {*columns, *others}
     partners: dict[object, _Rows] = {}
     for at, row in enumerate(right, len(left)):
         if None not in (key := keys[at]):
-            partners.setdefault(key, []).append(row)
-    unmatched, multiplied = [], []
+            partners.setdefault(key, []).append({name: cell for name, cell in row.items() if name not in dropped})
+    joined, unmatched, multiplied = [], [], []
     shared = [name for name in columns_of(left) if name in names and name not in columns]
+    filled = [name for name in columns_of(right) if name in names or name in columns]
     replaced: set[str] = set()
     for row, key in zip(left, keys, strict=False):
         found = partners.get(key, ())
         if not found:
             unmatched.append(row)
+            if keeps_all:
+                joined.append(row | _null_fields(filled, row))
         elif len(found) > 1:
             multiplied.append(row)
-        if shared:
-            replaced.update(
-                name for each in found for name in shared if name in row and name in each and row[name] != each[name]
-            )
-        own = {column: row[column] for column in columns} if found else {}  # "8010" stays a string alongside "0101"
-        joined += [row | partner | own for partner in found] or ([row | _null_fields(names, row)] if keeps_all else [])
+        for each in found:
+            joined.append(row | each)
+            if shared:
+                replaced.update(name for name in shared if name in row and name in each and row[name] != each[name])
     for code, rows, fact in (
         ("rows-unmatched", unmatched if keeps_all is None else [], "no match and are dropped (`all: true` keeps them)"),
         ("rows-multiplied", multiplied, "several matches and are repeated"),
@@ -73,8 +90,11 @@ def _null_fields(names: Iterable[str], row: dict[str, Any]) -> dict[str, None]:
     return {name: None for name in names if name not in row}
 
 
-def _keys(cells: Sequence[object]) -> list[object]:
+def _keys(cells: Sequence[Any]) -> list[object]:
     """Join keys for a column of both tables. "8010" is a string alongside "0101", but a number in another table."""
+    kinds = set(map(type, cells)) - {type(None)}
+    if kinds <= {int, datetime} or (kinds == {str} and all(map(str.isascii, filter(None, cells)))):
+        return list(cells)
     has_texts = any(isinstance(cell, str) for cell in cells)
     others = (cell for cell in cells if cell is not None and not isinstance(cell, str))
     of_texts = {text_of(cell): cell for cell in others} if has_texts else {}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import zipfile
 from collections.abc import Sequence
+from functools import reduce
 from pathlib import Path
 from typing import Final
 
@@ -16,6 +17,9 @@ _FORMULA: Final = re.compile(rb'<c r="([A-Z]+\d+)"[^>]*><f[^>]*(?:/>|>[^<]*</f>)
 """Its place and its result; programs that do not compute write none."""
 _TO_BE_COMPUTED: Final = b'fullCalcOnLoad="1"'
 """In a workbook whose results may be placeholders."""
+_DIMENSION: Final = re.compile(rb'<dimension ref="\w+:([A-Z]{1,3})(\d{1,7})"')
+_FILLED: Final = re.compile(rb'<c r="([A-Z]{1,3})(\d{1,7})"[^>/]*><[vfi]')
+_SPARSE_CELLS_MAX: Final = 20_000_000
 _SAVE: Final = "open the file in a spreadsheet program and save it there"
 _ERROR: Final = re.compile(rb'<c r="([A-Z]+\d+)"[^>]* t="e"[^>]*>(?:<f[^>]*(?:/>|>[^<]*</f>))?<v>([^<]{1,20})</v>')
 
@@ -45,6 +49,28 @@ def warn_unread_cells(file: Path, sheet: int, what: str, merged: Sequence[tuple[
             f"a merged cell counts for its first row only{_more(merged)}",
             f"{what}, line {line}, column {column}",
         )
+
+
+def refuse_sparse_sheet(file: Path, sheet: int, what: str) -> None:
+    """Raise ValueError if a few cells of an .xlsx sheet span a huge range: the reader allocates all of it."""
+    _, xml = _parts(file, sheet)
+    limit = max(_SPARSE_CELLS_MAX, len(xml))
+    stated = _DIMENSION.search(xml, 0, 4096)
+    if stated and _column_number(stated[1]) * int(stated[2]) <= limit:
+        return
+    cells = [(_column_number(letters), int(line), letters + line) for letters, line in _FILLED.findall(xml)]
+    if cells:
+        columns, lines, _ = zip(*cells, strict=True)
+        if (area := (max(columns) - min(columns) + 1) * (max(lines) - min(lines) + 1)) > limit:
+            far = max(cells, key=lambda each: each[0] * each[1])[2].decode()
+            raise ValueError(
+                f"{what} has {len(cells):,} values in a range of {area:,} cells, as far out as {far}: "
+                "delete the cells outside the table"
+            )
+
+
+def _column_number(letters: bytes) -> int:
+    return reduce(lambda number, letter: 26 * number + letter - ord("A") + 1, letters, 0)
 
 
 def _warn_formulas(what: str, places: Sequence[bytes], state: str) -> None:

@@ -11,13 +11,14 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
+from meshwit.codec import ColumnTable
 from meshwit.extras import install_command
 from meshwit.files.store import set_aside
 from meshwit.lazy import is_installed, lazy_module
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.tables.column import ValueFormat
-from meshwit.plugins.tables.headings import Row, named_rows
-from meshwit.plugins.tables.sheet_warnings import warn_unread_cells
+from meshwit.plugins.tables.headings import Row, table_of
+from meshwit.plugins.tables.sheet_warnings import refuse_sparse_sheet, warn_unread_cells
 from meshwit.plugins.tables.writing import cell_text, columns_with_time
 
 if TYPE_CHECKING:
@@ -50,10 +51,8 @@ def _need(module: str) -> None:
         raise ValueError(f"spreadsheets need a library that is not installed here: {install_command('tables')}")
 
 
-def read_sheet(
-    file: Path, sheet: str, what: str, spelling: ValueFormat, *, header: bool, skip: int = 0
-) -> list[dict[str, Any]]:
-    """A sheet's rows, keyed by column name. Defaults to the first visible sheet with values.
+def read_sheet(file: Path, sheet: str, what: str, spelling: ValueFormat, *, header: bool, skip: int = 0) -> ColumnTable:
+    """A sheet's table. Defaults to the first visible sheet with values.
 
     Raises:
         ValueError: there is no such sheet, or the file is not a spreadsheet.
@@ -71,6 +70,7 @@ def read_sheet(
         found: list[Row] = []
         height = 0
         for name in [sheet] if sheet else visible or book.sheet_names:
+            refuse_sparse_sheet(file, book.sheet_names.index(name), what)
             read = book.get_sheet_by_name(name)
             found, merged = _filled_rows(read), read.merged_cell_ranges or []
             height = 0 if read.end is None else read.end[0] + 1
@@ -89,7 +89,7 @@ def read_sheet(
         tall = [first for first, last in merged if last[0] > first[0]]
         has_gaps = len(found) < height or any(None in row.cells for row in found)
         warn_unread_cells(file, book.sheet_names.index(name), what, tall, has_gaps=has_gaps)
-    return named_rows([row for row in found if row.line > skip], what, spelling._replace(typed=True), header=header)
+    return table_of([row for row in found if row.line > skip], what, spelling._replace(typed=True), header=header)
 
 
 def _filled_rows(sheet: calamine.CalamineSheet) -> list[Row]:

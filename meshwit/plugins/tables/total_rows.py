@@ -5,9 +5,11 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from itertools import accumulate, islice
 from typing import Final
 
+from meshwit.codec import ColumnValues
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.tables.column import Column
 
@@ -22,7 +24,7 @@ _CHANCE_BELOW: Final = 100
 _ADDED_MIN: Final = 4
 
 
-def warn_total_rows(columns: Sequence[Column], values: Sequence[Sequence[object]]) -> None:
+def warn_total_rows(columns: Sequence[Column], values: Sequence[ColumnValues]) -> None:
     """Warn about rows that look like totals: the last by its label alone, others if they sum the rows above.
 
     Args:
@@ -49,19 +51,24 @@ def _label(columns: Sequence[Column], at: int) -> str:
     return cell if isinstance(cell, str) else ""
 
 
-def _adds_up(values: Sequence[Sequence[object]], at: int) -> bool:
+def _adds_up(values: Sequence[ColumnValues], at: int) -> bool:
     """True if a row's last number, or most of its numbers, are sums; a single one, such as a key, may match by
     chance."""
-    sums = [_is_sum(total, cells[:at]) for cells in values if isinstance(total := cells[at], int | float) and total]
+    totals = [(each, *each.cells(at, at + 1)) for each in values]
+    sums = [_is_sum(total, [*each.cells(0, at)]) for each, total in totals if isinstance(total, int | float) and total]
     return any(sums[-1:]) or 2 * sum(sums) > len(sums)
 
 
-def _adds_all(values: Sequence[Sequence[object]]) -> bool:
+def _adds_all(values: Sequence[ColumnValues]) -> bool:
     """True if the last row sums all others, over enough numbers to rule out coincidence."""
     count = 0
-    for *above, total in values:
+    for column in values:
+        (total,) = column.cells(-1)
         if isinstance(total, int | float) and total >= _CHANCE_BELOW:
-            numbers = [cell for cell in above if isinstance(cell, int | float) and cell]
+            with suppress(TypeError):  # a spreadsheet's column may mix types
+                if not math.isclose(sum(filter(None, column.cells(0, -1))), total, rel_tol=1e-9):
+                    continue
+            numbers = [cell for cell in column.cells(0, -1) if isinstance(cell, int | float) and cell]
             count += len(numbers) if len(numbers) > 1 and math.isclose(sum(numbers), total, rel_tol=1e-9) else 0
     return count >= _ADDED_MIN
 

@@ -11,6 +11,7 @@ import math
 import re
 from collections import Counter
 from collections.abc import Sequence
+from itertools import chain
 from typing import Any
 
 from meshwit.blob import Blob
@@ -25,7 +26,7 @@ _NEGATIVE = re.compile(r"-[0-9]+(?:[.,][0-9]+)?")
 
 def columns_of(rows: Sequence[dict[str, Any] | None]) -> list[str]:
     """All column names, in order of first appearance."""
-    return list(dict.fromkeys(name for row in rows for name in row or ()))
+    return list(dict.fromkeys(chain.from_iterable(filter(None, rows))))
 
 
 def unify_column_names(rows: list[Any], wanted: Sequence[str] = ()) -> list[Any]:

@@ -29,7 +29,7 @@ PATTERN_TIMEOUT_S = 60.0
 TEXT_BYTES_MAX = STRING_CHARS_MAX
 """Limit for a file that is read as a text; no encoding has more characters than bytes."""
 _PLACE = re.compile(r"\{\{|\}\}|\{([^{}]*)\}|[{}]")
-_PLACE_INSIDE = re.compile(r"(\d{1,4})(?::(-?0?\d{0,3})(?:\.(\d{1,2}|0{3,9}))?|:N(\d))?")
+_PLACE_INSIDE = re.compile(r"(\d{1,4})(?::(-?0?\d{0,3})(?:\.(\d{1,2}|0{3,9})f?)?|:N(\d))?")
 
 
 _HINTS = Hints(
@@ -144,7 +144,7 @@ class Text(Controller):
 
         `{0:8}` pads to 8 characters, `{0:-8}` left-aligns, and `{0:04}` pads with zeros. `{0:.2}` and `{0:0.00}`
         round to two decimals, and halves may go either way (2.675 is 2.67): for money, pass `Math.Round(x, 2)`.
-        `{0:N2}` also separates thousands with commas. `{{` and `}}` are literal braces.
+        `{0:N2}` also separates thousands with commas. `{0:.2f}` is `{0:.2}`. `{{` and `}}` are literal braces.
         """
         return _assembled(_filled(template, values))
 

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import chain
 from typing import Any
 
 from meshwit.lang.map_names import known_name
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, Member, ScriptType, describe
+from meshwit.lang.value_files import are_plain
 from meshwit.lang.value_text import text_of
 from meshwit.plugins.variables.numbers import plain_number
 
@@ -24,6 +26,13 @@ class MapType(ScriptType):
 
     def holds(self, value: object) -> bool:
         return type(value) is dict and all(type(key) is str for key in value)
+
+    def holds_all(self, values: list[Any]) -> bool:
+        return (
+            set(map(type, values)) == {dict}
+            and set(map(type, chain.from_iterable(values))) <= {str}
+            and are_plain(chain.from_iterable(map(dict.values, values)))
+        )
 
     def coerce(self, value: object) -> object:
         if type(value) is dict and not self.holds(value):

@@ -25,7 +25,8 @@ def activities_of(command: CallCommand | StepCommand) -> list[Activity]:
 def settings_of(command: CallCommand | StepCommand, defaults: StepSettings) -> StepSettings:
     """Settings of a command's step."""
     if isinstance(command, CallCommand):
-        return call_settings(command.call.activity, defaults)
+        settings = call_settings(command.call.activity, defaults)
+        return msgspec.structs.replace(settings, takes_columns=command.takes_columns)
     settings = grid_settings(activities_in(command.task), command.options, defaults)
     timeout_s = settings.timeout_s
     if timeout_s and command.grouping:

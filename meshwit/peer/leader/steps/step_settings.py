@@ -46,6 +46,8 @@ class StepSettings(msgspec.Struct, frozen=True):
     sends_files: bool = False
     """Its `local` activities can run on any device; see `TaskFolder`."""
     grouping: Grouping | None = None
+    takes_columns: bool = False
+    """See `Context.takes_columns`."""
 
 
 def required(activities: Sequence[Activity], expression: str = "") -> Requirement:
