@@ -97,7 +97,6 @@ SHELLS = {
     "meshwit/peer/leader/leader_service.py",
     "meshwit/peer/leader/running_job.py",
     "meshwit/peer/leader/progress/job_feed.py",
-    "meshwit/peer/leader/progress/lanes_reporter.py",
     "meshwit/peer/leader/task_folder.py",
     "meshwit/peer/leader/held_messages.py",
     *(

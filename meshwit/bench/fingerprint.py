@@ -1,4 +1,4 @@
-"""The hardware fingerprint, which tells whether earlier measurements of a device still count.
+"""The hardware fingerprint, which shows whether earlier measurements of a device still count.
 
 It covers CPU model, usable cores, memory, GPUs, system, Python's minor version, and the version of the probes. It does
 not identify a device: two of the same kind have the same fingerprint.

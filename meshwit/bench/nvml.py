@@ -23,7 +23,7 @@ else:
 
 
 class Gpu(msgspec.Struct, frozen=True):
-    """One GPU. Numbers that the driver does not tell are 0.
+    """One GPU. Numbers that the driver does not report are 0.
 
     Attributes:
         name: the model.

@@ -13,7 +13,7 @@ Grammar, ours; keywords in lower case, `not` binds weaker than a comparison, as 
 
 A name alone means that the device has it: the capability is known, and neither false, zero, empty nor "no". An unknown
 capability meets no condition, and neither does a value of another kind than the one asked for; only `not` turns that
-around. `requirement_values` tells how texts and versions compare.
+around. `requirement_values` defines how strings and versions compare.
 """
 
 from meshwit.bench.requirement_parser import DEPTH_MAX, LENGTH_MAX, is_name, parse_requirement

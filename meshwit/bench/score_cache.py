@@ -6,9 +6,6 @@ measures again.
 
 from __future__ import annotations
 
-import contextlib
-import os
-import tempfile
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
@@ -18,8 +15,8 @@ import msgspec
 from meshwit.bench.fingerprint import hardware
 from meshwit.bench.probes import OnProbe, measure
 from meshwit.bench.scores import DISTURBED, Measured, Scores, best_of, is_plausible, scores_of
+from meshwit.files.atomic_write import whole_file
 from meshwit.system import SYSTEM
-from meshwit.system.shared_files import replace_file
 
 FILE: Final = "scores.json"
 HISTORY_MAX: Final = 3
@@ -113,15 +110,8 @@ def write_whole(file: Path, content: bytes) -> bool:
     """Replace a file atomically, without flushing to disk; False on failure."""
     try:
         file.parent.mkdir(parents=True, exist_ok=True)
-        descriptor, name = tempfile.mkstemp(prefix=f".{file.name}.", dir=file.parent)
-    except OSError:
-        return False
-    try:
-        with open(descriptor, "wb") as opened:
+        with whole_file(file) as opened:
             opened.write(content)
-        replace_file(name, file)
     except OSError:
-        with contextlib.suppress(OSError):
-            os.unlink(name)
         return False
     return True

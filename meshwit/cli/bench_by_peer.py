@@ -9,7 +9,7 @@ from pathlib import Path
 
 from meshwit.bench.score_cache import cached_scores
 from meshwit.bench.scores import Scores
-from meshwit.cli.output.terminal import harmless
+from meshwit.cli.output.terminal import sanitize
 from meshwit.client.connection.control_client import ControlClient, NoAnswerError, OtherVersionError, find_all
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.peer.control.api import PeerError, RateView
@@ -38,7 +38,7 @@ def scores_by(peer: ControlClient, folder: Path, fingerprint: str) -> Scores | N
     except (NoAnswerError, OtherVersionError):
         return None
     except PeerError as error:
-        raise CommandError(harmless(error.message), error.hint, ExitCode.FAILED) from None
+        raise CommandError(sanitize(error.message), error.hint, ExitCode.FAILED) from None
     after = cached_scores(folder, fingerprint)
     if after is None or (before is not None and after.measured_at <= before.measured_at):
         return None
@@ -56,4 +56,4 @@ def rate_by(peer: ControlClient, activity: str) -> RateView | None:
     except (NoAnswerError, OtherVersionError):
         return None
     except PeerError as error:
-        raise CommandError(harmless(error.message), error.hint, ExitCode.FAILED) from None
+        raise CommandError(sanitize(error.message), error.hint, ExitCode.FAILED) from None

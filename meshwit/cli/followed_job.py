@@ -14,7 +14,7 @@ from meshwit.cli.interrupts import Interrupts, watch
 from meshwit.cli.job_names import find_job, reattach_hints
 from meshwit.cli.output.incidents import Incidents
 from meshwit.cli.output.run_report import print_report
-from meshwit.cli.output.terminal import harmless
+from meshwit.cli.output.terminal import sanitize
 from meshwit.cli.output.watching import RecentEventFilter, watcher
 from meshwit.cli.result_options import ResultOptions, result_flags
 from meshwit.cli.run_job import check_names, peer_errors_reported
@@ -53,31 +53,31 @@ def follow_attached(
     home: Path | None = None,
     *,
     resumed: bool = False,
-    doubt: str = "",
+    ambiguity: str = "",
 ) -> ExitCode:
     """Follow the job to its end, then print and write its results. A signal only detaches.
 
     Args:
         resumed: the job had finished as in `view` and was resumed, keeping earlier results.
-        doubt: why it may not be the latest, for `--json`.
+        ambiguity: why it may not be the latest, for `--json`.
 
     Raises:
         CommandError: the job cannot be followed, or a named result does not exist.
     """
     with in_process_peer() as block:
-        code = _followed(client, view, options, home, resumed=resumed, doubt=doubt)
+        code = _followed(client, view, options, home, resumed=resumed, ambiguity=ambiguity)
         block.patient = code is not ExitCode.CANCELLED
     return code
 
 
 def _followed(
-    client: ControlClient, view: JobView, options: ResultOptions, home: Path | None, *, resumed: bool, doubt: str
+    client: ControlClient, view: JobView, options: ResultOptions, home: Path | None, *, resumed: bool, ambiguity: str
 ) -> ExitCode:
     began = time.monotonic()
     with ExitStack() as stack:
         with watcher(options) as shown, Interrupts() as interrupts, peer_errors_reported():
             watching = Incidents(RecentEventFilter(shown, view.elapsed_s))
-            watching.doubt = doubt
+            watching.ambiguity = ambiguity
             check_kept(view)
             handle = attach_on_mesh(
                 client, view.id, watching, watching.say, only=options.only, brief=not options.as_json, home=home
@@ -108,7 +108,7 @@ def _kept(view: JobView, program: Program) -> str:
     with suppress(OSError, ValueError):
         if Path(program.filename).read_text(encoding="utf-8") != program.text:
             kept = f"{program.filename} has changed, but the job continues with the earlier version; {kept}"
-    return harmless(f"{kept}. To start over, repeat its `meshwit run` command")
+    return sanitize(f"{kept}. To start over, repeat its `meshwit run` command")
 
 
 def read_script(script: JobScript) -> AttachedScript:

@@ -66,7 +66,7 @@ def follow(
     Args:
         handle: the job.
         interrupts: entered before the job was started, so that no signal is lost.
-        say: tells the person the effect of a signal.
+        say: shows the user the effect of a signal.
         give_up: called at each look; true cancels the job, as the first signal does.
 
     Raises:

@@ -35,9 +35,9 @@ def find_job_with_warning(name: str, client: JobLister) -> tuple[JobView, str]:
         if not matching_jobs(name, jobs, me) and (away := out_of_reach(client)):
             error.hint += f"\n{away}, with the jobs that no other device has"
         raise
-    if doubt := staleness_warning(meant, name, jobs, client):
-        print(one_line(doubt, TEXT_CHARS), file=sys.stderr)
-    return meant, doubt
+    if ambiguity := staleness_warning(meant, name, jobs, client):
+        print(one_line(ambiguity, TEXT_CHARS), file=sys.stderr)
+    return meant, ambiguity
 
 
 def pick_job(name: str, jobs: Sequence[JobView], me: str = "") -> JobView:

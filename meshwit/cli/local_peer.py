@@ -12,7 +12,7 @@ from typing import Annotated
 import click
 
 from meshwit.cli.command_line import Option
-from meshwit.cli.output.terminal import harmless
+from meshwit.cli.output.terminal import sanitize
 from meshwit.client import console
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.peer.control.api import PeerError
@@ -33,7 +33,7 @@ def errors_reported(as_json: bool) -> Iterator[None]:
         try:
             yield
         except PeerError as error:
-            raise CommandError(harmless(error.message), harmless(error.hint), ExitCode.FAILED) from None
+            raise CommandError(sanitize(error.message), sanitize(error.hint), ExitCode.FAILED) from None
     except CommandError as error:
         if as_json:
             console.show(json.dumps({"error": {"message": error.message, "hint": error.hint}}))

@@ -36,7 +36,7 @@ from meshwit.lang.hints.suggestions import did_you_mean
 from meshwit.lang.program import CheckedJob, Program
 from meshwit.lang.types import ScriptType
 from meshwit.lazy import lazy_module
-from meshwit.model.display_text import harmless
+from meshwit.model.display_text import sanitize
 from meshwit.peer.control.api import PeerError
 
 if TYPE_CHECKING:
@@ -211,4 +211,4 @@ def peer_errors_reported() -> Iterator[None]:
     except BlobFolderError as error:
         raise CommandError(str(error), code=ExitCode.FAILED) from None
     except PeerError as error:
-        raise CommandError(harmless(error.message), harmless(error.hint), ExitCode.FAILED) from None
+        raise CommandError(sanitize(error.message), sanitize(error.hint), ExitCode.FAILED) from None

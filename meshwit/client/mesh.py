@@ -31,7 +31,7 @@ from meshwit.client.jobs.watched_job import WatchedJob
 from meshwit.events import JobEvent
 from meshwit.files.reports import JobFolder
 from meshwit.lang.program import Program
-from meshwit.model.display_text import harmless
+from meshwit.model.display_text import sanitize
 from meshwit.outcome import Outcome
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.views import JobView, PeerView
@@ -237,7 +237,7 @@ def resolve_job(job: str, peer: ControlClient) -> JobView:
         among = ", ".join(each.id for each in found[:10])
         raise PeerError(f"`{job}` may be any of these jobs: {among}" if found else f"there is no job `{job}`")
     if warning := staleness_warning(found[0], job, jobs, peer):
-        logging.getLogger("meshwit").warning("%s", harmless(warning))
+        logging.getLogger("meshwit").warning("%s", sanitize(warning))
     return found[0]
 
 

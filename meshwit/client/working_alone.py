@@ -9,7 +9,7 @@ from functools import cache
 
 from meshwit.client.connection.waiting_peers import warn_awaiting_admission
 from meshwit.client.console import log_warning
-from meshwit.model.display_text import harmless
+from meshwit.model.display_text import sanitize
 from meshwit.peer.control.runtime_file import home_folder, profile_folders
 from meshwit.peer.control.views import Finding
 from meshwit.peer.system.home import ADDRESS_BOOK_FILE
@@ -29,7 +29,7 @@ def warn_working_alone() -> None:
 
 def notice_texts(notices: Sequence[Finding]) -> list[str]:
     """One line per problem on this device, with its fix."""
-    return [harmless(f"{each.what}: {each.why}; {each.do}") for each in notices]
+    return [sanitize(f"{each.what}: {each.why}; {each.do}") for each in notices]
 
 
 def in_task() -> bool:

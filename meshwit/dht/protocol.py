@@ -50,7 +50,7 @@ from meshwit.model.ids import PeerId, id_bytes
 
 REPORTED_BYTES: Final = 46
 """Maximum size of a node address in a response."""
-TOLD_BESIDES_MIN: Final = 6
+OTHERS_REPORTED_MIN: Final = 6
 """Node addresses for which a page of records leaves room."""
 STORE_COST: Final = 4.0
 """Cost of a `store` in requests, since it verifies signatures."""
@@ -184,7 +184,7 @@ class DirectoryProtocol(RetryingProtocol, KademliaProtocol):  # type: ignore[mis
         start = max(0, request.offset)
         page: list[msgspec.Raw] = []
         for entry in chosen[start:]:
-            if page and len(entry.raw) > room - TOLD_BESIDES_MIN * REPORTED_BYTES:
+            if page and len(entry.raw) > room - OTHERS_REPORTED_MIN * REPORTED_BYTES:
                 break
             page.append(msgspec.Raw(entry.raw))
             room -= len(entry.raw)

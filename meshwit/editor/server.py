@@ -95,14 +95,14 @@ class _RequestHandlers:
 
     async def opened(self, params: lsp.DidOpenTextDocumentParams) -> None:
         """Publish a document's diagnostics."""
-        await self._tell_faults(params.text_document.uri, params.text_document.version)
+        await self._report_errors(params.text_document.uri, params.text_document.version)
 
     async def changed(self, params: lsp.DidChangeTextDocumentParams) -> None:
         """Publish diagnostics once typing pauses."""
         uri, version = params.text_document.uri, params.text_document.version
         await asyncio.sleep(TYPING_S)
         if self._is_latest(uri, version):
-            await self._tell_faults(uri, version)
+            await self._report_errors(uri, version)
 
     def closed(self, params: lsp.DidCloseTextDocumentParams) -> None:
         """Clear a document's diagnostics."""
@@ -111,7 +111,7 @@ class _RequestHandlers:
     def _is_latest(self, uri: str, version: int | None) -> bool:
         return self.server.workspace.get_text_document(uri).version == version
 
-    async def _tell_faults(self, uri: str, version: int | None) -> None:
+    async def _report_errors(self, uri: str, version: int | None) -> None:
         places = self.places(uri)
         faults = find_diagnostics(places.text, self.offer)
         self._publish(uri, version, places, faults)

@@ -64,8 +64,8 @@ class FailureDetector:
         by = self.state.raw if member.state is MemberState.SUSPECT else b""
         return MemberClaim(member.raw, int(member.state), member.incarnation, by)
 
-    def _spread(self, claim: MemberClaim, now: float, told_by: PeerId | None = None) -> None:
-        self.state.rumors.add(("", id_of(claim.subject)), claim, True, told_by)
+    def _spread(self, claim: MemberClaim, now: float, reported_by: PeerId | None = None) -> None:
+        self.state.rumors.add(("", id_of(claim.subject)), claim, True, reported_by)
         self.outbox.start_pushing(now)
 
     # --- claims ----------------------------------------------------------------------------------------------------
@@ -204,7 +204,7 @@ class FailureDetector:
         if self._is_verifier():
             self.prober.probe(member, now)  # the answer brings its newer records
         if not self.state.returned:
-            self.state.timers.at(now + self.state.config.sync_join_s, Due.MEND)
+            self.state.timers.at(now + self.state.config.sync_join_s, Due.REPAIR_HINT)
         self.state.returned[member.id] = None
 
     def answered(self, member: KnownMember, now: float) -> None:
@@ -325,17 +325,17 @@ class FailureDetector:
             suspicion.certain = True
             self._schedule(member, suspicion)
 
-    def _die(self, member: KnownMember, why: DeathReason, now: float, told_by: PeerId | None = None) -> None:
+    def _die(self, member: KnownMember, why: DeathReason, now: float, reported_by: PeerId | None = None) -> None:
         self._end(member, MemberState.DEAD, now)
         self.state.do(MemberDied(member.id, why))
-        self._spread(MemberClaim(member.raw, MemberState.DEAD, member.incarnation, b"", int(why)), now, told_by)
+        self._spread(MemberClaim(member.raw, MemberState.DEAD, member.incarnation, b"", int(why)), now, reported_by)
 
-    def _left(self, member: KnownMember, now: float, told_by: PeerId | None = None) -> None:
+    def _left(self, member: KnownMember, now: float, reported_by: PeerId | None = None) -> None:
         was_present = member.present
         self._end(member, MemberState.LEFT, now)
         if was_present:
             self.state.do(MemberLeft(member.id))
-        self._spread(MemberClaim(member.raw, MemberState.LEFT, member.incarnation), now, told_by)
+        self._spread(MemberClaim(member.raw, MemberState.LEFT, member.incarnation), now, reported_by)
 
     def _end(self, member: KnownMember, state: MemberState, now: float) -> None:
         self._clear(member)

@@ -291,15 +291,15 @@ class RecordStore:
             self._awaited.pop(record.owner, None)
             self.vouchers.pop(record.owner, None)
 
-    def _spread(self, record: Record, told_by: PeerId | None) -> None:
+    def _spread(self, record: Record, reported_by: PeerId | None) -> None:
         """Passes on a small record itself, a large one by a note."""
         pushed = record.topic not in self.state.config.quiet_topics
         key = record.owner, record.topic
         if ITEM_BYTES + len(record.topic) + len(record.payload) <= self.state.config.push_bytes_max:
-            self.state.rumors.add(key, to_wire(record), pushed, told_by)
+            self.state.rumors.add(key, to_wire(record), pushed, reported_by)
         else:
             note = VersionNote(raw_of(record.owner), record.topic, record.version)
-            self.state.rumors.add(key, note, pushed, told_by)
+            self.state.rumors.add(key, note, pushed, reported_by)
 
     # --- time ------------------------------------------------------------------------------------------------------
 

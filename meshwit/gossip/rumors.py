@@ -70,15 +70,15 @@ class Rumors:
     def __len__(self) -> int:
         return len(self._items)
 
-    def add(self, key: Key, body: Body, pushed: bool, told_by: PeerId | None = None) -> None:
+    def add(self, key: Key, body: Body, pushed: bool, reported_by: PeerId | None = None) -> None:
         """Adds an item; it replaces the one with the same key."""
         self.drop(key)
         if len(self._items) >= ITEMS_MAX:
             level = next(each for each in reversed(self._levels) if each)
             self.drop(next(iter(level)))
         item = Item(key, body, pushed)
-        if told_by is not None:
-            item.known_by.add(told_by)
+        if reported_by is not None:
+            item.known_by.add(reported_by)
         self._items[key] = item
         self._levels[0][key] = item
         self.pushed += pushed

@@ -360,7 +360,7 @@ class Gossip:
                 self._sweep(now)
             case Due.ASK_AGAIN:
                 self._record_requests.retry(int(key), now)
-            case Due.MEND:
+            case Due.REPAIR_HINT:
                 self._anti_entropy.compare_returned(now)
             case _:
                 assert_never(due)

@@ -30,7 +30,7 @@ class Due(IntEnum):
     """Remove expired records and old tombstones."""
     ASK_AGAIN = 10
     """Requested records may not have arrived. Key: number of the batch."""
-    MEND = 11
+    REPAIR_HINT = 11
     """Members that were considered dead are back: request their newer records."""
 
 

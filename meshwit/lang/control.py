@@ -23,7 +23,7 @@ class Signal(enum.Enum):
 
 
 class Failure(msgspec.Struct, frozen=True):
-    """The cause of a failure, as data that crosses between peers.
+    """The cause of a failure, as data that is sent between peers.
 
     Attributes:
         message: what happened, in one or two sentences.

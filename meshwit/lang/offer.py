@@ -1,7 +1,7 @@
 """The types, activities and operators that a script can use, as signatures.
 
 The language never sees a controller class. A mesh offers the union of what its peers have. `implementation` is None if
-only other peers can run an activity; `missing` tells what to install if no peer can run it yet.
+only other peers can run an activity; `missing` says what to install if no peer can run it yet.
 """
 
 from __future__ import annotations

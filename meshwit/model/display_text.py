@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 
-def harmless(text: str) -> str:
+def sanitize(text: str) -> str:
     """Strip terminal control characters from script or activity output, keeping line breaks and tabs."""
     if text.isprintable():
         return text
@@ -12,7 +12,7 @@ def harmless(text: str) -> str:
 
 def one_line(text: str, chars_max: int) -> str:
     """The text on one line, cut with `…` where it is longer than `chars_max`."""
-    lines = harmless(text[: 4 * chars_max]).replace("\t", "\n").split("\n")
+    lines = sanitize(text[: 4 * chars_max]).replace("\t", "\n").split("\n")
     joined = " ".join(filter(None, map(str.strip, lines)))  # keep other spaces: they may be part of a file name
     cut = len(text) > 4 * chars_max or len(joined) > chars_max
     return f"{joined[: chars_max - 1]}…" if cut else joined

@@ -63,7 +63,7 @@ class JobIncidents:
         read: the inputs of the script; None without any.
         earlier_runs: ids of interrupted, held or paused jobs of the same script that had not ended.
         warnings: what the values of the run showed, by place in the script.
-        doubt: why this may not be the latest run or outcome; empty if it is.
+        ambiguity: why this may not be the latest run or outcome; empty if it is.
         notes: what activities printed; `notes_count` is the number of all.
         left_out: peers that did no work for an activity, or stopped to, with the reason.
     """
@@ -84,7 +84,7 @@ class JobIncidents:
         self.earlier_runs: list[str] = []
         self.notes: list[events.Printed] = []
         self.notes_count = 0
-        self.doubt = ""
+        self.ambiguity = ""
         self.warnings: dict[tuple[tuple[int, int], str], events.WarningFound] = {}
 
     def note(self, event: events.JobEvent) -> None:
@@ -225,7 +225,7 @@ class JobIncidents:
                 for each in self.notes
             ],
             "notes_count": self.notes_count,
-            "doubt": self.doubt,
+            "ambiguity": self.ambiguity,
             "rewritten": self.rewritten,
             "earlier_runs": self.earlier_runs,
             "left_out": [

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import tempfile
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack
 from functools import partial
 from pathlib import Path
@@ -21,19 +21,20 @@ import msgspec
 import meshwit
 from meshwit.bench.allowed_functions import function_capabilities
 from meshwit.bench.capabilities import capabilities
+from meshwit.blob import Blob
+from meshwit.codec import Buffer
 from meshwit.lang import program as ir
 from meshwit.lang.check.checker import compile_script
 from meshwit.lang.runtime.task_packing import activities_in
 from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId
-from meshwit.peer.blobs.service import BlobService
+from meshwit.peer.blobs.service import BlobError, BlobService
 from meshwit.peer.blobs.store import USER_BYTES_MAX, BlobStore, user_folder
 from meshwit.peer.exec.pool import WorkerPool
 from meshwit.peer.exec.shared_directory import ProcessDirectory
 from meshwit.peer.jobs.job_device import JobDevice
 from meshwit.peer.jobs.job_mesh import JobMesh, NoMesh
 from meshwit.peer.jobs.job_services import JobServices
-from meshwit.peer.jobs.peer_blobs import PeerBlobs
 from meshwit.peer.leader.leader_service import LeaderService
 from meshwit.peer.leader.process.pool import ScriptProcesses
 from meshwit.peer.leader.process.runtime import ScriptRuntime
@@ -45,6 +46,7 @@ from meshwit.peer.protocol.calling_program import CallingProgram
 from meshwit.peer.protocol.route import RouteLink
 from meshwit.peer.protocol.software import ControllerVersion
 from meshwit.peer.protocol.stream_needs import StreamNeeds
+from meshwit.peer.protocol.tasks import BlobRef
 from meshwit.peer.replication.safety import Safety
 from meshwit.peer.system.buffer_pool import MAPPED_BYTES_MIN
 from meshwit.peer.system.home import PROMISED_FOLDER
@@ -347,3 +349,42 @@ class JobEngine:
     def device_frame(self, peer: PeerId, frame: bytes) -> None:
         """Handle a Channel.DEVICE frame."""
         self.routes.memory_transfer.received(peer, frame)
+
+
+class PeerBlobs:
+    """Stores and fetches blobs for jobs; a `JobBlobs`.
+
+    Args:
+        linked_peers: the currently linked peers.
+    """
+
+    def __init__(self, me: PeerId, exchange: BlobService, linked_peers: Callable[[], list[PeerId]]) -> None:
+        self._me = me
+        self._exchange = exchange
+        self._linked_peers = linked_peers
+        self.put: Callable[[Buffer], Blob] = exchange.store.put
+        self.view: Callable[[str], Buffer] = exchange.store.view
+        self.stored = exchange.stored
+        self.pin = exchange.pin
+        self.unpin = exchange.unpin
+        self.let_go = exchange.let_go
+
+    async def fetch(self, blobs: Sequence[BlobRef], holders: Sequence[PeerId]) -> str:
+        """Fetch blobs to this device; returns the error, or an empty string."""
+        sources = [peer for peer in dict.fromkeys(holders) if peer != self._me]
+        try:
+            for name, size in blobs:
+                try:
+                    await self._exchange.fetch(name, size, sources)
+                except BlobError as first:
+                    # Its holder may have lost it; standbys, and peers that ran tasks with it, may have it.
+                    others = [peer for peer in self._linked_peers() if peer not in sources]
+                    if not others:
+                        raise
+                    try:
+                        await self._exchange.fetch(name, size, others)
+                    except BlobError:
+                        raise first from None  # it may name the full disk; that others lack the blob says nothing
+        except BlobError as error:
+            return str(error)
+        return ""

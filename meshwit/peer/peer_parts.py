@@ -130,7 +130,7 @@ class Parts:
         links.on_double = self.notices.doubled
         self.contact = MemberContact(
             self.me, mesh_hash(keeper.mesh), links, sealer, book_file, self._make_discovery, self._make_gossip,
-            spawn=self.spawn, tell=self._told_by_contact, is_expelled=keeper.is_expelled,
+            spawn=self.spawn, tell=self._reported_by_contact, is_expelled=keeper.is_expelled,
             networks=lambda: networks(self.discovery.interfaces), wall=time.time,
         )  # fmt: skip
         self.gossip_service = self.contact.gossip_service
@@ -167,7 +167,7 @@ class Parts:
         )  # fmt: skip
         self._expelled = frozenset(keeper.membership.expelled)
 
-    def _told_by_contact(self, kind: str, text: str) -> None:
+    def _reported_by_contact(self, kind: str, text: str) -> None:
         if kind == "refused":
             self.keeper.note_refusal()
         self.notices.told(kind, text)

@@ -11,12 +11,16 @@ import errno
 import os
 import socket
 import time
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Final
 
 import msgspec
 
+from meshwit.bench.allowed_functions import function_capabilities
+from meshwit.bench.capabilities import capabilities
+from meshwit.bench.cores import usable_cores
+from meshwit.model.records import RECORD_BYTES_MAX
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.api import PeerApi
 from meshwit.peer.control.options import JoinPrompt, UpError, UpOptions
@@ -25,11 +29,10 @@ from meshwit.peer.engine import JobEngine
 from meshwit.peer.jobs.job_requests import JobRequests, settings_of
 from meshwit.peer.mesh.address_book import AddressBookFile, listening_ports
 from meshwit.peer.mesh.event_feed import EventFeed
-from meshwit.peer.mesh.member_record import member_profile
 from meshwit.peer.mesh.membership.membership_keeper import MembershipKeeper
 from meshwit.peer.mesh.membership.mesh_search import MeshPlace, MeshSearch
 from meshwit.peer.mesh.own_member import OwnMember
-from meshwit.peer.mesh.profile import MemberProfile
+from meshwit.peer.mesh.profile import MemberProfile, encode, plain
 from meshwit.peer.mesh.saved_state import device_id, load_state, ports_of_other_profiles, rest_of_device, save_state
 from meshwit.peer.peer_parts import Parts
 from meshwit.peer.trust.certificates import NAME_LENGTH_MAX, clean_name, expelled_in
@@ -40,6 +43,7 @@ from meshwit.peer.trust.private_files import write_private
 from meshwit.peer.trust.profile_store import Home, Profile
 from meshwit.peer.wire.addresses import Address
 from meshwit.peer.wire.datagrams import Datagrams
+from meshwit.peer.wire.handshake.messages import PROTOCOL, PROTOCOL_MIN
 from meshwit.peer.wire.links import Links
 from meshwit.peer.wire.peer_info import PeerInfo
 from meshwit.peer.wire.sealing import SALT_BYTES, Sealer
@@ -47,12 +51,14 @@ from meshwit.peer.wire.sockets import bound_sockets
 from meshwit.peer.wire.tls import self_signed
 from meshwit.peer.wire.transport import TlsTransport
 from meshwit.plugins.discovery import BrokenController, installed
-from meshwit.plugins.registry import ControllerClash
+from meshwit.plugins.registry import ControllerClash, controller_versions
 from meshwit.system import SYSTEM
 from meshwit.version import __version__
 
 HOSTS: Final = ("0.0.0.0", "::")
 LOOPBACK: Final = "127.0.0.1"
+_ADDRESSES_BYTES: Final = 2048
+"""Room for the addresses, which are added later and change."""
 
 
 @asynccontextmanager
@@ -225,3 +231,45 @@ async def _listen(links: Links, datagrams: Datagrams, wanted: int, before: int) 
             problem = error
         datagrams.close()
     raise _port_error(wanted, problem)
+
+
+def member_profile(options: UpOptions, name: str, device: str, chain: bytes) -> MemberProfile:
+    """The profile without addresses and port; takes some tenths of a second, to ask drivers and import controllers.
+
+    Raises:
+        ValueError: a property set by the owner has an invalid name, or the profile is too long for a record.
+        BrokenController, ControllerClash: an installed controller cannot be used.
+    """
+    usable = installed().usable()
+    found = (
+        {"peer": name, "peer.started": int(time.time())}
+        | capabilities(options.properties or {})
+        | function_capabilities(options.functions or (), pickle=options.allow_pickle)
+    )
+    for more in usable.values():
+        found |= more
+    profile = MemberProfile(
+        name=name,
+        chain=chain,
+        device=device,
+        meshwit=__version__,
+        protocols=(PROTOCOL_MIN, PROTOCOL),
+        system=plain(f"{SYSTEM.title} {found['os.version']}, {found['arch']}"),
+        capabilities={key: value for key, value in found.items() if isinstance(value, bool | int | float | str)},
+        controllers=versions_of(usable),
+        slots=options.slots if options.slots is not None else usable_cores(),
+        when=options.when or "always",
+        open=options.open,
+    )
+    length = len(encode(profile))
+    if length > RECORD_BYTES_MAX - _ADDRESSES_BYTES:
+        raise ValueError(
+            f"the profile of this device has {length} bytes, too many: use fewer or shorter properties and controllers"
+        )
+    return profile
+
+
+def versions_of(controllers: Iterable[str]) -> dict[str, str]:
+    """The versions of installed controllers, by class reference."""
+    versions = controller_versions(installed())
+    return {each: versions[each] for each in controllers}

@@ -26,7 +26,7 @@ from meshwit.lazy import is_installed
 from meshwit.plugins.packages import GROUP
 from meshwit.version import __version__
 
-_COMPLAINT_CHARS: Final = 2_000
+_STDERR_CHARS: Final = 2_000
 _RUNTIME_EXTRAS: Final = "blender,editor,matrices,media,render,tables"
 _UV_FOLDER: Final = "~/.local/bin"
 """Where uv installs itself. The PATH of a service often lacks it."""
@@ -172,5 +172,5 @@ def _run_installer(for_pip: list[str], for_uv: list[str], cwd: str | None = None
 
 def _end_of(complaint: str) -> str:
     """The last complete lines of a program's output."""
-    end = complaint.strip()[-_COMPLAINT_CHARS:]
-    return end if len(end) < _COMPLAINT_CHARS else end.partition("\n")[2] or end
+    end = complaint.strip()[-_STDERR_CHARS:]
+    return end if len(end) < _STDERR_CHARS else end.partition("\n")[2] or end

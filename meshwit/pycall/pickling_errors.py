@@ -25,10 +25,10 @@ def annotate_pickling_error(
 
 def _culprits(function: Callable[..., Any], arguments: tuple[Any, ...], named: Mapping[str, Any]) -> Iterator[str]:
     for place, value in enumerate(arguments, start=1):
-        if not _crosses(value):
+        if not _is_serializable(value):
             yield f"argument {place}, of type `{type(value).__name__}`,"
     for name, value in named.items():
-        if not _crosses(value):
+        if not _is_serializable(value):
             yield f"the argument `{name}`, of type `{type(value).__name__}`,"
     yield from _variables_of(function, set())
 
@@ -43,12 +43,12 @@ def _variables_of(function: object, seen: set[int]) -> Iterator[str]:
     except ValueError:  # a variable that has no value yet
         return
     for name, value in {**used.globals, **used.nonlocals}.items():
-        if not _crosses(value):
+        if not _is_serializable(value):
             inner = next(_variables_of(value, seen), "")
             yield inner or f"the variable `{name}` of `{function.__name__}`, of type `{type(value).__name__}`,"
 
 
-def _crosses(value: object) -> bool:
+def _is_serializable(value: object) -> bool:
     try:
         dumps_by_value(value)
     except Exception:  # pickle can raise anything

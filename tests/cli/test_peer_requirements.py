@@ -9,8 +9,8 @@ import pytest
 from click.testing import CliRunner
 
 from meshwit.cli.commands import peers as module
+from meshwit.cli.commands.peers import UNKNOWN, Capable, parse_requirement_option
 from meshwit.cli.output.peer_formatting import peer_lines
-from meshwit.cli.output.peer_requirements import UNKNOWN, Capable, parse_requirement_option
 from meshwit.client.errors import CommandError
 from tests.fake_peer import DEN, OTTER, OTTO, FakePeer, ServedPeer
 

@@ -11,7 +11,7 @@ from meshwit import events
 from meshwit.cli.output.plain_progress import PlainProgress
 from meshwit.cli.output.progress_state import ProgressState, estimate_text, lane_text, rate_text, step_text
 from meshwit.cli.output.show_progress import LiveProgress
-from meshwit.cli.output.terminal import duration_text, harmless, one_line
+from meshwit.cli.output.terminal import duration_text, one_line, sanitize
 from meshwit.lang.control import Failure
 
 FILM = [
@@ -134,7 +134,7 @@ def test_many_items_that_fail_alike_take_few_lines():
 
 def test_a_trace_cannot_steer_the_terminal():
     assert "\x1b" not in ProgressState().fold(events.Traced(at=1, text="\x1b[2J\x1b]0;x\x07\r", line=1))
-    assert harmless("a\tb\nc") == "a\tb\nc"
+    assert sanitize("a\tb\nc") == "a\tb\nc"
     assert one_line("a\n  b\x1b", 10) == "a b\ufffd"
     assert one_line("x" * 1000, 10) == "x" * 9 + "…"
 

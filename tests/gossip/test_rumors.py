@@ -51,7 +51,7 @@ def test_of_those_sent_equally_often_the_newest_goes_first():
 
 def test_never_back_to_who_told_it():
     rumors = Rumors()
-    rumors.add(("", "a"), claim(1), True, told_by="ben")
+    rumors.add(("", "a"), claim(1), True, reported_by="ben")
     assert pick(rumors, "ben") == []
     assert pick(rumors, "cleo") == [claim(1)]
 

@@ -92,3 +92,28 @@ def led_on(leader: Member, other: Member, script: Path, folder: Path) -> dict[st
     assert [int(place.split(":")[1]) for place in found["variables"]["places"]] == list(range(ITEMS))
     assert other.asked("status", job)["leader"] == other.name
     return found
+
+
+@pytest.mark.sample(1)
+def test_file_steps_in_a_mixed_mesh_and_after_an_upgrade(released: Path, tmp_path: Path) -> None:
+    require_netlab()
+    (tmp_path / "a.txt").write_text("one two")
+    script = tmp_path / "count.wit"
+    script.write_text('Job:Main() { Array:n = Grid.ForEach(p in ["a.txt"]) => Text.WordCount(Files.ReadText(p)); }')
+    run = "run", str(script), "--root", str(tmp_path)
+    with members(tmp_path, {"old": released, "new": TODAY}) as (old, new):
+        old.up("--new", "--slots", "1")
+        old.wait_until_up()
+        old.tell(*run)
+        [earlier] = old.get("jobs")
+        new.up("--slots", "1", "--invite", old.asked("invite", "--token")["text"])
+        wait_until_all_know([old, new])
+        assert "older meshwit" not in new.run(*run).stderr
+        [later] = [each for each in new.get("jobs") if each["id"] != earlier["id"]]
+        assert old.asked("result", later["id"])["variables"] == {"n": [2]}
+        new.stop()
+        old.stop()
+        old.code = TODAY
+        old.up("--slots", "1")
+        old.wait_until_up()
+        assert old.asked("result", earlier["id"])["variables"] == {"n": [2]}

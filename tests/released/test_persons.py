@@ -52,6 +52,8 @@ def own(device: Member) -> set[str]:
 
 @pytest.mark.long
 def test_members_of_an_older_mesh_become_one_persons_when_their_owner_says_so(released: Path, tmp_path: Path) -> None:
+    if released.name != "2eb2695":
+        pytest.skip("later releases give the founder an owner")
     require_netlab()
     with members(tmp_path, {"old": released, "den": TODAY, "lap": TODAY}) as (old, den, lap):
         old.up("--new", "--slots", "1", "--allow-pickle")

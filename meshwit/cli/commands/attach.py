@@ -30,9 +30,9 @@ def attach(
     """Follow a job as `meshwit run` does, and write its results here. Ctrl-C stops following; the job continues."""
     options = checked(ResultOptions(tuple(only or ()), out, as_json, watch, quiet))
     with errors_reported(as_json), peer_for_jobs(home, on) as client:
-        meant, doubt = find_job_with_warning(job, client)
+        meant, ambiguity = find_job_with_warning(job, client)
         meant = wait_for_leader(client, meant)
         if meant.state in ("interrupted", "held"):
             raise no_leader_error(meant)
-        code = follow_attached(client, meant, options, home, doubt=doubt)
+        code = follow_attached(client, meant, options, home, ambiguity=ambiguity)
     raise click.exceptions.Exit(code)

@@ -19,7 +19,7 @@ from meshwit.bench.scores import CLASSES, DISTURBED, Scores
 from meshwit.bench.sizes import rough_size
 from meshwit.cli.bench_by_peer import rate_by, running_peer, scores_by
 from meshwit.cli.command_line import CommandLine, Option
-from meshwit.cli.output.terminal import colorize, count_text, duration_text, harmless, is_terminal
+from meshwit.cli.output.terminal import colorize, count_text, duration_text, is_terminal, sanitize
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.jobs.compiling import installed_registry
 from meshwit.lang.hints.suggestions import did_you_mean
@@ -124,9 +124,9 @@ def _scores(fingerprint: str, refresh: bool, live: _Live) -> Scores:
 
 def _device_lines(found: Scores, device: Hardware, gpus: tuple[Gpu, ...]) -> Iterator[str]:
     cores = count_text(found.cores, "core")
-    yield f"{harmless(device.cpu)}, {cores}, {rough_size(device.memory)} memory"
+    yield f"{sanitize(device.cpu)}, {cores}, {rough_size(device.memory)} memory"
     for gpu in gpus:
-        yield harmless(_gpu_text(gpu))
+        yield sanitize(_gpu_text(gpu))
     yield ""
     rows = [(name, *_value_texts(found, name), _ABOUT[name]) for name in CLASSES]
     widths = [max(len(row[column]) for row in (*rows, ("class", "measured", "score", ""))) for column in range(3)]
@@ -218,7 +218,7 @@ def _measured(book: RateBook, name: str) -> Rate:
         with _line(f"measuring {name} …"):
             rate = asyncio.run(measure_alone(installed_registry(), name, book.version_of(name)))
     except RateError as reason:
-        raise CommandError(harmless(str(reason)), code=ExitCode.FAILED) from reason
+        raise CommandError(sanitize(str(reason)), code=ExitCode.FAILED) from reason
     book.add(rate)
     return rate
 

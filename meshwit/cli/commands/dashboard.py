@@ -11,7 +11,7 @@ import msgspec
 
 from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
-from meshwit.cli.output.terminal import count_text, harmless, is_terminal
+from meshwit.cli.output.terminal import count_text, is_terminal, sanitize
 from meshwit.client import console
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.client.device.local_peer import reach
@@ -99,6 +99,6 @@ def _shared(client: ControlClient, share: str, may: str, unshare: str, *, as_jso
         return
     for each in found:
         started = f", started {count_text(each.jobs, 'job')}" if each.jobs else ""
-        console.show(f"{harmless(each.name)}: {_MAY[each.may]}{started}")
+        console.show(f"{sanitize(each.name)}: {_MAY[each.may]}{started}")
     if not found:
         console.say("nobody else has a link to the page")

@@ -15,7 +15,7 @@ from meshwit.blob import size_text
 from meshwit.cli import bug_report
 from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.local_peer import AsJson, Home, On, Yes, confirmed, errors_reported
-from meshwit.cli.output.terminal import colorize, count_text, harmless
+from meshwit.cli.output.terminal import colorize, count_text, sanitize
 from meshwit.client.connection.control_client import find_all
 from meshwit.client.device.local_peer import reach
 from meshwit.client.device.peer_names import shown
@@ -80,9 +80,9 @@ def show_findings(findings: list[Finding]) -> None:
     """Print the findings on stdout, each with its state in words first, and a summary on stderr."""
     for finding in findings:
         sign = colorize(finding.state.ljust(4), _COLORS[finding.state], sys.stdout)
-        print(f"{sign}  {harmless(finding.what)}")
+        print(f"{sign}  {sanitize(finding.what)}")
         for text in (finding.why, f"to do: {finding.do}" if finding.do else ""):
-            for line in harmless(text).splitlines():
+            for line in sanitize(text).splitlines():
                 print(f"      {line}")
     sys.stdout.flush()
     failed = sum(finding.state == "fail" for finding in findings)

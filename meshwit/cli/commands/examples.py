@@ -11,7 +11,7 @@ from typing import Annotated
 from meshwit.cli.command_line import Argument, CommandLine, Option
 from meshwit.cli.local_peer import AsJson, errors_reported
 from meshwit.cli.output.columns import format_table
-from meshwit.cli.output.terminal import harmless, is_terminal
+from meshwit.cli.output.terminal import is_terminal, sanitize
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.jobs.sources import write_whole
 
@@ -32,7 +32,7 @@ def examples(
     with errors_reported(as_json):
         source = scripts.get(name.lower().removesuffix(".wit"))
         if source is None:
-            raise CommandError(f"there is no example `{harmless(name)}`", f"choose one of: {', '.join(scripts)}")
+            raise CommandError(f"there is no example `{sanitize(name)}`", f"choose one of: {', '.join(scripts)}")
         target = _copy(source, folder)
     if as_json:
         print(json.dumps({"file": str(target)}))

@@ -10,7 +10,7 @@ from meshwit.cli.command_line import Argument, CommandLine
 from meshwit.cli.job_names import JobName, find_job
 from meshwit.cli.job_peer import peer_for_jobs
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
-from meshwit.cli.output.terminal import harmless
+from meshwit.cli.output.terminal import sanitize
 
 app = CommandLine()
 
@@ -30,4 +30,4 @@ def explain(
     if as_json:
         print(msgspec.json.encode({"job": meant.id, "item": item, "lines": lines}).decode())
     else:
-        print("\n".join(harmless(line) for line in lines))
+        print("\n".join(sanitize(line) for line in lines))

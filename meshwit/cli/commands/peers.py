@@ -5,26 +5,29 @@ from __future__ import annotations
 import shutil
 import sys
 import time
-from typing import Annotated, Final
+from collections.abc import Sequence
+from typing import Annotated, Any, Final
 
 import msgspec
 
+from meshwit.bench.requirements import Requirement, parse_requirement
 from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.hosting.up_table import OPEN, LiveTable, offer_texts, other_meshes_text, pending_texts
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 from meshwit.cli.output.peer_formatting import mesh_text, peer_lines
-from meshwit.cli.output.peer_requirements import Capable, parse_requirement_option
-from meshwit.cli.output.terminal import colorize, harmless, is_terminal
+from meshwit.cli.output.terminal import colorize, count_text, is_terminal, sanitize
 from meshwit.client import console
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.client.device.local_peer import reach
 from meshwit.client.errors import CommandError
 from meshwit.client.working_alone import notice_texts
 from meshwit.peer.control.api import MeshView, PeerView
+from meshwit.peer.leader.steps.capable_peers import capable
 
 app = CommandLine()
 
 WATCH_EVERY_S: Final = 1.0
+UNKNOWN: Final = "has not reported its capabilities yet"
 
 
 @app.command()
@@ -81,7 +84,7 @@ def _watch(client: ControlClient, *, as_json: bool) -> None:
         if as_json or not is_terminal(sys.stdout):
             for event in client.events():
                 if event is not None:
-                    text = msgspec.json.encode(event).decode() if as_json else harmless(event.text)
+                    text = msgspec.json.encode(event).decode() if as_json else sanitize(event.text)
                     console.show(text)
             return
         with LiveTable(sys.stdout, "Ctrl-C ends this view") as table:
@@ -90,3 +93,46 @@ def _watch(client: ControlClient, *, as_json: bool) -> None:
                 time.sleep(WATCH_EVERY_S)
     except KeyboardInterrupt:
         return
+
+
+def parse_requirement_option(text: str) -> Requirement:
+    """Parse a requirement. Raises CommandError with the position of the error."""
+    try:
+        return parse_requirement(text)
+    except ValueError as error:
+        raise CommandError(f"--requires: {error}", 'as in: --requires "gpu.cuda and memory >= 8GiB"') from None
+
+
+class Capable:
+    """Living peers that meet a requirement, and what the others lack, by id.
+
+    Attributes:
+        able: peers that meet it, in the given order.
+        lacks: unmet predicates of each other peer: `lacks gpu.cuda`. Peers that are gone are in neither.
+    """
+
+    def __init__(self, requirement: Requirement, peers: Sequence[PeerView]) -> None:
+        here = [one for one in peers if one.state in ("alive", "suspect")]
+        capabilities = {one.id: one.capabilities for one in here if one.capabilities}
+        self._here = here
+        self.able, self.lacks = capable(requirement, capabilities)
+        self.lacks |= {one.id: [UNKNOWN] for one in here if not one.capabilities}
+
+    def noted(self, peer: PeerView) -> PeerView:
+        """The peer with a note that says whether it meets the requirement, before its other notes."""
+        if peer.id in self.able:
+            verdict = "able"
+        elif peer.id in self.lacks:
+            verdict = "; ".join(self.lacks[peer.id])
+        else:
+            return peer
+        return msgspec.structs.replace(peer, note="; ".join(filter(None, (verdict, peer.note))))
+
+    def as_json(self, peer: PeerView) -> dict[str, Any]:
+        """The peer as an object, with `able` and `lacks`."""
+        fields: dict[str, Any] = msgspec.to_builtins(peer)
+        return fields | {"able": peer.id in self.able, "lacks": self.lacks.get(peer.id, [])}
+
+    def summary(self) -> str:
+        """A human-readable summary line."""
+        return f"{len(self.able) or 'none'} of {count_text(len(self._here), 'peer')} alive can meet the requirement"

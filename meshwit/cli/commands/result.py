@@ -32,7 +32,7 @@ def result(
 ) -> None:
     """Print the results of a finished job, and write those that are files."""
     with errors_reported(as_json), peer_for_jobs(home, on) as client:
-        meant, doubt = find_job_with_warning(job, client)
+        meant, ambiguity = find_job_with_warning(job, client)
         meant = wait_for_leader(client, meant) if wait else meant
         if meant.state in ("interrupted", "held"):
             raise no_leader_error(meant)
@@ -41,5 +41,5 @@ def result(
             hint = f"wait for it: meshwit result {meant.id} --wait\nor follow it: meshwit attach {meant.id}"
             raise CommandError(f"{meant.name} has not ended{far}", hint, ExitCode.FAILED)
         options = ResultOptions(tuple(only or ()), out, as_json, quiet=quiet)
-        code = follow_attached(client, meant, options, home, doubt=doubt)
+        code = follow_attached(client, meant, options, home, ambiguity=ambiguity)
     raise click.exceptions.Exit(code)

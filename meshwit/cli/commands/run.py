@@ -19,7 +19,7 @@ from meshwit.cli.command_line import Argument, CommandLine, DescribedCommand, Op
 from meshwit.cli.job_names import reattach_hints
 from meshwit.cli.output.print_diagnostics import show
 from meshwit.cli.output.run_report import print_report
-from meshwit.cli.output.terminal import harmless
+from meshwit.cli.output.terminal import sanitize
 from meshwit.cli.parameters import PREFIX, list_parameters, split_arguments
 from meshwit.cli.result_options import result_flags
 from meshwit.cli.run_job import pick_job, plan_job, run_job, run_unchecked, submit_detached
@@ -223,7 +223,7 @@ def _print_plan(lines: list[str], options: RunOptions) -> None:
     if options.as_json:
         print(json.dumps({"plan": lines}))
     else:
-        print("\n".join(harmless(line) for line in lines))
+        print("\n".join(sanitize(line) for line in lines))
 
 
 def _print_detached(job: str, options: RunOptions) -> None:

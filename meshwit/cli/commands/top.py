@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import shutil
 import sys
-from collections.abc import Iterator, Sequence
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from typing import Final
 
 from meshwit.cli.command_line import CommandLine
 from meshwit.cli.commands.jobs import peers_text
 from meshwit.cli.hosting.up_table import Line, LiveTable, view_lines
-from meshwit.cli.key_presses import key_presses
 from meshwit.cli.local_peer import Home, On, errors_reported
 from meshwit.cli.output.columns import format_table
 from meshwit.cli.output.terminal import duration_text, is_terminal
@@ -18,6 +19,7 @@ from meshwit.client.device.local_peer import reach
 from meshwit.client.device.peer_names import shown
 from meshwit.peer.control.api import JobView
 from meshwit.peer.control.views import UNFINISHED
+from meshwit.system import SYSTEM
 
 app = CommandLine()
 
@@ -85,3 +87,13 @@ def _cells(job: JobView) -> tuple[str, ...]:
         shown(job.leader),
         peers_text(job.peers),
     )
+
+
+def key_presses() -> AbstractContextManager[Callable[[float], str]]:
+    """A function that waits some seconds for a key, and returns it or "". Without a keyboard it only waits."""
+    return SYSTEM.keyboard() if sys.stdin is not None and sys.stdin.isatty() else nullcontext(_wait)
+
+
+def _wait(timeout_s: float) -> str:
+    time.sleep(timeout_s)
+    return ""

@@ -8,7 +8,7 @@ import sys
 import threading
 from collections.abc import Callable
 
-from meshwit.cli.output.terminal import colorize, harmless
+from meshwit.cli.output.terminal import colorize, sanitize
 from meshwit.client.device.peer_names import shown
 
 LINE_BYTES_MAX = 1000
@@ -56,7 +56,7 @@ class PlainPrompt:
 
     def say(self, text: str) -> None:
         """Print a line on stderr."""
-        print(harmless(text), file=sys.stderr, flush=True)
+        print(sanitize(text), file=sys.stderr, flush=True)
 
 
 class TerminalPrompt(PlainPrompt):
@@ -120,11 +120,11 @@ class TerminalPrompt(PlainPrompt):
 
     def wrong_code(self, message: str) -> None:
         """Print why the code is wrong."""
-        self._show(f"{colorize('wrong code', 'red', sys.stderr)}: {harmless(message)}")
+        self._show(f"{colorize('wrong code', 'red', sys.stderr)}: {sanitize(message)}")
 
     def say(self, text: str) -> None:
         """Print a line on stderr, below an open question if there is one."""
-        self._show(harmless(text))
+        self._show(sanitize(text))
 
     def _show(self, text: str) -> None:
         if self._asked:

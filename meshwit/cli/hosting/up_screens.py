@@ -12,7 +12,7 @@ import msgspec
 
 from meshwit.cli.hosting.up_table import OPEN, LiveTable
 from meshwit.cli.output.peer_formatting import mesh_text
-from meshwit.cli.output.terminal import colorize, harmless
+from meshwit.cli.output.terminal import colorize, sanitize
 from meshwit.client.device.peer_names import shown
 from meshwit.peer.control.api import MeshEvent, MeshView, PeerView
 
@@ -94,7 +94,7 @@ class PlainScreen:
 
     def event(self, event: MeshEvent) -> None:
         """Print the event."""
-        self._line(harmless(event.text), event.time)
+        self._line(sanitize(event.text), event.time)
 
     def say(self, text: str) -> None:
         """Print a line, below any `^C` on a terminal."""

@@ -10,7 +10,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, NamedTuple, TextIO
 
 from meshwit.cli.output.peer_formatting import in_order, mesh_text, peer_lines
-from meshwit.cli.output.terminal import count_text, harmless
+from meshwit.cli.output.terminal import count_text, sanitize
 from meshwit.client.device.peer_names import shown
 from meshwit.client.working_alone import notice_texts
 from meshwit.lazy import lazy_module
@@ -27,7 +27,7 @@ OPEN = "OPEN: every device on this network that asks is admitted"
 PENDING_MAX = 8
 OTHERS_SHOWN_MAX = 5
 LINES_BESIDE = PENDING_MAX + 6
-_HARMLESS_WORD = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
+_SAFE_WORD = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 
 
 class Line(NamedTuple):
@@ -112,7 +112,7 @@ def pending_text(pending: PendingView, *, alone: bool = True) -> str:
 
 def typed(word: str) -> str:
     """The word as part of a command to copy; empty if a shell could read it as anything else."""
-    return word if _HARMLESS_WORD.fullmatch(word) else ""
+    return word if _SAFE_WORD.fullmatch(word) else ""
 
 
 class LiveTable:
@@ -151,7 +151,7 @@ class LiveTable:
 
     def event(self, event: MeshEvent) -> None:
         """Print the event above the table."""
-        self._console.print(rich_text.Text(harmless(event.text)))
+        self._console.print(rich_text.Text(sanitize(event.text)))
 
     def say(self, text: str) -> None:
         """Replace the last line."""

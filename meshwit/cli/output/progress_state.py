@@ -8,7 +8,7 @@ from collections.abc import Iterable
 import msgspec
 
 from meshwit import events
-from meshwit.cli.output.terminal import duration_text, harmless, one_line
+from meshwit.cli.output.terminal import duration_text, one_line, sanitize
 from meshwit.lang.control import Failure
 from meshwit.model.incidents import WarningGroups
 
@@ -91,7 +91,7 @@ class ProgressState(msgspec.Struct):
             case events.ItemFailed():
                 return self._failed(event)
             case events.WorkerDied():
-                return f"worker {event.worker} died ({harmless(event.cause)}) and is replaced"
+                return f"worker {event.worker} died ({sanitize(event.cause)}) and is replaced"
             case _:
                 pass
         return ""
@@ -205,7 +205,7 @@ def shortened(text: str) -> str:
     """Sanitize and truncate a string from a script or activity."""
     text = text.rstrip("\n")
     return (
-        harmless(text) if len(text) <= _NOTE_CHARS else (f"{harmless(text[:_NOTE_CHARS])}… ({len(text):,} characters)")
+        sanitize(text) if len(text) <= _NOTE_CHARS else (f"{sanitize(text[:_NOTE_CHARS])}… ({len(text):,} characters)")
     )
 
 

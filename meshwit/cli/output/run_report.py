@@ -7,7 +7,7 @@ import sys
 from collections.abc import Iterator
 
 from meshwit.cli.output.results import text_lines
-from meshwit.cli.output.terminal import colorize, duration_text, harmless, wants_color
+from meshwit.cli.output.terminal import colorize, duration_text, sanitize, wants_color
 from meshwit.cli.result_options import ShownOptions, result_flags
 from meshwit.client.errors import ExitCode
 from meshwit.client.jobs.report import RUN_TIME_CODE, JobReport
@@ -73,7 +73,7 @@ def print_report(report: JobReport, program: Program, job: CheckedJob, options: 
 def _error_lines(error: JobError, program: Program, options: ShownOptions) -> Iterator[str]:
     """Why the job failed: the statement underlined, the item and its peer; with `--watch` the traceback."""
     failure = error.failure
-    where, *details = harmless(str(error)).splitlines()
+    where, *details = sanitize(str(error)).splitlines()
     if error.line:
         diagnostic = Diagnostic(RUN_TIME_CODE, error.message, failure.span)
         yield render(diagnostic, program.text, program.filename, wants_color(sys.stderr))
@@ -81,7 +81,7 @@ def _error_lines(error: JobError, program: Program, options: ShownOptions) -> It
         yield f"{colorize('error', 'red', sys.stderr)}: {where}"
     yield from details
     if failure.traceback and options.watch:
-        yield from harmless(failure.traceback).rstrip().splitlines()
+        yield from sanitize(failure.traceback).rstrip().splitlines()
     elif failure.traceback:
         yield "  --watch shows the traceback"
 

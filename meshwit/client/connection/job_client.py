@@ -203,7 +203,7 @@ class RemoteJob:
                     blocks[-1] += data
                     is_whole = last
                 case NotDone():
-                    self._tell_not_done(message)
+                    self._report_refusal(message)
                 case Ended():
                     return outcome_of(message, blocks, self._codec)
                 case JobRefused():
@@ -221,7 +221,7 @@ class RemoteJob:
             self._on_event = None  # an error of the watcher must not affect the job
             logging.getLogger(__name__).exception("the watcher of a job failed and receives no more events")
 
-    def _tell_not_done(self, message: NotDone) -> None:
+    def _report_refusal(self, message: NotDone) -> None:
         try:
             if self._on_not_done is not None:
                 self._on_not_done(message.message, message.hint)

@@ -18,7 +18,7 @@ from meshwit.client import console
 from meshwit.client.connection.control_client import RunningPeer, find_all
 from meshwit.client.device.up_options import as_arguments
 from meshwit.client.errors import CommandError, ExitCode
-from meshwit.model.display_text import harmless
+from meshwit.model.display_text import sanitize
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.options import UpOptions
 from meshwit.system import SYSTEM
@@ -127,15 +127,15 @@ def _awaited(process: subprocess.Popen[str]) -> BackgroundPeer:
             readers[1].join(EXIT_WITHIN_S)
             raise _failed(process, "".join(errors))
         if message.kind == "ask":
-            console.say(harmless(message.text), end="")
+            console.say(sanitize(message.text), end="")
             if keyboard is None:
                 keyboard = threading.Thread(target=_forward_input, args=(process,), daemon=True)
                 keyboard.start()
         elif message.text:
-            console.say(harmless(message.text))
+            console.say(sanitize(message.text))
         if message.kind in LAST_KINDS:
             readers[1].join(EXIT_WITHIN_S)
-            console.stderr().write(harmless("".join(errors)))  # warnings, such as of a broken controller
+            console.stderr().write(sanitize("".join(errors)))  # warnings, such as of a broken controller
             return BackgroundPeer(process.pid, Path(message.folder) if message.folder else None, message.log)
 
 
@@ -168,7 +168,7 @@ def _read_errors(stream: IO[str], errors: list[str]) -> None:
 def _failed(process: subprocess.Popen[str], errors: str) -> CommandError:
     """The error that the process printed before it ended: `error: ...`, then its hint."""
     code = process.wait(EXIT_WITHIN_S)
-    lines = harmless(errors).strip().splitlines() or [f"the background process ended with exit code {code}"]
+    lines = sanitize(errors).strip().splitlines() or [f"the background process ended with exit code {code}"]
     at = max((number for number, line in enumerate(lines) if line.startswith(_ERROR_STARTS)), default=0)
     hint = "\n".join(line.strip() for line in lines[at + 1 :])
     is_exit_code = code in tuple(ExitCode) and code != ExitCode.COMPLETED

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 
 from meshwit.client import console
 from meshwit.lazy import lazy_module
-from meshwit.model.display_text import harmless
+from meshwit.model.display_text import sanitize
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.options import UpError
@@ -66,13 +66,13 @@ class InProcessPeerBlock:
             self._peer = peer_thread.InProcessPeer(folder)
             try:
                 mesh = self._peer.start()
-                say(harmless(f"no peer is running here: this command joins {mesh.name} while it runs"))
+                say(sanitize(f"no peer is running here: this command joins {mesh.name} while it runs"))
                 return self._peer.client
             except (UpError, PeerError) as error:
                 self.end()
                 if not _is_held(error) or time.monotonic() > until:
                     hint = f" ({error.hint})" if error.hint else ""
-                    say(harmless(f"cannot take part in the mesh: {error.message}{hint}"))
+                    say(sanitize(f"cannot take part in the mesh: {error.message}{hint}"))
                     return None
             time.sleep(peer_thread.WAIT_SLICE_S)
             if (client := control_client.first_peer()) is not None:

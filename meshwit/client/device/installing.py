@@ -13,7 +13,7 @@ from meshwit.client.connection.control_client import first_peer
 from meshwit.client.device.peer_names import shown
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.executor.executor import Executor
-from meshwit.model.display_text import harmless
+from meshwit.model.display_text import sanitize
 from meshwit.peer.control.api import PeerError, PeerView
 from meshwit.plugins.packages import installed_packages
 from meshwit.plugins.wheels import InstallError, built_wheel, controllers_in, install_wheel, verify_wheel
@@ -78,7 +78,7 @@ def _install_remotely(wheel: Path, devices: list[PeerView]) -> list[str]:
                 future.result(INSTALLED_WITHIN_S)
             except Exception as reason:  # any installer or transport error
                 failed.append(name)
-                console.say(f"{shown(name)}: {harmless(str(reason)) or type(reason).__name__}")
+                console.say(f"{shown(name)}: {sanitize(str(reason)) or type(reason).__name__}")
         if failed:
             executor.cancel()
     return failed

@@ -12,7 +12,7 @@ from meshwit.client.jobs.report import build_report
 from meshwit.files.reports import JobFolder
 from meshwit.lang.lines import LineIndex
 from meshwit.lang.program import Program
-from meshwit.model.display_text import harmless
+from meshwit.model.display_text import sanitize
 from meshwit.model.incidents import JobIncidents, WarningGroups
 from meshwit.outcome import Outcome
 
@@ -25,7 +25,7 @@ def log_warnings(program: Program) -> None:
     """Log checker warnings, once per script even if it runs repeatedly."""
     lines = LineIndex(program.text if program.warnings else "")
     for each in program.warnings[:PRINTED_MAX]:
-        text = harmless(": ".join(filter(None, (each.code, each.message, each.help))))
+        text = sanitize(": ".join(filter(None, (each.code, each.message, each.help))))
         _warn_once(f"{program.filename}:{lines.locate(each.span[0])[0]}: {text}", hash(program.text))
 
 
@@ -50,8 +50,8 @@ class JobNotes:
             self._printed += not event.early  # only a few per second
             if event.early or self._printed <= PRINTED_MAX:
                 item = "" if event.item is None else f", item {event.item}"
-                peer = f" at {harmless(event.peer)}" if event.peer and item else ""
-                _log.warning("%s%s%s: %s", event.activity or "a job", item, peer, harmless(text.rstrip()))
+                peer = f" at {sanitize(event.peer)}" if event.peer and item else ""
+                _log.warning("%s%s%s: %s", event.activity or "a job", item, peer, sanitize(text.rstrip()))
 
     def finish(self, outcome: Outcome, folder: JobFolder | None = None) -> Outcome:
         """Log the job's report and return its outcome. `folder` is that of a job which was submitted earlier."""

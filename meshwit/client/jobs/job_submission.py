@@ -24,7 +24,7 @@ class Onlooker(msgspec.Struct, frozen=True):
 
     Attributes:
         find_client: returns peers that may know the job, once the peer that reported it is gone.
-        say: tells the person about that search.
+        say: notifies the user of that search.
         on_event: see `RemoteJob`, as `on_not_done`.
     """
 

@@ -11,7 +11,7 @@ import msgspec
 
 from meshwit.client import console
 from meshwit.files.atomic_write import whole_file
-from meshwit.model.display_text import harmless
+from meshwit.model.display_text import sanitize
 from meshwit.system import SYSTEM
 
 _JOBS_MAX: Final = 256
@@ -32,7 +32,7 @@ def out_of(job: str, given: Path | None, *, quiet: bool) -> Path:
     if given is not None or (known := _read().get(job)) is None:
         return given or Path()
     if not quiet:
-        console.say(harmless(f"its files go to {os.fsdecode(known)}, as in the original run"))
+        console.say(sanitize(f"its files go to {os.fsdecode(known)}, as in the original run"))
     return Path(os.fsdecode(known))
 
 

@@ -24,7 +24,7 @@ from meshwit.codec import Codec, WireType
 from meshwit.lang.diagnostics import Diagnostic, ScriptError
 from meshwit.lang.program import CheckedJob, Program
 from meshwit.lazy import lazy_module
-from meshwit.model.display_text import harmless
+from meshwit.model.display_text import sanitize
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.trust.profile_marks import is_marked
 from meshwit.system import SYSTEM
@@ -191,7 +191,7 @@ def _codec() -> Codec:
 
 def _onlooker(on_event: Callable[[JobEvent], None], say: Say, home: Path | None = None) -> job_submission.Onlooker:
     def not_done(message: str, hint: str) -> None:
-        say(harmless(f"{message} ({hint})" if hint else message))
+        say(sanitize(f"{message} ({hint})" if hint else message))
 
     return job_submission.Onlooker(_finder(say, home), say, on_event, not_done)
 
@@ -276,7 +276,7 @@ def explained_by_peers(errors: list[Diagnostic]) -> list[Diagnostic]:
         return errors
     explained = peer_controllers.explained_by_peers(peers, compiling.installed_registry(), errors)
     return [
-        msgspec.structs.replace(one, help=harmless(one.help)) for one in explained
+        msgspec.structs.replace(one, help=sanitize(one.help)) for one in explained
     ]  # others named their controllers
 
 

@@ -55,7 +55,7 @@ class WatchedJob:
         job: the job as it is followed at first.
         attach: follows it through another peer. Raises PeerError.
         find_client: returns such peers.
-        say: tells the person about the search.
+        say: notifies the user of the search.
         within_s: limit for the search.
     """
 

@@ -230,7 +230,7 @@ class Exchange:
         if fetch is not None:
             fetch.kept(index, what, now, out)
             if now - self._news_at >= self._settings.news_s:
-                self._tell_news(now, out)
+                self._report_changes(now, out)
         return self._settled(fetch, now, out)
 
     def whole_checked(self, hash: bytes, right: bool | None, now: float, bad: Sequence[int] = ()) -> list[Effect]:
@@ -269,7 +269,7 @@ class Exchange:
         for fetch in list(self._fetches.values()):
             fetch.tick(now, out)
             self._settled(fetch, now, out)
-        self._tell_news(now, out)
+        self._report_changes(now, out)
         return out
 
     # --- uploads ---------------------------------------------------------------------------------------------------
@@ -365,7 +365,7 @@ class Exchange:
     def _room(self) -> int:
         return self._settings.window_all - sum(fetch.busy for fetch in self._fetches.values())
 
-    def _tell_news(self, now: float, out: list[Effect]) -> None:
+    def _report_changes(self, now: float, out: list[Effect]) -> None:
         self._news_at = now
         for fetch in self._fetches.values():
             self._notify(fetch, out)

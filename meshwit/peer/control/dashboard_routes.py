@@ -143,13 +143,13 @@ def file_route(jobs: JobsApi) -> DescribedRoute:
         hash, kind = request.path_params["hash"], asked.get("type", "")
         digits = asked.get("size", "")
         size = int(digits) if digits.isdecimal() and len(digits) < 16 else -1
-        is_picture = kind.startswith("image/") and "save" not in asked
-        if is_picture and "preview" in asked and (small := await jobs.picture(hash, size)):
+        is_image = kind.startswith("image/") and "save" not in asked
+        if is_image and "preview" in asked and (small := await jobs.picture(hash, size)):
             return Response(small, 200, _FILE_HEADERS, _PREVIEW)
         try:
             path = await jobs.file(hash, size)
         except PeerError as reason:
-            if is_picture and (small := await jobs.picture(hash, size)):  # all that is left of it
+            if is_image and (small := await jobs.picture(hash, size)):  # all that is left of it
                 return Response(small, 200, _FILE_HEADERS, _PREVIEW)
             return error_response(409, reason.message, reason.hint)
         if kind.startswith("text/"):

@@ -313,10 +313,10 @@ def outcome_messages(outcome: Outcome, codec: Codec) -> Iterator[bytes]:
     except CodecError:
         header, buffers = codec.encode(
             {
-                "variables": {name: _crossing(value, codec) for name, value in outcome.variables.items()},
-                "returned": [_crossing(value, codec) for value in outcome.returned],
+                "variables": {name: _encodable(value, codec) for name, value in outcome.variables.items()},
+                "returned": [_encodable(value, codec) for value in outcome.returned],
                 "partial": {
-                    name: {number: _crossing(value, codec) for number, value in items.items()}
+                    name: {number: _encodable(value, codec) for number, value in items.items()}
                     for name, items in partial.items()
                 },
             }
@@ -327,7 +327,7 @@ def outcome_messages(outcome: Outcome, codec: Codec) -> Iterator[bytes]:
     yield encode(Ended(outcome.state, outcome.trace, outcome.error))
 
 
-def _crossing(value: Any, codec: Codec) -> Any:
+def _encodable(value: Any, codec: Codec) -> Any:
     try:
         codec.encode(value)
     except CodecError:

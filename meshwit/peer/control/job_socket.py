@@ -240,16 +240,16 @@ class JobSocket:
 
     async def _notify(self, report: _Delivery, send: Send, reading: asyncio.Task[None]) -> None:
         """Send all events, then the outcome. Raises the reason if the connection ends earlier."""
-        telling = asyncio.create_task(self._tell_all(report, send))
+        reporting = asyncio.create_task(self._send_all(report, send))
         try:
-            await asyncio.wait((telling, reading), return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait((reporting, reading), return_when=asyncio.FIRST_COMPLETED)
             # Reading ends only by an exception, perhaps because the client closed after it had received everything.
-            await (telling if telling.done() else reading)
+            await (reporting if reporting.done() else reading)
         finally:
-            telling.cancel()
-            await asyncio.gather(telling, return_exceptions=True)
+            reporting.cancel()
+            await asyncio.gather(reporting, return_exceptions=True)
 
-    async def _tell_all(self, report: _Delivery, send: Send) -> None:
+    async def _send_all(self, report: _Delivery, send: Send) -> None:
         turn_ends = time.monotonic() + TURN_S
 
         async def tell(message: bytes) -> None:

@@ -38,7 +38,7 @@ _OWNERS: Final = re.compile(
 )
 _READING: Final = re.compile(r"/v1/(?:find|explain|tickets|check|jobs/[^/]+/timeline)")
 _STARTING: Final = re.compile(r"/v1/(?:plan|start)")
-_STEERING: Final = re.compile(r"/v1/jobs/([^/]+)/(?:pause|resume|cancel)")
+_CONTROL_ACTIONS: Final = re.compile(r"/v1/jobs/([^/]+)/(?:pause|resume|cancel)")
 _REFUSALS: Final = {
     "look": "this link is view-only",
     "steer": "this link controls only the jobs that were started with it",
@@ -233,7 +233,7 @@ def _allows(share: PageShare, reads: bool, path: str) -> bool:
         return False
     if reads or share.may == "all" or _READING.fullmatch(path):
         return True
-    steered = _STEERING.fullmatch(path)
+    steered = _CONTROL_ACTIONS.fullmatch(path)
     return share.may == "steer" and (
         _STARTING.fullmatch(path) is not None or (steered is not None and steered[1] in share.jobs)
     )

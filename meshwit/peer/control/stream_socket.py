@@ -79,17 +79,17 @@ async def serve_stream(
     bytes_max = max(UNACKNOWLEDGED_BYTES_MAX, int(MEMORY_SHARE_MAX * usable_memory_bytes()))
     accepted = Accepted(stream.id, stream.slots, takes_blobs=True, bytes_max=bytes_max, device=stream.device)
     reading = asyncio.create_task(_read(stream, held, bytes_max, codec, receive))
-    telling = asyncio.create_task(_notify(stream, accepted, outcomes, held, codec, send))
+    reporting = asyncio.create_task(_notify(stream, accepted, outcomes, held, codec, send))
     try:
-        await asyncio.wait((reading, telling), return_when=asyncio.FIRST_COMPLETED)
-        await (telling if telling.done() else reading)
+        await asyncio.wait((reading, reporting), return_when=asyncio.FIRST_COMPLETED)
+        await (reporting if reporting.done() else reading)
     except BaseException:
         stream.cancel()
         raise
     finally:
         reading.cancel()
-        telling.cancel()
-        await asyncio.gather(reading, telling, return_exceptions=True)
+        reporting.cancel()
+        await asyncio.gather(reading, reporting, return_exceptions=True)
 
 
 async def _read(

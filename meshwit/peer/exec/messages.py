@@ -4,7 +4,7 @@ Pool to worker process: `PrepareProgram` for a step, `RunItems`, `RecallItems` f
 for finished results, `Release` for a step, `Stop`. Worker process to pool: `WorkerReady`, `RunResults`, `Recalled`.
 Both ways: `SegmentsFreed`.
 
-Values cross as `Encoded`. A worker process does not know item numbers; it counts positions within the run.
+Values are sent as `Encoded`. A worker process does not know item numbers; it counts positions within the run.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ class TaskFailure(msgspec.Struct, frozen=True, array_like=True):
             process died of it, as often as its step allows; beyond its ``timeout`` or ``memory`` limit; ``unstartable``
             worker processes.
         type: qualified name of the exception; empty without one.
-        message: a text for people.
+        message: a human-readable message.
         traceback: last lines, frames of the activity only; may be empty.
         pickled: see `PickledError`.
         span, called_in: the place in a job of the script that the task ran, see `lang.control.Failure`.

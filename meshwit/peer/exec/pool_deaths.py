@@ -30,7 +30,7 @@ class Death(NamedTuple):
     """The end of a worker process.
 
     Attributes:
-        cause: a text for people: "killed by SIGSEGV".
+        cause: a human-readable message: "killed by SIGSEGV".
         detail: the end of its output.
         serial: the run that it worked on, 0 for none; from the progress page, like the next two.
         position: the position that it worked on.

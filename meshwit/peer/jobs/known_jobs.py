@@ -178,9 +178,9 @@ class KnownJobs:
         """Pause, resume or cancel a job led here, for the peer `by`; for a Python caller, all its calls. Raises
         PeerError."""
         for stream in self.programs.streams(job):
-            self._steer(stream, what, by)
+            self._control(stream, what, by)
 
-    def _steer(self, job: str, what: str, by: PeerId) -> None:
+    def _control(self, job: str, what: str, by: PeerId) -> None:
         running = self.running(job)
         if running is None:
             raise PeerError("this peer does not lead that job now", "try again in a moment")

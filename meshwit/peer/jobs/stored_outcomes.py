@@ -38,7 +38,7 @@ _Read: TypeAlias = tuple[JobScript, Outcome]
 
 
 class StoredOutcomes:
-    """See the module. To be made on the running loop.
+    """Replays finished jobs. Create it on the running loop.
 
     Args:
         software: versions of the packages here.

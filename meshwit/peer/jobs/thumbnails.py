@@ -79,7 +79,7 @@ class JobThumbnails:
         except ScriptProcessError:
             return
         del outcome  # its process may end now
-        shown = [(view, file) for view in views for file in view.files if _is_picture(file)]
+        shown = [(view, file) for view in views for file in view.files if _is_image(file)]
         chosen = [shown[at * len(shown) // KEPT_MAX] for at in range(KEPT_MAX)] if len(shown) > KEPT_MAX else shown
         pictures: dict[str, bytes] = {}
         kept: dict[str, ResultView] = {}
@@ -100,7 +100,7 @@ class JobThumbnails:
         return otherwise
 
 
-def _is_picture(file: FileView) -> bool:
+def _is_image(file: FileView) -> bool:
     return file.media_type.startswith("image/")
 
 

@@ -284,7 +284,7 @@ class Leader(abc.ABC):
 
     # --- events ------------------------------------------------------------------------------------------------
 
-    def _tell_started(self, job: str, now: float, elapsed: float = 0.0) -> None:
+    def _report_started(self, job: str, now: float, elapsed: float = 0.0) -> None:
         self._started = now - elapsed
         if self.timeline is not None and elapsed:
             self.timeline.mark_takeover(elapsed)

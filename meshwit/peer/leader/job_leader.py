@@ -138,7 +138,7 @@ class JobLeader(Leader):
     def start(self, now: float, elapsed: float = 0.0) -> list[Effect]:
         """Start, or resume after `elapsed` seconds under other leaders."""
         self._begun = True
-        self._tell_started(self._interpreter.job.name, now, elapsed)
+        self._report_started(self._interpreter.job.name, now, elapsed)
         for warning in self._warnings:
             self._request(warning, 0, now)
         return self._go_on(now)

@@ -14,6 +14,7 @@ from typing import Any, Final, assert_never
 
 import msgspec
 
+from meshwit import events
 from meshwit.bench.memory import job_memory_bytes
 from meshwit.blob import BlobSource
 from meshwit.codec import Buffer, Codec
@@ -46,7 +47,6 @@ from meshwit.peer.leader.process.pool import ScriptProcesses
 from meshwit.peer.leader.process.runtime import ScriptHost
 from meshwit.peer.leader.progress.explanations import account_of, explain, outcome_of
 from meshwit.peer.leader.progress.job_feed import OnEvent
-from meshwit.peer.leader.progress.lanes_reporter import LanesReporter
 from meshwit.peer.leader.running_job import OnOutcomes, RunningJob
 from meshwit.peer.leader.script.journal import Answer
 from meshwit.peer.leader.steps.activity_estimates import ActivityEstimates
@@ -73,10 +73,11 @@ from meshwit.plugins.registry import Registry
 
 QUICK_CALLS_PER_TURN: Final = 100
 """Quick calls that a job makes one after the other, in about 5 ms, before others have a turn."""
+LANES_INTERVAL_S: Final = 0.1
 
 
 class LeaderService:
-    """Leads the jobs and streams of this peer. To be made on the running loop.
+    """Leads the jobs and streams of this peer. Create it on the running loop.
 
     Args:
         me: this peer.
@@ -409,3 +410,38 @@ class LeaderService:
 def new_id() -> str:
     """Generate a random job id."""
     return secrets.token_hex(5)
+
+
+class LanesReporter:
+    """Reports while any job is watched. Create it on the running loop.
+
+    Args:
+        jobs: those that run; the list may change.
+        lanes: what each worker process does now.
+    """
+
+    def __init__(self, jobs: Sequence[RunningJob], lanes: Callable[[], Sequence[Lane]]) -> None:
+        self._jobs = jobs
+        self._lanes = lanes
+        self._loop = asyncio.get_running_loop()
+        self._timer: asyncio.TimerHandle | None = None
+
+    def start(self) -> None:
+        """Start reporting, if that does not run already."""
+        if self._timer is None:
+            self._timer = self._loop.call_later(LANES_INTERVAL_S, self._report)
+
+    def close(self) -> None:
+        """Stop reporting."""
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _report(self) -> None:
+        self._timer = None
+        watched = [job for job in self._jobs if job.feed.watched]
+        if not watched:
+            return
+        lanes = tuple(self._lanes())
+        for job in watched:
+            job.tell(events.LanesChanged(at=job.leader.elapsed(self._loop.time()), lanes=lanes))
+        self.start()

@@ -45,7 +45,7 @@ FOREIGN: Final = (
     "--allow-pickle` on both devices lets it run any code"
 )
 """Explains why another user's device gets no pickled calls, and what the owners can do."""
-FOREIGN_TOLD_MAX: Final = 3
+EXCLUDED_SHOWN_MAX: Final = 3
 _NOWHERE: Final = (0, 0)
 _NAMES_PEER: Final = re.compile(r"\bpeer *[!=]=")
 
@@ -110,7 +110,7 @@ class StreamLeader(Leader):
     def start(self, now: float) -> list[Effect]:
         """Open the step; the stream fails if no worker can run it."""
         self._progress = StepProgress(1, now, 0)
-        self._tell_started(self._step.activity, now)
+        self._report_started(self._step.activity, now)
         eligible = self._dispatcher.eligible(self._step, self._activities)
         if eligible:
             self._dispatcher.open(self._step, self._activities, eligible, now)
@@ -236,7 +236,7 @@ class StreamLeader(Leader):
         peers = {name: reason for name, reason in self._step.left_out.items() if name in own}
         if self._gets_pickles and not own:
             foreign = [worker.name for worker in others if not self._trusts(worker)]
-            peers = dict.fromkeys(foreign[:FOREIGN_TOLD_MAX], FOREIGN)
+            peers = dict.fromkeys(foreign[:EXCLUDED_SHOWN_MAX], FOREIGN)
         if peers and self._for_program:
             self._notify(events.PeersLeftOut(at=now - self._started, activity=self._step.activity, peers=peers))
 

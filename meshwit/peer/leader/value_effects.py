@@ -155,7 +155,7 @@ def call_inline(offer: Offer, effect: RunInline) -> Answer:
 def learn_from_step(codec: Codec, step: StepOver, speeds: PeerSpeeds, durations: ItemDurations) -> list[bytes] | None:
     """Store what a finished step showed of peers and items. Returns the fingerprints of its items."""
     speeds.learn(step.activity, step.seen)
-    speeds.doubt(step.activity, step.idle)
+    speeds.distrust(step.activity, step.idle)
     prints = (step.fingerprints or fingerprints(codec, step.items)) if step.lengths else None
     if prints:
         durations.learn(step.activity, prints, step.lengths)

@@ -47,7 +47,7 @@ class PerformEffects(Protocol):
 
 
 class WorkerReports:
-    """Reports to all leaders of this peer. To be made on the running loop.
+    """Reports to all leaders of this peer. Create it on the running loop.
 
     Args:
         me: this peer.

@@ -95,7 +95,7 @@ class BenchmarkService:
         self._refresh_look_at = self._loop.time() + REFRESH_LOOK_EVERY_S
         book = await self._opened()
         if book.rates:
-            self._tell_rates(book)
+            self._report_rates(book)
         await self._safely(self.scores(refresh=False))
         while True:
             await self._woken.wait()
@@ -198,7 +198,7 @@ class BenchmarkService:
     async def _measure_rate(self, book: RateBook, activity: str) -> Rate:
         rate = await measure_in_subprocess(activity)
         await asyncio.to_thread(book.add, rate)
-        self._tell_rates(book)
+        self._report_rates(book)
         return rate
 
     def _due(self, book: RateBook) -> str | None:
@@ -223,13 +223,13 @@ class BenchmarkService:
                     rate = await self._measure_rate(book, activity)
                     _log.info("measured %s: %s", activity, rate_text(rate.per_s, rate.unit))
                 else:
-                    self._tell_rates(book)
+                    self._report_rates(book)
             except RateError as reason:
                 _log.info("%s", reason)
             finally:
                 self._queue.remove_tried(activity, self._loop.time())
 
-    def _tell_rates(self, book: RateBook) -> None:
+    def _report_rates(self, book: RateBook) -> None:
         self._notify(profile.RATES, encode_rates(book.rates.values()))
 
     async def _opened(self) -> RateBook:

@@ -24,7 +24,8 @@ class MemberDialer:
     """Opens links to members on request.
 
     Args:
-        addresses_of: returns where a member may listen; empty if the peer is no member, or its addresses are not known.
+        addresses_of: returns where a member may listen; empty if the peer is not a member, or its addresses are not
+        known.
     """
 
     def __init__(self, links: Links, addresses_of: Callable[[PeerId], Sequence[Address]]) -> None:

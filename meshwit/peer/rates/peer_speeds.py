@@ -103,7 +103,7 @@ class PeerSpeeds:
             del self._seen[next(iter(self._seen))]
             self._beliefs.clear()
 
-    def doubt(self, activity: str, idle: Iterable[PeerId]) -> None:
+    def distrust(self, activity: str, idle: Iterable[PeerId]) -> None:
         """Discount observations of peers that got no item in a step, since they cannot correct them. After several
         such steps only the benchmark or score counts, and the peer gets a trial."""
         for key in (f"{peer} {activity}" for peer in idle):

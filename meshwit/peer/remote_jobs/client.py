@@ -39,7 +39,7 @@ from meshwit.peer.remote_jobs.server import RemoteJobsServer
 
 
 class RemoteJobsClient:
-    """Jobs of other peers. To be made on the running loop.
+    """Jobs of other peers. Create it on the running loop.
 
     Args:
         me: this peer.

@@ -103,17 +103,17 @@ class FollowedJob:
 
     async def pause(self) -> None:
         """Start no new tasks. Raises PeerError."""
-        await self._steer("pause")
+        await self._control("pause")
 
     async def resume(self) -> None:
         """Start tasks again. Raises PeerError."""
-        await self._steer("resume")
+        await self._control("resume")
 
     async def cancel(self) -> None:
         """End the job. Raises PeerError."""
-        await self._steer("cancel")
+        await self._control("cancel")
 
-    async def _steer(self, command: str) -> None:
+    async def _control(self, command: str) -> None:
         if self._outcome.done():
             return
         if self._running is not None:

@@ -47,7 +47,7 @@ WAITING_MAX: Final = 20_000
 
 
 class RemoteJobsServer:
-    """Serves the jobs of this peer. To be made on the running loop.
+    """Serves the jobs of this peer. Create it on the running loop.
 
     Args:
         send: sends a message to a peer.

@@ -238,7 +238,8 @@ class Leadership:
         return self._effects.take()
 
     def linked(self, peer: PeerId, now: float) -> list[do.Effect]:
-        """Greet a new connection: tell the peer of the jobs led here, and ask it about jobs without a known leader."""
+        """Greet a new connection: notify the peer of the jobs led here, and ask it about jobs without a known
+        leader."""
         self._linked.add(peer)
         for job_id, job in self.jobs.items():
             if job.term.leader == peer:

@@ -117,7 +117,7 @@ class Stragglers:
                         left = ledger.unsettled_items(batch)
                         yield now + remaining, batch, left[(len(left) + 1) // 2 :]
 
-    def _begin_anew(self, taker: Holder, batch: GivenBatch, moving: float, now: float) -> list[Effect]:
+    def _restart(self, taker: Holder, batch: GivenBatch, moving: float, now: float) -> list[Effect]:
         ledger, work = self._ledger, batch.left_work
         items = ledger.unsettled_items(batch)
         self.wasted += self.run_work(batch, now)
@@ -177,7 +177,7 @@ class Stragglers:
             self.pairs[copy.number] = copy
             return [Assign(taker.peer, copy.number, items, duplicate=True)]
         if lost <= room and end - now > _MOVE_GAIN * (moving + length):
-            return self._begin_anew(taker, batch, moving, now)
+            return self._restart(taker, batch, moving, now)
         return []
 
     # --- waste --------------------------------------------------------------------------------------------------

@@ -61,7 +61,7 @@ class Expulsion(msgspec.Struct, frozen=True, array_like=True):
 
     Attributes:
         verdict: the expulsion itself.
-        at: seconds since 1970 by the signer's clock. Membership does not depend on it; `person_book` tells by it
+        at: seconds since 1970 by the signer's clock. Membership does not depend on it; `ownership_book` derives from it
             which devices the target vouched for before.
         chain: the signer's certificates, encoded.
         taken_over: earlier expulsions by the target, which would lapse with it.

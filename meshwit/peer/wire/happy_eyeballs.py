@@ -23,7 +23,7 @@ from meshwit.peer.wire.sockets import SocketAddress, limit_segments, prepare_for
 ADDRESSES_MAX: Final = 16
 """Addresses tried for one peer."""
 _RESOLVED_MAX: Final = 4
-_TELLING: Final[tuple[ErrorKind, ...]] = (
+_SIGNIFICANT: Final[tuple[ErrorKind, ...]] = (
     "expelled", "version", "wrong_mesh", "identity", "protocol", "timeout", "unreachable", "refused",
 )  # fmt: skip
 _SEMAPHORE_TIMEOUT: Final = 121
@@ -77,7 +77,7 @@ async def open_tcp(
 
 def pick_failure(failures: Iterable[LinkError]) -> LinkError:
     """Pick the failure to report: prefer one that reached a peer, and use `refused` only if all refused."""
-    ranked = sorted(failures, key=lambda failure: _TELLING.index(failure.kind))
+    ranked = sorted(failures, key=lambda failure: _SIGNIFICANT.index(failure.kind))
     return ranked[0] if ranked else LinkError("unreachable", "no address of the peer is known")
 
 

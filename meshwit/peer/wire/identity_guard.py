@@ -21,7 +21,7 @@ PLACE_KEPT_S: Final = 2 * ANSWER_S
 """Time for that device to link again."""
 
 
-class _ToldInstance(NamedTuple):
+class _ReportedInstance(NamedTuple):
     instance: bytes
     at: float
 
@@ -37,7 +37,7 @@ class IdentityGuard:
     def __init__(self, links: Mapping[PeerId, Link], doubled: Callable[[PeerId], None]) -> None:
         self._links = links
         self._doubled = doubled
-        self._told: dict[PeerId, _ToldInstance] = {}
+        self._told: dict[PeerId, _ReportedInstance] = {}
 
     def refusal_reason(self, peer: PeerId, instance: bytes) -> str:
         """The reason to refuse this instance of a member for now; empty if none."""
@@ -50,7 +50,7 @@ class IdentityGuard:
         if not answers:
             return CHECKING if answers is None else ""
         if told is None or told.instance != link.info.instance or now - told.at >= REPORT_EVERY_S:
-            self._told[peer] = _ToldInstance(link.info.instance, now)
+            self._told[peer] = _ReportedInstance(link.info.instance, now)
             self._doubled(peer)
             link.close(DOUBLED)
         return DOUBLED

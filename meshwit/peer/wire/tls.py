@@ -2,7 +2,7 @@
 
 TLS encrypts, and proves that the server holds the key of its certificate, which is its Ed25519 device key. TLS does not
 check the identity behind that key or its membership: the handshake that follows does, bound to this certificate. There
-are no session tickets: each connection is proved anew.
+are no session tickets: each connection is authenticated again.
 
 Python's `ssl` has no callback to verify a certificate, so it could not apply the rules of a mesh: long chains, members
 that stay although their issuer was expelled, no verdict that depends on a wrong clock.

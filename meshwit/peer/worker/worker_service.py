@@ -124,14 +124,14 @@ class WorkerService:
         self._activities: dict[int, str] = {}
         self._unprepared: dict[int, do.PreparePoolStep] = {}
         self._begun_lately: dict[int, None] = {}
-        self._telling_begun: asyncio.TimerHandle | None = None
+        self._begun_timer: asyncio.TimerHandle | None = None
         self._recalls: dict[int, asyncio.Task[None]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._warming: asyncio.TimerHandle | None = None
 
     def close(self) -> None:
         """Stop fetching and recalling."""
-        for timer in (self._warming, self._telling_begun):
+        for timer in (self._warming, self._begun_timer):
             if timer is not None:
                 timer.cancel()
         for task in self._tasks:
@@ -341,11 +341,11 @@ class WorkerService:
 
     def _begun(self, number: int) -> None:
         self._begun_lately[number] = None
-        if self._telling_begun is None:
-            self._telling_begun = self._loop.call_later(BEGUN_AFTER_S, self._tell_begun)
+        if self._begun_timer is None:
+            self._begun_timer = self._loop.call_later(BEGUN_AFTER_S, self._report_begun)
 
-    def _tell_begun(self) -> None:
-        self._telling_begun = None
+    def _report_begun(self) -> None:
+        self._begun_timer = None
         for number in self._begun_lately:
             self._perform(self.host.batches.begun(number))
         self._begun_lately.clear()
@@ -390,9 +390,9 @@ class WorkerService:
 
     def _forget(self, batch: int) -> None:
         self._begun_lately.pop(batch, None)
-        if self._telling_begun is not None and not self._begun_lately:  # or the next batch would be reported too early
-            self._telling_begun.cancel()
-            self._telling_begun = None
+        if self._begun_timer is not None and not self._begun_lately:  # or the next batch would be reported too early
+            self._begun_timer.cancel()
+            self._begun_timer = None
         self._left.pop(batch, None)
         self._step_of.pop(batch, None)
 

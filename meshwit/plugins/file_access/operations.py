@@ -49,7 +49,7 @@ def move(context: Context, path: str, target: str) -> str:
     """Move a file, also to another disk, and return its new path.
 
     Raises:
-        PermissionError: either lies outside the roots.
+        PermissionError: either is outside the roots.
         FileNotFoundError: there is no such file.
         FileExistsError: there is another file at the target.
         ValueError: the path names a folder, a link or a device.

@@ -11,7 +11,7 @@ from meshwit.model.activity_warnings import warn
 from meshwit.plugins.programs.locations import command_of
 from meshwit.plugins.programs.open_program import ProgramEndedError, describe_exit_code
 
-_COMPLAINT_CHARS: Final = 2_000
+_STDERR_CHARS: Final = 2_000
 
 
 def run_program(command: Sequence[str | Path], folder: Path, given: str | bytes = b"") -> str:
@@ -35,7 +35,7 @@ def run_program(command: Sequence[str | Path], folder: Path, given: str | bytes 
     except OSError as reason:
         raise ProgramEndedError(f"{name} failed to start: {reason.strerror or reason}") from None
     if ended.returncode:
-        said = (ended.stderr.strip() or ended.stdout.strip()).decode("utf-8", "replace")[-_COMPLAINT_CHARS:]
+        said = (ended.stderr.strip() or ended.stdout.strip()).decode("utf-8", "replace")[-_STDERR_CHARS:]
         raise ProgramEndedError(f"{name} ended {describe_exit_code(ended.returncode)}" + (f": {said}" if said else ""))
     try:
         return ended.stdout.decode()

@@ -23,7 +23,7 @@ from typing import Any, Final
 from meshwit.system import SYSTEM
 
 MARK: Final = b"\x1e"
-_COMPLAINT_BYTES: Final = 2_000
+_STDERR_BYTES: Final = 2_000
 _END_S: Final = 5.0
 
 
@@ -91,9 +91,9 @@ class OpenProgram:
             for line in self._process.stdout:
                 if line.startswith(MARK):
                     return json.loads(line[1:])
-                chatter = (chatter + line)[-_COMPLAINT_BYTES:]
+                chatter = (chatter + line)[-_STDERR_BYTES:]
         code = self._process.wait()
-        self._printed.seek(max(0, self._printed.seek(0, os.SEEK_END) - _COMPLAINT_BYTES))
+        self._printed.seek(max(0, self._printed.seek(0, os.SEEK_END) - _STDERR_BYTES))
         said = (chatter + self._printed.read()).replace(b"\0", b"").decode("utf-8", "replace").strip()
         raise ProgramEndedError(f"{self.name} ended {describe_exit_code(code)}" + (f": {said}" if said else ""))
 

@@ -97,7 +97,7 @@ def renderable_xml(source: bytes, frame: int, frames: int, width: int, height: i
         root.remove(sensor)
     for film in sensors[0].findall("film"):
         sensors[0].remove(film)
-    sensors[0].append(_film(width, height))
+    sensors[0].append(_video(width, height))
     xml = ElementTree.tostring(root, encoding="unicode")
     time = (frame - 1) / frames
     values = {"frame": str(frame), "frames": str(frames), "time": repr(time), "angle": repr(360 * time)}
@@ -169,7 +169,7 @@ def _add(archive: zipfile.ZipFile, name: str, content: bytes) -> None:
     archive.writestr(zipfile.ZipInfo(name, date_time=(1980, 1, 1, 0, 0, 0)), content, zipfile.ZIP_DEFLATED)
 
 
-def _film(width: int, height: int) -> ElementTree.Element:
+def _video(width: int, height: int) -> ElementTree.Element:
     film = ElementTree.Element("film", type="hdrfilm")
     for name, size in (("width", width), ("height", height)):
         ElementTree.SubElement(film, "integer", name=name, value=str(size))

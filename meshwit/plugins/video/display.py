@@ -39,7 +39,7 @@ class Display:
     def picture(self, frame: Any) -> Picture:
         """The image of a frame. Raises ValueError."""
         (width, height), rotation = self._unturned_size(frame), frame.rotation
-        self._tell_of_losses(frame)
+        self._warn_about_losses(frame)
         kind = av.video.reformatter.Interpolation
         how = kind.BICUBIC | kind.ACCURATE_RND | kind.FULL_CHR_H_INT  # the quicker way darkens by up to 2 of 255
         picture: Picture = frame.reformat(width, height, "rgb24", interpolation=how, threads=1).to_image()
@@ -59,12 +59,12 @@ class Display:
         is_upright = not (frame.rotation % 360 or is_mirrored(frame))
         if not (is_upright and self._pixel_aspect == 1 and is_encoder_frame(frame, size)):
             return encoder_frame(self.picture(frame), size, bars=bars)
-        self._tell_of_losses(frame)
+        self._warn_about_losses(frame)
         copy = av.VideoFrame.from_ndarray(frame.to_ndarray(), "yuv420p")  # without its kind and side data
         copy.colorspace, copy.color_range = frame.colorspace, frame.color_range
         return copy
 
-    def _tell_of_losses(self, frame: Any) -> None:
+    def _warn_about_losses(self, frame: Any) -> None:
         if self._first_aspect and self._decoder.sample_aspect_ratio not in (None, 0, self._first_aspect):
             self._first_aspect = None
             warn(

@@ -18,14 +18,22 @@ import pickle
 import re
 import sys
 import threading
-from collections.abc import Container, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from functools import cache, partial
 from pathlib import Path, PurePath
 from types import FunctionType, ModuleType
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from meshwit.pycall.caller_state.derived_names import DerivedNames
-from meshwit.pycall.caller_state.module_names import ALL, INSIDE, ValueOrigin, changed_names, origins
+from meshwit.pycall.caller_state.module_names import (
+    ALL,
+    CALLED,
+    INSIDE,
+    NamePath,
+    ValueOrigin,
+    changed_names,
+    origins,
+    sources,
+)
 from meshwit.pycall.caller_state.watched_names import WatchedNames
 from meshwit.pycall.pickling.by_value import dumps_by_value
 from meshwit.pycall.pickling.fresh_callables import FIXED
@@ -47,6 +55,10 @@ _DATA: Final = frozenset({
 _Pickles: TypeAlias = dict[str, dict[str, bytes]]
 """By module and name."""
 _log = logging.getLogger("meshwit")
+_ANY_MODULE: Final = ""
+"""Placeholder module for a name imported with `from`."""
+_Place: TypeAlias = tuple[str, str]
+"""Module and name."""
 
 
 class PackedSettings(NamedTuple):
@@ -337,3 +349,53 @@ def _main_text() -> bytes:
 @cache
 def _warn_once(text: str) -> None:
     _log.warning("%s", text)
+
+
+class DerivedNames:
+    """Tracks every name that ever changed: a worker may have imported a module in the meantime."""
+
+    def __init__(self) -> None:
+        self._sources: dict[str, dict[str, set[_Place]]] = {}
+        self._changed: set[_Place] = set()
+
+    def read(self, name: str, module: ModuleType, text: bytes, origins: Mapping[str, Any]) -> Iterable[str]:
+        """Record the dependencies of a module's names, and return the names."""
+        found = sources(text)
+        set_here = {each for each, origin in origins.items() if origin is not ValueOrigin.IMPORTED}
+        set_here |= {each.removesuffix(CALLED) for each in found}
+        self._sources[name] = {
+            each: {_place(name, module, path, set_here) for path in read} for each, read in found.items()
+        }
+        return found
+
+    def following(self, changed: Iterable[_Place]) -> Iterator[_Place]:
+        """Note names as changed; yields all others that are computed from changed ones."""
+        known = set(changed)
+        for place in known:
+            self._note(*place)
+        count = 0
+        while count < len(self._changed):
+            count = len(self._changed)
+            for module, names in self._sources.items():
+                for name, read in names.items():
+                    if not self._changed.isdisjoint(read) and (module, name) not in known:
+                        known.add((module, name))
+                        self._note(module, name.removesuffix(CALLED))
+                        if not name.endswith(CALLED):
+                            yield module, name
+
+    def has_changed_anywhere(self, name: str) -> bool:
+        """True if a name has changed in any module."""
+        return (_ANY_MODULE, name) in self._changed
+
+    def _note(self, module: str, name: str) -> None:
+        """A class changes with its attributes, which its body refers to unqualified."""
+        self._changed.update((home, part) for home in (module, _ANY_MODULE) for part in name.split("."))
+
+
+def _place(name: str, module: ModuleType, path: NamePath, set_here: set[str]) -> _Place:
+    """Locate the value that a module reads through that path."""
+    while len(path) > 1 and isinstance(inner := vars(module).get(path[0]), ModuleType):
+        module, path = inner, path[1:]
+        name, set_here = module.__name__, {path[0]}
+    return name if path[0] in set_here else _ANY_MODULE, path[0]

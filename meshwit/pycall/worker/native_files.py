@@ -125,11 +125,11 @@ def _replace(owner: object, name: str, wrapper: _Wrapper) -> None:
         with suppress(TypeError):  # a class written in C
             found.__init__ = wrapper(found.__init__)  # type: ignore[misc]
             return
-    telling = wrapper(found)
-    setattr(owner, name, telling)
+    reporting = wrapper(found)
+    setattr(owner, name, reporting)
     home = sys.modules.get(getattr(found, "__module__", None) or "")  # where a pickle looks for it
     if getattr(home, name, None) is found and not isinstance(found, type):  # extensions import classes from there
-        setattr(home, name, telling)
+        setattr(home, name, reporting)
 
 
 def _notify(paths: Iterable[str]) -> None:

@@ -15,7 +15,7 @@ from meshwit.peer.blobs import BlobStore
 from meshwit.peer.blobs.effects import KeepOutcome
 from meshwit.peer.blobs.partial_file import PartialFile, manifest_of_file
 from meshwit.peer.blobs.service import BlobError, BlobService
-from meshwit.peer.jobs.peer_blobs import PeerBlobs
+from meshwit.peer.engine import PeerBlobs
 from tests.portability import IS_WINE
 
 CHUNK = 256 * 1024

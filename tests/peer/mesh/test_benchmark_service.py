@@ -117,7 +117,7 @@ def test_what_is_known_is_not_measured(tmp_path, known):
         assert due == MEASURABLE, "it does not know yet"
         book.read_again()
         assert book.needed([MEASURABLE], {}) == []
-        found._tell_rates(book)
+        found._report_rates(book)
         topic, payload, _ = told[-1]
         assert topic == profile.RATES
         assert decode_rates(payload) == {MEASURABLE: (10.0, "work/s")}

@@ -6,8 +6,8 @@ import pytest
 
 from meshwit.model.records import RECORD_BYTES_MAX
 from meshwit.peer.control.options import UpOptions
-from meshwit.peer.mesh.member_record import member_profile
 from meshwit.peer.mesh.profile import MemberProfile, decode, encode
+from meshwit.peer.startup import member_profile
 from meshwit.version import __version__
 
 

@@ -198,6 +198,6 @@ def test_a_device_that_was_slow_and_gets_nothing_is_believed_slow_for_some_steps
     ratios = []
     for _ in range(5):
         learn(speeds, 400.0, a=20.0)
-        speeds.doubt(WORK, [B])
+        speeds.distrust(WORK, [B])
         ratios.append(ratio(speeds, A, B))
     assert ratios == sorted(ratios, reverse=True) and ratios[0] > 8 and ratios[-1] == pytest.approx(1)

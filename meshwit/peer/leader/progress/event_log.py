@@ -53,7 +53,7 @@ class EventLog:
 
     def shorten(self) -> None:
         """Keep only persistent events."""
-        lasting = [event for event, _ in self._lasting()]
+        lasting = [event for event, _ in self._preserved()]
         self._kept, self._chars = {}, 0
         self.resume(lasting)
 
@@ -73,9 +73,9 @@ class EventLog:
 
     def lasting(self) -> list[bytes]:
         """The latest events of the job's history, encoded for storage with its outcome."""
-        return [encoded for _, encoded in self._lasting()]
+        return [encoded for _, encoded in self._preserved()]
 
-    def _lasting(self) -> list[tuple[events.JobEvent, bytes]]:
+    def _preserved(self) -> list[tuple[events.JobEvent, bytes]]:
         found: list[tuple[events.JobEvent, bytes]] = []
         room = PRESERVED_BYTES_MAX
         for event in reversed(self._kept.values()):

@@ -49,7 +49,7 @@ class JobFeed:
         state = (self._begun, *self._steps.values(), self.progress)
         for event in state if after is None else self.log.after(after):
             if event is not None:
-                self._tell_one(on_event, event)
+                self._report_one(on_event, event)
 
     def unwatch(self, on_event: OnEvent) -> None:
         """Remove a watcher."""
@@ -75,9 +75,9 @@ class JobFeed:
             case events.JobStarted():
                 self._begun = event
         for on_event in list(self._watchers):
-            self._tell_one(on_event, event)
+            self._report_one(on_event, event)
 
-    def _tell_one(self, on_event: OnEvent, event: events.JobEvent) -> None:
+    def _report_one(self, on_event: OnEvent, event: events.JobEvent) -> None:
         try:
             on_event(event)
         except Exception as reason:

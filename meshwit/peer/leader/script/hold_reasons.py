@@ -25,14 +25,14 @@ SKIPPED: Final = TaskFault(
 
 
 def uncertain_commands(
-    wishes: Iterable[ScriptCommand], journal: Journal, dispatcher: Dispatcher, defaults: StepSettings
+    pending_commands: Iterable[ScriptCommand], journal: Journal, dispatcher: Dispatcher, defaults: StepSettings
 ) -> list[tuple[CallCommand | StepCommand, Question]]:
     """Find commands whose run-once items may have run, each with its question.
 
     Skips items that have a recovered result or are still held by a worker.
     """
     uncertain: list[tuple[CallCommand | StepCommand, Question]] = []
-    for command in wishes:
+    for command in pending_commands:
         intended = {} if isinstance(command, SleepCommand) else journal.uncertain(command.path)
         if isinstance(command, SleepCommand) or not intended:
             continue
@@ -53,12 +53,12 @@ def _by_peer(path: Path, uncertain: Mapping[int, str]) -> list[Question]:
     return [(path, numbers, peer) for peer, numbers in by_peer.items()]
 
 
-def files_elsewhere(wishes: Iterable[ScriptCommand], submitter: str, job: str) -> Failure | None:
+def files_elsewhere(pending_commands: Iterable[ScriptCommand], submitter: str, job: str) -> Failure | None:
     """Report that a job must resume at `submitter`, which has its files; None if no command needs them.
 
     An empty `submitter` means the files are local.
     """
-    for command in wishes if submitter else ():
+    for command in pending_commands if submitter else ():
         if not isinstance(command, SleepCommand):
             local = next((each for each in activities_of(command) if each.local), None)
             if local is not None:

@@ -198,7 +198,7 @@ class JobSteps:
         return StepAnswer(step.path, Answer(failure=Failure(message, step.span, step.activity, peer=self._peer)))
 
     def close(self, step: StepRun, *, cancel: bool) -> None:
-        """Drop a step, and tell its workers; with `cancel` they kill its tasks."""
+        """Drop a step, and notify its workers; with `cancel` they kill its tasks."""
         del self._by_path[step.path]
         self._reporter.over(step)
         self._dispatcher.close(step, cancel=cancel)

@@ -71,7 +71,7 @@ class JournalEffects:
     def results(
         self, path: Path, step: int, peer: PeerId, numbers: Sequence[int], values: Sequence[Any], given_up: str = ""
     ) -> None:
-        """Record results of items of a Grid step; `peer` reported them, or is empty. `given_up` tells why there are
+        """Record results of items of a Grid step; `peer` reported them, or is empty. `given_up` says why there are
         none."""
         if self.on and numbers:
             since, files = self._since.get(path, 0), self._files.pop(path, [])

@@ -147,7 +147,7 @@ class Dispatcher:
             self.carry_out(step, step.scheduler.start(now), now)
 
     def close(self, step: StepRun, *, cancel: bool) -> None:
-        """Drop a step, and tell its workers."""
+        """Drop a step, and notify its workers."""
         del self.steps[step.number]
         if step.single:
             self._calls.subtract(step.workers.keys())

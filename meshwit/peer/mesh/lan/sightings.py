@@ -104,7 +104,7 @@ class Sightings:
         while len(self._seen) > SIGHTINGS_MAX:
             del self._seen[next(iter(self._seen))]
         after = _merged(by_version)
-        return after if after != before and self._may_tell(now) else None
+        return after if after != before and self._may_notify(now) else None
 
     def remove(self, instance: str, via: str) -> Sighting | None:
         """Remove a withdrawn or expired record; return the sighting if the peer is gone on both IP versions."""
@@ -122,7 +122,7 @@ class Sightings:
         """Forgets all peers, so that each is reported again: the network has changed."""
         self._seen.clear()
 
-    def _may_tell(self, now: float) -> bool:
+    def _may_notify(self, now: float) -> bool:
         self._news = min(float(NEWS_BURST), self._news + max(0.0, now - self._at) * NEWS_PER_S)
         self._at = now
         if self._news < 1:

@@ -112,7 +112,7 @@ _IPTC_ONLY: Final = {
     221: "tag and colour class",
 }  # fmt: skip
 _TERMS: Final = (f"{{{_KEPT['xmpRights']}}}UsageTerms", f"{{{_KEPT['photoshop']}}}Instructions")
-_TOLD: Final = {f"{{{_KEPT['dc']}}}description": "captions", f"{{{_KEPT['dc']}}}subject": "lists of keywords"}
+_REPORTED: Final = {f"{{{_KEPT['dc']}}}description": "captions", f"{{{_KEPT['dc']}}}subject": "lists of keywords"}
 _OF_ENCODERS: Final = re.compile(r"jpe?g|lavc|quality|(created|written|compressed|optimized) (with|by)", re.IGNORECASE)
 """Comments that software adds automatically."""
 _OF_MACS: Final = re.compile(rb"[A-Za-z][\x8a\x8c\x8e\x9f][a-z]|[a-z][\x8a\x8c\x8e\x9f]|[\x81\x8d\x8f\x90\x9d]")
@@ -271,11 +271,11 @@ def _has_clipping_path(image: Any) -> bool:
 def overruled_fields(image: Image.Image) -> Iterator[tuple[str, str]]:
     """Kind and text of IPTC captions and keywords missing from XMP, as after an edit in older software."""
     fields = dict(_fields(_descriptions(image)))
-    for older in _from_iptc(image) if fields.keys() & _TOLD else ():
-        if older.tag in _TOLD and older.tag in fields:
+    for older in _from_iptc(image) if fields.keys() & _REPORTED else ():
+        if older.tag in _REPORTED and older.tag in fields:
             own = _letters(" ".join(_words(fields[older.tag])))
             if lost := [" ".join(text.split()) for text in older.itertext() if _letters(text) not in own]:
-                yield _TOLD[older.tag], ", ".join(lost)
+                yield _REPORTED[older.tag], ", ".join(lost)
 
 
 def _letters(text: str) -> str:

@@ -7,9 +7,10 @@ from functools import partial
 
 from meshwit.blob import Blob
 from meshwit.plugins.context import Context
-from meshwit.plugins.image import jpeg_segments, losses
+from meshwit.plugins.image import losses
 from meshwit.plugins.image.coding import MEDIA_TYPES, Picture, load_deep_image, opened_image
 from meshwit.plugins.image.deep import DeepImage
+from meshwit.plugins.image.metadata import jpeg_segments
 from meshwit.plugins.image.metadata.exif import for_same_pixels, preserved_info, with_dpi
 from meshwit.plugins.image.metadata.keywords import PANORAMA, with_panorama
 
