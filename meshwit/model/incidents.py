@@ -225,7 +225,7 @@ class JobIncidents:
                 for each in self.notes
             ],
             "notes_count": self.notes_count,
-            "ambiguity": self.ambiguity,
+            "doubt": self.ambiguity,
             "rewritten": self.rewritten,
             "earlier_runs": self.earlier_runs,
             "left_out": [
