@@ -94,6 +94,7 @@ class Blob:
 SUFFIXES = {
     "application/octet-stream": ".bin",
     "application/json": ".json",
+    "application/vnd.apache.parquet": ".parquet",
     "application/x-blender": ".blend",
     "application/x-blender+zip": ".zip",
     "application/x-numpy": ".npy",

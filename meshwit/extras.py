@@ -10,6 +10,9 @@ _MEDIA: Final = ("pillow>=11.1", "pillow-heif>=1", "av>=18")
 EXTRAS: Final = {
     "matrices": ("scipy>=1.13",),
     "tables": ("python-calamine>=0.4", "xlsxwriter>=3.2"),
+    "data": ("duckdb>=2.0.1", "pyarrow>=18"),
+    "documents": ("pypdfium2>=5", "lxml>=5", "selectolax>=1"),
+    "charts": ("matplotlib>=3.9",),
     "media": _MEDIA,
     "render": ("mitsuba>=3.6", *_MEDIA),
     "blender": ("bpy>=4.2", *_MEDIA),

@@ -13,7 +13,7 @@ from meshwit.extras import install_command
 
 T = TypeVar("T")
 
-_EXTRAS: Final = {"av": "media", "PIL": "media", "scipy": "matrices"}
+_EXTRAS: Final = {"av": "media", "PIL": "media", "scipy": "matrices", "duckdb": "data", "pyarrow": "data"}
 """The package extra that provides each module."""
 
 

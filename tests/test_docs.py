@@ -61,7 +61,7 @@ from simulations.scenarios import SCENARIOS
 
 ROOT = Path(__file__).parents[1]
 PAGES = [
-    *sorted((ROOT / "docs").glob("*.md")),
+    *sorted((ROOT / "docs").rglob("*.md")),
     *(page for name in ("README.md", "CONTRIBUTING.md") if (page := ROOT / name).exists()),
 ]
 FENCE = re.compile(r"^```([\w-]+)[ \t]*([^\n]*)\n(.*?)^```[ \t]*$", re.MULTILINE | re.DOTALL)

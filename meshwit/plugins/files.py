@@ -8,6 +8,7 @@ relative to it, with `/` between their parts, on every system. Links are followe
 from __future__ import annotations
 
 import hashlib
+import posixpath
 import re
 from collections.abc import Sequence
 from datetime import datetime
@@ -180,6 +181,11 @@ class Files(Controller):
     def Name(self, path: String) -> String:
         """The last part of a path: `cat.jpg` for `photos/cat.jpg`."""
         return re.split(r"[/\\]", path.rstrip("/\\"))[-1]
+
+    @activity(inline=True)
+    def Stem(self, path: String) -> String:
+        """The name of a file without its last extension: `cat` for `photos/cat.jpg`, `a.csv` for `a.csv.gz`."""
+        return posixpath.splitext(self.Name(path))[0]
 
 
 def _preserve_original(file: Path, path: str, blob: Blob, was: Replaced) -> bool:

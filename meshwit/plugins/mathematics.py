@@ -12,8 +12,11 @@ from typing import Annotated, Any, Final
 from meshwit.lang.hints.declared import Hints
 from meshwit.lang.offer import Gives
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, describe
+from meshwit.lazy import lazy_module
 from meshwit.plugins.annotations import Array, Decimal, Double, DoubleCollection, Int, Object, Script
 from meshwit.plugins.controller import Controller, Declared, activity
+
+statistics = lazy_module("statistics")
 
 _DRAWN_PER_TURN = 2_500
 
@@ -23,7 +26,7 @@ _EXACT: Final = decimal.Context(prec=400)
 
 
 _HINTS = Hints(
-    synonyms={"Math.Ceiling": "ceil", "Math.Pow": "power", "Math.Round": "rint toint"},
+    synonyms={"Math.Ceiling": "ceil", "Math.Pow": "power", "Math.Round": "rint toint", "Math.Percentile": "quantile"},
     rewrites={("Double", "Math.Log({0}, 10)"): "log10", ("Double", "Math.Log({0}, 2)"): "log2"},
     templates={"Math.Max": "write `Transform.Max([{all}])`", "Math.Min": "write `Transform.Min([{all}])`"},
 )
@@ -129,16 +132,60 @@ class Math(Controller):
         rounded = _rounded(_number(x), digits)
         return rounded if isinstance(x, decimal.Decimal) else float(rounded)
 
+    @activity(light=True)
+    def Percentile(self, items: Array, percent: Double) -> Double:
+        """The value below which `percent` (0 to 100) of the numbers lie. NULL is ignored.
 
-def _drawn_parts(count: int, seed: int | None = None) -> Iterator[list[float]]:
+        Interpolates linearly, like NumPy, R and `PERCENTILE.INC`. A collection of percents gives one value for each.
+        """
+        return self.percentiles(items, [percent])[0]
+
+    @activity(light=True, name="Math.Percentile")
+    def percentiles(self, items: Array, percents: DoubleCollection) -> DoubleCollection:
+        """The same for several percents."""
+        numbers = sorted(float(_number(each)) for each in items if each is not None)
+        if not numbers or not all(map(math.isfinite, numbers)):
+            problem = "NaN or an infinite number" if numbers else "no numbers"
+            raise ValueError(f"Math.Percentile is undefined: the collection has {problem}")
+        return [_percentile(numbers, percent) for percent in percents]
+
+
+def _percentile(ordered: list[float], percent: float) -> float:
+    if not 0 <= _number(percent) <= 100:
+        raise ValueError(f"a percentile is between 0 and 100, not {percent:g}")
+    place = (len(ordered) - 1) * percent / 100
+    low, high = ordered[math.floor(place)], ordered[math.ceil(place)]
+    return low + (high - low) * (place % 1)
+
+
+def _normal(mean: float, deviation: float) -> Callable[[float], float]:
+    """Maps a uniform number to a normal one. Unlike `random.gauss`, this cannot change between Python versions."""
+    if not deviation >= 0:
+        raise ValueError(f"a standard deviation is 0 or more, not {deviation:g}")
+    quantile: Callable[[float], float] = statistics.NormalDist().inv_cdf
+    return lambda uniform: mean + deviation * quantile(uniform or 2**-54)
+
+
+def _normal_parts(
+    count: int, mean: float = 0.0, deviation: float = 1.0, seed: int | None = None
+) -> Iterator[list[float]]:
+    convert = _normal(mean, deviation)
+    return (list(map(convert, part)) for part in _drawn_parts(count, seed, "Normals"))
+
+
+def _drawn_parts(count: int, seed: int | None = None, name: str = "Numbers") -> Iterator[list[float]]:
     if not 0 <= count <= COLLECTION_ITEMS_MAX:
-        raise ValueError(f"Random.Numbers gives 0 to {COLLECTION_ITEMS_MAX:,} numbers, not {count:,}")
+        raise ValueError(f"Random.{name} gives 0 to {COLLECTION_ITEMS_MAX:,} numbers, not {count:,}")
     draw = random.Random(seed).random
     return ([draw() for _ in range(min(_DRAWN_PER_TURN, count - at))] for at in range(0, count, _DRAWN_PER_TURN))
 
 
 _HINTS = Hints(
-    synonyms={"Random.Integer": "randint randrange rand nextint", "Random.Number": "random rand uniform nextdouble"}
+    synonyms={
+        "Random.Integer": "randint randrange rand nextint",
+        "Random.Number": "random rand uniform nextdouble",
+        "Random.Normal": "gauss randn rnorm",
+    }
 )
 
 
@@ -167,6 +214,20 @@ class Random(Controller):
         return [number for part in _drawn_parts(count, seed) for number in part]
 
     Numbers.in_parts = _drawn_parts  # type: ignore[attr-defined]  # for the leader, see `statement_compiler`
+
+    @activity(inline=True, seeded=True)
+    def Normal(self, mean: Double = 0.0, deviation: Double = 1.0, seed: Int | None = None) -> Double:
+        """A normally distributed number; the same on every run unless you pass `seed: Random.Seed()`."""
+        return _normal(mean, deviation)(_drawn(seed))
+
+    @activity(inline=True, seeded=True)
+    def Normals(
+        self, count: Int, mean: Double = 0.0, deviation: Double = 1.0, seed: Int | None = None
+    ) -> DoubleCollection:
+        """`count` normally distributed numbers; the same on every run unless you pass `seed: Random.Seed()`."""
+        return [number for part in _normal_parts(count, mean, deviation, seed) for number in part]
+
+    Normals.in_parts = _normal_parts  # type: ignore[attr-defined]
 
     @activity(inline=True, seeded=True)
     def Integer(self, start: Int, stop: Int, seed: Int | None = None) -> Int:

@@ -105,3 +105,19 @@ def test_the_mandelbrot_set_has_its_pixels(tmp_path: Path) -> None:
     image = pillow.open(tmp_path / "mandelbrot.png").convert("RGB")
     black = {(x, y) for x in range(20) for y in range(20) if image.getpixel((x, y)) == (0, 0, 0)}
     assert black == {(x, y) for x in range(20) for y in range(20) if stays(x, y)} != set()
+
+
+def test_documents_are_indexed_and_found(tmp_path: Path) -> None:
+    (tmp_path / "a.html").write_text("<p>The roof leaks")
+    (tmp_path / "c.txt").write_text("The door sticks")
+    assert run_example("search_documents", tmp_path, "--words", "roof", "--batch", "1")["trace"] == [
+        "2 documents in index.sqlite",
+        "a.html: The [roof] leaks",
+    ]
+
+
+def test_the_simulated_measurements_are_summarised_and_drawn(tmp_path: Path) -> None:
+    outcome = run_example("sql_charts", tmp_path)
+    means = [float(line.split(": ")[1]) for line in outcome["trace"]]
+    assert means == pytest.approx([12, 15], abs=0.2)
+    assert len(list(tmp_path.rglob("*.png"))) == 5

@@ -24,9 +24,11 @@ from meshwit.plugins.tables.writing import cells_of, columns_of, json_cell, tabl
 from meshwit.plugins.text import TEXT_BYTES_MAX, decode_text
 
 if TYPE_CHECKING:
+    from meshwit.plugins.sql import binary_tables
     from meshwit.plugins.tables import cells, formats, json_tables, sheets
     from meshwit.plugins.tables import delimited as text_tables
 else:  # every command that reads a script loads this controller; few need the patterns of the readers
+    binary_tables = lazy_module("meshwit.plugins.sql.binary_tables")
     formats = lazy_module("meshwit.plugins.tables.formats")
     json_tables = lazy_module("meshwit.plugins.tables.json_tables")
     cells = lazy_module("meshwit.plugins.tables.cells")
@@ -71,6 +73,8 @@ class Tables(Controller):
     ) -> Rows:
         """The rows of a table file: `.csv`, `.tsv`, `.txt`, `.jsonl`, `.json`, `.xlsx`, `.xls` or `.ods`.
 
+        Also reads SQLite, where `sheet` names the table, and with the `data` extra Parquet and Arrow.
+
         The separator or column alignment, decimal point and date order are detected; if ambiguous, the error names
         the option to set: `decimal: ","`, `dates: "d/m/y"`. Empty rows, titles above the header and bracketed units
         below it are skipped. `texts: ["Version"]` keeps columns verbatim; a number that a spreadsheet only displays
@@ -101,7 +105,7 @@ class Tables(Controller):
             if kind is kinds.SPREADSHEET:
                 return _result(context, sheets.read_sheet(file, sheet, path, spelling, header=header, skip=skip))
             if kind not in (kinds.TEXT, kinds.JSON, kinds.JSON_LINES):
-                raise formats.unsupported(path, kind.value)
+                return binary_tables.read_rows(context, file, kind, path, sheet)
             if (size := file.stat().st_size) > TEXT_BYTES_MAX:
                 raise ValueError(f"{path} has {size_text(size)}: at most {size_text(TEXT_BYTES_MAX)} are read")
             text = decode_text(file.read_bytes(), encoding, path)
@@ -137,7 +141,7 @@ class Tables(Controller):
         plain: Bool = False,
         sheet: String = "",
     ) -> String:
-        """Writes a table to a `.csv`, `.tsv`, `.jsonl`, `.json` or `.xlsx` file and returns its path.
+        """Writes a table to a `.csv`, `.tsv`, `.jsonl`, `.json`, `.parquet` or `.xlsx` file and returns its path.
 
         Strings stay text in spreadsheets even if they look like formulas: a `.csv` file prefixes those with an
         apostrophe (`'+49 171`). `plain: true` omits it, as databases require. For decimal commas, use `separator:
@@ -156,6 +160,8 @@ class Tables(Controller):
             )
         if not rows:
             warn("table-empty", f'"{path}" is empty: a table without rows has no columns either')
+        if kind == ".parquet":
+            return save(context, path, binary_tables.parquet_bytes(binary_tables.arrow_table(rows, path)))
         if kind == ".xlsx":
             book = io.BytesIO()
             sheets.write_sheet(book, names, cells_of(names, rows), sheet, inside(context, path))
@@ -165,7 +171,7 @@ class Tables(Controller):
         if kind == ".json":
             return save(context, path, f"{_json(rows, indent=2)}\n".encode())
         if kind not in _SEPARATORS:
-            raise ValueError(f'"{path}": a table is written as .csv, .tsv, .jsonl, .json or .xlsx')
+            raise ValueError(f'"{path}": a table is written as .csv, .tsv, .jsonl, .json, .parquet or .xlsx')
         if separator and (len(separator) > 1 or separator in '"\r\n'):
             raise ValueError(f"{describe(separator)} cannot separate the values of a table: write one character")
         cells.spelling_of(decimal, "")

@@ -28,7 +28,7 @@ _CHUNK_BYTES: Final = 1 << 20
 _ZSTD_CHUNK_BYTES: Final = 1024
 """Unpacks to at most 32 MB."""
 _CONTROL_SHARE_MAX: Final = 0.04
-_SUPPORTED: Final = "CSV, TSV, aligned text, JSON, JSON Lines and spreadsheets"
+_SUPPORTED: Final = "CSV, TSV, aligned text, JSON, JSON Lines, spreadsheets, Parquet, Arrow and SQLite"
 
 
 class TableFormat(enum.Enum):

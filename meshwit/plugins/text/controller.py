@@ -20,9 +20,19 @@ from meshwit.lang.hints.declared import Hints
 from meshwit.lang.types import COLLECTION_ITEMS_MAX, STRING_CHARS_MAX, describe
 from meshwit.lang.value_text import text_of
 from meshwit.lang.whole_arrays import whole_text
-from meshwit.plugins.annotations import Array, Blob, Bool, Int, Object, String, StringCollection, TupleCollection
+from meshwit.plugins.annotations import (
+    Array,
+    Blob,
+    Bool,
+    Int,
+    MapCollection,
+    Object,
+    String,
+    StringCollection,
+    TupleCollection,
+)
 from meshwit.plugins.controller import Controller, activity
-from meshwit.plugins.text.patterns import compiled, replaced, replacement_parts, warn_line_endings
+from meshwit.plugins.text.patterns import compiled, group_names, replaced, replacement_parts, warn_line_endings
 from meshwit.plugins.text.words import merged, ranked, words
 
 PATTERN_TIMEOUT_S = 60.0
@@ -93,6 +103,17 @@ class Text(Controller):
         found = compiled(pattern, ignoreCase)
         warn_line_endings(text, found)
         return [match[0] for match in found.finditer(text)]
+
+    @activity(timeout_s=PATTERN_TIMEOUT_S)
+    def Groups(self, text: String, pattern: String, ignoreCase: Bool = False) -> MapCollection:
+        """A table with one row per match of a regular expression, and one column per group.
+
+        `(?P<Year>…)` names its column; other groups are `Group1` and so on, by position. An unmatched group is NULL.
+        """
+        found = compiled(pattern, ignoreCase)
+        warn_line_endings(text, found)
+        names = group_names(found)
+        return [dict(zip(names, match.groups(), strict=True)) for match in found.finditer(text)]
 
     @activity(timeout_s=PATTERN_TIMEOUT_S)
     def ReplacePattern(self, text: String, pattern: String, replacement: String, ignoreCase: Bool = False) -> String:

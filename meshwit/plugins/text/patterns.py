@@ -68,3 +68,14 @@ def replaced(text: str, pattern: re.Pattern[str], parts: list[str | int]) -> Ite
             yield part if isinstance(part, str) else match[part] or ""
         end = match.end()
     yield text[end:]
+
+
+def group_names(pattern: re.Pattern[str]) -> list[str]:
+    """A column name for each group. Raises ValueError."""
+    named = {number: name for name, number in pattern.groupindex.items()}
+    names = [named.get(number, f"Group{number}") for number in range(1, pattern.groups + 1)]
+    if not names:
+        raise ValueError(f'the pattern "{pattern.pattern}" has no groups: put parts of it in parentheses')
+    if len(set(names)) < len(names):
+        raise ValueError(f'two groups of the pattern "{pattern.pattern}" have the same name: {", ".join(names)}')
+    return names

@@ -1,0 +1,1 @@
+"""Charts of tables and numbers, drawn with matplotlib."""

@@ -1,0 +1,120 @@
+"""Let DuckDB scan a large CSV file, where that gives the values of `Table.Read`.
+
+DuckDB only splits the cells. A column is converted if every cell has one plain form, and the first rows must equal
+those that our own reader finds.
+"""
+
+from __future__ import annotations
+
+import csv
+import io
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Final
+
+import duckdb
+
+from meshwit.model.activity_warnings import collect_warnings
+from meshwit.plugins.sql.database import QueryDatabase, is_literal_path, sql_name, sql_string
+from meshwit.plugins.tables.cells import spelling_of
+from meshwit.plugins.tables.column import NOTHING
+from meshwit.plugins.tables.delimited import SEPARATORS, read_text
+
+_SAMPLE_BYTES: Final = 128 * 1024
+_MISSING: Final = r"(?i:-{1,4}|n/a|na|nan|null|none)"
+_INTEGER: Final = r"-?(?:0|[1-9]\d{0,14})"
+_SPACE: Final = r"[\s\pZ\v\x1c-\x1f\x85]"
+"""What `str.strip` removes."""
+
+
+class IrregularCsvError(Exception):
+    """The file needs our own reader; the message says why."""
+
+
+def scan_csv(database: QueryDatabase, file: Path, what: str, options: Mapping[str, Any]) -> str:
+    """A query for the file, with these options of `Table.Read`. Raises IrregularCsvError."""
+    if not is_literal_path(file):
+        raise IrregularCsvError("its path contains one of * ? [ \\")
+    if other := options.keys() - {"decimal", "dates", "texts"}:
+        raise IrregularCsvError(f"it is read with the option `{min(other)}`")
+    sample, separator = _sample(file, what, options)
+    names = list(sample[0])
+    columns = ", ".join(f"c{at}: 'VARCHAR'" for at in range(len(names)))
+    source = (
+        f"FROM read_csv({database.allow(file, what)}, auto_detect = false, header = true, columns = {{{columns}}}, "
+        f"""sep = '{separator}', quote = '"', escape = '"', compression = 'none', hive_partitioning = false)"""
+    )
+    forms = [_forms(f"c{at}", name, sample, separator, options) for at, name in enumerate(names)]
+    checks = [
+        f"[{', '.join(f'first(c{at}) FILTER ({misfit})' for misfit, _ in each)}]" for at, each in enumerate(forms)
+    ]
+    try:
+        [misfits] = database.connection.execute(f"SELECT {', '.join(checks)} {source}").fetchall()
+    except duckdb.InvalidInputException as reason:
+        raise IrregularCsvError(" ".join(str(reason).partition("Possible")[0].split())[:400]) from None
+    values = []
+    for name, candidates, cells in zip(names, forms, misfits, strict=True):
+        if None not in cells:
+            raise IrregularCsvError(
+                f'the column "{name}" has cells such as "{cells[-1][:50]}" that need conversion; '
+                f'`read: Map(texts: ["{name}"])` keeps them as text'
+            )
+        values.append(f"{candidates[cells.index(None)][1]} AS {sql_name(name)}")
+    filled = ", ".join(f"nullif(trim(c{at}), '')" for at in range(len(names)))
+    query = f"SELECT {', '.join(values)} {source} WHERE coalesce({filled}) IS NOT NULL"
+    if database.rows(f"{query} LIMIT {len(sample)}") != sample:
+        raise IrregularCsvError("its first rows have units, padding or formatted values")
+    return query
+
+
+def _sample(file: Path, what: str, options: Mapping[str, Any]) -> tuple[list[dict[str, Any]], str]:
+    """The first rows, and the separator."""
+    with file.open("rb") as stream:
+        lines = stream.read(_SAMPLE_BYTES).splitlines(keepends=True)[:-1]
+    quotes = sum(line.count(b'"') for line in lines)
+    while quotes % 2:
+        quotes -= lines.pop().count(b'"')
+    try:
+        text = b"".join(lines).decode("utf-8-sig")
+        with collect_warnings():
+            spelling = spelling_of(options.get("decimal", ""), options.get("dates", ""), options.get("texts", ()))
+            rows = read_text(text, what, spelling)
+    except UnicodeError:
+        raise IrregularCsvError("it is not UTF-8") from None
+    except ValueError as reason:
+        raise IrregularCsvError(str(reason)) from None
+    for separator in SEPARATORS if rows else ():
+        header = next(csv.reader(io.StringIO(text, newline=""), delimiter=separator))
+        if len(header) == len(rows[0]) and all(map(str.startswith, rows[0], map(str.strip, header))):
+            return rows, separator
+    raise IrregularCsvError("its first line does not hold the column names")
+
+
+def _forms(
+    cell: str, name: str, sample: list[dict[str, Any]], separator: str, options: Mapping[str, Any]
+) -> list[tuple[str, str]]:
+    """The possible forms of a column, as SQL: the condition for a cell that does not fit, and the cell's value."""
+
+    def form(pattern: str, value: str, missing: str = _MISSING) -> tuple[str, str]:
+        fits = f"regexp_full_match({cell}, '{pattern}') AND {value} IS NOT NULL"
+        return f"CASE WHEN {fits} THEN false ELSE NOT regexp_full_match({cell}, '{missing}') END", value
+
+    kinds = {type(row[name]) for row in sample if not NOTHING.fullmatch(str(row[name]))}
+    if str in kinds or name in options.get("texts", ()):
+        trimmed = rf"regexp_replace({cell}, '^{_SPACE}+|{_SPACE}+$', '', 'g')"
+        unescaped = rf"nullif(regexp_replace({trimmed}, '^''(''*[=+@\t\r-])', '\1'), '')"
+        is_plain = f"regexp_full_match({cell}, '(?s)[(-~].*[!-~]')"
+        repeats_header = "false" if name in options.get("texts", ()) else f"{cell} = {sql_string(name)}"
+        return [(repeats_header, f"CASE WHEN {is_plain} THEN {cell} ELSE {unescaped} END")]
+    if bool in kinds:
+        return [form("(?i:true|false)", f"try_cast({cell} AS BOOLEAN)", "")]
+    if kinds - {int, float}:
+        order = "%m/%d/%Y" if options.get("dates") == "m/d/y" else "%d/%m/%Y"
+        return [
+            form(r"\d\d?[./]\d\d?[./]\d{4}", f"try_strptime(replace({cell}, '.', '/'), '{order}')"),
+            form(r"\d{4}-\d\d-\d\d(?:[ T]\d\d:\d\d(?::\d\d(?:\.\d{1,6})?)?)?", f"try_cast({cell} AS TIMESTAMP)"),
+        ]
+    points = options.get("decimal") or ("." if separator in ",\t" else ".," if float in kinds else "")
+    double = f"nullif(try_cast(replace({cell}, ',', '.') AS DOUBLE), 'NaN')"
+    fractions = [form(rf"{_INTEGER}(?:[{point}]\d+(?:[eE][+-]?\d\d?)?|[eE][+-]\d\d?)?", double) for point in points]
+    return fractions if float in kinds else [form(_INTEGER, f"try_cast({cell} AS BIGINT)"), *fractions]

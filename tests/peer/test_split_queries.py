@@ -1,0 +1,48 @@
+"""Two engines share a query. The second has no access to the job's folder, and receives only its parts."""
+
+import asyncio
+
+import duckdb
+import pytest
+
+from tests.peer.worker.small_engines import Watched, small_mesh, until
+
+SCRIPT = """Job:Main() {{
+    Array:parts = {parts};
+    String:sql = "SELECT n % 2 AS k, sum(n) AS s FROM part GROUP BY k";
+    Array:here = Grid.ForEach(p in Transform.Skip(parts, 1), ProcessingOptions(Requires: "peer == 'e0'"))
+        => {query}(p, sql);
+    Array:there = Grid.ForEach(p in Transform.Take(parts, 1), ProcessingOptions(Requires: "peer == 'e1'"))
+        => {query}(p, sql);
+    Return(Table.Query("SELECT sum(s) AS s FROM t GROUP BY k ORDER BY k", Map(t: [here, there])), there);
+}}"""
+ROWS = 50_000
+
+
+@pytest.mark.parametrize(
+    ("files", "parts", "query"),
+    [(1, f'Table.Split("0.parquet", {ROWS})', "Table.QueryPart"), (4, 'Files.Glob("*.parquet")', "Table.QueryFile")],
+    ids=["file", "folder"],
+)
+def test_a_device_receives_its_part_and_returns_its_sums(tmp_path, files, parts, query):
+    (root := tmp_path / "job").mkdir()
+    size = 4 * ROWS // files
+    with duckdb.connect() as database:
+        for at in range(files):
+            rows = database.sql(f"SELECT n, hash(n) FROM range({at * size}, {(at + 1) * size}) t(n)")
+            rows.write_parquet(str(root / f"{at}.parquet"))
+
+    async def main():
+        async with small_mesh(2, tmp_path, kept=True) as mesh:
+            job = Watched(mesh.engines[0], SCRIPT.format(parts=parts, query=query), roots=(root,))
+            outcome = await job.ends()
+            assert outcome.error is None
+            await until(lambda: job.job.released, "it is stored")
+            return outcome.returned, list((tmp_path / "blobs1").glob("??/[!.]*"))
+
+    (total, [there]), received = asyncio.run(main())
+    assert total == [{"s": sum(range(k, 4 * ROWS, 2))} for k in (0, 1)]
+    assert sorted(row["s"] for row in there) == [sum(range(k, ROWS, 2)) for k in (0, 1)]
+    assert len(received) == 1
+    with duckdb.connect() as database:
+        assert database.read_parquet(str(received[0])).aggregate("count(*), max(n)").fetchall() == [(ROWS, ROWS - 1)]

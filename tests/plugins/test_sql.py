@@ -1,0 +1,236 @@
+"""SQL over files and values: formats, agreement with `Table.Read`, and confinement to the job's files."""
+
+import gzip
+import select
+import socket
+import sqlite3
+import zipfile
+from contextlib import closing
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+import zstandard
+
+from meshwit.model.activity_warnings import collect_warnings
+from meshwit.plugins.context import Context
+from meshwit.plugins.sql import sources
+from meshwit.plugins.sql.controller import Sql
+from meshwit.plugins.sql.csv_scan import IrregularCsvError, scan_csv
+from meshwit.plugins.sql.database import open_database
+from meshwit.plugins.tables import Tables
+from tests.plugins.calling import Desk
+
+ROWS = [{"City": "Köln", "Amount": 1234.5}, {"City": "Graz", "Amount": None}, {"City": "Köln", "Amount": 0.25}]
+CSV = "City,Amount\nKöln,1234.5\nGraz,\nKöln,0.25\n"
+
+
+@pytest.fixture
+def desk(tmp_path):
+    return Desk(tmp_path, Tables(), Sql())
+
+
+def write(file, kind):
+    table = pa.Table.from_pylist(ROWS)
+    if kind == "parquet":
+        pq.write_table(table, file)
+    elif kind == "csv":
+        file.write_bytes(CSV.encode())
+    elif kind == "sqlite":
+        with closing(sqlite3.connect(file)) as database, database:
+            database.execute("CREATE TABLE sales (City, Amount)")
+            database.executemany("INSERT INTO sales VALUES (:City, :Amount)", ROWS)
+    else:
+        with file.open("wb") as out, getattr(pa.ipc, f"new_{kind}")(out, table.schema) as writer:
+            writer.write(table)
+    return file.read_bytes()
+
+
+@pytest.mark.parametrize("kind", ["parquet", "file", "stream", "sqlite", "csv"])
+def test_formats_are_recognised_by_content_also_when_compressed(desk, kind):
+    data = write(desk.root / "t.dat", kind)
+    (desk.root / "t.gz").write_bytes(gzip.compress(data))
+    (desk.root / "t.zst").write_bytes(zstandard.compress(data))
+    with zipfile.ZipFile(desk.root / "t.zip", "w") as archive:
+        archive.writestr("t", data)
+    assert desk("Table.Read", "t.gz") == ROWS
+    assert desk("Table.Query", "FROM 't.*'") == ROWS * 4
+    assert desk("Table.QueryPart", desk.blobs.put(data), "FROM part") == ROWS
+    if kind != "csv":
+        (desk.root / "cut.dat").write_bytes(data[: len(data) // 2])
+        with pytest.raises(ValueError, match=r"cut.dat .*(damaged|malformed)"):
+            desk("Table.Query", "FROM 'cut.dat'")
+
+
+def test_a_database_table_is_chosen_by_name(desk):
+    write(desk.root / "a #1.db", "sqlite")
+    with closing(sqlite3.connect(desk.root / "a #1.db")) as database:
+        database.executescript("CREATE TABLE zip AS SELECT 'Graz' AS City, 8010 AS Code")
+    sql = 'SELECT Code FROM "a #1.db".sales JOIN db.zip USING (City)'
+    assert desk("Table.Query", sql, {"db": "a #1.db"}) == [{"Code": 8010}]
+    assert desk("Table.Read", "a #1.db", sheet="sales") == ROWS
+    with pytest.raises(ValueError, match="has the tables sales, zip"):
+        desk("Table.Read", "a #1.db")
+
+
+@pytest.mark.parametrize("folder", ["it's", "[a]"])
+def test_parquet_folders_match_columns_by_name_and_enter_the_ledger(desk, folder):
+    first = desk("Table.Write", f"{folder}/year=1/t.parquet", [{"a": 1}])
+    second = desk("Table.Write", f"{folder}/year=2/t.parquet", [{"b": "x", "a": 2.5}])
+    desk.context = Context(desk.blobs, [desk.root], desk.context.cache, ledger=(ledger := []).append)
+    assert desk("Table.Query", "FROM '**/*.parquet' ORDER BY a") == [
+        {"a": 1, "b": None, "year": 1},
+        {"a": 2.5, "b": "x", "year": 2},
+    ]
+    assert ledger == ["g**/*.parquet", f"r{first}", f"r{second}"]
+    desk("Table.Write", "a/year=1/t.parquet", [{"a": "another file"}])
+    assert desk("Table.Query", "FROM t", {"t": first}) == [{"a": 1}]
+
+
+def test_values_survive_as_parameters_tables_and_parquet(desk):
+    row = {"text": "'; DROP TABLE t; --", "n": 2**62 + 1, "exact": Decimal("0.10"), "flag": True, "nothing": None}
+    row |= {"day": datetime(2025, 1, 2), "moment": datetime(2025, 1, 2, tzinfo=UTC), "span": timedelta(hours=37)}
+    row |= {"list": [1, 2], "map": {"a": "b"}, "blob": desk.blobs.put(b"\0")}
+    assert desk("Table.Query", "SELECT " + ", ".join(f'${name} AS "{name}"' for name in row), row) == [row]
+    assert desk("Table.Query", "FROM T", {"t": [row]}) == [row]
+    assert desk("Table.Read", desk("Table.Write", "t.parquet", [row])) == [row]
+    assert desk(
+        "Table.Query", "SELECT DATE '2025-01-02' a, TIME '01:00:00' a, 'NaN'::DOUBLE a, 1::HUGEINT << 70 b"
+    ) == [{"a": row["day"], "a 2": timedelta(hours=1), "a 3": None, "b": 2**70}]
+
+
+def test_mixed_and_empty_tables(desk):
+    with collect_warnings() as warnings:
+        assert desk("Table.Query", "FROM t", {"t": [{"a": 1}, {"a": "x"}]}) == [{"a": "1"}, {"a": "x"}]
+    assert [each.code for each in warnings] == ["mixed-column"]
+    sql = "SELECT count(*) n, sum(a) s FROM t WHERE upper(b) = 'X' AND c = 'y'"
+    assert desk("Table.Query", sql, {"t": [[], None]}) == [{"n": 0, "s": None}]
+    sql = "SELECT id, name, t.b FROM u LEFT JOIN t USING (id)"
+    assert desk("Table.Query", sql, {"t": [], "u": [{"id": 1, "name": "x"}]}) == [{"id": 1, "name": "x", "b": None}]
+    assert desk("Table.Read", desk("Table.Write", "empty.parquet", [])) == []
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        ("\ufeff" + CSV.replace("\n", "\r\n")).encode(),
+        CSV.replace(",", "\t").encode("utf-16"),
+        "Sales report\n\nCity;Amount\nKöln;1.234,50 €\nGraz;n/a\nKöln;0,25 €\n;\n".encode("cp1252"),
+        'sep=,\nCity, Amount\nKöln ,"1,234.50"\nGraz,NA\nKöln, .25'.encode(),
+    ],
+    ids=["bom", "utf-16", "german", "padded"],
+)
+def test_csv_as_people_save_it(desk, data, monkeypatch):
+    (desk.root / "t.csv").write_bytes(data)
+    assert desk("Table.Query", "FROM 't.csv'") == ROWS
+    monkeypatch.setattr(sources, "SCANNED_BYTES_MIN", 0)
+    assert desk("Table.Query", "FROM 't.csv'") == ROWS
+
+
+@pytest.mark.parametrize(
+    ("first", "last", "cause"),
+    [
+        ("x,1", "y,2.5", ""),
+        ("x,1.5", "NA,NaN", ""),
+        ("x;1,5", "y;-", ""),
+        ("x,true", "y,FALSE", ""),
+        ("x,1", ",", ""),
+        ("x,007", "\xa0y ,'=1", ""),
+        ("x,2025-01-31", '"y\n""z",2025-02-01 10:30', ""),
+        ("x;31.01.2025", "y;1.2.2025", ""),
+        ("x,", "y,5", ""),
+        ("x,1", "y,007", '"007"'),
+        ("x,1", 'y,"1,000"', '"1,000"'),
+        ("x;1", "y;1.000", '"1.000"'),
+        ("x,1", "a,b", '"a"'),
+        ("x,1", "y,1,2", "Line: 4"),
+        ("x,2025-01-31", "y,2025-02-30", "02-30"),
+    ],
+)
+def test_a_scan_equals_our_reader_or_names_what_differs_after_the_sample(desk, first, last, cause):
+    (file := desk.root / "t.csv").write_bytes(f"a{first[1]}b\n{first}\n{first}\n{last}\n".encode())
+    with open_database(desk.context) as database:
+        if cause:
+            with pytest.raises(IrregularCsvError, match=cause):
+                scan_csv(database, file, "t.csv", {})
+        else:
+            assert database.rows(scan_csv(database, file, "t.csv", {})) == desk("Table.Read", "t.csv")
+
+
+def test_ambiguous_dates_need_an_option(desk):
+    (desk.root / "t.csv").write_text("a,b\n1,01/02/2025\n")
+    with pytest.raises(ValueError, match=r"dates.*read: Map"):
+        desk("Table.Query", "FROM 't.csv'")
+    assert desk("Table.Query", "SELECT month(b) m FROM 't.csv'", read={"Dates": "d/m/y"}) == [{"m": 2}]
+
+
+@pytest.mark.parametrize(
+    ("sql", "message"),
+    [
+        ("SELECT 1 +* FROM FROM", "invalid at character"),
+        ("", "one SELECT"),
+        ("SELECT $x", r"\$x has no value"),
+        ("FROM t.csv", "needs quotes"),
+        ("FROM 'no/*.csv'", "no file matches"),
+        ("FROM 'p.csv'", "p.csv is a PDF"),
+        ("SELECT Town FROM 't.csv'", "Town"),
+        ("FROM n", "`n` is not a table"),
+    ],
+)
+def test_mistakes_are_explained(desk, sql, message):
+    write(desk.root / "t.csv", "csv")
+    (desk.root / "p.csv").write_text("%PDF-1.4")
+    with pytest.raises((ValueError, OSError), match=message):
+        desk("Table.Query", sql, {"n": 1})
+
+
+ESCAPES = [
+    "FROM '../secret.csv'", "FROM '{out}/secret.csv'", "FROM '{out}/root/../secret.csv'", "FROM '{out}/*.csv'",
+    "FROM '{out}/root/link.csv'", "FROM '{out}/root/up/secret.csv'", "FROM 'up/s*.csv'", "FROM 'l*.csv'",
+    "FROM 'file://{out}/secret.csv'", "DESCRIBE '{out}/secret.csv'", 'FROM "{out}/secret".csv',
+    "SELECT (SELECT content FROM read_text('{out}/secret.csv'))", "FROM glob('{out}/*')",
+    "FROM query_table('{out}/secret.csv')", "COPY (SELECT 1) TO '{out}/new.csv'",
+    "SELECT 1; COPY (SELECT 1) TO '{out}/new.csv'",
+    "ATTACH '{out}/new.db'", "EXPORT DATABASE '{out}/new'", "SET enable_external_access = true",
+    "SET allowed_directories = ['{out}']", "INSTALL httpfs FROM '{url}'", "LOAD '{out}/x.duckdb_extension'",
+    "FROM '{url}/t.csv'", "FROM read_parquet('{url}/t')", "SELECT getenv('SQL_TEST_VALUE')",
+]  # fmt: skip
+
+
+def test_attack_each_barrier_confines_sql_to_the_files_of_the_job(desk, tmp_path, monkeypatch):
+    (tmp_path / "secret.csv").write_text("hidden\n1\n")
+    (desk.root / "link.csv").symlink_to(tmp_path / "secret.csv")
+    (desk.root / "up").symlink_to(tmp_path)
+    monkeypatch.chdir(desk.root)
+    monkeypatch.setenv("SQL_TEST_VALUE", "hidden")
+    refused = "outside|one SELECT|not available|is a URL|no file matches|getenv does not|relative|disabled|locked"
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        for template in ESCAPES:
+            sql = template.format(out=tmp_path.as_posix(), url=f"http://127.0.0.1:{server.getsockname()[1]}")
+            with pytest.raises((ValueError, OSError), match=refused):
+                desk("Table.Query", sql)
+            with pytest.raises(ValueError, match=refused), open_database(desk.context) as database:  # noqa: PT012
+                database.lock()
+                database.rows(sql)
+        assert not select.select([server], [], [], 0)[0]
+    assert not list(tmp_path.glob("new*"))
+
+
+def test_attack_a_query_changes_no_input_and_a_part_opens_no_other_file(desk):
+    before = write(file := desk.root / "t.parquet", "parquet")
+    with pytest.raises(ValueError, match=r"one SELECT|invalid"):
+        desk("Table.Query", f"WITH c AS (COPY (SELECT 1) TO '{file}' (USE_TMP_FILE false)) FROM c, 't.parquet'")
+    assert file.read_bytes() == before
+    with pytest.raises(ValueError, match="only the file `part`"):
+        desk("Table.QueryPart", desk.blobs.put(before), "FROM 't.parquet'")
+    sql = "SELECT current_setting('autoinstall_known_extensions') a, current_setting('autoload_known_extensions') b"
+    assert desk("Table.Query", sql) == [{"a": False, "b": False}]
+
+
+def test_parts_hold_every_row_once(desk):
+    write(desk.root / "t.csv", "csv")
+    parts = desk("Table.Split", "t.csv", 2)
+    assert [desk("Table.QueryPart", part, "FROM part") for part in parts] == [ROWS[:2], ROWS[2:]]
+    assert desk("Table.Query", "FROM parts", {"parts": parts}) == ROWS
