@@ -94,7 +94,6 @@ class Blob:
 SUFFIXES = {
     "application/octet-stream": ".bin",
     "application/json": ".json",
-    "application/vnd.apache.parquet": ".parquet",
     "application/x-blender": ".blend",
     "application/x-blender+zip": ".zip",
     "application/x-numpy": ".npy",

@@ -11,20 +11,20 @@ SCRIPT = """Job:Main() {{
     Array:parts = {parts};
     String:sql = "SELECT n % 2 AS k, sum(n) AS s FROM part GROUP BY k";
     Array:here = Grid.ForEach(p in Transform.Skip(parts, 1), ProcessingOptions(Requires: "peer == 'e0'"))
-        => {query}(p, sql);
+        => Table.QueryFile(p, sql);
     Array:there = Grid.ForEach(p in Transform.Take(parts, 1), ProcessingOptions(Requires: "peer == 'e1'"))
-        => {query}(p, sql);
+        => Table.QueryFile(p, sql);
     Return(Table.Query("SELECT sum(s) AS s FROM t GROUP BY k ORDER BY k", Map(t: [here, there])), there);
 }}"""
 ROWS = 50_000
 
 
 @pytest.mark.parametrize(
-    ("files", "parts", "query"),
-    [(1, f'Table.Split("0.parquet", {ROWS})', "Table.QueryPart"), (4, 'Files.Glob("*.parquet")', "Table.QueryFile")],
+    ("files", "parts"),
+    [(1, f'Table.Split("0.parquet", "parts", {ROWS})'), (4, 'Files.Glob("*.parquet")')],
     ids=["file", "folder"],
 )
-def test_a_device_receives_its_part_and_returns_its_sums(tmp_path, files, parts, query):
+def test_a_device_receives_its_part_and_returns_its_sums(tmp_path, files, parts):
     (root := tmp_path / "job").mkdir()
     size = 4 * ROWS // files
     with duckdb.connect() as database:
@@ -34,7 +34,7 @@ def test_a_device_receives_its_part_and_returns_its_sums(tmp_path, files, parts,
 
     async def main():
         async with small_mesh(2, tmp_path, kept=True) as mesh:
-            job = Watched(mesh.engines[0], SCRIPT.format(parts=parts, query=query), roots=(root,))
+            job = Watched(mesh.engines[0], SCRIPT.format(parts=parts), roots=(root,))
             outcome = await job.ends()
             assert outcome.error is None
             await until(lambda: job.job.released, "it is stored")

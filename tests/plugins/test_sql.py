@@ -57,7 +57,7 @@ def test_formats_are_recognised_by_content_also_when_compressed(desk, kind):
         archive.writestr("t", data)
     assert desk("Table.Read", "t.gz") == ROWS
     assert desk("Table.Query", "FROM 't.*'") == ROWS * 4
-    assert desk("Table.QueryPart", desk.blobs.put(data), "FROM part") == ROWS
+    assert desk("Table.Query", "FROM t", {"t": desk.blobs.put(data)}) == ROWS
     if kind != "csv":
         (desk.root / "cut.dat").write_bytes(data[: len(data) // 2])
         with pytest.raises(ValueError, match=r"cut.dat .*(damaged|malformed)"):
@@ -96,6 +96,7 @@ def test_values_survive_as_parameters_tables_and_parquet(desk):
     assert desk("Table.Query", "SELECT " + ", ".join(f'${name} AS "{name}"' for name in row), row) == [row]
     assert desk("Table.Query", "FROM T", {"t": [row]}) == [row]
     assert desk("Table.Read", desk("Table.Write", "t.parquet", [row])) == [row]
+    assert desk("Table.Read", *desk("Table.Split", "t.parquet", "parts")) == [row]
     assert desk(
         "Table.Query", "SELECT DATE '2025-01-02' a, TIME '01:00:00' a, 'NaN'::DOUBLE a, 1::HUGEINT << 70 b"
     ) == [{"a": row["day"], "a 2": timedelta(hours=1), "a 3": None, "b": 2**70}]
@@ -109,6 +110,10 @@ def test_mixed_and_empty_tables(desk):
     assert desk("Table.Query", sql, {"t": [[], None]}) == [{"n": 0, "s": None}]
     sql = "SELECT id, name, t.b FROM u LEFT JOIN t USING (id)"
     assert desk("Table.Query", sql, {"t": [], "u": [{"id": 1, "name": "x"}]}) == [{"id": 1, "name": "x", "b": None}]
+    (desk.root / "a.csv").write_text("k,v\n")
+    (desk.root / "b.csv").write_text("k,v\nx,\n")
+    (desk.root / "c.csv").write_text("k,v\nx,2025-01-02\n")
+    assert desk("Table.Query", "SELECT max(v) v FROM '*.csv'") == [{"v": datetime(2025, 1, 2)}]
     assert desk("Table.Read", desk("Table.Write", "empty.parquet", [])) == []
 
 
@@ -224,13 +229,18 @@ def test_attack_a_query_changes_no_input_and_a_part_opens_no_other_file(desk):
         desk("Table.Query", f"WITH c AS (COPY (SELECT 1) TO '{file}' (USE_TMP_FILE false)) FROM c, 't.parquet'")
     assert file.read_bytes() == before
     with pytest.raises(ValueError, match="only the file `part`"):
-        desk("Table.QueryPart", desk.blobs.put(before), "FROM 't.parquet'")
+        desk("Table.QueryFile", "t.parquet", "FROM 't.parquet'")
     sql = "SELECT current_setting('autoinstall_known_extensions') a, current_setting('autoload_known_extensions') b"
     assert desk("Table.Query", sql) == [{"a": False, "b": False}]
 
 
 def test_parts_hold_every_row_once(desk):
     write(desk.root / "t.csv", "csv")
-    parts = desk("Table.Split", "t.csv", 2)
-    assert [desk("Table.QueryPart", part, "FROM part") for part in parts] == [ROWS[:2], ROWS[2:]]
+    parts = desk("Table.Split", "t.csv", "parts", 2)
+    assert [desk("Table.QueryFile", part, "FROM part") for part in parts] == [ROWS[:2], ROWS[2:]]
     assert desk("Table.Query", "FROM parts", {"parts": parts}) == ROWS
+    with pytest.raises(ValueError, match="would be overwritten"):
+        desk("Table.Split", "**/*.parquet", "parts")
+    with collect_warnings() as warnings:
+        assert desk("Table.Split", "t.csv", "parts") == ["parts/part-00000.parquet"]
+    assert [each.code for each in warnings] == ["files-remain"]

@@ -5,8 +5,9 @@ from __future__ import annotations
 import datetime
 import decimal
 import sqlite3
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
+from operator import itemgetter
 from pathlib import Path
 from typing import Any
 
@@ -39,7 +40,7 @@ def scan_parquet(database: QueryDatabase, files: Mapping[Path, str], *, partitio
     """
     if not (files := {file: what for file, what in files.items() if _has_columns(file, what)}):
         return ""
-    if not all(map(is_literal_path, files)):
+    if not all(map(is_literal_path, files)) or _has_durations(database, *next(iter(files.items()))):
         paths, partitioning = list(map(str, files)), "hive" if partitioned else None
         schemas = [dataset.dataset(paths, partitioning=partitioning).schema, *map(parquet.read_schema, paths)]
         schema = pa.unify_schemas(schemas, promote_options="permissive")
@@ -56,6 +57,12 @@ def _has_columns(file: Path, what: str) -> bool:
         if stream.read() == b"PAR1":
             return end - footer_bytes > 4 or bool(parquet.read_schema(stream).names)
     raise ValueError(f"{what} is a damaged or incomplete Parquet file")
+
+
+def _has_durations(database: QueryDatabase, file: Path, what: str) -> bool:
+    """Parquet stores Arrow's durations as integers, with a note that DuckDB ignores."""
+    note = f"SELECT 1 FROM parquet_kv_metadata({database.allow(file, what)}) WHERE key = 'ARROW:schema'"
+    return bool(database.rows(note)) and any("duration[" in str(each) for each in parquet.read_schema(file).types)
 
 
 def scan_arrow(database: QueryDatabase, file: Path, what: str) -> str:
@@ -75,7 +82,7 @@ def load_sqlite(file: Path, what: str, table: str) -> Any:
     """A SQLite table as an Arrow table. DuckDB's own reader is an extension that it would have to download."""
     with _sqlite_cursor(file, what, table) as cursor:
         rows, names = cursor.fetchall(), [each[0] for each in cursor.description]
-    return pa.table({name: _arrow_column([row[at] for row in rows], name, what) for at, name in enumerate(names)})
+    return arrow_columns({name: map(itemgetter(at), rows) for at, name in enumerate(names)}, what)
 
 
 @contextmanager
@@ -100,9 +107,13 @@ def _sqlite_cursor(file: Path, what: str, table: str) -> Iterator[sqlite3.Cursor
 
 
 def arrow_table(rows: Sequence[dict[str, Any] | None], what: str) -> Any:
-    """Rows as an Arrow table. A column without a common type becomes text, with a warning."""
-    columns = {name: [row.get(name) if row else None for row in rows] for name in columns_of(rows)}
-    return pa.table({name: _arrow_column(cells, name, what) for name, cells in columns.items()})
+    """Rows as an Arrow table."""
+    return arrow_columns({name: [row.get(name) if row else None for row in rows] for name in columns_of(rows)}, what)
+
+
+def arrow_columns(columns: Mapping[str, Iterable[Any]], what: str) -> Any:
+    """Columns as an Arrow table. A column without a common type becomes text, with a warning."""
+    return pa.table({name: _arrow_column(list(cells), name, what) for name, cells in columns.items()})
 
 
 def _arrow_column(cells: list[Any], name: str, what: str) -> Any:
@@ -126,6 +137,13 @@ def _arrow_column(cells: list[Any], name: str, what: str) -> Any:
 
 def parquet_bytes(table: Any) -> bytes:
     """An Arrow table as a Parquet file."""
+    for at, field in enumerate(table.schema):
+        if pa.types.is_interval(field.type):  # from DuckDB, where a month counts as 30 days
+            spans = [
+                each and datetime.timedelta(30 * each[0] + each[1], 0, each[2] // 1000)
+                for each in table[at].to_pylist()
+            ]
+            table = table.set_column(at, field.name, pa.array(spans, pa.duration("us")))
     sink = pa.BufferOutputStream()
     parquet.write_table(table, sink, compression="zstd", row_group_size=128 * 1024)
     return bytes(sink.getvalue())

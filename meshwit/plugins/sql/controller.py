@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from meshwit.bench.cores import ALL_CORES
 from meshwit.lang.hints.declared import Hints
 from meshwit.lazy import lazy_module
-from meshwit.plugins.annotations import Blob, BlobCollection, Int, Map, MapCollection, String
+from meshwit.plugins.annotations import Int, Map, MapCollection, String, StringCollection
 from meshwit.plugins.context import Context
 from meshwit.plugins.controller import Controller, activity
 
@@ -41,16 +41,14 @@ class Sql(Controller):
         self, context: Context, path: String, sql: String, values: Map | None = None, read: Map | None = None
     ) -> MapCollection:
         """Like `Table.Query` over one file, which is the table `part`. In a Grid step it runs on any device."""
-        return queries.run_query(context, sql, values or {}, read or {}, part=[path])
+        return queries.run_query(context, sql, values or {}, read or {}, part=path)
 
-    @activity(local=True, volatile=True, cores=ALL_CORES)
+    @activity(local=True, effect=True, cores=ALL_CORES)
     def Split(
-        self, context: Context, pattern: String, rows: Int = 1_000_000, read: Map | None = None
-    ) -> BlobCollection:
-        """Splits the table in a file or pattern into Parquet parts of at most `rows` rows, for `Table.QueryPart`."""
-        return queries.split_table(context, pattern, rows, read or {})
+        self, context: Context, pattern: String, folder: String, rows: Int = 1_000_000, read: Map | None = None
+    ) -> StringCollection:
+        """Copies the table in a file or pattern into Parquet files of at most `rows` rows, and returns their paths.
 
-    @activity
-    def QueryPart(self, context: Context, part: Blob, sql: String, values: Map | None = None) -> MapCollection:
-        """Like `Table.Query` over one result of `Table.Split`, which is the table `part`. Runs on any device."""
-        return queries.run_query(context, sql, values or {}, {}, part=part)
+        The files are `part-00000.parquet` and so on, in `folder`. All have the same column types.
+        """
+        return queries.split_table(context, pattern, folder, rows, read or {})

@@ -78,7 +78,7 @@ def _sample(file: Path, what: str, options: Mapping[str, Any]) -> tuple[list[dic
         text = b"".join(lines).decode("utf-8-sig")
         with collect_warnings():
             spelling = spelling_of(options.get("decimal", ""), options.get("dates", ""), options.get("texts", ()))
-            rows = read_text(text, what, spelling)
+            rows = read_text(text, what, spelling).rows()
     except UnicodeError:
         raise IrregularCsvError("it is not UTF-8") from None
     except ValueError as reason:

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from meshwit.blob import Blob
 from meshwit.plugins.context import Context
+from meshwit.plugins.file_access.paths import inside, save
 from meshwit.plugins.sql.binary_tables import pa, parquet_bytes
 from meshwit.plugins.sql.database import QueryDatabase, open_database, sql_name
 from meshwit.plugins.sql.sources import TableSources
@@ -27,11 +28,11 @@ def run_query(
     sql: str,
     values: Mapping[str, Any],
     options: Mapping[str, Any],
-    part: Blob | list[str] | None = None,
+    part: str | None = None,
 ) -> list[dict[str, Any]]:
     """The rows of a query. If `part` is given, it is the only file. Raises ValueError and OSError."""
-    named = {name.lower(): value for name, value in values.items()} | ({"part": part} if part else {})
-    if len(named) != len(values) + bool(part):
+    named = {name.lower(): value for name, value in values.items()} | ({} if part is None else {"part": [part]})
+    if len(named) != len(values) + (part is not None):
         raise ValueError(f"the names of the values must differ in more than case{', and from `part`' if part else ''}")
     with ExitStack() as stack, open_database(context) as database:
         nodes, sources = _parse(database, sql), TableSources(database, stack, options)
@@ -63,19 +64,24 @@ def run_query(
         return database.rows(sql, bound)
 
 
-def split_table(context: Context, pattern: str, rows: int, options: Mapping[str, Any]) -> list[Blob]:
-    """Store a table as Parquet blobs with the same column types, one part in memory at a time."""
+def split_table(context: Context, pattern: str, folder: str, rows: int, options: Mapping[str, Any]) -> list[str]:
+    """Write a table's parts, one at a time. They are files because a job's standbys would copy all returned blobs."""
     if rows < 1:
         raise ValueError(f"a part has at least 1 row, not {rows}")
+    target, paths = inside(context, folder), list[str]()
+    earlier = sorted(target.glob("part-*.parquet"))
     with ExitStack() as stack, open_database(context) as database:
-        if not (query := TableSources(database, stack, options).query_for(pattern, pattern)):
-            return []
-        parts: list[Blob] = []
-        for batch in database.connection.sql(query).to_arrow_reader(rows):
-            if len(parts) == PARTS_MAX:
+        sources = TableSources(database, stack, options)
+        query = sources.query_for(pattern, pattern)
+        if not sources.opened.isdisjoint(earlier):
+            raise ValueError(f'"{pattern}" includes the parts in "{folder}", which would be overwritten')
+        for batch in database.connection.sql(query).to_arrow_reader(rows) if query else ():
+            if len(paths) == PARTS_MAX:
                 raise ValueError(f'"{pattern}" has more than {PARTS_MAX:,} parts of {rows:,} rows: raise `rows`')
-            parts.append(context.blobs.put(parquet_bytes(pa.table(batch)), "application/vnd.apache.parquet"))
-        return parts
+            paths.append(save(context, f"{folder}/part-{len(paths):05}.parquet", parquet_bytes(pa.table(batch))))
+    if others := {each.name for each in earlier} - {each.rpartition("/")[2] for each in paths}:
+        context.warn("files-remain", f"the folder also holds older parts, starting with {min(others)}", folder)
+    return paths
 
 
 def _parse(database: QueryDatabase, sql: str) -> list[dict[str, Any]]:

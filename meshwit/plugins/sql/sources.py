@@ -7,16 +7,18 @@ import shutil
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack
+from copy import copy
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from meshwit.blob import Blob, size_text
+from meshwit.codec import ColumnTable
 from meshwit.lang.types import describe
 from meshwit.lazy import lazy_module
 from meshwit.plugins.context import Context
 from meshwit.plugins.file_access.paths import existing_file
 from meshwit.plugins.file_access.patterns import listed_files
-from meshwit.plugins.sql.binary_tables import arrow_table, load_sqlite, pa, scan_arrow, scan_parquet
+from meshwit.plugins.sql.binary_tables import arrow_columns, arrow_table, load_sqlite, pa, scan_arrow, scan_parquet
 from meshwit.plugins.sql.database import QueryDatabase
 from meshwit.plugins.tables.controller import Tables
 from meshwit.plugins.tables.formats import TableFormat, open_table
@@ -38,13 +40,20 @@ _OPTIONS: Final = {
     "encoding": str,
     "texts": list,
     "skip": int,
+    "missing": list,
+    "quotes": str,
 }
 
 
 class TableSources:
-    """Opens the tables of one query. Unpacked files last until `stack` closes."""
+    """Opens the tables of one query. Unpacked files last until `stack` closes.
+
+    Attributes:
+        opened: the resolved paths of all files so far.
+    """
 
     def __init__(self, database: QueryDatabase, stack: ExitStack, options: Mapping[str, Any]) -> None:
+        self.opened: set[Path] = set()
         self._database, self._stack = database, stack
         self._options = {name.lower(): value for name, value in options.items()}
         for name, value in self._options.items():
@@ -88,7 +97,8 @@ class TableSources:
         queries, tables, parquet = [], [], dict[Path, str]()
         for path in paths:
             room = shutil.disk_usage(context.scratch).free // 2
-            opened = open_table(existing_file(context, path), path, options.get("encoding", "utf-8"), room)
+            self.opened.add(file := existing_file(context, path))
+            opened = open_table(file, path, options.get("encoding", "utf-8"), room)
             file, kind = self._stack.enter_context(opened)
             if kind is TableFormat.PARQUET:
                 parquet[file] = path
@@ -99,7 +109,7 @@ class TableSources:
             elif kind is TableFormat.TEXT and (query := self._scan_text(file, path)):
                 queries.append(query)
             else:
-                tables.append(arrow_table(_read_rows(context, path, options), path))
+                tables.append(_read_table(context, path, options))
         if query := scan_parquet(self._database, parquet, partitioned=partitioned):
             queries.append(query)
         return self._union(queries, tables)
@@ -122,13 +132,19 @@ class TableSources:
         return _union_all(queries) if queries else ""
 
 
-def _read_rows(context: Context, path: str, options: dict[str, Any]) -> list[dict[str, Any]]:
+def _read_table(context: Context, path: str, options: dict[str, Any]) -> Any:
+    """The result of `Table.Read` as an Arrow table."""
+    context = copy(context)
+    context.takes_columns = True
     try:
-        return Tables().Read(context, path, **options)
+        table: Any = Tables().Read(context, path, **options)
     except ValueError as reason:
         if option := re.search(rf"`((?:{'|'.join(_OPTIONS)}): [^`]+)`", str(reason)):
             raise ValueError(f"{reason}; a query takes options as `read: Map({option[1]})`") from None
         raise
+    if isinstance(table, ColumnTable):
+        return arrow_columns({name: column.cells() for name, column in table.columns.items()}, path)
+    return arrow_table(table, path)
 
 
 def _union_all(queries: list[str]) -> str:
