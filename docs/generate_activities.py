@@ -30,7 +30,7 @@ from the controllers. `meshwit activities` shows everything that is installed on
 In signatures, `Int width = 320` may be left out; so may `[Int top]`, which then has no value; `Object values…` takes
 any number. Each type has a constructor of its name. Each but `ProcessingOptions` and `Array` has a `<Type>Collection`,
 which takes an array. `Int.Add`, `Int.Range` and the like exist for every number type: `Double.Add`. The
-words below a signature are [declarations](controllers.md#declarations).
+words below a signature are [declarations](reference/controllers.md#declarations).
 """
 
 

@@ -1,6 +1,6 @@
 """Examples in the documentation: scripts compile, run and fail as shown, Python and commands run.
 
-Blocks of docs/*.md, README.md and CONTRIBUTING.md are taken by the language of their fence; words behind it ask for
+Blocks of docs/, README.md and CONTRIBUTING.md are taken by the language of their fence; words behind it ask for
 more. Lines of a script without a `Job` stand in the body of one.
 
 ===============  =====================================================================================================
@@ -31,6 +31,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import click
 import pytest
 
 import meshwit
@@ -68,6 +69,11 @@ FENCE = re.compile(r"^```([\w-]+)[ \t]*([^\n]*)\n(.*?)^```[ \t]*$", re.MULTILINE
 FAULT = re.compile(r"~ (WIT\d{3})(?:: (.*?))? ~")
 TEXT = re.compile(r"~ (.*?) ~")
 CODE = re.compile(r"WIT\d{3}")
+GUIDE_WORDS_MAX = 800
+
+
+def read_page(name: str) -> str:
+    return (ROOT / "docs" / name).read_text(encoding="utf-8")
 
 
 def in_a_job(text: str) -> str:
@@ -177,7 +183,7 @@ def test_a_wrong_script_gives_its_diagnostics(block: Block) -> None:
 
 def pages_with(*languages: str) -> list[Any]:
     pages = dict.fromkeys(param.values[0].page for param in of(*languages))
-    return [pytest.param(page, id=page.name) for page in pages]
+    return [pytest.param(page, id=page.relative_to(ROOT).as_posix()) for page in pages]
 
 
 @pytest.fixture
@@ -254,7 +260,7 @@ def assert_prints(command: str, shown: list[str], folder: Path) -> None:
 
 def explained() -> dict[str, tuple[str, str, str]]:
     """Fault, wrong and right example of each code."""
-    text = (ROOT / "docs" / "diagnostics.md").read_text(encoding="utf-8")
+    text = read_page("reference/diagnostics.md")
     rows = [[cell.strip() for cell in row.split("|")[1:-1]] for row in text.splitlines() if row.startswith("| WIT")]
     return {fault[:6]: (fault[8:], script_of(wrong), script_of(right)) for fault, wrong, right in rows}
 
@@ -300,25 +306,24 @@ def test_every_code_has_a_wrong_example_that_gives_it_and_a_right_one(code: str)
 
 
 def test_the_limits_of_the_language_are_those_of_the_code() -> None:
-    page = (ROOT / "docs" / "language.md").read_text(encoding="utf-8")
-    text = page[page.index("## Limits") : page.index("## Diagnostics")]
+    page = read_page("reference/language.md")
+    text = page[page.index("## Limits") :]
     source, run = SourceLimits(), DEFAULT_LIMITS
     for row in (
         f"| length | {source.source_chars:,} characters |",
-        f"| a text literal | {source.string_chars:,} characters |",
+        f"| a string literal | {source.string_chars:,} characters |",
         f"| an array literal | {source.array_items:,} items |",
         f"| {source.integer_digits} digits · {source.decimal_chars} characters |",
-        f"| blocks in blocks | {source.block_depth} |",
-        f"| expressions in expressions | {source.expression_depth} |",
-        f"| faults reported | {source.diagnostics:,} |",
-        f"| steps (statements, rounds) at the leader | {run.steps:,} |",
-        f"| jobs calling jobs | {run.job_depth} deep |",
-        f"| branches of a parallel block at a time | {run.branches} |",
-        f"| values that variables hold: items of collections, and {CHARACTERS_PER_ITEM} characters of a text as one "
-        f"| {run.items_held:,} |",
-        f"| texts of `Trace` kept for the outcome | {run.trace_texts:,}, with {run.trace_characters:,} characters |",
+        f"| nested blocks | {source.block_depth} |",
+        f"| nested expressions | {source.expression_depth} |",
+        f"| diagnostics reported | {source.diagnostics:,} |",
+        f"| steps (statements, iterations) at the leader | {run.steps:,} |",
+        f"| nested job calls | {run.job_depth} deep |",
+        f"| concurrent branches of a parallel block | {run.branches} |",
+        f"| items held in variables, counting {CHARACTERS_PER_ITEM} characters as one | {run.items_held:,} |",
+        f"| traces kept in the outcome | {run.trace_texts:,}, with {run.trace_characters:,} characters |",
         f"| a `String` | {STRING_CHARS_MAX:,} characters |",
-        f"| the text of a value | {TEXT_CHARS_MAX:,} characters, {NESTING_MAX} levels deep |",
+        f"| a formatted value | {TEXT_CHARS_MAX:,} characters, {NESTING_MAX} levels deep |",
         f"| a collection, range or array | {COLLECTION_ITEMS_MAX:,} items |",
     ):
         assert row in text
@@ -335,47 +340,46 @@ def test_the_reference_of_activities_is_up_to_date() -> None:
     assert module.reference() == written, "run: python docs/generate_activities.py"
 
 
-def mesh_page() -> str:
-    return " ".join((ROOT / "docs" / "mesh.md").read_text(encoding="utf-8").split())
+def mesh_pages() -> str:
+    names = "concepts/network.md", "reference/commands.md", "reference/capabilities.md"
+    return " ".join(word for name in names for word in read_page(name).split())
 
 
 def test_the_numbers_of_the_mesh_are_those_of_the_code() -> None:
-    page, gossip, links, directory = mesh_page(), GossipConfig(), LinkSettings(), DirectorySettings()
+    page, gossip, links, directory = mesh_pages(), GossipConfig(), LinkSettings(), DirectorySettings()
     assert LIMITS[Channel.HANDSHAKE] == LIMITS[Channel.JOIN]
     for text in (
         f"at most {certificates.DEPTH_MAX} long",
-        f"It searches for {mesh_search.BROWSE_S:g} seconds",
+        f"searches for {mesh_search.BROWSE_S:g} seconds",
         f"within {in_words(join_codes.CODE_LIFETIME_S / 60)} minutes",
-        f"{in_words(join_codes.WRONG_MAX).capitalize()} wrong tries close all codes of that member",
-        f"At most {in_words(join_codes.CODES_MAX)} are open at a time",
-        f"They listen on port {address_book.DEFAULT_PORT}, TCP and UDP; if it is taken on one of the next "
-        f"{address_book.PORTS_TRIED - 1}",
+        f"{in_words(join_codes.CODES_MAX)} open codes, and {in_words(join_codes.WRONG_MAX)} wrong attempts",
+        f"port {address_book.DEFAULT_PORT}, or one of the next {address_book.PORTS_TRIED - 1}",
         f"up to {address_book.ADDRESSES_MAX} addresses each",
-        f"in meshes of more than {neighbour_selection.LINKS_MAX} others",
-        f"| a frame | {PAYLOAD_BYTES_MAX >> 20} MiB; handshake and joining {LIMITS[Channel.JOIN] >> 10} KiB, gossip "
-        f"{LIMITS[Channel.GOSSIP] >> 10} KiB |",
-        f"| an unproven connection | {links.handshake_s:g} s |",
-        f"| {links.unproven_max} in all, {links.unproven_per_host_max} of one address, {links.accepts_per_host_s:g}",
-        f"| devices that ask to join | {links.join_streams_max} at a time |",
-        f"| {links.output_bytes_max >> 20} MiB; a link that takes nothing for {links.stalled_s:g} s ends |",
-        f"| data that another device does not confirm | {sockets.UNCONFIRMED_S} s, then",
-        f"| data in one packet of a link | {sockets.SEGMENT_BYTES:,} bytes",
-        f"| a dial with handshake | {links.connect_s:g} s; the next address is tried {links.attempt_delay_s:g} s after",
-        f"| {links.redial_first_s:g} s, doubled up to {links.redial_longest_s:g} s |",
-        f"| a datagram | {DATAGRAM_BYTES_MAX:,} bytes, sealed |",
-        f"probes another every {gossip.probe_period_s} s, {gossip.probe_period_large_s} s from {gossip.large} members",
+        f"more than {neighbour_selection.LINKS_MAX} other members",
+        f"| frame | {PAYLOAD_BYTES_MAX >> 20} MiB; handshake and joining {LIMITS[Channel.JOIN] >> 10} KiB",
+        f"gossip {LIMITS[Channel.GOSSIP] >> 10} KiB |",
+        f"| time to authenticate | {links.handshake_s:g} s |",
+        f"| {links.unproven_max} in total, {links.unproven_per_host_max} per address, {links.accepts_per_host_s:g} new",
+        f"| join requests | {links.join_streams_max} at a time |",
+        f"| {links.output_bytes_max >> 20} MiB; a link closes after {links.stalled_s:g} s",
+        f"| unacknowledged data | {sockets.UNCONFIRMED_S} s, then",
+        f"| TCP segment | {sockets.SEGMENT_BYTES:,} bytes",
+        f"| connection attempt | {links.connect_s:g} s; addresses are tried {links.attempt_delay_s:g} s apart",
+        f"| {links.redial_first_s:g} s, doubling up to {links.redial_longest_s:g} s |",
+        f"| encrypted datagram | {DATAGRAM_BYTES_MAX:,} bytes |",
+        f"| probe | every {gossip.probe_period_s} s, or {gossip.probe_period_large_s} s from {gossip.large} members",
         f"after {gossip.ping_timeout_s} s through {gossip.indirect} others",
-        f"for {gossip.suspicion_min_s} to {gossip.suspicion_max_s} s times log10 of the members",
-        f"push news every {gossip.gossip_period_s} s to {gossip.fanout} others",
-        f"compare all records with one every {gossip.sync_period_s} s",
+        f"| {gossip.suspicion_min_s} to {gossip.suspicion_max_s} s times log10",
+        f"| updates | every {gossip.gossip_period_s} s to {gossip.fanout} others",
+        f"with one peer every {gossip.sync_period_s} s",
         f"at most {gossip.view_max} members",
-        f"A record of at most {gossip.push_bytes_max} bytes",
-        f"is called for {in_words(gossip.dead_s / 3600)} hours, every {gossip.revive_period_s} s",
-        f"at the latest after {load_reports.REFRESH_S:g} s",
+        f"records over {gossip.push_bytes_max} bytes",
+        f"for {in_words(gossip.dead_s / 3600)} hours, every {gossip.revive_period_s} s",
+        f"a large change or {load_reports.REFRESH_S:g} s",
         f"on the {directory.k} peers whose ids are nearest",
-        f"in meshes of {directory_advertiser.WIDE} and more",
-        f"Load is looked at every {device_watch.LOOK_EVERY_S:g} seconds",
-        f"after {work_permission.IDLE_AFTER_S / 60:g} minutes without keyboard and mouse",
+        f"From {directory_advertiser.WIDE} members",
+        f"sampled every {device_watch.LOOK_EVERY_S:g} seconds",
+        f"after {work_permission.IDLE_AFTER_S / 60:g} minutes without input",
         f"| `single` | {scores.SINGLE_PER_S:g} units/s |",
         f"| `all` | {scores.ALL_PER_S:g} units/s |",
         f"| `memory` | {scores.MEMORY_GB_S:g} GB/s |",
@@ -390,10 +394,10 @@ def in_words(number: float) -> str:
 
 
 def test_the_page_of_the_mesh_has_every_command_with_its_options() -> None:
-    page = mesh_page()
-    table = page[page.index("## Commands") : page.index("## When devices")]
+    page = read_page("reference/commands.md")
+    table = page[page.index("## Devices") :]
     said_once = {"--json", "--on", "--home", "--help"}
-    assert said_once - {"--help"} <= set(re.findall(r"--[a-z]+", table))
+    assert said_once - {"--help"} <= set(re.findall(r"--[a-z]+", page))
     for name in (
         "up",
         "down",
@@ -418,21 +422,21 @@ def test_the_page_of_the_mesh_has_every_command_with_its_options() -> None:
         assert re.search(rf"`(meshwit service )?{name}`", table), name
 
 
-def test_every_command_stands_in_the_readme() -> None:
-    page = (ROOT / "README.md").read_text(encoding="utf-8")
+def test_every_command_is_in_the_reference() -> None:
+    page = read_page("reference/commands.md")
     for name in COMMANDS:
         assert name == "version" or f"meshwit {name}" in page, name
 
 
 def test_the_page_of_the_mesh_shows_the_prompt_of_a_new_device() -> None:
-    page = (ROOT / "docs" / "mesh.md").read_text(encoding="utf-8")
-    assert f"\nfound {meshes_text(['anna@vm'])}\n" in page
-    for line in approval_lines("almond oracle", "anna@vm"):
+    page = read_page("guides/devices.md")
+    assert f"\nfound {meshes_text(['anna@den'])}\n" in page
+    for line in approval_lines("almond oracle", "anna@den"):
         assert f"{line}\n" in page, line
 
 
 def test_every_simulation_stands_on_its_page_with_its_targets() -> None:
-    rows = (ROOT / "docs" / "simulations.md").read_text(encoding="utf-8").splitlines()
+    rows = read_page("reference/simulations.md").splitlines()
     for name, scenario in SCENARIOS.items():
         row = next((each for each in rows if each.startswith("|") and f"`{name}`" in each), "")
         assert row, name
@@ -470,3 +474,25 @@ def test_paths_on_the_page_of_architecture_exist() -> None:
     paths = re.findall(r"`([a-z_]+(?:/[a-z_]+)*(?:/|\.py)|[a-z_]+(?:/[a-z_]+)+)`", page)
     assert len(paths) > 40
     assert not [path for path in paths if not (ROOT / "meshwit" / path).exists() and not (ROOT / path).exists()]
+
+
+def test_guides_are_short() -> None:
+    lengths = {page.name: len(page.read_text("utf-8").split()) for page in PAGES if page.parent.name == "guides"}
+    assert lengths
+    assert {name: words for name, words in lengths.items() if words > GUIDE_WORDS_MAX} == {}
+
+
+def test_the_readme_links_to_every_page() -> None:
+    readme = (ROOT / "README.md").read_text(encoding="utf-8")
+    names = [page.relative_to(ROOT).as_posix() for page in PAGES if page.parent != ROOT]
+    assert [name for name in names if f"]({name})" not in readme] == []
+
+
+def test_commands_that_are_not_run_have_valid_options() -> None:
+    """These need a mesh, a browser or Blender, so they are only parsed."""
+    for block in blocks():
+        if block.language == "console" and "run" not in block.words:
+            for line, _ in commands(block.text):
+                _, name, *arguments = shlex.split(line)
+                command = load_command(name)
+                command.make_parser(click.Context(command, **command.context_settings)).parse_args(arguments)

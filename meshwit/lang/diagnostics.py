@@ -1,7 +1,7 @@
 """Diagnostics as data: a problem, its location, reason and fix. `diagnostic_output` renders them.
 
 Codes: WIT1xx syntax, WIT2xx names, WIT3xx types and values, WIT4xx structure, WIT5xx run time, WIT9xx warnings. A
-code never changes meaning; `CODES` lists them and `docs/diagnostics.md` explains each.
+code never changes meaning; `CODES` lists them and `docs/reference/diagnostics.md` explains each.
 """
 
 from __future__ import annotations

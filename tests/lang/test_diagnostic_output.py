@@ -20,7 +20,7 @@ def underline(text: str, span: tuple[int, int]) -> tuple[str, str]:
 
 
 def test_the_shape_is_that_of_the_language_page():
-    """LANGUAGE.md shows this very block."""
+    """The complete layout of a diagnostic."""
     assert render(UNKNOWN, TEXT, "multiply.wit").split("\n") == [
         "error[WIT203]: unknown activity `Matrx.GetRow`",
         "  --> multiply.wit:9:18",

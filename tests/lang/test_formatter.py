@@ -15,7 +15,7 @@ def body(text: str) -> str:
 
 
 def test_the_example_of_the_language_page():
-    """Head, braces, indent and operators as LANGUAGE.md writes them."""
+    """Head, braces, indent and operators as docs/reference/language.md writes them."""
     source = """~ a comment ~
     Job : RenderAnimation ( FrameCollection : frames,Int:n=3 ) { ImageCollection:images=Grid.ForEach(frame in
     frames)=>Renderer.RenderFrame(frame); If(!a&&n*(2+-1)>=-n){Break ;} Else { } }

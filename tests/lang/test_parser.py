@@ -80,7 +80,7 @@ def shape(node) -> object:
     ],
 )
 def test_expressions(source, expected):
-    """Precedence, association, calls and members are those of LANGUAGE.md."""
+    """Precedence, association, calls and members are those of docs/reference/language.md."""
     assert shape(statement(f"x = {source};").value) == expected
 
 

@@ -1,4 +1,4 @@
-"""CONTRIBUTING.md lists each file that releases have stored."""
+"""docs/reference/storage.md lists each file that releases have stored."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ PLACEHOLDER = re.compile(r"\b[A-Z]+\b")
 
 def listed() -> list[re.Pattern[str]]:
     """Files as patterns; words in capitals stand for any name."""
-    page = (TODAY / "CONTRIBUTING.md").read_text(encoding="utf-8")
+    page = (TODAY / "docs/reference/storage.md").read_text(encoding="utf-8")
     return [re.compile(PLACEHOLDER.sub("[^/]+", re.escape(file))) for file in ROW.findall(page)]
 
 

@@ -38,7 +38,7 @@ def install_package(package: Path) -> None:
             wheel = built_wheel(package, Path(folder))
             controllers = controllers_in(wheel)
             if not controllers:
-                raise CommandError(f"{package} has no controllers", "they are entry points: see docs/controllers.md")
+                raise CommandError(f"{package} has no controllers", "see docs/guides/controllers.md")
             verify_wheel(wheel)
             lacking = _install_remotely(wheel, [one for one in peers if one.own and not one.me])
             before = installed_packages()
