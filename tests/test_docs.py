@@ -70,6 +70,8 @@ FAULT = re.compile(r"~ (WIT\d{3})(?:: (.*?))? ~")
 TEXT = re.compile(r"~ (.*?) ~")
 CODE = re.compile(r"WIT\d{3}")
 GUIDE_WORDS_MAX = 800
+LONG = {"docs/guides/jobs.md", "docs/guides/many-files.md", "docs/guides/python.md"}
+"""Pages that take seconds to run. Their scripts are still compiled in every run."""
 
 
 def read_page(name: str) -> str:
@@ -183,7 +185,8 @@ def test_a_wrong_script_gives_its_diagnostics(block: Block) -> None:
 
 def pages_with(*languages: str) -> list[Any]:
     pages = dict.fromkeys(param.values[0].page for param in of(*languages))
-    return [pytest.param(page, id=page.relative_to(ROOT).as_posix()) for page in pages]
+    names = [page.relative_to(ROOT).as_posix() for page in pages]
+    return [pytest.param(ROOT / name, id=name, marks=[pytest.mark.long] if name in LONG else []) for name in names]
 
 
 @pytest.fixture
