@@ -12,7 +12,7 @@ EXTRAS: Final = {
     "tables": ("python-calamine>=0.4", "xlsxwriter>=3.2"),
     "data": ("duckdb>=2.0.1", "pyarrow>=18"),
     "documents": ("pypdfium2>=5", "lxml>=5", "selectolax>=1"),
-    "charts": ("matplotlib>=3.9",),
+    "charts": ("matplotlib>=3.10.7",),
     "media": _MEDIA,
     "render": ("mitsuba>=3.6", *_MEDIA),
     "blender": ("bpy>=4.2", *_MEDIA),

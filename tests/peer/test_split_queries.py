@@ -5,6 +5,8 @@ import asyncio
 import duckdb
 import pytest
 
+from meshwit.plugins.registry import Registry
+from tests.peer.worker import small_engines
 from tests.peer.worker.small_engines import Watched, small_mesh, until
 
 SCRIPT = """Job:Main() {{
@@ -46,3 +48,22 @@ def test_a_device_receives_its_part_and_returns_its_sums(tmp_path, files, parts)
     assert len(received) == 1
     with duckdb.connect() as database:
         assert database.read_parquet(str(received[0])).aggregate("count(*), max(n)").fetchall() == [(ROWS, ROWS - 1)]
+
+
+def test_a_device_without_duckdb_is_left_out_of_queries_but_reads_documents(tmp_path, monkeypatch):
+    full = small_engines.registry()
+    reduced = Registry(each for each in full.controllers.values() if each.extra != "data")
+    monkeypatch.setattr(small_engines, "registry", [reduced, full].pop)
+    (tmp_path / "a.csv").write_text("a,b")
+    script = """Job:Main() {
+        Array:rows = Grid.ForEach(p in ["a.csv"]) => Table.QueryFile(p, "FROM part");
+        Return(Grid.ForEach(p in ["a.csv"], ProcessingOptions(Requires: "peer == 'e1'")) => Document.Text(p));
+    }"""
+
+    async def main():
+        async with small_mesh(2, tmp_path) as mesh:
+            job = Watched(mesh.engines[0], script, roots=(tmp_path,))
+            assert (await job.ends()).returned == [["a,b"]]
+            assert "Sql, or lacks its dependencies" in repr(job.seen)
+
+    asyncio.run(main())

@@ -117,3 +117,29 @@ def test_file_steps_in_a_mixed_mesh_and_after_an_upgrade(released: Path, tmp_pat
         old.up("--slots", "1")
         old.wait_until_up()
         assert old.asked("result", earlier["id"])["variables"] == {"n": [2]}
+
+
+@pytest.mark.long
+def test_an_old_peer_is_left_out_of_sql_documents_and_charts(released: Path, tmp_path: Path) -> None:
+    require_netlab()
+    (tmp_path / "a.csv").write_text("a,b\n1,2\n")
+    script = tmp_path / "new.wit"
+    calls = (
+        'Table.QueryFile(p, "FROM part")',
+        "Document.Text(p)",
+        "Chart.Bar([1], p)",
+        'Text.Groups(Files.Stem(p), "(a)")',
+    )
+    with members(tmp_path, {"old": released, "new": TODAY}) as (old, new):
+        old.up("--new", "--slots", "1")
+        old.wait_until_up()
+        new.up("--slots", "1", "--invite", old.asked("invite", "--token")["text"])
+        wait_until_all_know([old, new])
+        steps = (
+            f'Array:r{at} = Grid.ForEach(p in ["a.csv", "a.csv", "a.csv"]) => {call};' for at, call in enumerate(calls)
+        )
+        script.write_text(f"Job:Main() {{ {' '.join(steps)} }}")
+        done = new.run("run", str(script), "--root", str(tmp_path))
+        assert done.returncode == 0, done.stderr
+        assert "has no controller meshwit.plugins.charts" in done.stderr
+        assert "has no activity Text.Groups" in done.stderr

@@ -45,26 +45,38 @@ def scan_csv(database: QueryDatabase, file: Path, what: str, options: Mapping[st
         f"""sep = '{separator}', quote = '"', escape = '"', compression = 'none', hive_partitioning = false)"""
     )
     forms = [_forms(f"c{at}", name, sample, separator, options) for at, name in enumerate(names)]
-    checks = [
-        f"[{', '.join(f'first(c{at}) FILTER ({misfit})' for misfit, _ in each)}]" for at, each in enumerate(forms)
-    ]
+    is_blank = " AND ".join(f"coalesce(trim(c{at}), '') = ''" for at in range(len(names)))
     try:
-        [misfits] = database.connection.execute(f"SELECT {', '.join(checks)} {source}").fetchall()
+        _drop_misfits(database, f"FROM ({source} LIMIT {len(sample)})", names, forms, is_blank)  # spares full scans
+        has_blanks = _drop_misfits(database, source, names, forms, is_blank)
     except duckdb.InvalidInputException as reason:
         raise IrregularCsvError(" ".join(str(reason).partition("Possible")[0].split())[:400]) from None
-    values = []
-    for name, candidates, cells in zip(names, forms, misfits, strict=True):
-        if None not in cells:
-            raise IrregularCsvError(
-                f'the column "{name}" has cells such as "{cells[-1][:50]}" that need conversion; '
-                f'`read: Map(texts: ["{name}"])` keeps them as text'
-            )
-        values.append(f"{candidates[cells.index(None)][1]} AS {sql_name(name)}")
-    filled = ", ".join(f"nullif(trim(c{at}), '')" for at in range(len(names)))
-    query = f"SELECT {', '.join(values)} {source} WHERE coalesce({filled}) IS NOT NULL"
+    values = [f"{each[0][1]} AS {sql_name(name)}" for name, each in zip(names, forms, strict=True)]
+    query = f"SELECT {', '.join(values)} {source}" + (f" WHERE NOT ({is_blank})" if has_blanks else "")
     if database.rows(f"{query} LIMIT {len(sample)}") != sample:
         raise IrregularCsvError("its first rows have units, padding or formatted values")
     return query
+
+
+def _drop_misfits(
+    database: QueryDatabase, source: str, names: list[str], forms: list[list[tuple[str, str]]], is_blank: str
+) -> bool:
+    """Remove forms until the first of each column fits all its cells. Returns True if there are blank rows."""
+    pending = list(range(len(names)))
+    while pending:
+        checks = "".join(f", any_value(CASE WHEN {forms[at][0][0]} THEN c{at} END)" for at in pending)
+        count = f"count(CASE WHEN {is_blank} THEN 1 END)"
+        [(blanks, *cells)] = database.connection.execute(f"SELECT {count}{checks} {source}").fetchall()
+        misfits = {at: cell for at, cell in zip(pending, cells, strict=True) if cell is not None}
+        for at, cell in misfits.items():
+            del forms[at][0]
+            if not forms[at]:
+                raise IrregularCsvError(
+                    f'the column "{names[at]}" has cells such as "{cell[:50]}" that need conversion; '
+                    f'`read: Map(texts: ["{names[at]}"])` keeps them as text'
+                )
+        pending = list(misfits)
+    return bool(blanks)
 
 
 def _sample(file: Path, what: str, options: Mapping[str, Any]) -> tuple[list[dict[str, Any]], str]:
