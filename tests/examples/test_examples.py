@@ -116,6 +116,7 @@ def test_documents_are_indexed_and_found(tmp_path: Path) -> None:
     ]
 
 
+@pytest.mark.long
 def test_the_simulated_measurements_are_summarised_and_drawn(tmp_path: Path) -> None:
     outcome = run_example("sql_charts", tmp_path)
     means = [float(line.split(": ")[1]) for line in outcome["trace"]]

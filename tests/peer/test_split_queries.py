@@ -56,7 +56,7 @@ def test_a_device_without_duckdb_is_left_out_of_queries_but_reads_documents(tmp_
     monkeypatch.setattr(small_engines, "registry", [reduced, full].pop)
     (tmp_path / "a.csv").write_text("a,b")
     script = """Job:Main() {
-        Array:rows = Grid.ForEach(p in ["a.csv"]) => Table.QueryFile(p, "FROM part");
+        Array:rows = Grid.ForEach(p in ["a.csv", "a.csv", "a.csv", "a.csv"]) => Table.QueryFile(p, "FROM part");
         Return(Grid.ForEach(p in ["a.csv"], ProcessingOptions(Requires: "peer == 'e1'")) => Document.Text(p));
     }"""
 
@@ -64,6 +64,6 @@ def test_a_device_without_duckdb_is_left_out_of_queries_but_reads_documents(tmp_
         async with small_mesh(2, tmp_path) as mesh:
             job = Watched(mesh.engines[0], script, roots=(tmp_path,))
             assert (await job.ends()).returned == [["a,b"]]
-            assert "Sql, or lacks its dependencies" in repr(job.seen)
+            assert "has no activity Table.QueryFile" in repr(job.seen)
 
     asyncio.run(main())

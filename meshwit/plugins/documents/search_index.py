@@ -46,7 +46,7 @@ def write_index(context: Context, path: str, names: Sequence[str], texts: Sequen
                 index.execute("INSERT OR IGNORE INTO names (name) VALUES (?)", [name])
                 index.execute("REPLACE INTO texts (rowid, text) SELECT id, ? FROM names WHERE name = ?", [text, name])
         index.execute("COMMIT")
-        context.record(FileAccess.WRITE, file)
+        context.record(FileAccess.ADD if append else FileAccess.WRITE, file)
         return int(index.execute("SELECT count(*) FROM names").fetchone()[0])
 
 

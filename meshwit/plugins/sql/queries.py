@@ -31,7 +31,9 @@ def run_query(
     part: str | None = None,
 ) -> list[dict[str, Any]]:
     """The rows of a query. If `part` is given, it is the only file. Raises ValueError and OSError."""
-    named = {name.lower(): value for name, value in values.items()} | ({} if part is None else {"part": [part]})
+    named: dict[str, Any] = {name.lower(): value for name, value in values.items()} | (
+        {} if part is None else {"part": [part]}
+    )
     if len(named) != len(values) + (part is not None):
         raise ValueError(f"the names of the values must differ in more than case{', and from `part`' if part else ''}")
     with ExitStack() as stack, open_database(context) as database:
