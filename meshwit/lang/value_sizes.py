@@ -13,6 +13,7 @@ from meshwit.lang.value_files import sample_rows
 SMALL_TYPES: Final = frozenset({type(None), bool, int, float})
 PLAIN_TYPES: Final = SMALL_TYPES | {str}
 LARGE_ITEMS: Final = 20_000
+_TUPLES_MIN: Final = 16
 _BYTES_PER_ITEM: Final = 200
 CHARACTERS_PER_ITEM: Final = 16
 """An item of a collection takes about 36 bytes, a character 1 to 4."""
@@ -81,9 +82,24 @@ def size_of(values: Any, *, sampled: bool = False) -> ValueSize:
             parts = value.values() if type(value) is dict else value
             if sampled and size >= LARGE_ITEMS and (rows := sample_rows(value)):
                 total += size_of(rows).items * size // len(rows)
+            elif sampled and size >= _TUPLES_MIN and (width := _tuple_width(value)):
+                total += width * size
             elif size and type(value) is not str and not _holds_little(parts):
                 pending.append(parts)
     return ValueSize(total, array_bytes)
+
+
+def _tuple_width(value: Any) -> int:
+    """The items of each tuple in a list, if its first, middle and last are equally long and small; otherwise 0."""
+    if type(value) is not list or type(first := value[0]) is not tuple:
+        return 0
+    for row in (first, value[len(value) // 2], value[-1]):
+        if type(row) is not tuple or len(row) != len(first):
+            return 0
+        for each in row:
+            if type(each) not in SMALL_TYPES and (type(each) is not str or len(each) > 4 * CHARACTERS_PER_ITEM):
+                return 0
+    return len(first)
 
 
 def _owner_of(value: Any) -> tuple[Any, int]:

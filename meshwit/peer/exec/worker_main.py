@@ -36,7 +36,7 @@ from meshwit.files.ledger import (
     drop_reads,
     pack_uses,
 )
-from meshwit.lang.gc_pause import startup_imports
+from meshwit.lang.gc_pause import startup_imports, without_collecting
 from meshwit.model.activity_warnings import ActivityWarning, collect_warnings
 from meshwit.peer.exec import progress_page
 from meshwit.peer.exec.frames import PREFIX, FrameReader, frame, split_inline
@@ -384,7 +384,8 @@ class WorkerRuntime:
     def _decode(self, encoded: Encoded, inline: memoryview) -> Any:
         here = split_inline(encoded.places, inline)
         buffers = [next(here) if isinstance(p, int) else self._segments.view(p, _POOL) for p in encoded.places]
-        return (self._codec or Codec()).decode(*encoded.parts([*buffers]))
+        with without_collecting():
+            return (self._codec or Codec()).decode(*encoded.parts([*buffers]))
 
     def _send(self, message: FromWorker, inline: list[memoryview] | None = None) -> None:
         pieces = frame(write_message(message), inline or ())

@@ -244,10 +244,6 @@ class ModuleSettings:
         return True
 
 
-SETTINGS: Final = ModuleSettings()
-"""Process-wide instance."""
-
-
 def _named(
     module: ModuleType, text: _ModuleText, watched: WatchedNames
 ) -> Iterator[tuple[Mapping[str, Any], str, Any, Any]]:
@@ -399,3 +395,7 @@ def _place(name: str, module: ModuleType, path: NamePath, set_here: set[str]) ->
         module, path = inner, path[1:]
         name, set_here = module.__name__, {path[0]}
     return name if path[0] in set_here else _ANY_MODULE, path[0]
+
+
+SETTINGS: Final = ModuleSettings()
+"""Process-wide instance."""
