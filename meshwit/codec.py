@@ -22,10 +22,11 @@ import re
 import struct
 import sys
 import uuid
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 from itertools import chain, repeat
+from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 import msgspec
@@ -56,7 +57,7 @@ _ENCODED: Final = 12
 """Only between a peer and its own worker processes: older peers do not know it."""
 _COLUMNS: Final = 13
 """A `ColumnTable`. Peers of version 0.1.0 do not know it."""
-_CELL_TYPES: Final = ("I", "q", "d")
+_CELL_TYPES: Final = ("H", "I", "q", "d")
 _BLOCK_ROWS: Final = 512
 """Rows that are built together; they fit into the processor's cache."""
 
@@ -107,8 +108,10 @@ class ColumnValues(NamedTuple):
 
     def cells(self, start: int = 0, stop: int | None = None) -> Iterable[Any]:
         """The cells in a range of rows."""
-        values = self.values
-        return values[start:stop] if self.codes is None else [values[code] for code in self.codes[start:stop]]
+        if self.codes is None:
+            return self.values[start:stop]
+        codes = self.codes[start:stop]
+        return itemgetter(*codes)(self.values) if len(codes) > 1 else [self.values[code] for code in codes]
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,15 +123,25 @@ class ColumnTable:
     def rows(self) -> list[dict[str, Any]]:
         """One dict per row. Raises ValueError if the columns differ in length."""
         (count,) = {each.length for each in self.columns.values()} or {0}
-        empty: dict[str, Any] = dict.fromkeys(self.columns)
+        empty = _key_sharing_dict(self.columns) if count > _BLOCK_ROWS else dict.fromkeys(self.columns)
         rows: list[dict[str, Any]] = []
         for start in range(0, count, _BLOCK_ROWS):
             block = list(map(dict.copy, repeat(empty, min(_BLOCK_ROWS, count - start))))
-            for name, column in self.columns.items():
+            for name, column in zip(empty, self.columns.values(), strict=True):
                 for row, cell in zip(block, column.cells(start, start + _BLOCK_ROWS), strict=True):
                     row[name] = cell
             rows += block
         return rows
+
+
+def _key_sharing_dict(keys: Collection[str]) -> dict[str, Any]:
+    """A dict whose copies share one key table (PEP 412), and so take less than half the memory."""
+    owner = type("Row", (), {})
+    for _ in range(32):  # CPython reserves less spare room with each instance
+        row: dict[str, Any] = vars(owner())
+        for key in keys:
+            row[sys.intern(key)] = None
+    return row
 
 
 @dataclass(frozen=True, slots=True)

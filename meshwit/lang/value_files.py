@@ -61,8 +61,12 @@ def are_plain(values: Iterable[Any]) -> bool:
 def _is_plain_table(values: Sequence[Any]) -> bool:
     """True for scalars, or for tuples or maps of scalars."""
     kinds = set(map(type, values))
-    if kinds in ({tuple}, {dict}):
-        return are_plain(chain.from_iterable(map(dict.values, values) if dict in kinds else values))
+    if kinds == {dict} and len(values) > _SAMPLED_ROWS and sample_rows(values):
+        # Before Python 3.14, the collector does not track a dict of scalars, which spares a look at its values.
+        values = list(filter(gc.is_tracked, values))
+    if kinds - {type(None)} in ({tuple}, {dict}):
+        rows = filter(None, values)
+        return are_plain(chain.from_iterable(map(dict.values, rows) if dict in kinds else rows))
     return kinds <= _PLAIN
 
 
@@ -74,10 +78,6 @@ def sample_rows(value: Any) -> list[dict[str, Any]]:
 
 def _parts(value: Any) -> Iterable[tuple[int | str, Any]]:
     match value:
-        case list() if len(value) > _SAMPLED_ROWS and sample_rows(value) and set(map(type, value)) == {dict}:
-            # Before Python 3.14, the collector does not track a dict of scalars, which spares a look at its values.
-            cells = chain.from_iterable(map(dict.values, filter(gc.is_tracked, value)))
-            return () if _PLAIN.issuperset(map(type, cells)) else enumerate(value)
         case list() | tuple():
             return () if _is_plain_table(value) else enumerate(value)
         case dict() | Mapping():

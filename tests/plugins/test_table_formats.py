@@ -18,7 +18,10 @@ import xlsxwriter
 import zstandard
 from calling import Desk
 
+from meshwit.blob import Blob
 from meshwit.codec import Codec, CodecError, ColumnTable, ColumnValues
+from meshwit.lang.value_files import places
+from meshwit.lang.value_sizes import size_of
 from meshwit.model.activity_warnings import collect_warnings
 from meshwit.plugins.tables import Tables
 from meshwit.plugins.tables.column import ValueFormat
@@ -190,3 +193,10 @@ def test_damaged_columns_are_refused(other: ColumnValues) -> None:
     encoded = Codec().encode(ColumnTable({"a": ColumnValues([1]), "b": other}))
     with pytest.raises(CodecError):
         Codec().decode(*encoded)
+
+
+def test_a_long_table_is_measured_from_a_sample_but_searched_whole() -> None:
+    rows = ColumnTable({"a": ColumnValues(range(30_000)), "__class__": ColumnValues(["x"], [0] * 30_000)}).rows()
+    assert size_of([rows], sampled=True) == size_of([rows]) == (90_000, 0)
+    rows[7] = rows[7] | {"a": Blob("0" * 64, 1, "text/plain")}
+    assert [place.at for place in places(rows)] == [(7, "a")]

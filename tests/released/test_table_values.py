@@ -29,6 +29,7 @@ for text, options in json.load(sys.stdin):
         rows = ["refused"]
     print(json.dumps(list(map(repr, rows))))
 """
+WITH_ARROW = "import meshwit.plugins.tables.arrow_splitting as module; module.CHARS_MIN = 0"
 _GERMAN = str.maketrans(",.", ".,")
 CELLS = [
     lambda r: str(r.randrange(20)),
@@ -78,10 +79,10 @@ def generated_table(seed: int) -> tuple[str, dict[str, object]]:
     return text.getvalue().rstrip(r.choice(["", "", "\r\n"])), options
 
 
-def read_with(code: Path, seeds: range) -> list[list[str]]:
+def read_with(code: Path, seeds: range, setup: str = "") -> list[list[str]]:
     """The rows of each table, as the meshwit in that folder reads them."""
     done = subprocess.run(
-        [sys.executable, "-c", READER], input=json.dumps(list(map(generated_table, seeds))), capture_output=True,
+        [sys.executable, "-c", setup + READER], input=json.dumps(list(map(generated_table, seeds))), capture_output=True,
         text=True, errors="replace", env=os.environ | environment(code),
     )  # fmt: skip
     assert done.returncode == 0, done.stderr[-2000:]
@@ -91,9 +92,10 @@ def read_with(code: Path, seeds: range) -> list[list[str]]:
 @pytest.mark.parametrize("seeds", [range(30), pytest.param(range(30, 600), marks=pytest.mark.long)])
 def test_values_stay(seeds: range, tmp_path: Path) -> None:
     released = Release(FOLDER / "f2d1104").unpack(tmp_path / "code")
-    old, new = read_with(released, seeds), read_with(TODAY, seeds)
+    old = read_with(released, seeds)
     assert sum(len(rows) > 500 for rows in old) > len(seeds) / 2
-    assert [seed for seed, one, other in zip(seeds, old, new, strict=True) if one != other] == []
+    for new in (read_with(TODAY, seeds), read_with(TODAY, seeds, WITH_ARROW)):
+        assert [seed for seed, one, other in zip(seeds, old, new, strict=True) if one != other] == []
 
 
 @pytest.mark.long

@@ -5,6 +5,7 @@ Operations are counted, and the count is part of the path of everything that an 
 
 from __future__ import annotations
 
+import sys
 import zlib
 from collections.abc import Callable, Generator, Sequence
 from contextlib import suppress
@@ -300,7 +301,7 @@ def _column(call: ir.Expression, rows: Sequence[Any]) -> list[Any] | None:
             | ir.ItemAt(target=ir.Load(hops=0, slot=0, type="Map" | "Object"), index=ir.Constant(value=str(name)))
         ):
             with suppress(KeyError, TypeError):
-                return list(map(dict.__getitem__, rows, repeat(name)))
+                return list(map(dict.__getitem__, rows, repeat(sys.intern(name))))
     return None
 
 

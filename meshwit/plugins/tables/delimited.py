@@ -15,6 +15,7 @@ from meshwit.lang.gc_pause import without_collecting
 from meshwit.lang.types import STRING_CHARS_MAX
 from meshwit.model.activity_warnings import collect_warnings, warn
 from meshwit.plugins.tables.aligned import is_aligned, with_tabs
+from meshwit.plugins.tables.arrow_splitting import split_natively
 from meshwit.plugins.tables.column import Column, ValueFormat
 from meshwit.plugins.tables.drawn import barred_rows, without_count
 from meshwit.plugins.tables.headings import (
@@ -126,9 +127,15 @@ def _read_by_column(text: str, separator: str, what: str, spelling: ValueFormat,
 def _stored_columns(text: str, separator: str, what: str, layout: TableLayout) -> list[Column]:
     """The raw columns. Raises ValueError or csv.Error unless the rows are of equal width and fit the names."""
     stored: list[StoredCells] = []
-    numbers = []
-    for block_lines, block in column_blocks(text, separator, layout.spelling.quotes, layout.body[0].line):
-        stored = stored or [storage_for(each, _cell) for each in block]
+    numbers: list[Sequence[int]] = []
+    first, quotes = layout.body[0].line, layout.spelling.quotes
+    start = sum(map(len, islice(lines_of(text), first - 1)))
+    for block_lines, block in column_blocks(text, separator, quotes, start, first):
+        if not stored:
+            stored = [storage_for(each, _cell) for each in block]
+            if separator in SEPARATORS and quotes != "backslash" and split_natively(text, start, separator, stored):
+                numbers.append(range(first, first + len(stored[0])))
+                break
         numbers.append(block_lines)
         for cells, each in zip(stored, block, strict=True):
             cells.add(each)

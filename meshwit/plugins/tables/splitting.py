@@ -39,15 +39,14 @@ def csv_reader(text: str, separator: str, quotes: str, start: int = 0) -> Any:
 
 
 def column_blocks(
-    text: str, separator: str, quotes: str, line: int
+    text: str, separator: str, quotes: str, start: int, line: int
 ) -> Iterator[tuple[Sequence[int], Sequence[Sequence[str]]]]:
-    """Yield blocks of rows from a line on, each as line numbers and raw columns. Empty lines are skipped.
+    """Yield blocks of rows as line numbers and raw columns, from `line` at offset `start`. Skips empty lines.
 
     Raises:
         ValueError: the rows of a block differ in width.
         csv.Error: a quotation mark is misplaced.
     """
-    start = sum(map(len, islice(lines_of(text), line - 1)))
     width = len(next(csv_reader(text, separator, quotes, start)))
     for block in _blocks(text, start, max(_BLOCK_CHARS, width * 1024)):
         plain = block.replace("\r\n", "\n") if "\r" in block else block

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import struct
+import sys
 from array import array
 from bisect import bisect_right
 from collections import defaultdict
@@ -15,7 +16,7 @@ from typing import Any, Final
 
 from meshwit.codec import ColumnValues
 
-_SHAPES: Final = str.maketrans("23456789", "11111111")
+SHAPES: Final = str.maketrans("23456789", "11111111")
 _NUMERIC = re.compile(r"[-+$€£¥ ]*\d[\d.,' ]*(?:[eE][-+]?\d+)?")
 
 
@@ -43,29 +44,33 @@ class CodedCells(StoredCells):
 
     def __init__(self, clean: Callable[[str], str | None]) -> None:
         super().__init__(clean)
-        self._known: defaultdict[str, int] = defaultdict(count().__next__)
-        self._codes = array("I")
+        self.known: defaultdict[str, int] = defaultdict(count().__next__)
+        self.codes = array("I")
 
     def add(self, block: Sequence[str]) -> None:
-        codes = itemgetter(*block)(self._known) if len(block) > 1 else [self._known[block[0]]]
-        self._codes.frombytes(struct.pack(f"{len(block)}I", *codes))
+        codes = itemgetter(*block)(self.known) if len(block) > 1 else [self.known[block[0]]]
+        self.codes.frombytes(struct.pack(f"{len(block)}I", *codes))
 
     @cached_property
     def examples(self) -> list[str | None]:
-        return list(map(self.clean, self._known))
+        return list(map(self.clean, self.known))
 
     def with_values(self, values: Sequence[Any]) -> ColumnValues:
         """The column with these values in place of its `examples`."""
-        return ColumnValues(values, self._codes if len(values) < len(self) else None)
+        if len(values) == len(self):
+            return ColumnValues(values)
+        if len(values) <= 1 << 16:  # the low halves suffice
+            return ColumnValues(values, array("H", self.codes.tobytes())[sys.byteorder == "big" :: 2])
+        return ColumnValues(values, self.codes)
 
     def __len__(self) -> int:
-        return len(self._codes)
+        return len(self.codes)
 
     def __getitem__(self, at: Any) -> Any:
-        return self.examples[self._codes[at]]
+        return self.examples[self.codes[at]]
 
     def __iter__(self) -> Iterator[str | None]:
-        return map(self.examples.__getitem__, self._codes)
+        return map(self.examples.__getitem__, self.codes)
 
 
 class NumberCells(StoredCells):
@@ -85,7 +90,7 @@ class NumberCells(StoredCells):
 
     def add(self, block: Sequence[str]) -> None:
         text = "\n".join(block)
-        shapes = text.translate(_SHAPES).split("\n")
+        shapes = text.translate(SHAPES).split("\n")
         if len(shapes) != len(block):
             raise ValueError("a cell has several lines")
         if not self._shapes.issuperset(shapes):
@@ -93,8 +98,12 @@ class NumberCells(StoredCells):
                 if shape not in self._shapes:
                     self._shapes.add(shape)
                     self.raw_examples.append(cell)
+        self.add_lines(text, len(block))
+
+    def add_lines(self, text: str, count: int) -> None:
+        """Append a block of `count` lines whose patterns are all in `raw_examples`."""
         self.blocks.append(text)
-        self._starts.append(len(self) + len(block))
+        self._starts.append(len(self) + count)
 
     @cached_property
     def examples(self) -> list[str | None]:
