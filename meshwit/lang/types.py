@@ -152,6 +152,8 @@ class CollectionType(ScriptType):
         return all(item is None or holds(item) for item in value)
 
     def coerce(self, value: object) -> object:
+        if type(value) is list and len(value) <= COLLECTION_ITEMS_MAX and self.element_type.holds_all(value):
+            return value.copy()
         return self._each(value, self.element_type.coerce)
 
     def takes_unchanged(self, narrower: str) -> bool:

@@ -14,15 +14,16 @@ Job:Main()
 {
     Array:keys = [1, 1.0, true, "s10", "s2", NULL, 3000000000, [1]];
     MapCollection:rows = ForEach(i in Int.Range(0, 4200))
-        => Map(N: i, Key: keys[i % 8], X: Random.Integer(0, 999) * 0.001);
-    Array:groups = ForEach(g in Transform.GroupBy(r in rows) => r.Key) => [g.Item1, Transform.Sum(r in g.Item2) => r.x];
+        => Map(N: i, Key: keys[i % 8], X: Random.Number());
+    Array:groups = ForEach(g in Transform.GroupBy(r in rows) => r.Key)
+        => Map(Key: g.Item1, Sum: Transform.Sum(r in g.Item2) => r.x);
     MapCollection:few = Transform.Filter(r in rows) => r.X < 0.02 && r.Key != 3000000000 && r["N"] * 2 > 9;
     Array:sorted = ForEach(r in Transform.Sort(s in few, descending: true) => "k" + s.N % 12) => Traced(r.N);
     Array:none = ForEach(r in Transform.Take(rows, 0)) => r.N;
     Try() { Array:lost = ForEach(r in rows + [Map(Other: 1)]) => r.N; } Catch() { Trace(1); }
     Return(groups, sorted, Transform.Max(r in rows) => r.X);
 }
-Job:Traced(Int:n) { Trace(n); Return(n + Random.Integer(0, 999) * 0.001); }
+Job:Traced(Int:n) { Trace(n); Return(n + Random.Number()); }
 """
 RUNNER = """
 import sys

@@ -6,7 +6,6 @@ function, so plain arithmetic has no generator overhead.
 
 from __future__ import annotations
 
-import contextlib
 import datetime
 import zlib
 from collections.abc import Callable, Sequence
@@ -226,11 +225,13 @@ class ExpressionCompiler:
 
         def apply(one: Any, two: Any) -> Any:
             value, text = (two, one) if literal is left else (one, two)
-            if isinstance(value, datetime.date | datetime.timedelta):
-                with contextlib.suppress(ValueError):
+            if isinstance(value, (datetime.date, datetime.timedelta)):
+                try:
                     key = type(value), getattr(value, "tzinfo", None) is None
                     date = parsed[key] = parsed.get(key) or self.offer.type_of(value).literal(text)
                     return of_dates(date, value) if literal is left else of_dates(value, date)
+                except ValueError:
+                    pass
             return both(one, two)
 
         return apply
