@@ -139,7 +139,7 @@ def test_an_old_peer_is_left_out_of_sql_documents_and_charts(released: Path, tmp
             f'Array:r{at} = Grid.ForEach(p in ["a.csv", "a.csv", "a.csv"]) => {call};' for at, call in enumerate(calls)
         )
         script.write_text(f"Job:Main() {{ {' '.join(steps)} }}")
-        done = new.run("run", str(script), "--root", str(tmp_path))
+        done = new.run("run", str(script), "--root", str(tmp_path), "--out", str(tmp_path / "out"))
         assert done.returncode == 0, done.stderr
         assert "has no controller meshwit.plugins.charts" in done.stderr
         assert "has no activity Text.Groups" in done.stderr
