@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Literal
 from meshwit.client import console, session
 from meshwit.client.device import leaving, local_peer, new_controller
 from meshwit.client.errors import CommandError, ExitCode
-from meshwit.client.jobs.starting import plan_on_mesh, python_request
+from meshwit.client.jobs.job_placement import plan_on_mesh, python_request
 from meshwit.client.mesh import MeshJob, attach, no_peer_error, resolve_job, running_peer
 from meshwit.lang.offer import Activity
 from meshwit.lang.program import Program
@@ -186,6 +186,8 @@ def _as_peer_error() -> Iterator[console.CapturedOutput]:
             yield output
         except CommandError as error:
             raise PeerError(f"{output.messages.getvalue()}{error.message}\n{error.hint}".strip()) from None
+        except OSError as error:
+            raise PeerError(f"{output.messages.getvalue()}{error}") from error
 
 
 def _output_of(action: Callable[[], object]) -> str:
@@ -200,6 +202,9 @@ def _with_options(name: str, *words: str) -> str:
 
     def call() -> None:
         try:
+            if "--help" in words:
+                console.show(command.get_help(click.Context(command, info_name=f"meshwit {name}")))
+                return
             with command.make_context(f"meshwit {name}", list(words)) as context:
                 command.invoke(context)
         except click.ClickException as error:

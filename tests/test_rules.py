@@ -35,9 +35,9 @@ SHARED = {
     "meshwit.model.records",
     "meshwit.version",
     "meshwit.files.encoding",
-    "meshwit.files.sent_files",
+    "meshwit.files.received_files",
     "meshwit.files.ledger",
-    "meshwit.files.store",
+    "meshwit.files.overwrite_protection",
     "meshwit.files.atomic_write",
     "meshwit.system",
     "meshwit.extras",
@@ -97,7 +97,7 @@ SHELLS = {
     "meshwit/peer/leader/leader_service.py",
     "meshwit/peer/leader/running_job.py",
     "meshwit/peer/leader/progress/job_feed.py",
-    "meshwit/peer/leader/task_folder.py",
+    "meshwit/peer/leader/file_sending.py",
     "meshwit/peer/leader/held_messages.py",
     *(
         f"meshwit/peer/leader/process/{name}.py"

@@ -23,9 +23,9 @@ from meshwit.client.device.in_process_peer import in_process_peer
 from meshwit.client.errors import CommandError, ExitCode
 from meshwit.client.jobs.compiling import installed_registry
 from meshwit.client.jobs.job_names import check_kept, folder_here
+from meshwit.client.jobs.job_placement import attach_on_mesh
 from meshwit.client.jobs.report import build_report
 from meshwit.client.jobs.results import collect
-from meshwit.client.jobs.starting import attach_on_mesh
 from meshwit.lang.check.checker import compile_script
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.program import Block, CheckedJob, Program
@@ -104,11 +104,11 @@ def _followed(
 def _kept(view: JobView, program: Program) -> str:
     """Note that a resumed job does not start over, though its files and script may have changed."""
     ended = time.strftime("%H:%M", time.localtime(view.started + view.elapsed_s))
-    kept = f"results from before {ended} may be used again, even if their files have changed since"
+    kept = f"results from before {ended} are reused, even if their files have changed since"
     with suppress(OSError, ValueError):
         if Path(program.filename).read_text(encoding="utf-8") != program.text:
             kept = f"{program.filename} has changed, but the job continues with the earlier version; {kept}"
-    return sanitize(f"{kept}. To start over, repeat its `meshwit run` command")
+    return sanitize(f"{kept}. To start over, repeat the `meshwit run` command")
 
 
 def read_script(script: JobScript) -> AttachedScript:

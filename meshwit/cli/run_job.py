@@ -19,10 +19,7 @@ from meshwit.cli.run_options import RunOptions
 from meshwit.client import console
 from meshwit.client.connection.activity_notice import Notice, first_running
 from meshwit.client.errors import CommandError, ExitCode
-from meshwit.client.jobs.report import JobReport, build_report
-from meshwit.client.jobs.results import RETURNED, collect, result_names
-from meshwit.client.jobs.sources import ScriptSource
-from meshwit.client.jobs.starting import (
+from meshwit.client.jobs.job_placement import (
     BlobFolderError,
     JobRequest,
     detach_on_mesh,
@@ -30,6 +27,9 @@ from meshwit.client.jobs.starting import (
     start_on_mesh,
     start_unchecked,
 )
+from meshwit.client.jobs.report import JobReport, build_report
+from meshwit.client.jobs.results import RETURNED, collect, result_names
+from meshwit.client.jobs.sources import ScriptSource
 from meshwit.files.reports import JobFolder
 from meshwit.lang.gc_pause import startup_imports
 from meshwit.lang.hints.suggestions import did_you_mean

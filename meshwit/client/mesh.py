@@ -26,7 +26,7 @@ from meshwit.client import session
 from meshwit.client.connection.control_client import ControlClient, first_peer
 from meshwit.client.jobs.job_names import folder_here, jobs_for, matching_jobs, staleness_warning
 from meshwit.client.jobs.job_notes import JobNotes
-from meshwit.client.jobs.starting import JobRequest, attach_on_mesh, python_request, start_on_mesh
+from meshwit.client.jobs.job_placement import JobRequest, attach_on_mesh, python_request, start_on_mesh
 from meshwit.client.jobs.watched_job import WatchedJob
 from meshwit.events import JobEvent
 from meshwit.files.reports import JobFolder

@@ -43,11 +43,11 @@ if TYPE_CHECKING:
     from anyio import to_thread
 
     from meshwit.client.executor import local_streams
-    from meshwit.client.jobs import starting
+    from meshwit.client.jobs import job_placement as starting
     from meshwit.pycall.caller_state import program_state
 else:
     to_thread = lazy_module("anyio.to_thread")
-    starting = lazy_module("meshwit.client.jobs.starting")
+    starting = lazy_module("meshwit.client.jobs.job_placement")
     program_state = lazy_module("meshwit.pycall.caller_state.program_state")
     local_streams = lazy_module("meshwit.client.executor.local_streams")
 

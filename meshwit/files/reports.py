@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from meshwit.events import FilesRead
-from meshwit.files.store import FileStore
+from meshwit.files.overwrite_protection import FileStore
 from meshwit.lazy import lazy_module
 from meshwit.model.display_text import count_text, one_line
 from meshwit.model.incidents import SHOWN_MAX

@@ -15,6 +15,7 @@ import msgspec
 from meshwit import events
 from meshwit.lang.control import Failure
 from meshwit.model.display_text import count_text, one_line
+from meshwit.model.warning_groups import WarningGroups
 
 SHOWN_MAX: Final = 5
 """Skipped items that are shown one by one; `--json` names all up to `KEPT_MAX`."""
@@ -25,29 +26,6 @@ LEFT_OUT_MAX: Final = 10
 NOTE_CHARS_MAX: Final = 4000
 _OTHER_VERSION: Final = ", the job wants "
 """In the reasons of `protocol.software`."""
-_GROUPS_MAX: Final = 10_000
-
-
-class WarningGroups:
-    """Groups warnings by code, so that one which every file of a folder raises does not bury the others."""
-
-    def __init__(self) -> None:
-        self._shown: Counter[tuple[str, ...]] = Counter()
-
-    def admit(self, event: events.Printed, repeats_max: int = 3) -> str:
-        """Count an event and return the text to show; empty if its group is full. Plain output always passes.
-
-        One message is shown `repeats_max` times, at any location, and one code three times as often.
-        """
-        if not event.code or len(self._shown) > _GROUPS_MAX:
-            return event.text
-        group = event.activity, event.code
-        message = *group, event.text.removeprefix(event.location)
-        room = min(3 * repeats_max - self._shown[group], repeats_max - self._shown[message])
-        if room <= 0:
-            return ""
-        self._shown.update((group, message))
-        return event.text if room > 1 else f"{event.text.rstrip()}; further such warnings ({event.code}) are not shown"
 
 
 class JobIncidents:

@@ -16,8 +16,8 @@ from meshwit.blob import Blob, BlobSource
 from meshwit.files.ledger import (
     FileAccess,
 )
-from meshwit.files.sent_files import SentFile, place_copy, sent_content
-from meshwit.files.store import RunStart
+from meshwit.files.overwrite_protection import RunStart
+from meshwit.files.received_files import SentFile, place_copy, sent_content
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import warn
 

@@ -19,7 +19,7 @@ from meshwit.blob import size_text
 from meshwit.files.ledger import (
     FileAccess,
 )
-from meshwit.files.store import Replaced
+from meshwit.files.overwrite_protection import Replaced
 from meshwit.lang.hints.declared import Advice, Given, Hints
 from meshwit.lazy import is_installed, lazy_module
 from meshwit.model.activity_warnings import warn

@@ -32,7 +32,8 @@ class Grid(Controller):
         """Applies a call to every item like `Grid.ForEach`, and adds up the results on the peers that compute them.
 
         Results can be numbers, vectors, matrices, collections of (key, number) such as `Text.WordFrequencies` returns,
-        or maps of these. Tuples are added by key and returned with the largest number first; maps are added by name.
+        or maps of these. Tuples are added by key and returned with the largest number first; maps are added by exact
+        name.
         Skipped items and NULL are ignored; without any result the sum is NULL.
         """
         return (yield control.Spread(arrow, each, options, summed=True))

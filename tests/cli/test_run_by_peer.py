@@ -110,7 +110,7 @@ def test_what_only_a_peer_needs_is_not_imported_without_one(cli, script, tmp_pat
 
     imported = {line.rpartition("|")[2].strip() for line in done.stderr.splitlines()}
     assert "this device alone" in done.stdout
-    assert "meshwit.client.jobs.starting" in imported
+    assert "meshwit.client.jobs.job_placement" in imported
     names = {"websockets", "control_client", "watched_job", "job_client", "job_messages", "job_submission"}
     assert not names & {each.rpartition(".")[2] for each in imported}
 

@@ -212,7 +212,7 @@ def test_a_second_peer_is_not_started_unawares(home):
         first.send_signal(signal.SIGINT)
         first.communicate(timeout=30)
 
-    assert "den already runs on this device" in err
+    assert "den is already running on this device" in err
 
 
 @posix
@@ -234,7 +234,7 @@ def test_a_person_who_starts_the_same_peer_twice_is_told_that_it_runs(home):
         first.communicate(timeout=30)
 
     assert os.waitstatus_to_exitcode(status) == 2
-    assert b"den already runs on this device" in seen
+    assert b"den is already running on this device" in seen
     assert b"meshwit up --name NAME" in seen
 
 

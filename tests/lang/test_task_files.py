@@ -41,6 +41,7 @@ def test_paths_follow_from_the_item(body, read):
         'If(p == "secret") { Return(""); } Return(Files.ReadText(p));',
         'If(p == "secret") { p = "public"; } Return(Files.ReadText(p));',
         'Return(p != "secret" && Files.ReadText(p) == "");',
+        'Files.WriteText(p, "x"); Return(Int(p));',
         "Files.Delete(p); Return(1);",
         "Return(Files.ReadText(p) + One(p));",
         "p = p + p;" * 60 + "Return(Files.ReadText(p));",
@@ -57,11 +58,12 @@ def test_only_writes_that_can_be_repeated_are_deferred():
 
 
 def test_totals():
+    assert Total([{"A": 1}, {"a": 2}]).value() == {"A": 1, "a": 2}
     assert Total([1, None, 2.5]).value() == 3.5
     assert Total([{"n": 1, "w": [("b", 1)]}, {"w": [("c", 2), ("a", 1)]}]).value() == {
         "n": 1,
         "w": [("c", 2), ("a", 1), ("b", 1)],
     }
-    for values in (["a", "b"], [1, {}], [[1, 2]], [[("a", "b")]], [np.ones(1), np.ones(2)]):
+    for values in (["a", "b"], [1, {}], [[1, 2]], [[[1, 2]]], [[("a", "b")]], [np.ones(1), np.ones(2)]):
         with pytest.raises(ValueError, match="cannot be added"):
             Total(values)

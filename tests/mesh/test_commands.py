@@ -68,7 +68,7 @@ def test_in_the_background_and_down(tmp_path):
         assert set(re.findall("^d1|this peer|now", done.stdout, re.M)) == {"d1", "this peer", "now"}, done.stderr
 
         again = second.run("up", "--background", "--name", "another")
-        assert "d1 already runs on this device" in again.stderr
+        assert "d1 is already running on this device" in again.stderr
         several = second.run("down")
         assert several.returncode == 2
         assert "--all" in several.stderr

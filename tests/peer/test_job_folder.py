@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from meshwit import events
-from meshwit.peer.leader.task_folder import SMALL_BYTES_MAX
+from meshwit.peer.leader.file_sending import SMALL_BYTES_MAX
 from meshwit.peer.protocol.tasks import AssignBatch, OpenStep, TaskResults, span
 from tests.peer.worker.small_engines import Stranger, Watched, small_mesh, until
 
@@ -84,7 +84,8 @@ def test_a_sum_names_an_unreadable_file_and_resumes_with_it(run, running_mesh, t
     for number in range(300):
         (tmp_path / f"{number}.txt").write_text(f"the the {words}")
     (tmp_path / "77.txt").write_bytes(b"the \xff")
-    assert "77.txt" in run(f'Grid.Sum(p in Files.Glob("*.txt"), {THERE}) => {COUNT}')[1].error.message
+    job, outcome = run(f'Grid.Sum(p in Files.Glob("*.txt"), {THERE}) => {COUNT}')
+    assert "77.txt" in outcome.error.message and not outcome.partial and not failures(job)
 
     job, outcome = run(f'Grid.Sum(p in Files.Glob("*.txt"), {SKIP_THERE}) => {COUNT}')
     assert outcome.returned[0][:2] == [("the", 598), ("w0", 299)]
@@ -96,6 +97,7 @@ def test_a_sum_names_an_unreadable_file_and_resumes_with_it(run, running_mesh, t
         await engine.replicated.resume(job.job.id, None)
         again = await until(lambda: engine.services.known_jobs.running(job.job.id), "it runs")
         await again.ended.wait()
+        assert '77.txt" has changed' not in repr(again.feed.log.after(0))
         return engine.leader_service.outcome(again)
 
     (tmp_path / "77.txt").write_text("the")

@@ -219,7 +219,7 @@ def test_changed_files_that_are_not_read_again_are_named(desk):
         (desk.work / name).write_text("2")
     desk.resume()
     warnings = [each.message for each in desk.told if isinstance(each, events.WarningFound)]
-    assert warnings == ['"list" has changed since the job began, and counts as it was read here']
+    assert warnings == ['"list" has changed since it was read; the earlier content is used']
 
 
 @pytest.mark.parametrize("task", ["Lab.Fussy", "One"])

@@ -5,6 +5,7 @@ import contextlib
 
 import psutil
 
+import meshwit
 from meshwit import events
 from meshwit.outcome import JobState
 from meshwit.peer.control.job_results import job_results
@@ -102,3 +103,19 @@ def test_jobs_beyond_the_limit_share_processes(tmp_path, monkeypatch):
 
     monkeypatch.setattr(pool, "PROCESSES_MAX", 2)
     play(tmp_path, scenario)
+
+
+def test_a_device_that_cannot_start_the_script_leaves_the_job_to_others(tmp_path, monkeypatch, caplog):
+    async def interrupt(engine, _):
+        await waiting_job(engine, tmp_path)
+
+    async def resume(engine, jobs):
+        [view] = jobs.known_jobs.views()
+        await jobs.resume(view.id, None)
+        await until(lambda: "cannot be resumed" in caplog.text, "it gives up")
+        assert "meshwit was upgraded" in caplog.text
+        assert not engine.replicated.replication.is_over(view.id)
+
+    play(tmp_path, interrupt)
+    monkeypatch.setattr(meshwit, "__version__", "0.1.99")
+    play(tmp_path, resume)

@@ -7,7 +7,7 @@ from calling import Desk
 
 import meshwit
 from meshwit.files.ledger import FileAccess, pack_uses, unpack_uses
-from meshwit.files.store import FileStore
+from meshwit.files.overwrite_protection import FileStore
 from meshwit.lang.control import Failure
 from meshwit.lang.runtime.retracing import Retracer
 from meshwit.peer.leader.script.journal import Answer, Journal

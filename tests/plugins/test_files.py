@@ -13,7 +13,7 @@ import pytest
 from calling import Desk
 
 from meshwit.blob import Blob
-from meshwit.files.store import FileStore
+from meshwit.files.overwrite_protection import FileStore
 from meshwit.plugins import files
 from meshwit.plugins.context import Context
 from meshwit.plugins.file_access import patterns

@@ -6,7 +6,7 @@ import pytest
 from calling import Desk
 from PIL import Image as Pillow
 
-from meshwit.files.store import FileStore, Replaced, checksum_of
+from meshwit.files.overwrite_protection import FileStore, Replaced, checksum_of
 from meshwit.plugins.context import RunStart
 from meshwit.plugins.files import Files
 from meshwit.plugins.image.controller import Images

@@ -9,8 +9,8 @@ import click
 from meshwit.cli.command_line import CommandLine
 from meshwit.cli.followed_job import follow_attached, no_leader_error, wait_for_leader
 from meshwit.cli.job_names import JobName, find_job_with_warning
-from meshwit.cli.job_peer import peer_for_jobs
 from meshwit.cli.local_peer import Home, On, errors_reported
+from meshwit.cli.peer_to_ask import peer_for_jobs
 from meshwit.cli.result_options import AsJsonEvents, Only, Out, Quiet, ResultOptions, Watch, checked
 
 app = CommandLine()

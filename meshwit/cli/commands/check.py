@@ -21,9 +21,9 @@ from meshwit.lang.lines import LineIndex
 from meshwit.lazy import lazy_module
 
 if TYPE_CHECKING:
-    from meshwit.client.jobs import starting
+    from meshwit.client.jobs import job_placement as starting
 else:
-    starting = lazy_module("meshwit.client.jobs.starting")
+    starting = lazy_module("meshwit.client.jobs.job_placement")
 
 app = CommandLine()
 

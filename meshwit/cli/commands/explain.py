@@ -8,9 +8,9 @@ import msgspec
 
 from meshwit.cli.command_line import Argument, CommandLine
 from meshwit.cli.job_names import JobName, find_job
-from meshwit.cli.job_peer import peer_for_jobs
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 from meshwit.cli.output.terminal import sanitize
+from meshwit.cli.peer_to_ask import peer_for_jobs
 
 app = CommandLine()
 

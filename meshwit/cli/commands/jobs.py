@@ -11,10 +11,10 @@ from typing import Annotated
 import msgspec
 
 from meshwit.cli.command_line import Argument, CommandLine
-from meshwit.cli.job_peer import peer_for_jobs
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 from meshwit.cli.output.columns import format_table
 from meshwit.cli.output.terminal import duration_text, is_terminal, one_line
+from meshwit.cli.peer_to_ask import peer_for_jobs
 from meshwit.client.device.peer_names import shown
 from meshwit.client.jobs.job_names import out_of_reach
 from meshwit.peer.control.api import JobView

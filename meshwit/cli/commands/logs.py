@@ -10,9 +10,9 @@ from typing import Annotated
 from meshwit import events
 from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.job_names import JobName, find_job
-from meshwit.cli.job_peer import peer_for_jobs
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 from meshwit.cli.output.terminal import one_line
+from meshwit.cli.peer_to_ask import peer_for_jobs
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.lang.control import Failure
 from meshwit.model.incidents import earlier_run_text

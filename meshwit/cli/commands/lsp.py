@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 from meshwit.cli.command_line import CommandLine, Option
 from meshwit.client.errors import CommandError
 from meshwit.client.jobs.compiling import installed_registry
-from meshwit.client.jobs.starting import explained_by_peers
+from meshwit.client.jobs.job_placement import explained_by_peers
 from meshwit.extras import install_command
 from meshwit.lazy import is_installed, lazy_module
 

@@ -12,8 +12,8 @@ import click
 from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.followed_job import decide_hint, follow_attached, question, until_back
 from meshwit.cli.job_names import JobName, find_job
-from meshwit.cli.job_peer import peer_for_jobs
 from meshwit.cli.local_peer import Home, On, errors_reported
+from meshwit.cli.peer_to_ask import peer_for_jobs
 from meshwit.cli.result_options import AsJsonEvents, Only, Quiet, ResultOptions, Watch, checked
 from meshwit.client.connection.control_client import ControlClient
 from meshwit.client.errors import CommandError, ExitCode

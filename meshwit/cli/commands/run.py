@@ -28,8 +28,8 @@ from meshwit.client.connection.activity_notice import first_running
 from meshwit.client.connection.waiting_peers import warn_awaiting_admission
 from meshwit.client.device.in_process_peer import in_process_peer
 from meshwit.client.errors import CommandError, ExitCode
+from meshwit.client.jobs.job_placement import explained_by_peers
 from meshwit.client.jobs.sources import ScriptSource, read_source
-from meshwit.client.jobs.starting import explained_by_peers
 from meshwit.lang.diagnostic_output import to_json
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.gc_pause import startup_imports

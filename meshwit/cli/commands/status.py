@@ -11,9 +11,9 @@ from meshwit.cli.command_line import CommandLine
 from meshwit.cli.commands.jobs import peers_text
 from meshwit.cli.followed_job import GOES_ON, decide_hint, question, until_back
 from meshwit.cli.job_names import JobName, find_job
-from meshwit.cli.job_peer import peer_for_jobs
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 from meshwit.cli.output.terminal import duration_text
+from meshwit.cli.peer_to_ask import peer_for_jobs
 from meshwit.peer.control.api import JobView
 
 app = CommandLine()

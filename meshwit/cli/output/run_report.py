@@ -62,7 +62,7 @@ def print_report(report: JobReport, program: Program, job: CheckedJob, options: 
             print(f"  compute skipped items again: meshwit resume {report.job_id}{flags}", file=sys.stderr)
     if not options.quiet:
         if is_cut:
-            print("long results are truncated at …; --json prints all of them", file=sys.stderr)
+            print("long results are truncated; --json prints all of them", file=sys.stderr)
         for line in report.notes():
             print(line, file=sys.stderr)
         print(_ending(outcome, report.elapsed_s), file=sys.stderr)

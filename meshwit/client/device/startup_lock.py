@@ -100,14 +100,14 @@ def _warn_of_others(options: UpOptions) -> None:
     running = find_all(options.home)[0]
     if running:
         names = ", ".join(shown(one.mesh.me.name) for one in running)
-        verb = "run" if len(running) > 1 else "runs"
+        verb = "are" if len(running) > 1 else "is"
         if not _is_another(options, running) and console.is_interactive():
             raise CommandError(
-                f"{names} already {verb} on this device",
+                f"{names} {verb} already running on this device",
                 "to see it: meshwit peers; to start it with other options: meshwit down first\n"
                 "for a second peer beside it: meshwit up --name NAME",
             )
-        console.say(f"{names} already {verb} on this device: see `meshwit peers`, `meshwit down`")
+        console.say(f"{names} {verb} already running on this device: see `meshwit peers`, `meshwit down`")
         console.say("starting another peer beside it")
 
 

@@ -13,7 +13,8 @@ from meshwit.files.reports import JobFolder
 from meshwit.lang.lines import LineIndex
 from meshwit.lang.program import Program
 from meshwit.model.display_text import sanitize
-from meshwit.model.incidents import JobIncidents, WarningGroups
+from meshwit.model.incidents import JobIncidents
+from meshwit.model.warning_groups import WarningGroups
 from meshwit.outcome import Outcome
 
 PRINTED_MAX: Final = 100

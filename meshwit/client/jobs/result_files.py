@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from meshwit.blob import Blob
 from meshwit.client.jobs.sources import write_whole
-from meshwit.files.store import FileStore
+from meshwit.files.overwrite_protection import FileStore
 from meshwit.lang.value_files import digits_of, file_stem, places
 from meshwit.lazy import lazy_module
 from meshwit.system import SYSTEM

@@ -19,7 +19,7 @@ import msgspec
 from meshwit.client import console, session
 from meshwit.client.errors import CommandError
 from meshwit.client.executor.executor import Executor
-from meshwit.client.jobs.starting import JobRequest, attach_on_mesh
+from meshwit.client.jobs.job_placement import JobRequest, attach_on_mesh
 from meshwit.client.mesh import MeshJob, running_peer, submit_request
 from meshwit.client.render.arriving_frames import arriving_frames
 from meshwit.client.render.awaited_frames import FOLDER

@@ -239,7 +239,7 @@ class ControlDriver:
         items = operation.items if type(operation.items) is list else list(operation.items)
         step = self._step(items, operation.options, frame, path)
         try:
-            if step is not None and operation.summed and not (step.paths and step.paths.write_call):
+            if step is not None and operation.summed:
                 result = yield from sum_in_groups(step)
             else:
                 result = (yield step) if step else (yield from self._fork_items(items, operation, frame, path))

@@ -18,6 +18,7 @@ from meshwit.lang import program as ir
 from meshwit.lang.control import Failed
 from meshwit.lang.runtime.commands import Grouping, StepCommand
 from meshwit.lang.runtime.frames import Waiting
+from meshwit.lang.runtime.task_packing import activities_in
 from meshwit.lang.types import describe
 
 GROUPS: Final = 64
@@ -48,6 +49,8 @@ class Total:
                 raise TypeError
             self._shape = shape
             if shape is list:
+                if value and type(value[0]) is not tuple:
+                    raise TypeError
                 counts = self._sum = self._sum or {}
                 get = counts.get
                 for key, count in value:
@@ -88,13 +91,11 @@ def sum_in_groups(step: StepCommand) -> Waiting:
     """Run a step in groups, and return the sum of its results."""
     items, options, path = step.items, step.options, step.path
     size = min(GROUP_ITEMS_MAX, len(items) // GROUPS)
-    if size < 2:
+    has_effects = any(call.activity.once or call.activity.effect for call in activities_in(step.task))
+    if size < 2 or has_effects:  # a failure in a group makes its items run again
         return Total((yield step)).value()
-    groups, skips = _groups(items, size), options.on_error == "Skip"
-    try:
-        results = yield replace(step, path=(*path, 0), items=groups, grouping=Grouping(len(items), skips))
-    except Failed as reason:  # its message names the item
-        raise Failed(replace(reason.failure, item=None, item_text="")) from None
+    groups, grouping = _groups(items, size), Grouping(len(items), options.on_error == "Skip")
+    results = yield from _run_groups(replace(step, path=(*path, 0), items=groups, grouping=grouping))
     totals, failed = [], []
     for group, result in zip(groups, results, strict=True):
         total, places = result or (None, range(len(group)))
@@ -107,12 +108,19 @@ def sum_in_groups(step: StepCommand) -> Waiting:
         level += 1
         groups = _groups(totals, TOTALS_PER_MERGE)
         merge = Grouping(is_last=len(groups) == 1)
-        results = yield StepCommand(
-            (*path, level), _ITEM, groups, [], type(options)(), step.type, step.span, grouping=merge
+        results = yield from _run_groups(
+            StepCommand((*path, level), _ITEM, groups, [], type(options)(), step.type, step.span, grouping=merge)
         )
         totals = [total for total, _ in results]
         if merge.is_last:
             return totals[0]
+
+
+def _run_groups(step: StepCommand) -> Waiting:
+    try:
+        return (yield step)
+    except Failed as reason:  # its message names the item; the group means nothing to the user
+        raise Failed(replace(reason.failure, item=None, item_text="")) from None
 
 
 def _groups(items: list[Any], size: int) -> list[list[Any]]:

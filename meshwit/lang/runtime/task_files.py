@@ -8,6 +8,7 @@ stay at the leader, which issues their calls one by one.
 from __future__ import annotations
 
 import posixpath
+import unicodedata
 from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
 from typing import Any, Final, TypeAlias
@@ -36,13 +37,13 @@ class _UnpredictableError(Exception):
 
 
 def predict_files(program: ir.Program, task: ir.Expression) -> ir.TaskFiles | None:
-    """The files of a task; None if they cannot be predicted, or if it writes more than one."""
+    """The files of a task; None if they cannot be predicted, or if anything that can fail follows a write."""
     tracer = _Tracer(program)
     try:
         tracer.value(task, None)
     except (_UnpredictableError, RecursionError):
         return None
-    return ir.TaskFiles(tuple(tracer.reads), *tracer.writes) if len(tracer.writes) <= 1 else None
+    return ir.TaskFiles(tuple(tracer.reads), *tracer.writes)
 
 
 class _Tracer:
@@ -68,6 +69,8 @@ class _Tracer:
             case ir.InvokeControl():
                 self._require_no_files((node.lazies, node.bodies, node.arrow))
         parts = [self.value(each, slots) for each in children(node)]
+        if self.writes and _may_fail(node):
+            raise _UnpredictableError  # a failed task writes nothing, but the script has asked for the file by now
         if isinstance(node, ir.Invoke) and node.activity.local:
             self._access(node, parts)
         known = [each for each in parts if each is not None]
@@ -105,6 +108,12 @@ class _Tracer:
     def _require_no_files(self, part: object) -> None:
         if any(isinstance(each, Activity) and each.local for each in nodes_in(part, self._program)):
             raise _UnpredictableError
+
+
+def _may_fail(node: ir.Expression) -> bool:
+    if isinstance(node, ir.InvokeControl):
+        return not node.activity.leaves
+    return not (isinstance(node, ir.MakeArray) or (isinstance(node, ir.Convert) and node.type == "Object"))
 
 
 def _with_children(node: ir.Expression, parts: list[ir.Expression]) -> ir.Expression | None:
@@ -172,8 +181,12 @@ class ItemPaths:
         written, read = self.written_by(items), self.read_by(items)
         if not all(map(_is_canonical, (*written, *read))):
             return False
-        names = set(map(str.casefold, written))
-        return len(names) == len(written) and names.isdisjoint(map(str.casefold, read))
+        names = set(map(_folded, written))
+        return len(names) == len(written) and names.isdisjoint(map(_folded, read))
+
+
+def _folded(path: str) -> str:
+    return unicodedata.normalize("NFC", path).casefold()
 
 
 def _is_canonical(path: str) -> bool:

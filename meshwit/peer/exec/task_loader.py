@@ -24,7 +24,7 @@ from meshwit.codec import Codec, ColumnTable, WireType
 from meshwit.files.ledger import (
     TASK_ENTRIES,
 )
-from meshwit.files.store import RunStart
+from meshwit.files.overwrite_protection import RunStart
 from meshwit.model.job_environment import CallerEnvironment
 from meshwit.peer.blobs.store import BlobStore
 from meshwit.peer.exec.messages import UnfitWorkerError

@@ -9,7 +9,8 @@ import msgspec
 
 from meshwit.blob import Blob
 from meshwit.codec import Codec
-from meshwit.files.sent_files import DEFERRED_WRITE
+from meshwit.files.ledger import TASK_ENTRIES
+from meshwit.files.received_files import DEFERRED_WRITE
 from meshwit.lang.control import Failed, Failure
 from meshwit.lang.exception_messages import exception_message, type_name
 from meshwit.lang.offer import Offer
@@ -68,12 +69,14 @@ def _summing(compute: Task, grouping: Grouping, context: Context, codec: Codec) 
         total, failed = Total(), []
         for place, item in enumerate(group):
             context.progress(place / len(group))
+            recorded = len(TASK_ENTRIES)
             try:
                 value = compute(item)
             except Exception as reason:
                 if not grouping.skips:
                     raise _naming(item, reason) from reason
                 failed.append(place)
+                del TASK_ENTRIES[recorded:]  # no result depends on what it read
                 continue
             if isinstance(value, Blob) and value.media_type == _TOTAL:
                 value = codec.decode(*msgspec.msgpack.decode(value.path.read_bytes()))

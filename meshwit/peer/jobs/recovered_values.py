@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from meshwit.codec import Buffer, Codec, CodecError
-from meshwit.files.sent_files import has_deferred_write
+from meshwit.files.received_files import has_deferred_write
 from meshwit.lang.diagnostics import Diagnostic
 from meshwit.peer.leader.effects import Effect
 from meshwit.peer.leader.job_leader import JobLeader

@@ -24,6 +24,7 @@ from meshwit.lang import program as ir
 from meshwit.lang.check.job_analysis import names_used
 from meshwit.lang.diagnostics import ScriptError
 from meshwit.lang.offer import reads_table
+from meshwit.lang.runtime.job_tasks import grid_tasks
 from meshwit.model.ids import PeerId
 from meshwit.outcome import Outcome
 from meshwit.peer.control.api import PeerError
@@ -39,14 +40,14 @@ from meshwit.peer.leader.progress.job_feed import OnEvent
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.protocol.job_script import JobScript
 from meshwit.peer.protocol.replication import Term
-from meshwit.peer.protocol.software import COLUMN_RECORDS, installed, unlike, wanted_for
+from meshwit.peer.protocol.software import RECORDS_FORMAT_2, installed, unlike, wanted_for
 from meshwit.peer.protocol.tasks import HeldBatches, KeptResults
 from meshwit.peer.replication.record_builder import content_of
 from meshwit.peer.replication.records import EndRecord, JobSpec
 from meshwit.peer.replication.replication_service import ReplicationService
 from meshwit.peer.replication.safety import Safety
 from meshwit.peer.replication.store.job_store import StoreError
-from meshwit.peer.replication.store.replay import Replay
+from meshwit.peer.replication.store.replay import RecordsTooLargeError, Replay
 from meshwit.peer.replication.takeover_handler import CannotLeadError, TakenOverJob, TakeoverHandler
 
 SETTLE_S: Final = 0.1
@@ -85,7 +86,7 @@ class ReplicatedJobs:
         self._me = device.me
         self._name = device.name
         self._leader_service = leader_service
-        self._software = installed(leader_service.owners) | COLUMN_RECORDS
+        self._software = installed(leader_service.owners) | RECORDS_FORMAT_2
         self._codec = device.codec
         self._compile_script = device.compile_script
         self._wall = device.wall
@@ -133,7 +134,10 @@ class ReplicatedJobs:
         content, buffers = content_of(self._codec, list(arguments))
         names = names_used(program, job)
         file_tasks = all(each.takes_files for each in self._leader_service.workers.values())
-        has_tables = any(reads_table(each) for name in names if (each := program.offer.activities.get(name)))
+        used = [each for name in names if (each := program.offer.activities.get(name))]
+        has_new_records = any(map(reads_table, used)) or (
+            any(each.reads or each.deferrable for each in used) and any(sends for *_, sends in grid_tasks(program, job))
+        )
         spec = JobSpec(
             id=new_id(),
             text=program.text,
@@ -149,7 +153,7 @@ class ReplicatedJobs:
             standbys=safety.standbys,
             software=wanted_for(names, self._leader_service.owners)
             | {"meshwit": meshwit.__version__}
-            | (COLUMN_RECORDS if file_tasks and has_tables else {}),
+            | (RECORDS_FORMAT_2 if file_tasks and has_new_records else {}),
             file_tasks=file_tasks,
         )
         return self.begin(spec, program, arguments, buffers, on_event, roots)
@@ -275,8 +279,15 @@ class ReplicatedJobs:
         assert isinstance(running.leader, ScriptLeader)
         if not is_planned:  # the plan of a resume has such warnings
             self._apply(running, recovered_values.add_warnings, await self._resumer.outdated(taken, program))
+        error = await running.leader.startup_error() if isinstance(running.leader, LeaderProxy) else None
         if self._jobs.get(running.id) is not running:
             return  # another peer leads it by now
+        # a problem of this device, not of the job
+        if error is not None and not isinstance(error, RecordsTooLargeError):
+            _log.error("the job %s cannot be resumed: %s", running.id, error)
+            self.step_down(running.id, taken.term, False)
+            self.replication.give_up(running.id)
+            return
         self._update_workers(running)
         assert running.leader.timeline is not None
         running.leader.timeline.resume(taken.replay.timeline)

@@ -34,6 +34,7 @@ from meshwit.model.ids import PeerId
 from meshwit.outcome import JobState, TaskFault
 from meshwit.peer.leader.common_leader import Leader
 from meshwit.peer.leader.effects import Effect, JobEnded, RunInline
+from meshwit.peer.leader.file_sending import TaskFolder
 from meshwit.peer.leader.progress.progress_reporter import ProgressReporter
 from meshwit.peer.leader.progress.timeline import Timeline
 from meshwit.peer.leader.script.command_results import CommandResults
@@ -46,7 +47,6 @@ from meshwit.peer.leader.script.recovered_work import KeptWork, RecoveredBatch
 from meshwit.peer.leader.steps.item_estimates import ItemEstimates
 from meshwit.peer.leader.steps.step_run import StepOutcomes, StepRun
 from meshwit.peer.leader.steps.step_settings import StepSettings
-from meshwit.peer.leader.task_folder import TaskFolder
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.job_account import JobAccount
 from meshwit.peer.protocol.software import ControllerVersion
@@ -121,6 +121,8 @@ class JobLeader(Leader):
         self._id, self._files_at = id, files_at
         self._begun = self._only_replays = False
         self._traced = 0
+        self._grouped: set[Path] = set()
+        """Steps whose results are subtotals, not results of items."""
         self._warnings: list[Diagnostic] = []
         self._files = FileSummary(program, job)
 
@@ -285,7 +287,11 @@ class JobLeader(Leader):
 
     def partial(self) -> dict[str, dict[int, Any]]:
         """Results of unfinished Grid steps: by variable or line, then by item."""
-        return partial_results(self.program, self._interpreter.job, self.journal)
+        return partial_results(
+            self.program,
+            self._interpreter.job,
+            {path: items for path, items in self.journal.unfinished().items() if path not in self._grouped},
+        )
 
     def drop_spent(self) -> None:
         """Drop the results that the script has received, and the values of finished steps."""
@@ -359,6 +365,8 @@ class JobLeader(Leader):
                     self._files.open(request, self.elapsed(now))
                     for batch in self.journal.files.get(request.path, ()):
                         self._files.add(request.path, batch)
+                if isinstance(request, StepCommand) and request.grouping:
+                    self._grouped.add(request.path)
                 self._reporter.reached(request.span, now)
                 answer = self.journal.answer_to(request)
                 if answer is None:
@@ -504,13 +512,14 @@ class ScriptWaits:
         self._waiting.clear()
 
 
-def partial_results(program: ir.Program, job: ir.CheckedJob, journal: Journal) -> dict[str, dict[int, Any]]:
+def partial_results(
+    program: ir.Program, job: ir.CheckedJob, unfinished: dict[Path, dict[int, Any]]
+) -> dict[str, dict[int, Any]]:
     """Collect the results of unfinished Grid steps: by variable or line, then by item.
 
     If a loop left several at one place of the script, they are numbered from the second on: `line 4 #2`.
     """
     partial: dict[str, dict[int, Any]] = {}
-    unfinished = journal.unfinished()
     names = _step_names(program, job) if unfinished else {}
     for path, items in sorted(unfinished.items()):
         name = names.get(path[0], f"step {path[0]}")

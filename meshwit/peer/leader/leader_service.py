@@ -40,6 +40,7 @@ from meshwit.peer.leader.effects import (
     WorkerReport,
 )
 from meshwit.peer.leader.ended_jobs import EndedJobs
+from meshwit.peer.leader.file_sending import TaskFolder
 from meshwit.peer.leader.held_messages import HeldMessages
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.process.leader_proxy import LeaderProxy, ScriptLeader
@@ -53,7 +54,6 @@ from meshwit.peer.leader.steps.activity_estimates import ActivityEstimates
 from meshwit.peer.leader.steps.blob_origins import BlobOrigins
 from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.leader.stream_leader import StreamLeader
-from meshwit.peer.leader.task_folder import TaskFolder
 from meshwit.peer.leader.value_effects import attach_files, call_inline, fail_unencodable, learn_from_step, open_folder
 from meshwit.peer.leader.worker_messenger import BufferStore, WorkerMessenger
 from meshwit.peer.leader.worker_peer import WorkerPeer

@@ -17,9 +17,9 @@ from meshwit.plugins.packages import compatible, package_of, runs
 
 Software: TypeAlias = dict[str, str]
 """Versions by package."""
-COLUMN_RECORDS: Final = {"meshwit-column-records": "1"}
-"""Required by a job whose records may hold a `codec.ColumnTable`. A peer of version 0.1.0 that joins during the job
-lacks it, so it declines to be a standby."""
+RECORDS_FORMAT_2: Final = {"meshwit-records": "2"}
+"""Required by a job whose records may hold a `codec.ColumnTable`, or a step whose tasks use files. A peer of version
+0.1.0 that joins during the job lacks it, so it declines to be a standby."""
 _OWN: Final = package_of(__name__)
 """Peers of all releases of one meshwit protocol work for each other, so an older one may run what a newer one asks."""
 

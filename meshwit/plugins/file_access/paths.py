@@ -15,8 +15,8 @@ from meshwit.files.atomic_write import whole_file
 from meshwit.files.ledger import (
     FileAccess,
 )
-from meshwit.files.sent_files import sent_content
-from meshwit.files.store import FileStore, Replaced, checksum_of, keep_original, set_aside
+from meshwit.files.overwrite_protection import FileStore, Replaced, checksum_of, keep_original, set_aside
+from meshwit.files.received_files import sent_content
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.context import Context
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from meshwit.files.ledger import (
     FileAccess,
 )
-from meshwit.files.store import FileStore
+from meshwit.files.overwrite_protection import FileStore
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.context import Context
 from meshwit.plugins.file_access.paths import composed, inside

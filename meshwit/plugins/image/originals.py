@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from meshwit.blob import Blob
-from meshwit.files.store import Replaced
+from meshwit.files.overwrite_protection import Replaced
 from meshwit.lazy import lazy_module
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.file_access.paths import preserve_camera_file

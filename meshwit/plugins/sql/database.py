@@ -94,10 +94,10 @@ def open_database(context: Context) -> Iterator[QueryDatabase]:
             connection.execute("SET TimeZone = 'UTC'; SET enable_progress_bar = false")  # the same on every device
             yield database
         except duckdb.Error as reason:
-            message = re.sub(r"\s*LINE 1: (?:CREATE VIEW|.*read_parquet\().*", "", str(reason), flags=re.DOTALL)
+            message = re.sub(r"\s*\nLINE \d+: .*", "", str(reason), flags=re.DOTALL)
             for path, name in database.files.items():
                 message = message.replace(path, name)
-            raise ValueError(message) from None
+            raise ValueError(" ".join(message.split("\n"))) from None
 
 
 def fetch_rows(cursor: Any, blobs: BlobSource) -> list[dict[str, Any]]:

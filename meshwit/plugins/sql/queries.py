@@ -106,6 +106,8 @@ def _parse(database: QueryDatabase, sql: str) -> list[dict[str, Any]]:
         advice = "PIVOT needs `IN (…)`" if "pivot" in sql.lower() else "`Table.Write` saves its result"
         raise ValueError(f"a query must be one SELECT statement; {advice}")
     for each in nodes:
+        if str(each.get("function_name")).lower() == "current_setting":  # settings hold paths of this device
+            raise ValueError("the function `current_setting` is not available")
         if (
             each.get("type") == "TABLE_FUNCTION"
             and (name := each["function"]["function_name"]).lower() not in _TABLE_FUNCTIONS

@@ -79,9 +79,15 @@ def joined_rows(
     ):
         if rows:
             first = ", ".join(f"{column} is {describe(rows[0].get(column))}" for column in columns)
+            if right and not joined:
+                first += "; in the first right row, " + ", ".join(
+                    f"{each} is {describe(right[0].get(each))}" for each in others
+                )
             context.warn(code, f"{len(rows):,} of {len(left):,} left rows have {fact}; in the first, {first}")
     if replaced:
-        context.warn("column-replaced", f"the right table replaces the left one's {', '.join(sorted(replaced))}")
+        context.warn(
+            "column-replaced", f"both tables have {', '.join(sorted(replaced))}; the right table's values are kept"
+        )
     return joined
 
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
 from meshwit.codec import ColumnTable
 from meshwit.extras import install_command
-from meshwit.files.store import set_aside
+from meshwit.files.overwrite_protection import set_aside
 from meshwit.lazy import is_installed, lazy_module
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.tables.column import ValueFormat

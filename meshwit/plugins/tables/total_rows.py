@@ -39,11 +39,11 @@ def warn_total_rows(columns: Sequence[Column], values: Sequence[ColumnValues]) -
     if (at := last if _TOTAL.fullmatch(_label(columns, last)) else next(totals, None)) is not None:
         warn(
             "total-row",
-            f'the row "{_label(columns, at)}" counts like any other, also in sums',
+            f'the row "{_label(columns, at)}" is read as data, so sums include it unless it is filtered out',
             f"{what}, line {lines[at]}",
         )
     elif _adds_up(values, last) if first[last] is None and first.count(None) == 1 else _adds_all(values):
-        warn("total-row", f"{what}, line {lines[last]} has the sum of the rows above, and counts like any other row")
+        warn("total-row", f"{what}, line {lines[last]} has the sum of the rows above, and is read as data")
 
 
 def _label(columns: Sequence[Column], at: int) -> str:

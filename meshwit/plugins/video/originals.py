@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from meshwit.blob import Blob
-from meshwit.files.store import Replaced
+from meshwit.files.overwrite_protection import Replaced
 from meshwit.model.activity_warnings import warn
 from meshwit.plugins.file_access.paths import preserve_camera_file
 from meshwit.plugins.video.decoding import open_video

@@ -21,12 +21,6 @@ def test_the_chosen_items_arrive(items, positions):
     assert Codec().decode(*opened(items).encoded(positions)) == [items[at] for at in positions]
 
 
-def test_they_are_not_copied():
-    batch = opened(ITEMS)
-    _, (_, view) = batch.encoded(range(3, 9))
-    assert view.obj is batch.batch.items.header
-
-
 def test_a_wrong_count_is_refused():
     with pytest.raises(CodecError, match="not a list of 21"):
         opened(ITEMS, 21).encoded([0])

@@ -29,6 +29,7 @@ from meshwit.peer.leader.effects import (
     StepOver,
     WorkerReport,
 )
+from meshwit.peer.leader.file_sending import TaskFolder
 from meshwit.peer.leader.job_leader import JobLeader
 from meshwit.peer.leader.process.pool import PackedOutcome, pack_outcome
 from meshwit.peer.leader.process.runtime import ScriptRuntime
@@ -38,7 +39,6 @@ from meshwit.peer.leader.script.hold_reasons import Question
 from meshwit.peer.leader.script.journal import Answer
 from meshwit.peer.leader.steps.activity_estimates import ActivityEstimates
 from meshwit.peer.leader.steps.blob_origins import BlobOrigins
-from meshwit.peer.leader.task_folder import TaskFolder
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.job_account import JobAccount
 from meshwit.peer.sched.effects import Assign

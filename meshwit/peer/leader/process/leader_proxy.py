@@ -141,6 +141,12 @@ class LeaderProxy:
             self._process.request(partial(self._replied, method, report), call_leader, self._key, method, *arguments)
         return []
 
+    async def startup_error(self) -> Exception | None:
+        """Wait until the process has handled all requests so far, and return the first error; call before `start`."""
+        with contextlib.suppress(Exception):  # it follows from an earlier one
+            await self._process.call(call_leader, self._key, "explain", None)
+        return self._early_error
+
     def start(self, now: float, elapsed: float = 0.0) -> list[Effect]:
         self._started = now - elapsed
         self._loop.call_soon(self._check, self._early_error)

@@ -70,7 +70,8 @@ def _call(runtime: ScriptRuntime, function: Callable[..., Any], arguments: tuple
 
 def main() -> None:
     """Serve until the peer closes the pipe."""
-    signal.signal(signal.SIGINT, signal.SIG_IGN)
+    for number in (signal.SIGINT, signal.SIGTERM):  # at a shutdown, the peer must first hand over its jobs
+        signal.signal(number, signal.SIG_IGN)
     SYSTEM.die_when_closed(int(sys.argv[1]))
     with open(os.dup(0), "rb") as requests, open(os.dup(1), "wb") as replies, open(os.devnull, "r+b") as null:
         for descriptor in (0, 1):  # inline activities may print or read

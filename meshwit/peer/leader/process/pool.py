@@ -14,6 +14,7 @@ import pickle
 import queue
 import subprocess
 import sys
+import tempfile
 import threading
 import weakref
 from collections import deque
@@ -58,6 +59,7 @@ class ScriptProcess:
     def __init__(self, setup: object, on_unused: Callable[[ScriptProcess], None]) -> None:
         self.users: dict[object, Callable[[Exception], object]] = {}
         self.outcomes = 0
+        self._abandoned = False
         self.error = ""
         self._on_unused = on_unused
         self._loop = asyncio.get_running_loop()
@@ -66,7 +68,8 @@ class ScriptProcess:
         self._requests.put(setup)
         self._threads = [threading.Thread(target=each, daemon=True) for each in (self._write, self._read)]
         try:
-            self._child = process_start.start(subprocess.DEVNULL, main.__name__)
+            self._stderr = tempfile.TemporaryFile()  # noqa: SIM115 - closed by `_read`
+            self._child = process_start.start(self._stderr, main.__name__)
         except OSError as reason:
             self.error, self._threads = f"cannot start a process for the script: {reason}", []
         for thread in self._threads:
@@ -96,10 +99,9 @@ class ScriptProcess:
             self.release(future, abandoned=future.cancelled())
 
     def release(self, user: object, *, abandoned: bool = False) -> None:
-        """Remove a user. If it `abandoned` work in progress and was the last one, the process is killed."""
+        """Remove a user. `abandoned` means that the process may still be busy with its work."""
         self.users.pop(user, None)
-        if abandoned and not self.users and not self.outcomes:
-            self.kill()
+        self._abandoned |= abandoned and bool(self._waiting)
         self._loop.call_soon(self._on_unused, self)
 
     def unpack_outcome(self, key: int, packed: PackedOutcome, codec: Codec) -> Outcome:
@@ -124,8 +126,10 @@ class ScriptProcess:
         self._on_unused(self)
 
     @property
-    def has_grown(self) -> bool:
-        """True if the process is too large to keep."""
+    def is_spent(self) -> bool:
+        """True if the process is too large to keep, or still busy with abandoned work."""
+        if self._abandoned:
+            return True
         try:
             return bool(psutil.Process(self._child.popen.pid).memory_info().rss > KEPT_BYTES_MAX)
         except (psutil.Error, OSError):
@@ -161,7 +165,11 @@ class ScriptProcess:
             with contextlib.suppress(subprocess.TimeoutExpired):
                 self._child.popen.wait(1)
             self._child.popen.kill()
-            self._on_loop(self._exited, self._child.popen.wait())
+            code = self._child.popen.wait()
+            with self._stderr:
+                self._stderr.seek(max(0, self._stderr.seek(0, os.SEEK_END) - 1000))
+                last_line = self._stderr.read().decode(errors="replace").strip().rpartition("\n")[2]
+            self._on_loop(self._exited, code, last_line)
             if self._child.lifeline >= 0:
                 os.close(self._child.lifeline)
 
@@ -170,10 +178,13 @@ class ScriptProcess:
             self._loop.call_soon_threadsafe(callback, *arguments)
 
     def _replied(self, reply: object) -> None:
-        self._waiting.popleft()(reply)
+        on_reply = self._waiting.popleft()
+        self._abandoned &= bool(self._waiting)
+        on_reply(reply)
 
-    def _exited(self, code: int) -> None:
+    def _exited(self, code: int, last_line: str) -> None:
         cause = "meshwit was upgraded; restart the peer" if code == main.UPGRADED else exit_cause(code)
+        cause = last_line if code == 1 and last_line else cause
         self.error = self.error or f"the script's process ended: {cause}"
         self._waiting.clear()
         for notify in list(self.users.values()):
@@ -207,10 +218,10 @@ class ScriptProcesses(ScriptHost):
         """The process for new work; one is started if all are busy."""
         self._processes = [each for each in self._processes if not each.error]
         for each in self._processes:
-            if not each.users and not each.has_grown:
+            if not each.users and not each.is_spent:
                 return each
         if len(self._processes) >= PROCESSES_MAX:
-            return min(self._processes, key=lambda each: (each.has_grown, len(each.users)))
+            return min(self._processes, key=lambda each: (each.is_spent, len(each.users)))
         self._processes.append(ScriptProcess(self._setup, self._retire))
         return self._processes[-1]
 
@@ -232,7 +243,7 @@ class ScriptProcesses(ScriptHost):
             return
         if len(unused) > 1:
             process.kill()
-        elif process.has_grown:
+        elif process.is_spent:
             process.kill()
             self.choose()  # warm for the next job
         if self._idle_timer is not None:

@@ -135,7 +135,7 @@ class ProgressReporter:
         repeated: bool = False,
     ) -> None:
         """Report a failed item of a Grid step; `peer` is the name of the one that ran it."""
-        if not step.single:
+        if not (step.single or step.settings.grouping):
             failure = step.failure(item, fault, peer)
             at = self._elapsed(now)
             self._notify(events.ItemFailed(at=at, failure=failure, retried=retried, repeated=repeated))
@@ -149,7 +149,7 @@ class ProgressReporter:
             self._over.append(step)
             self.done += step.shown(step.done)
             self.total += step.shown(step.total)
-            self.failed += step.failed
+            self.failed += 0 if step.settings.grouping else step.failed
             self.done_by.update(done_by)
 
     @property

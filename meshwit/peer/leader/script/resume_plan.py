@@ -149,7 +149,7 @@ class _EndedRun:
         for span, named in read.items():
             if changed := list(named):
                 more = f" (and {len(changed) - 1} more)" if len(changed) > 1 else ""
-                message = f'"{changed[0]}"{more} has changed since the job began, and counts as it was read here'
+                message = f'"{changed[0]}"{more} has changed since it was read; the earlier content is used'
                 help = "to read it again, run the script again"
                 yield Diagnostic("WIT906", message, span, help=help, severity=Severity.WARNING)
         latest = {(self._spans[path], pattern): found for path, pattern, found in self._lists if path in kept}

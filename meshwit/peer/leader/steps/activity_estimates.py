@@ -13,8 +13,8 @@ from meshwit.lang import program as ir
 from meshwit.lang.runtime.commands import StepCommand
 from meshwit.lang.value_sizes import LARGE_ITEMS, extent, is_large
 from meshwit.model.ids import PeerId
+from meshwit.peer.leader.file_sending import TaskFolder
 from meshwit.peer.leader.steps.item_estimates import ItemEstimates
-from meshwit.peer.leader.task_folder import TaskFolder
 from meshwit.peer.rates.item_durations import ITEMS_MAX, ItemDurations
 from meshwit.peer.sched.config import LINK_BYTES_PER_S
 from meshwit.peer.sched.data_locality import DataLocality

@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from meshwit.blob import Blob, BlobSource
-from meshwit.files.sent_files import SentFile
-from meshwit.files.store import RunStart
+from meshwit.files.overwrite_protection import RunStart
+from meshwit.files.received_files import SentFile
 from meshwit.lang.runtime.commands import StepPaths
 from meshwit.lang.runtime.file_claims import written_path
 from meshwit.plugins.context import Context

@@ -1,4 +1,4 @@
-"""The form in which a job's files travel with its tasks, and their writes come back."""
+"""The files that a task receives with its item, and the form in which its write goes back."""
 
 from __future__ import annotations
 
