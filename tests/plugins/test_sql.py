@@ -231,7 +231,10 @@ def test_attack_a_query_changes_no_input_and_a_part_opens_no_other_file(desk):
     with pytest.raises(ValueError, match="only the file `part`"):
         desk("Table.QueryFile", "t.parquet", "FROM 't.parquet'")
     sql = "SELECT current_setting('autoinstall_known_extensions') a, current_setting('autoload_known_extensions') b"
-    assert desk("Table.Query", sql) == [{"a": False, "b": False}]
+    with open_database(desk.context) as database:
+        assert database.rows(sql) == [{"a": False, "b": False}]
+    with pytest.raises(ValueError, match="not available"):
+        desk("Table.Query", sql)
 
 
 def test_parts_hold_every_row_once(desk):
