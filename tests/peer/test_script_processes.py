@@ -10,6 +10,7 @@ from meshwit import events
 from meshwit.outcome import JobState
 from meshwit.peer.control.job_results import job_results
 from meshwit.peer.engine import JobEngine, PeerSettings
+from meshwit.peer.jobs import replicated_jobs
 from meshwit.peer.jobs.job_requests import JobRequests
 from meshwit.peer.leader.process import leader_proxy, pool
 from meshwit.peer.mesh.roster import Roster
@@ -64,7 +65,21 @@ def test_a_small_process_is_reused_and_a_grown_one_is_replaced(tmp_path):
     play(tmp_path, scenario)
 
 
-def test_a_job_whose_process_is_killed_fails_and_resumes(tmp_path):
+def test_a_job_and_its_follower_survive_the_death_of_its_process(tmp_path):
+    async def scenario(engine, jobs):
+        job = await waiting_job(engine, tmp_path)
+        followed = await jobs.attach(job.job.id, lambda _: None)
+        script_processes()[0].kill()
+        await job.ends()
+        (tmp_path / "go").touch()
+        assert (await asyncio.wait_for(followed.outcome(), 60)).returned == [["A", "B"]]
+
+    play(tmp_path, scenario)
+
+
+def test_a_job_whose_process_dies_too_often_fails_and_resumes(tmp_path, monkeypatch):
+    monkeypatch.setattr(replicated_jobs, "RESTARTS_MAX", 0)
+
     async def scenario(engine, jobs):
         job = await waiting_job(engine, tmp_path)
         script_processes()[0].kill()

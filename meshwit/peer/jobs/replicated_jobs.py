@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
+from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from pathlib import Path
@@ -39,6 +40,7 @@ from meshwit.peer.leader.process.leader_proxy import LeaderProxy, ScriptLeader
 from meshwit.peer.leader.progress.job_feed import OnEvent
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.protocol.job_script import JobScript
+from meshwit.peer.protocol.large_outcome import ScriptProcessError
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.software import RECORDS_FORMAT_2, installed, unlike, wanted_for
 from meshwit.peer.protocol.tasks import HeldBatches, KeptResults
@@ -62,6 +64,9 @@ LONG_SCRIPT_CHARS: Final = 10_000
 """A shorter script is compiled on the loop, which takes up to 20 ms."""
 PREPARED_S: Final = 60.0
 """A program that was compiled for a takeover is dropped after this time: another peer may lead the job by then."""
+RESTARTS_MAX: Final = 3
+"""Deaths of its script process that a job survives on one device. A script that exhausts the memory does so each
+time."""
 _log = logging.getLogger(__name__)
 
 
@@ -96,6 +101,7 @@ class ReplicatedJobs:
         self._on_end = on_end
         self._loop = asyncio.get_running_loop()
         self._jobs: dict[str, RunningJob] = {}
+        self._restarts: Counter[str] = Counter()
         self._prepared: dict[str, ir.Program | ScriptError] = {}
         self._tasks: set[asyncio.Task[Any]] = set()
         self._scripts = device.script_host()
@@ -192,12 +198,18 @@ class ReplicatedJobs:
         )  # fmt: skip
         if isinstance(leader, LeaderProxy):
             leader.on_effects = partial(self._leader_service.perform, running)
+            leader.on_process_lost = partial(self._restart, spec.id)
         running.started = spec.started_at
         running.submitter = spec.submitter
         running.epoch, running.rank = term.epoch, term.rank
         assert leader.timeline is not None
         self.replication.record_progress_from(spec.id, leader.timeline.news, running.feed.recorded.news)
         return running
+
+    def _restart(self, job: str) -> bool:
+        """Continue a job whose script process has died, unless that keeps happening."""
+        self._restarts[job] += 1
+        return self._restarts[job] <= RESTARTS_MAX and self.replication.restart(job)
 
     async def resume(self, job: str, again: bool | None, items: Collection[int] | None = None) -> None:
         """See `JobResumer.resume`. Raises PeerError."""
@@ -283,6 +295,8 @@ class ReplicatedJobs:
         if self._jobs.get(running.id) is not running:
             return  # another peer leads it by now
         # a problem of this device, not of the job
+        if isinstance(error, ScriptProcessError) and self._restart(running.id):
+            return
         if error is not None and not isinstance(error, RecordsTooLargeError):
             _log.error("the job %s cannot be resumed: %s", running.id, error)
             self.step_down(running.id, taken.term, False)
@@ -423,6 +437,7 @@ class ReplicatedJobs:
 
     def ended(self, running: RunningJob) -> None:
         """Record the outcome of a job."""
+        self._restarts.pop(running.id, None)
         if self._jobs.pop(running.id, None) is not None:
             leader = running.leader
             assert isinstance(leader, ScriptLeader)

@@ -94,6 +94,13 @@ class Leadership:
         self._resume_job(job_id, job, standbys, now)
         return self._effects.take()
 
+    def restart(self, job_id: str, now: float) -> list[do.Effect]:
+        """Take over a job from this peer itself, whose leader has lost its state."""
+        job = self.jobs[job_id]
+        self._effects.add(do.StepDown(job_id, job.term))
+        self._resume_job(job_id, job, job.standbys_wanted or len(job.standbys), now)
+        return self._effects.take()
+
     def ended(self, job_id: str, outcome: JobState) -> list[do.Effect]:
         """Handle a job led here whose outcome is recorded, or which is held and leaderless until resumed."""
         job = self.jobs[job_id]

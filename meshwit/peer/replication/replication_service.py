@@ -270,6 +270,15 @@ class ReplicationService:
         spec, arguments = await self.stored_jobs.specification(job)
         return spec, arguments, await self.stored_jobs.replay(job)
 
+    def restart(self, job: str) -> bool:
+        """Continue a job that is led here from its records, under a new term; False if the disk lacks some."""
+        self._recorder.flush(job)
+        log = self._recorder.logs.get(job)
+        if log is None or log.is_refused:
+            return False
+        self._perform(self.core.restart(job, self._loop.time()))
+        return True
+
     def give_up(self, job: str) -> None:
         """Abandon a taken-over job that this peer cannot lead: heartbeats stop, and another standby takes over."""
         self._recorder.leave(job)

@@ -5,8 +5,10 @@ from __future__ import annotations
 import os
 import pickle
 import time
+import timeit
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
+from functools import cache, partial
 from typing import Any, Final, NamedTuple
 
 from meshwit.model.joined_output import split_streams
@@ -67,6 +69,7 @@ def call_all(function: Callable[..., Any], code: bytes | None, calls: Iterable[A
     stdout_fd, stderr_fd = capture.fd, capture.stderr_fd
     failure = None
     clock, lseek = time.perf_counter, os.lseek
+    write_s_min = _write_s_min(stdout_fd)
     began = now = clock()
     try:
         for call in calls:
@@ -77,7 +80,7 @@ def call_all(function: Callable[..., Any], code: bytes | None, calls: Iterable[A
                 frames = reason.__traceback__
                 failure = _kept(*pickled_reason(reason.with_traceback(frames.tb_next if frames else None)))
             before, now = now, clock()
-            if now - before < WRITE_S_MIN and not failure:
+            if now - before < write_s_min and not failure:
                 continue
             if lseek(stdout_fd, 0, os.SEEK_CUR) or (stderr_fd and lseek(stderr_fd, 0, os.SEEK_CUR)):
                 place = first + len(values) - (0 if failure else 1)
@@ -93,6 +96,12 @@ def call_all(function: Callable[..., Any], code: bytes | None, calls: Iterable[A
             if text:
                 os.write(fd, text.encode())
     return GroupOutcome(values, clock() - began, None if ForeignFiles.are_watched else failure)
+
+
+@cache
+def _write_s_min(fd: int) -> float:
+    """`WRITE_S_MIN`, raised on a slow device: writing to a file takes longer than seeking in it."""
+    return max(WRITE_S_MIN, min(timeit.repeat(partial(os.lseek, fd, 0, os.SEEK_CUR), number=1, repeat=50)))
 
 
 def _kept(head: bytes, buffers: list[memoryview]) -> tuple[Any, ...]:

@@ -59,6 +59,7 @@ class LeaderProxy:
 
     Attributes:
         on_effects: performs effects, with the worker's report that caused them.
+        on_process_lost: returns True if the job continues with another leader.
         outcome: set when the job ends, as is `counted`.
     """
 
@@ -76,6 +77,8 @@ class LeaderProxy:
         self.outcome = Outcome(JobState.RUNNING, {}, [], [])
         self.paused = False
         self.on_effects: Callable[[list[Effect], WorkerReport | None], object] | None = None
+        self.on_process_lost: Callable[[], bool] = bool
+        self._cancelled = False
         self._me, self._speeds, self._codec = me, speeds, processes.runtime.codec
         self._loop = asyncio.get_running_loop()
         self._started: float | None = None
@@ -173,6 +176,7 @@ class LeaderProxy:
         return self.request("call", "resume")
 
     def cancel(self, now: float) -> list[Effect]:
+        self._cancelled = True
         self._loop.call_later(CANCEL_S, self._end_here, None)
         return self.request("call", "cancel")
 
@@ -217,14 +221,19 @@ class LeaderProxy:
         on_effects(reply.effects, report and msgspec.structs.replace(report, unfit=reply.unfit, values=[REPORTED]))
 
     def _check(self, error: Exception | None) -> None:
-        """Fail the job if its process has died or raised; `resume` can continue it from its records."""
+        """Handle a process that has died or raised."""
         if error is None or not self._leads:
             return
         if self._started is None:
             self._early_error = self._early_error or error
             return
-        _log.error("a script cannot continue", exc_info=error)
-        self._end_here(Failure(str(error) or type(error).__name__))
+        if self._cancelled:
+            self._end_here(None)
+        elif isinstance(error, ScriptProcessError) and self.on_process_lost():
+            _log.warning("%s; its job continues from its records", error)
+        else:
+            _log.error("a script cannot continue", exc_info=error)
+            self._end_here(Failure(str(error) or type(error).__name__))
 
     def _end_here(self, failure: Failure | None) -> None:
         """End the job without the script process: as failed, or without a failure as cancelled."""

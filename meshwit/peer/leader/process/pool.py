@@ -226,9 +226,18 @@ class ScriptProcesses(ScriptHost):
         return self._processes[-1]
 
     async def run(self, function: Callable[..., T], *arguments: Any) -> T:
+        with contextlib.suppress(ScriptProcessError):  # once more, in another process
+            return await self.choose().call(function, *arguments)
         return await self.choose().call(function, *arguments)
 
     async def outcome(self, function: Callable[..., tuple[T, Outcome]], *arguments: Any) -> tuple[T, Outcome]:
+        with contextlib.suppress(ScriptProcessError):
+            return await self._outcome(function, arguments)
+        return await self._outcome(function, arguments)
+
+    async def _outcome(
+        self, function: Callable[..., tuple[T, Outcome]], arguments: tuple[Any, ...]
+    ) -> tuple[T, Outcome]:
         process, key = self.choose(), next(self.keys)
         try:
             result, packed = await process.call(_compute_outcome, key, function, arguments)
