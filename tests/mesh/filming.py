@@ -166,6 +166,15 @@ class Filming:
         )
         return found
 
+    def wait_until_replicated(self) -> None:
+        """Wait until the standbys store the first frames. A leader can render many in one replication interval."""
+        folders = [self.studio.site(name).home / "peers" / "1" / "results" for name in self.standbys()]
+        wait_for(
+            lambda: all(len(list(each.glob("*/*"))) >= FIRST for each in folders),
+            "it is replicated",
+            *self.studio.sites,
+        )
+
     def wait_for_leader(self, asked: Site, old: str) -> None:
         """Until somebody else leads it, as far as one device knows."""
 

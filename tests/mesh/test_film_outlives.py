@@ -55,12 +55,16 @@ def check(scene: Scene, filming: Filming, allowed_twice: int) -> None:
 def test_the_leader_is_killed(scene, tmp_path):
     studio, leader = scene.studio, scene.studio.sites[0]
     filming = Filming(studio, tmp_path)
-    filming.standbys()
+    filming.wait_until_replicated()
     leader.kill()
+    before = len(filming.notes.lines())
     filming.wait_for_leader(studio.sites[1], leader.name)
     filming.allow(FRAMES)
     studio.ended_well(filming.run)
-    check(scene, filming, IN_FLIGHT + len(NAMES))
+    assert frames_of(filming.out / "film.mp4") == scene.frames
+    # Only recorded frames count: the scheduler also duplicates slow ones, such as those that wait at the gate.
+    again = {item for item, _, _ in filming.notes.lines()[before:] if item <= FIRST}
+    assert len(again) <= IN_FLIGHT, filming.notes.lines()
 
 
 @pytest.mark.long

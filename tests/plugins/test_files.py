@@ -320,7 +320,7 @@ def test_a_media_type_has_its_usual_extension(media_type: str, suffix: str) -> N
 
 def test_paths_mean_the_leaders_device(desk: Desk) -> None:
     for name, activity in desk.offer.activities.items():
-        if name.startswith("Files.") and name != "Files.Name":
+        if name.startswith("Files.") and name not in ("Files.Name", "Files.Stem"):
             assert activity.local
             assert "context" not in [one.name for one in activity.forms[0].parameters]
             assert activity.volatile or activity.effect
