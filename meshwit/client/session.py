@@ -43,11 +43,11 @@ if TYPE_CHECKING:
     from anyio import to_thread
 
     from meshwit.client.executor import local_streams
-    from meshwit.client.jobs import job_placement as starting
+    from meshwit.client.jobs import job_placement
     from meshwit.pycall.caller_state import program_state
 else:
     to_thread = lazy_module("anyio.to_thread")
-    starting = lazy_module("meshwit.client.jobs.job_placement")
+    job_placement = lazy_module("meshwit.client.jobs.job_placement")
     program_state = lazy_module("meshwit.pycall.caller_state.program_state")
     local_streams = lazy_module("meshwit.client.executor.local_streams")
 
@@ -440,8 +440,8 @@ async def run_async(script: str | Path | Program, *args: object, job: str | None
 def _start(
     program: Program, job: str | None, args: Sequence[object], params: Mapping[str, object], notes: JobNotes
 ) -> Handle:
-    request = starting.python_request(program, job, args, params, may_run_here=True)
-    if (submitted := starting.start_on_mesh(request, notes)) is not None:
+    request = job_placement.python_request(program, job, args, params, may_run_here=True)
+    if (submitted := job_placement.start_on_mesh(request, notes)) is not None:
         return submitted
     if not (request.here or in_task() or first_running()):
         warn_working_alone()

@@ -1,6 +1,6 @@
 """Warnings that activities raise while they run.
 
-A warning states a fact: data was dropped, changed or overwritten. Whoever runs the activity collects them: a worker
+A warning states a fact: data was dropped, changed or overwritten. The caller of the activity collects them: a worker
 process for its tasks, the interpreter for inline calls. `model.warning_groups` groups them by code.
 """
 

@@ -21,9 +21,9 @@ from meshwit.lang.lines import LineIndex
 from meshwit.lazy import lazy_module
 
 if TYPE_CHECKING:
-    from meshwit.client.jobs import job_placement as starting
+    from meshwit.client.jobs import job_placement
 else:
-    starting = lazy_module("meshwit.client.jobs.job_placement")
+    job_placement = lazy_module("meshwit.client.jobs.job_placement")
 
 app = CommandLine()
 
@@ -48,7 +48,7 @@ def check(
             unreadable.append(error)
             continue
         index = LineIndex(source.text)
-        for diagnostic in starting.explained_by_peers(diagnose(source)):
+        for diagnostic in job_placement.explained_by_peers(diagnose(source)):
             counts[diagnostic.severity] += diagnostic.code != "WIT153"  # it only refers to the others
             if as_json:
                 records.append(to_json(diagnostic, source.text, source.name, index=index))

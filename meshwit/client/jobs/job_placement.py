@@ -212,7 +212,7 @@ def start_unchecked(
 ) -> tuple[WatchedJob, Program, CheckedJob] | None:
     """Start a job without parameters, led by the running peer, which also checks the script.
 
-    None if nothing was started: whoever checks the script here then finds the reason. Raises PeerLostError, and
+    None if nothing was started: checking the script here then finds the reason. Raises PeerLostError, and
     ScriptError if only this process finds errors.
     """
     client = control_client.first_alive()

@@ -22,8 +22,7 @@ from meshwit.plugins.annotations import (
     TupleCollection,
 )
 from meshwit.plugins.controller import Controller, Declared, activity
-from meshwit.plugins.matrices import arithmetic
-from meshwit.plugins.matrices import constructors as making
+from meshwit.plugins.matrices import arithmetic, constructors
 from meshwit.plugins.matrices.arithmetic import AnyMatrix, AnyVector, Value, shape_of
 from meshwit.plugins.matrices.convert import as_matrix, as_sparse_matrix, as_sparse_vector, doubles_of, named
 from meshwit.plugins.matrices.forms import each_form, forms
@@ -47,7 +46,7 @@ _BENCHMARK_SIZE = 1000
 
 
 def _benchmark_row() -> tuple[int, SparseVector, SparseMatrix]:
-    matrix = making.random_sparse(_BENCHMARK_SIZE, _BENCHMARK_SIZE, 1, 0.05)
+    matrix = constructors.random_sparse(_BENCHMARK_SIZE, _BENCHMARK_SIZE, 1, 0.05)
     return 0, matrix.row(0), matrix
 
 
@@ -74,12 +73,12 @@ class Matrices(Controller):
     @activity(name="Matrix", inline=True)
     def matrix(self, rows: Int, cols: Int, values: DoubleCollection) -> Matrix:
         """A matrix from all its values, row after row, or from an array of its rows, or from a sparse one."""
-        return making.from_values(rows, cols, values)
+        return constructors.from_values(rows, cols, values)
 
     @activity(name="Matrix", inline=True)
     def matrix_from_vector(self, rows: Int, cols: Int, values: Vector) -> Matrix:
         """A matrix from all its values, row after row."""
-        return making.from_values(rows, cols, values)
+        return constructors.from_values(rows, cols, values)
 
     @activity(name="Matrix", inline=True)
     def matrix_from_rows(self, rows: Array) -> Matrix:
@@ -94,7 +93,7 @@ class Matrices(Controller):
     @activity(name="Matrix", inline=True)
     def zero_matrix(self, rows: Int, cols: Int) -> Matrix:
         """A matrix of zeros."""
-        return making.zeros(rows, cols)
+        return constructors.zeros(rows, cols)
 
     @activity(name="Matrix", inline=True)
     def same_matrix(self, matrix: Matrix) -> Matrix:
@@ -114,19 +113,19 @@ class Matrices(Controller):
     @activity(name="Vector", inline=True)
     def vector_of_orientation(self, values: Vector, orientation: String = "Column") -> Vector:
         """A vector from its values. "Row" or "Column" has no effect: usage determines the orientation."""
-        making.check_orientation(orientation)
+        constructors.check_orientation(orientation)
         return values
 
     @activity(name="Vector", inline=True)
     def zero_vector(self, length: Int, orientation: String) -> Vector:
         """A vector of zeros."""
-        making.check_orientation(orientation)
-        return making.zeros(1, length).ravel()
+        constructors.check_orientation(orientation)
+        return constructors.zeros(1, length).ravel()
 
     @activity(name="MatrixSparse")
     def sparse_matrix(self, rows: Int, cols: Int, tuples: TupleCollection) -> MatrixSparse:
         """A sparse matrix from tuples (row index, row) or (row index, column index, value); the rest is zero."""
-        return making.from_tuples(rows, cols, tuples)
+        return constructors.from_tuples(rows, cols, tuples)
 
     @activity(name="MatrixSparse")
     def sparse_matrix_from_dense(self, matrix: Matrix) -> MatrixSparse:
@@ -136,7 +135,7 @@ class Matrices(Controller):
     @activity(name="MatrixSparse")
     def zero_sparse_matrix(self, rows: Int, cols: Int) -> MatrixSparse:
         """A sparse matrix of zeros."""
-        return making.from_tuples(rows, cols, ())
+        return constructors.from_tuples(rows, cols, ())
 
     @activity(name="MatrixSparse")
     def same_sparse_matrix(self, matrix: MatrixSparse) -> MatrixSparse:
@@ -158,29 +157,29 @@ class Matrices(Controller):
     @activity(name="VectorSparse", inline=True)
     def sparse_vector_of_orientation(self, vector: VectorSparse, orientation: String = "Column") -> VectorSparse:
         """The vector itself. "Row" or "Column" has no effect: usage determines the orientation."""
-        making.check_orientation(orientation)
+        constructors.check_orientation(orientation)
         return vector
 
     @activity(name="VectorSparse", inline=True)
     def zero_sparse_vector(self, length: Int, orientation: String) -> VectorSparse:
         """A sparse vector of zeros."""
-        making.check_orientation(orientation)
+        constructors.check_orientation(orientation)
         return self.sparse_vector(length, [], [])
 
     @activity
     def Identity(self, size: Int) -> Matrix:
         """The matrix of `size` rows and columns with ones on its diagonal and zeros elsewhere."""
-        return making.identity(size)
+        return constructors.identity(size)
 
     @activity
     def Random(self, rows: Int, cols: Int, seed: Long, density: Double = 1.0) -> Matrix:
         """Random numbers in (0, 1], determined by the seed; a fraction `1 - density` of them is zero."""
-        return making.random_dense(rows, cols, seed, density)
+        return constructors.random_dense(rows, cols, seed, density)
 
     @activity(name="MatrixSparse.Random")
     def random_sparse(self, rows: Int, cols: Int, seed: Long, density: Double = 0.1) -> MatrixSparse:
         """A sparse matrix with a fraction `density` of random numbers in (0, 1], determined by the seed."""
-        return making.random_sparse(rows, cols, seed, density)
+        return constructors.random_sparse(rows, cols, seed, density)
 
     @activity
     @forms("MatrixSparse -> Matrix", "Matrix -> Matrix", "VectorSparse -> Vector", "Vector -> Vector")

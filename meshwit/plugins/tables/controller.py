@@ -25,14 +25,13 @@ from meshwit.plugins.text import TEXT_BYTES_MAX, decode_text
 
 if TYPE_CHECKING:
     from meshwit.plugins.sql import binary_tables
-    from meshwit.plugins.tables import cells, formats, json_tables, sheets
-    from meshwit.plugins.tables import delimited as text_tables
+    from meshwit.plugins.tables import cells, delimited, formats, json_tables, sheets
 else:  # every command that reads a script loads this controller; few need the patterns of the readers
     binary_tables = lazy_module("meshwit.plugins.sql.binary_tables")
     formats = lazy_module("meshwit.plugins.tables.formats")
     json_tables = lazy_module("meshwit.plugins.tables.json_tables")
     cells = lazy_module("meshwit.plugins.tables.cells")
-    sheets, text_tables = lazy_module("meshwit.plugins.tables.sheets"), lazy_module("meshwit.plugins.tables.delimited")
+    sheets, delimited = lazy_module("meshwit.plugins.tables.sheets"), lazy_module("meshwit.plugins.tables.delimited")
 
 Rows = Annotated[list[dict[str, Any]], Script("MapCollection")]
 _LINES = (".jsonl", ".ndjson")
@@ -113,7 +112,7 @@ class Tables(Controller):
             return json_tables.read_json_lines(text, path)
         if kind is kinds.JSON:
             return json_tables.read_json(text, path)
-        return _result(context, text_tables.read_text(text, path, spelling, header=header, skip=skip))
+        return _result(context, delimited.read_text(text, path, spelling, header=header, skip=skip))
 
     @activity
     def Parse(
@@ -128,7 +127,7 @@ class Tables(Controller):
     ) -> Rows:
         """The rows of a table in a delimited string; see `Table.Read`."""
         spelling = cells.spelling_of(decimal, dates, texts or (), missing or (), quotes)
-        return text_tables.read_text(text, "the text", spelling, header=header).rows()
+        return delimited.read_text(text, "the text", spelling, header=header).rows()
 
     @activity(local=True, effect=True, writes="path")
     def Write(
