@@ -31,6 +31,7 @@ SHARED = {
     "meshwit.model.activity_warnings",
     "meshwit.model.ids",
     "meshwit.model.job_environment",
+    "meshwit.model.job_options",
     "meshwit.model.display_text",
     "meshwit.model.records",
     "meshwit.version",

@@ -6,7 +6,8 @@
     @app.command()
     def jobs(everything: Annotated[bool, Option("--all", help="List finished jobs too.")] = False) -> None: ...
 
-A parameter is a `bool`, `int`, `float`, `str`, `Path`, a string `Literal`, or a list of one of these.
+A parameter is a `bool`, `int`, `float`, `str`, `Path`, a string `Literal`, or a list of one of these. A parameter
+of type `JobOptions` stands for the options in `JOB_OPTIONS`.
 """
 
 from __future__ import annotations
@@ -47,6 +48,16 @@ class Option:
         self.range = min, max
         self.default_shown = default_shown
         self.settings = settings
+
+
+JOB_OPTIONS: dict[str, tuple[Any, object]] = {
+    "title": (Annotated[str, Option(metavar="TEXT", help="Title of the job in lists.")], ""),
+    "priority": (Annotated[int, Option(metavar="N", help="Order among your own jobs, highest first.")], 0),
+    "at": (Annotated[str, Option(metavar="TIME", help="Start later: 22:00, or '2027-03-01 22:00'.")], ""),
+    "after": (Annotated[str, Option(metavar="JOB", help="Start when that job has completed.")], ""),
+    "every": (Annotated[str, Option(metavar="DAYS", help="Repeat: day, week, mon-fri or sat,sun.")], ""),
+}
+"""Type and default of each field of `JobOptions`. A command's own option of the same name takes precedence."""
 
 
 class DescribedCommand(click.Command):
@@ -135,8 +146,12 @@ def _command(name: str, function: Callable[..., None], settings: Mapping[str, An
     signature = inspect.signature(function).parameters
     context = [each for each in signature if hints[each] is click.Context]
     lists = {each for each in signature if get_origin(_plain(hints[each])) is list}
+    queue = next((each for each in signature if getattr(hints[each], "__name__", "") == "JobOptions"), "")
+    grouped = [each for each in JOB_OPTIONS if queue and each not in signature]
 
     def call(**given: Any) -> None:
+        if queue:
+            given[queue] = hints[queue](**{each: given.pop(each) for each in grouped})
         for each in context:
             given[each] = click.get_current_context()
         for each in lists:
@@ -145,7 +160,12 @@ def _command(name: str, function: Callable[..., None], settings: Mapping[str, An
 
     made: type[click.Command] = settings.get("cls", DescribedCommand)
     more = {key: value for key, value in settings.items() if key != "cls"}
-    parameters = [_parameter(each, hints[each], signature[each].default) for each in signature if each not in context]
+    parameters: list[click.Parameter] = []
+    for each in signature:
+        if each == queue:
+            parameters += [_parameter(field, *JOB_OPTIONS[field]) for field in grouped]
+        elif each not in context:
+            parameters.append(_parameter(each, hints[each], signature[each].default))
     return made(name, callback=call, params=parameters, help=inspect.getdoc(function), **more)
 
 

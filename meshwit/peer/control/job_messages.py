@@ -21,6 +21,7 @@ from meshwit.lang.diagnostics import Diagnostic
 from meshwit.lang.value_text import short_text
 from meshwit.lazy import lazy_object
 from meshwit.model.job_environment import CallerEnvironment
+from meshwit.model.job_options import NO_OPTIONS, JobOptions
 from meshwit.outcome import JobError, JobState, Outcome, TaskFault
 from meshwit.peer.control.job_outline import JobOutline
 from meshwit.peer.protocol.calling_program import CallingProgram
@@ -87,6 +88,7 @@ class Submit(Asked, frozen=True, kw_only=True, tag="submit"):
     surroundings: CallerEnvironment | None = None
     takes_fragments: bool = False
     brief: bool = False
+    queue: JobOptions = NO_OPTIONS
 
 
 class Attach(msgspec.Struct, frozen=True, kw_only=True, tag="attach"):

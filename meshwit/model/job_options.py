@@ -1,0 +1,61 @@
+"""A job's place in the queue: the options that a user gives, and the ticket that travels with the job."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+TITLE_CHARS_MAX: Final = 120
+PRIORITY_MAX: Final = 1_000_000
+
+
+class JobOptions(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Queue options of a submission.
+
+    Attributes:
+        title: shown in lists instead of the job's name.
+        priority: orders the jobs of one person, highest first.
+        at: start time: `22:00` or `2027-03-01 22:00`, optionally followed by a zone such as `Europe/Berlin`.
+        after: id, name or title of a job that must complete first.
+        every: days on which the job repeats: `day`, `week`, `mon-fri` or `sat,sun`.
+    """
+
+    title: str = ""
+    priority: int = 0
+    at: str = ""
+    after: str = ""
+    every: str = ""
+
+    @property
+    def is_scheduled(self) -> bool:
+        """True if the job starts later."""
+        return bool(self.at or self.after or self.every)
+
+    def check(self) -> None:
+        """Raise ValueError for an invalid title or priority."""
+        if len(self.title) > TITLE_CHARS_MAX or not self.title.isprintable():
+            raise ValueError(f"a title is one line of at most {TITLE_CHARS_MAX} characters")
+        if abs(self.priority) > PRIORITY_MAX:
+            raise ValueError(f"a priority is between {-PRIORITY_MAX} and {PRIORITY_MAX}, not {self.priority}")
+
+
+NO_OPTIONS: Final = JobOptions()
+
+
+class JobTicket(msgspec.Struct, frozen=True, array_like=True):
+    """Whose a job is and where it stands in that person's queue. It stays the same under every leader.
+
+    Attributes:
+        device: id of the peer that it was submitted on.
+        submitted_at: seconds since 1970; 0 if unknown.
+        guest: name of a guest without a device, for whom that peer submitted it.
+        interactive: it is a Python program's calls, which run beside the owner's first job instead of queueing.
+    """
+
+    device: str
+    submitted_at: float = 0.0
+    title: str = ""
+    priority: int = 0
+    guest: str = ""
+    interactive: bool = False
