@@ -16,6 +16,10 @@ from typing import Final
 from meshwit.lazy import is_installed
 
 PICKLE: Final = "python.pickle"
+SANDBOX: Final = "sandbox"
+"""The tier of the sandbox in which the device runs other people's code."""
+RUNS_CODE: Final = "runs_code"
+"""Required by activities that run whatever their caller chooses. Leaders derive it; see `WorkerPeer.offered`."""
 _NAMED: Final = re.compile(r"python\.(?:functions|pickle)\b[\w.]*")
 
 

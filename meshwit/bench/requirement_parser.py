@@ -20,7 +20,7 @@ DEPTH_MAX = 50
 
 _MIRRORED: Final = {"<": ">", "<=": ">=", ">": "<", ">=": "<=", "==": "==", "!=": "!="}
 _RESERVED: Final = frozenset({"and", "or", "not", "true", "false"})
-_NAME: Final = re.compile(r"[^\W\d][\w-]*(?:\.[\w-]+)*")
+_NAME: Final = re.compile(r"[^\W\d][\w+-]*(?:\.[\w+-]+)*")
 
 
 @lru_cache(maxsize=256)

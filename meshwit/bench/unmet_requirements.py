@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from meshwit.bench.program_requirements import undecided
 from meshwit.bench.requirements import Compare, Every, Has, Not, Requirement, Size, Some, Text, Truth, described
 
 _LEAST: Final = {">=": "", ">": "more than ", "<=": "at most ", "<": "less than ", "==": "", "!=": "anything but "}
@@ -21,7 +22,9 @@ def unmet_conditions(requirement: Requirement, capabilities: Mapping[str, object
 def _missing(requirement: Requirement, capabilities: Mapping[str, object]) -> list[str]:
     match requirement:
         case Every(parts=parts):
-            return [words for part in parts for words in unmet_conditions(part, capabilities)]
+            # Conditions that the device was never asked about are no reason, unless there is no other.
+            failed = [part for part in parts if undecided(part, capabilities) is None] or parts
+            return [words for part in failed for words in unmet_conditions(part, capabilities)]
         case Some(parts=parts):
             return [" or else ".join(" and ".join(_missing(part, capabilities)) for part in parts)]
         case Has(name=name):

@@ -16,6 +16,9 @@ from joblib import register_parallel_backend
 from joblib._parallel_backends import FallbackToBackend
 from joblib.parallel import AutoBatchingMixin, ParallelBackendBase, SequentialBackend
 
+from meshwit.bench.resources import (
+    NamedResources,
+)
 from meshwit.client import session
 from meshwit.client.executor.executor import Executor
 from meshwit.client.working_alone import in_task
@@ -33,7 +36,8 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
 
     Args:
         here: use a peer in this process even if one runs on this device.
-        requires, cores, memory: of each call, see `Executor.options`. `cores` defaults to `inner_max_num_threads`.
+        requires, cores, memory, gpus, gpu_memory, resources: of each call, see `Executor.options`.
+            `cores` defaults to `inner_max_num_threads`.
         nesting_level: depth of this backend inside others, as joblib counts it.
         more: options of joblib.
     """
@@ -51,13 +55,18 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
         requires: str = "",
         cores: int = 0,
         memory: int | str = 0,
+        gpus: int = 0,
+        gpu_memory: int | str = 0,
+        resources: NamedResources = (),
         nesting_level: int | None = None,
         **more: Any,
     ) -> None:
         super().__init__(nesting_level=nesting_level, **more)
-        self._open = partial(Executor, here=here, requires=requires, memory=memory)
+        self._open = partial(
+            Executor, here=here, requires=requires, memory=memory, gpus=gpus, gpu_memory=gpu_memory, resources=resources
+        )
         self._cores = cores
-        self._requires = requires
+        self._needs_peer = bool(requires or gpus or gpu_memory or resources)
         self._tasks_max: int | None = None
         self._executor: Executor | None = None
 
@@ -67,7 +76,7 @@ class MeshwitBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[mi
 
     def effective_n_jobs(self, n_jobs: int | None) -> int:
         """As `_concurrency`; with a requirement at least 2, since joblib makes the calls itself otherwise."""
-        return max(self._concurrency(n_jobs), 2 if self._requires else 1)
+        return max(self._concurrency(n_jobs), 2 if self._needs_peer else 1)
 
     def _concurrency(self, n_jobs: int | None) -> int:
         """Number of concurrent calls: as requested, all peers' slots for -1, or one fewer for -2."""

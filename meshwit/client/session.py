@@ -20,7 +20,10 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Protocol, TypeVar
 
-from meshwit.bench.sizes import size_in_bytes
+from meshwit.bench.resources import (
+    NamedResources,
+    parse_resources,
+)
 from meshwit.client.connection.activity_notice import first_running
 from meshwit.client.jobs.job_notes import JobNotes, log_warnings
 from meshwit.client.streams import Stream
@@ -249,6 +252,9 @@ class Session:
         retries: int = 0,
         cores: int = 0,
         memory: int | str = 0,
+        gpus: int = 0,
+        gpu_memory: int | str = 0,
+        resources: NamedResources = (),
         calling: CallingProgram | None = None,
     ) -> Stream:
         """Call one activity with items as they arrive.
@@ -259,8 +265,7 @@ class Session:
                 is the only argument. By default as many as the activity needs.
             requires: an additional peer requirement.
             retries: number of retries for a failed task.
-            cores: cores per task.
-            memory: memory per task, as "2GB" or in bytes.
+            cores, memory, gpus, gpu_memory, resources: of each task; see `Executor.options`.
             calling: the program whose functions the activity calls; by default a snapshot of this one.
 
         Raises:
@@ -271,7 +276,7 @@ class Session:
         peer = self._ready.result()
         task = item_call(peer.registry.offer, activity, arguments)
         program = calling or program_state.program_for(activity)
-        needs = StreamNeeds(requires, retries, cores, size_in_bytes(memory))
+        needs = StreamNeeds(requires, retries, parse_resources(cores, memory, gpus, gpu_memory, resources))
         made: Future[Stream] = Future()
 
         async def lead() -> None:
@@ -412,11 +417,23 @@ def stream(
     retries: int = 0,
     cores: int = 0,
     memory: int | str = 0,
+    gpus: int = 0,
+    gpu_memory: int | str = 0,
+    resources: NamedResources = (),
     calling: CallingProgram | None = None,
 ) -> Stream:
     """As `Session.stream`, on the local peer of this process."""
     return _shared_session().stream(
-        activity, arguments=arguments, requires=requires, retries=retries, cores=cores, memory=memory, calling=calling
+        activity,
+        arguments=arguments,
+        requires=requires,
+        retries=retries,
+        cores=cores,
+        memory=memory,
+        gpus=gpus,
+        gpu_memory=gpu_memory,
+        resources=resources,
+        calling=calling,
     )
 
 

@@ -111,6 +111,7 @@ class Activity(msgspec.Struct, frozen=True):
         effect: called for its effect, so its result may be unused.
         exclusive: at most one at a time on a device.
         cores, memory_bytes: that each task takes on its device; 0 for one core, and for what it happens to need.
+        gpus, gpu_memory_bytes, resources: likewise; see `bench.resources`.
         missing: what to install before it can run, or empty.
         light: takes microseconds if its arguments are small, and has no side effects.
         writes: the parameter that names the file it replaces, or empty.
@@ -147,6 +148,9 @@ class Activity(msgspec.Struct, frozen=True):
     reads: str = ""
     computes: bool = False
     deferrable: bool = False
+    gpus: int = 0
+    gpu_memory_bytes: int = 0
+    resources: tuple[tuple[str, int], ...] = ()
 
     @property
     def control(self) -> bool:

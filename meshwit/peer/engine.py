@@ -21,6 +21,11 @@ import msgspec
 import meshwit
 from meshwit.bench.allowed_functions import function_capabilities
 from meshwit.bench.capabilities import capabilities
+from meshwit.bench.nvml import known_gpus
+from meshwit.bench.program_requirements import FINDS_PROGRAMS
+from meshwit.bench.resources import (
+    device_supply,
+)
 from meshwit.blob import Blob
 from meshwit.codec import Buffer
 from meshwit.lang import program as ir
@@ -79,6 +84,7 @@ class PeerSettings(msgspec.Struct, frozen=True):
         properties: the owner's own capabilities, for scripts to require: `site` -> `berlin`.
         functions: packages whose functions tasks may call by name.
         allow_pickle: tasks may bring pickles, which is any code of their leader.
+        resources: amounts that the owner declares; see `bench.resources`.
         journal: folder where jobs are stored, so that they outlive this peer; None stores none.
     """
 
@@ -94,6 +100,7 @@ class PeerSettings(msgspec.Struct, frozen=True):
     journal: Path | None = None
     script_processes: bool = False
     """Run the scripts of stored jobs in child processes."""
+    resources: dict[str, int] = {}
 
 
 class JobEngine:
@@ -129,13 +136,14 @@ class JobEngine:
         self.codec = registry.codec(self.blobs.wire_type())
         self._scratch = ProcessDirectory(Path(tempfile.gettempdir()))
         self._packages = {name: found for name, found in registry.packages.items() if name != meshwit.__name__}
-        self._pool = WorkerPool(
-            settings.workers,
+        self._make_pool = partial(
+            WorkerPool,
             codec=self.codec,
             codec_factory="meshwit.peer.exec.task_loader:make_codec",
             codec_setup=self._worker_setup(),
             idle_s=settings.idle_s,
         )
+        self._pool = self._make_pool(settings.workers)
 
     def _worker_setup(self) -> dict[str, Any]:
         kinds = self.registry.offer.types.values()
@@ -162,7 +170,8 @@ class JobEngine:
         loop = asyncio.get_running_loop()
         found = await loop.run_in_executor(None, capabilities, settings.properties)
         allowed = function_capabilities(settings.functions, pickle=settings.allow_pickle)
-        self.capabilities = {"peer": self.name} | found | allowed
+        supply = device_supply(settings.resources, (await loop.run_in_executor(None, known_gpus)).found)
+        self.capabilities = {"peer": self.name, FINDS_PROGRAMS: True} | found | allowed | supply.capabilities()
         usable = await loop.run_in_executor(None, self.registry.usable)
         for more in usable.values():
             self.capabilities |= more
@@ -204,10 +213,13 @@ class JobEngine:
             wall=time.time,
             functions=settings.functions,
             allow_pickle=settings.allow_pickle,
+            supply=supply,
+            make_pool=partial(self._make_pool, 1),
             package_change=lambda controllers: first_package_change(controllers, self._packages),
         )
         self.services = JobServices(device, self.mesh)
         self.leader_service.blobs = self.blobs
+        stack.push_async_callback(self.services.worker_service.pools.close)
         stack.push_async_callback(self.services.close)
         await self.services.open()
 

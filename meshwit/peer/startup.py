@@ -20,6 +20,11 @@ import msgspec
 from meshwit.bench.allowed_functions import function_capabilities
 from meshwit.bench.capabilities import capabilities
 from meshwit.bench.cores import usable_cores
+from meshwit.bench.nvml import known_gpus
+from meshwit.bench.program_requirements import FINDS_PROGRAMS
+from meshwit.bench.resources import (
+    device_supply,
+)
 from meshwit.model.records import RECORD_BYTES_MAX
 from meshwit.peer.control import runtime_file
 from meshwit.peer.control.api import PeerApi
@@ -81,6 +86,7 @@ async def running_parts(
     options = saved.completed(options)
     chosen = msgspec.structs.replace(
         saved, name=options.name, slots=options.slots, properties=options.properties or {},
+        resources=options.resources or {},
         functions=options.functions or (), when=options.when or saved.when, rests_until=rest_of_device(profile.folder),
     )  # fmt: skip
     save_state(profile.folder, chosen)  # admission may take days
@@ -242,7 +248,8 @@ def member_profile(options: UpOptions, name: str, device: str, chain: bytes) -> 
     """
     usable = installed().usable()
     found = (
-        {"peer": name, "peer.started": int(time.time())}
+        {"peer": name, "peer.started": int(time.time()), FINDS_PROGRAMS: True}
+        | device_supply(options.resources or {}, known_gpus().found).capabilities()
         | capabilities(options.properties or {})
         | function_capabilities(options.functions or (), pickle=options.allow_pickle)
     )

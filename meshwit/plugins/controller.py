@@ -20,6 +20,7 @@ from typing import Any, ClassVar, TypeVar, overload
 
 import msgspec
 
+from meshwit.bench.resources import NamedResources, parse_resources
 from meshwit.extras import EXTRAS, install_command
 from meshwit.lang.hints.declared import Hints
 from meshwit.lang.offer import Activity, Form, Gives, Operator, Parameter, Role, Shape
@@ -65,6 +66,9 @@ def activity(
     exclusive: bool = False,
     cores: int = 0,
     memory_bytes: int = 0,
+    gpus: int = 0,
+    gpu_memory_bytes: int = 0,
+    resources: NamedResources = (),
     requires: str = "",
     timeout_s: float | None = None,
     memory_max_bytes: int | None = None,
@@ -96,6 +100,7 @@ def activity(function: Any = None, /, **options: Any) -> Any:
             exclusive: at most one at a time on a device, for code that is not parallel safe;
             cores, memory_bytes: that a task takes: a device runs no more at a time than fit; `ALL_CORES` for a program
                 that uses all that the device gives, see `Context.cores`;
+            gpus, gpu_memory_bytes, resources: likewise whole GPUs, a part of one, and named resources: `{"matlab": 1}`;
             requires: a requirement expression, `"gpu.cuda and memory >= 8GiB"`;
             timeout_s, memory_max_bytes: limits for one task;
             operator: `"+"`, so that `a + b` calls it;
@@ -229,6 +234,7 @@ def read_controller(
         earlier = activities.get(name)
         properties = {key: value for key, value in note.properties.items() if value not in (None, "", False, ())}
         properties.pop("control", None)  # belongs to the form
+        _check_resources(name, properties)
         names = {each.name for each in form.parameters}
         if {"local", "effect"} <= properties.keys() and names & {"path", "target"} == {"path"}:
             properties.setdefault("writes", note.properties.get("writes", "path"))  # as before `writes` existed
@@ -252,6 +258,17 @@ def read_controller(
     of_all = expressions_of(cls)
     found = [_requiring(made, required[name], of_all) for name, made in activities.items()]
     return found, implementations, aliases, operators
+
+
+def _check_resources(name: str, properties: dict[str, Any]) -> None:
+    """Validate and normalize an activity's resources. Raises TypeError."""
+    keys = "gpus", "gpu_memory_bytes", "resources"
+    if properties.keys() & keys:
+        try:
+            taken = parse_resources(0, 0, *map(properties.get, keys, (0, 0, ())))
+        except ValueError as reason:
+            raise TypeError(f"{name}: {reason}") from None
+        properties.update(gpus=taken.gpus, gpu_memory_bytes=taken.gpu_memory_bytes, resources=taken.named)
 
 
 def _requiring(made: Activity, own: Sequence[str], of_all: Sequence[str]) -> Activity:

@@ -14,12 +14,11 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, TypeVar
 
+from meshwit.bench.program_requirements import PROGRAM as PROGRAM
 from meshwit.bench.requirements import all_of, is_name, parse_requirement
 from meshwit.bench.sizes import parse_size
 
 T = TypeVar("T", bound=Callable[..., Any])  # a class is one too
-PROGRAM = "program."
-"""Prefix of the capabilities that list a device's programs."""
 _OS_NAMES = ("linux", "windows", "macos", "android")
 
 
@@ -79,7 +78,7 @@ def requires_program(*names: str) -> Callable[[T], T]:
 
 def programs_in(requirement: str) -> list[str]:
     """The programs that a requirement names."""
-    return re.findall(rf"\b{re.escape(PROGRAM)}([\w-]+)", requirement)
+    return re.findall(rf"\b{re.escape(PROGRAM)}([\w+.-]+)", requirement)
 
 
 def requires_os(*names: str) -> Callable[[T], T]:

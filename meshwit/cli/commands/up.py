@@ -28,7 +28,7 @@ from meshwit.client.device.background_peer import (
 from meshwit.client.device.startup_lock import (
     prepare_start,
 )
-from meshwit.client.device.up_options import PORT_MAX, read_functions, read_host, read_properties
+from meshwit.client.device.up_options import PORT_MAX, read_functions, read_host, read_properties, read_resources
 from meshwit.client.errors import CommandError
 from meshwit.peer.control.options import JoinPrompt, MakePeer, UpOptions
 from meshwit.peer.control.runtime_file import home_folder
@@ -64,6 +64,10 @@ def up(
     property: Annotated[
         list[str] | None,
         Option(metavar="KEY=VALUE", help="Property that jobs can require: site=berlin; remembered, '' for none."),
+    ] = None,
+    resource: Annotated[
+        list[str] | None,
+        Option(metavar="NAME=N", help="Resource that tasks take while they run: matlab=2; remembered, '' for none."),
     ] = None,
     functions: Annotated[
         str | None,
@@ -125,6 +129,7 @@ def up(
             properties=read_properties(property),
             functions=read_functions(functions),
             allow_pickle=allow_pickle,
+            resources=read_resources(resource),
             peers=tuple(read_host(each) for each in peer or ()),
             when=when,
             invite=invite.strip(),

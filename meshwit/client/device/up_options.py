@@ -5,6 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from meshwit.bench.capabilities import checked_properties
+from meshwit.bench.resources import (
+    parse_supply,
+)
 from meshwit.client.errors import CommandError
 from meshwit.peer.control.options import UpOptions
 
@@ -60,6 +63,14 @@ def read_properties(texts: Sequence[str] | None) -> dict[str, str] | None:
         raise CommandError(f"--property: {error}") from None
 
 
+def read_resources(texts: Sequence[str] | None) -> dict[str, int] | None:
+    """Parse `matlab=2`; None for no strings. Raises CommandError."""
+    try:
+        return parse_supply(texts) if texts else None
+    except ValueError as error:
+        raise CommandError(f"--resource: {error}", "for example, matlab=2") from None
+
+
 def read_functions(text: str | None) -> tuple[str, ...] | None:
     """Turn `numpy,mypackage` into packages; None stays None. Raises CommandError."""
     if text is None:
@@ -87,6 +98,8 @@ def as_arguments(options: UpOptions) -> list[str]:
             arguments += ["--property", text]
     if options.functions is not None:
         arguments += ["--functions", ",".join(options.functions)]
+    if options.resources is not None:
+        arguments += ["--resource", ",".join(f"{name}={amount}" for name, amount in options.resources.items())]
     if options.allow_pickle:
         arguments.append("--allow-pickle")
     for host, port in options.peers:

@@ -397,12 +397,14 @@ class CallStreams:
         if self._peer is None:
             return session.stream(
                 form.activity, arguments=form.arguments, requires=needs.requires, retries=needs.retries,
-                cores=needs.cores, memory=needs.memory_bytes, calling=calling,
+                calling=calling, **needs.resources.keywords(),
             )  # fmt: skip
-        requires = " and ".join(f"({each})" for each in (needs.requires, form.needs) if each)
+        taken = needs.resources  # as a requirement too, so that an older peer fails instead of ignoring them
+        requires = " and ".join(f"({each})" for each in (needs.requires, form.needs, taken.requirement) if each)
         asked = OpenStream(
             activity=form.activity, arguments=form.arguments, requires=requires, retries=needs.retries,
-            cores=needs.cores, memory_bytes=needs.memory_bytes, calling=calling and self._shortened(calling),
+            cores=taken.cores, memory_bytes=taken.memory_bytes, resources=taken,
+            calling=calling and self._shortened(calling),
         )  # fmt: skip
         return remote_streams.open_stream(self._peer, asked, self._codec)
 

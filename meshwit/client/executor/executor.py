@@ -24,7 +24,10 @@ from typing import Any, Final
 import msgspec
 
 from meshwit.bench.memory import usable_memory_bytes
-from meshwit.bench.sizes import size_in_bytes
+from meshwit.bench.resources import (
+    NamedResources,
+    parse_resources,
+)
 from meshwit.client.executor.call_groups import CallGroup
 from meshwit.client.executor.call_streams import NO_FUNCTION as NO_FUNCTION
 from meshwit.client.executor.call_streams import NO_PICKLE as NO_PICKLE
@@ -59,7 +62,7 @@ class Executor(FuturesExecutor):
         max_tasks_per_child: calls after which a process is replaced.
         mp_context, thread_name_prefix: accepted for compatibility and ignored.
         here: use an in-process peer even if one runs on this device.
-        requires, retries, cores, memory: see `options`.
+        requires, retries, cores, memory, gpus, gpu_memory, resources: see `options`.
 
     Raises:
         ValueError: `max_workers` or `max_tasks_per_child` is not positive, `cores` is negative, or `memory` is not
@@ -81,6 +84,9 @@ class Executor(FuturesExecutor):
         retries: int = 0,
         cores: int = 0,
         memory: int | str = 0,
+        gpus: int = 0,
+        gpu_memory: int | str = 0,
+        resources: NamedResources = (),
     ) -> None:
         if max_workers is not None and max_workers <= 0:
             raise ValueError("max_workers must be greater than 0")
@@ -92,7 +98,9 @@ class Executor(FuturesExecutor):
         self._streams = CallStreams(
             here=here, tasks_max=max_workers, initializer=prepare, per_process=max_tasks_per_child or 0
         )
-        self._needs = _checked(StreamNeeds(requires, retries, cores, size_in_bytes(memory)))
+        self._needs = _checked(
+            StreamNeeds(requires, retries, parse_resources(cores, memory, gpus, gpu_memory, resources))
+        )
         self._lock = threading.Lock()
         self._runs: list[MapRun] = []
         """Calls of `map` that have not all been submitted."""
@@ -124,6 +132,9 @@ class Executor(FuturesExecutor):
         retries: int | None = None,
         cores: int | None = None,
         memory: int | str | None = None,
+        gpus: int | None = None,
+        gpu_memory: int | str | None = None,
+        resources: NamedResources | None = None,
     ) -> Executor:
         """Return this executor with different task options: `executor.options(cores=4).submit(fit, table)`.
 
@@ -132,13 +143,17 @@ class Executor(FuturesExecutor):
             retries: number of retries for a failed task.
             cores: cores per task, one by default. Numerical libraries get as many threads.
             memory: memory per task, as `"2GB"` or in bytes. A device runs no more tasks than fit.
+            gpus: whole GPUs per task, which finds them in `CUDA_VISIBLE_DEVICES`.
+            gpu_memory: GPU memory per task. Such tasks share a GPU as far as they fit.
+            resources: named resources per task, which owners declare for their devices: `{"matlab": 1}`.
 
         Raises:
-            ValueError: `cores` is negative, or `memory` is not a size.
+            ValueError: an amount or the name of a resource is invalid.
         """
-        given = {"requires": requires, "retries": retries, "cores": cores}
-        if memory is not None:
-            given["memory_bytes"] = size_in_bytes(memory)
+        amounts = {"cores": cores, "memory": memory, "gpus": gpus, "gpu_memory": gpu_memory, "resources": resources}
+        taken = self._needs.resources.keywords()
+        taken.update({name: amount for name, amount in amounts.items() if amount is not None})
+        given = {"requires": requires, "retries": retries, "resources": parse_resources(**taken)}
         view = copy.copy(self)
         changed = {name: value for name, value in given.items() if value is not None}
         view._needs = _checked(msgspec.structs.replace(self._needs, **changed))
@@ -252,12 +267,8 @@ class Executor(FuturesExecutor):
 
 
 def _checked(needs: StreamNeeds) -> StreamNeeds:
-    """Normalize the needs to plain integers, including `2e9` and numpy numbers. Raises ValueError."""
-    if needs.cores < 0 or needs.cores != int(needs.cores):
-        raise ValueError("cores must be a whole number, and not negative")
-    if needs.memory_bytes < 0:
-        raise ValueError("memory must not be negative")
-    return StreamNeeds(str(needs.requires or ""), int(needs.retries), int(needs.cores), int(needs.memory_bytes))
+    """Normalize the needs to plain types, also from numpy numbers."""
+    return msgspec.structs.replace(needs, requires=str(needs.requires or ""), retries=int(needs.retries))
 
 
 _open_executors: set[Executor] = set()

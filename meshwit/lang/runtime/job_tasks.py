@@ -70,7 +70,8 @@ def _needs_leader(activity: Activity) -> bool:
     is_tied = activity.local and not (activity.reads or activity.deferrable)
     of_leader = is_tied or activity.once or activity.leader or activity.parallel
     special = activity.requires or activity.missing or activity.timeout_s or activity.memory_max_bytes
-    return bool(of_leader or foreign or special)
+    scarce = activity.gpus or activity.gpu_memory_bytes or activity.resources
+    return bool(of_leader or foreign or special or scarce)
 
 
 def _whole_job(program: ir.Program, call: ir.InvokeJob) -> ir.RunJob | None:

@@ -15,6 +15,9 @@ from typing import Any, Final, Literal, TypeAlias
 
 import msgspec
 
+from meshwit.bench.resources import (
+    Resources,
+)
 from meshwit.codec import Codec, CodecError
 from meshwit.events import JobEvent
 from meshwit.lang.diagnostics import Diagnostic
@@ -127,7 +130,7 @@ class OpenStream(msgspec.Struct, frozen=True, kw_only=True, tag="open_stream"):
         arguments: number of parts that each item has for the activity's arguments, see `lang.runtime.item_calls`.
         requires: requirement for the peers.
         retries: number of retries for a failed task.
-        cores, memory_bytes: see `StreamNeeds`.
+        resources: of each task. Release 0.1.0 has only `cores` and `memory_bytes`.
         calling: the program that opens it, whose place the worker processes of this device take.
     """
 
@@ -137,6 +140,7 @@ class OpenStream(msgspec.Struct, frozen=True, kw_only=True, tag="open_stream"):
     retries: int = 0
     cores: int = 0
     memory_bytes: int = 0
+    resources: Resources | None = None
     calling: CallingProgram | None = None
 
 

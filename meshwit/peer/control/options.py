@@ -23,6 +23,7 @@ class UpOptions(msgspec.Struct, frozen=True, kw_only=True):
         properties: capabilities that the owner defines: `{"site": "berlin"}`; None for the previous ones.
         functions: packages whose functions members may call by name; None for the previous ones.
         allow_pickle: members may send pickles, which can run any code.
+        resources: amounts that tasks can take, by name; None for the previous ones.
         peers: hosts to contact besides those found, with their ports; port 0 if none was given.
         when: the times at which it works for others; None for the previous ones, or always.
         invite: an invitation token; empty without.
@@ -39,6 +40,7 @@ class UpOptions(msgspec.Struct, frozen=True, kw_only=True):
     properties: dict[str, str] | None = None
     functions: tuple[str, ...] | None = None
     allow_pickle: bool = False
+    resources: dict[str, int] | None = None
     peers: tuple[tuple[str, int], ...] = ()
     when: When | None = None
     invite: str = ""

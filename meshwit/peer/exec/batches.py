@@ -33,12 +33,16 @@ class TaskBatch:
         batch_id: differs from that of every open batch.
         items: anything that the codec can encode, or has encoded.
         numbers: numbers of the items in results; by default their positions.
+        gpus: the only GPUs that its tasks see; empty for no restriction.
+        blobs: hash and size of those that the items refer to.
     """
 
     step_id: int
     batch_id: int
     items: Sequence[Any] | EncodedItems
     numbers: Sequence[int] | None = None
+    gpus: tuple[str, ...] = ()
+    blobs: Sequence[tuple[str, int]] = ()
 
 
 @dataclass(eq=False)

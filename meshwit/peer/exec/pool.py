@@ -111,6 +111,10 @@ class WorkerPool:
         self._on_death: dict[int, OnDeath] = {}
 
     async def __aenter__(self) -> WorkerPool:
+        self.open()
+        return self
+
+    def open(self) -> None:
         """Create the shared directory. Raises OSError."""
         self._loop = asyncio.get_running_loop()
         self._directory = ProcessDirectory(self._root)
@@ -125,7 +129,6 @@ class WorkerPool:
             "segments_count_max": max(4, count_max // self.size),
         }
         self._crew.open(self._directory, config)
-        return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
@@ -232,6 +235,10 @@ class WorkerPool:
             failures = record.uncrossable
             self._batches.report(record, record.fail(list(failures), failures.values(), -1, not record.positions))
         self._perform(effects)
+
+    def has_batch(self, batch_id: int) -> bool:
+        """True if the batch is not finished."""
+        return batch_id in self._batches
 
     def spare_room(self, size: int) -> memoryview | None:
         """Reusable memory from an earlier item, for passing a buffer to a worker without copying."""

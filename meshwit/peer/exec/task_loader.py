@@ -72,9 +72,18 @@ class WorkerEnvironment(Codec):
         self._multiprocessing: TaskMultiprocessing | None = None
         self._settings = ProgramSettings()
         self._variables = dict(os.environ)
+        self._gpu_variables: dict[str, str] = {}
         self._umask = SYSTEM.umask()
         self._caller_environment = CallerEnvironment()
         self.foreign_files: ForeignFiles | None = None
+
+    def use_gpus(self, gpus: list[str]) -> None:
+        """Restrict this process and its children to these GPUs, whatever its caller's environment says."""
+        self._gpu_variables = {
+            "CUDA_VISIBLE_DEVICES": ",".join(gpus),
+            "CUDA_DEVICE_ORDER": self._variables.get("CUDA_DEVICE_ORDER", "PCI_BUS_ID"),  # as the driver lists them
+        }
+        os.environ.update(self._gpu_variables)
 
     def adopt_caller(self, calling: Mapping[str, Any], cores: int = 0) -> None:
         """Adopt the state of this process's one caller; see `protocol.calling_program`."""
@@ -155,7 +164,7 @@ class WorkerEnvironment(Codec):
         self._caller_environment = given
 
     def _set_variables(self, variables: Mapping[str, str]) -> None:
-        wanted = {**THREADS.variables, **THREADS.fixed_variables, **variables}
+        wanted = {**THREADS.variables, **THREADS.fixed_variables, **variables, **self._gpu_variables}
         if wanted != dict(os.environ):
             os.environ.clear()
             os.environ.update(wanted)
@@ -312,6 +321,8 @@ def load(program: Mapping[str, Any]) -> Callable[[Any], Any]:
             `surroundings`, the fields of those of the command that started a script.
     """
     assert _workshop is not None
+    if program.get("gpus"):
+        _workshop.use_gpus(program["gpus"])
     calling = program.get("calling")
     if calling is not None:
         _workshop.adopt_caller(calling, program.get("cores", 0))

@@ -11,16 +11,21 @@ from typing import TYPE_CHECKING, Protocol
 
 import msgspec
 
+from meshwit.bench.resources import (
+    NO_SUPPLY,
+    ResourceSupply,
+)
 from meshwit.blob import Blob
 from meshwit.codec import Buffer, Codec
 from meshwit.lang import program as ir
 from meshwit.model.ids import PeerId
+from meshwit.peer.exec.dedicated.pool_set import TaskPool
+from meshwit.peer.exec.pool import WorkerPool
 from meshwit.peer.leader.process.runtime import ScriptHost, ScriptRuntime
 from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.protocol.messages import PeerMessage
 from meshwit.peer.protocol.software import ControllerVersion
 from meshwit.peer.protocol.tasks import BlobRef
-from meshwit.peer.worker.worker_service import TaskPool
 from meshwit.plugins.registry import Registry
 
 if TYPE_CHECKING:
@@ -72,6 +77,7 @@ class JobDevice(msgspec.Struct, frozen=True):
         wall: Unix time.
         functions: packages whose functions tasks may call by name.
         allow_pickle: tasks may carry pickles, and so arbitrary code.
+        supply, make_pool: see `WorkerService`.
         package_change: how these controllers' packages changed since loading; empty if unchanged.
     """
 
@@ -91,6 +97,8 @@ class JobDevice(msgspec.Struct, frozen=True):
     wall: Callable[[], float]
     functions: Sequence[str] = ()
     allow_pickle: bool = False
+    supply: ResourceSupply = NO_SUPPLY
+    make_pool: Callable[..., WorkerPool] | None = None
     controllers: Mapping[str, str] | None = None
     package_change: Callable[[Sequence[str]], str] = lambda _: ""
     past: PastJobs | None = None

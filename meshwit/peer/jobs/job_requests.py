@@ -15,6 +15,9 @@ from typing import Any, Final
 
 import msgspec
 
+from meshwit.bench.resources import (
+    Resources,
+)
 from meshwit.bench.score_cache import default_folder, write_whole
 from meshwit.codec import Codec, CodecError
 from meshwit.events import JobEvent, PeersLeftOut, Printed, StreamEvent
@@ -168,10 +171,11 @@ class JobRequests:
         self._check_takes_work()
         task = item_call(self.engine.registry.offer, asked.activity, asked.arguments)
         self.engine.mesh.need_rates([task.activity.name])
+        resources = asked.resources or Resources(max(0, asked.cores), max(0, asked.memory_bytes))
         job = self.engine.open_stream(
             task,
             on_outcomes,
-            needs=StreamNeeds(asked.requires, asked.retries, max(0, asked.cores), max(0, asked.memory_bytes)),
+            needs=StreamNeeds(asked.requires, asked.retries, resources),
             roots=(),
             calling=asked.calling,
         )
@@ -412,6 +416,7 @@ def settings_of(slots: int, options: UpOptions, journal: Path | None = None) -> 
         properties=dict(options.properties or {}),
         functions=options.functions or (),
         allow_pickle=options.allow_pickle,
+        resources=dict(options.resources or {}),
         journal=journal,
         script_processes=True,
     )

@@ -44,6 +44,7 @@ class PrepareStep(msgspec.Struct, frozen=True):
     path: Path = ()
     since: int = 0
     adopted: list[tuple[int, int]] = []
+    programs: str = ""
 
 
 class SendToWorker(msgspec.Struct, frozen=True):

@@ -147,7 +147,8 @@ class WorkerMessenger:
             [str(root) for root in job.roots] if own else [], job.calling is not None,
             path=effect.path, epoch=job.epoch, rank=job.rank, since=effect.since, adopted=effect.adopted,
             software=encoded.software, calling=calling,
-            cores=settings.cores, memory_bytes=settings.memory_bytes, failed_before=effect.path in job.failed_before,
+            cores=settings.resources.cores, memory_bytes=settings.resources.memory_bytes,
+            resources=settings.resources, programs=effect.programs, failed_before=effect.path in job.failed_before,
             start=job.run_start if own else None,
         )  # fmt: skip
         if not own and not encoded.stored:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 
 import msgspec
 
+from meshwit.bench.allowed_functions import PICKLE, RUNS_CODE
 from meshwit.model.ids import PeerId
 from meshwit.peer.sched.rate_model import RatePrior
 
@@ -41,7 +42,8 @@ class WorkerPeer(msgspec.Struct, frozen=True, eq=False):
 
     @property
     def offered(self) -> Mapping[str, object] | None:
-        """Its capabilities, plus `mine` if it has the same owner as the leader; a peer cannot claim that itself."""
+        """Its capabilities, plus `mine` and `runs_code`, which depend on the leader; a peer cannot claim them."""
         if self.capabilities is None:
             return None
-        return {**self.capabilities, "mine": self.own or self.home}
+        mine = self.own or self.home
+        return {**self.capabilities, "mine": mine, RUNS_CODE: mine or PICKLE in self.capabilities}

@@ -35,6 +35,7 @@ class SavedState(msgspec.Struct, frozen=True):
         slots: number of concurrent tasks; None if unset.
         properties: owner-defined capabilities.
         functions: packages whose functions members may call.
+        resources: amounts that the owner has declared.
         freed_name: name of a removed member, which this peer now uses without a numeric suffix.
         rests_until: end of `meshwit rest`, in seconds since 1970.
         when: when it works for others.
@@ -48,6 +49,7 @@ class SavedState(msgspec.Struct, frozen=True):
     freed_name: str = ""
     rests_until: float = 0.0
     when: When = "always"
+    resources: dict[str, int] = {}
 
     def completed(self, options: UpOptions) -> UpOptions:
         """Fill unset startup options from the saved ones."""
@@ -57,6 +59,7 @@ class SavedState(msgspec.Struct, frozen=True):
             slots=self.slots if options.slots is None else options.slots,
             properties=self.properties if options.properties is None else options.properties,
             functions=self.functions if options.functions is None else options.functions,
+            resources=self.resources if options.resources is None else options.resources,
             when=options.when or self.when,
         )
 

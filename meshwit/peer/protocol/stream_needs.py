@@ -4,6 +4,11 @@ from __future__ import annotations
 
 import msgspec
 
+from meshwit.bench.resources import (
+    NO_RESOURCES,
+    Resources,
+)
+
 
 class StreamNeeds(msgspec.Struct, frozen=True):
     """Requirements of a stream.
@@ -11,11 +16,9 @@ class StreamNeeds(msgspec.Struct, frozen=True):
     Attributes:
         requires: a requirement for the peers.
         retries: number of retries for a failed task.
-        cores: cores per task; 0 for one, or the activity's setting.
-        memory_bytes: memory per task; 0 if unspecified.
+        resources: of each task; unspecified ones are the activity's.
     """
 
     requires: str = ""
     retries: int = 0
-    cores: int = 0
-    memory_bytes: int = 0
+    resources: Resources = NO_RESOURCES

@@ -15,6 +15,10 @@ from typing import Final, TypeAlias
 
 import msgspec
 
+from meshwit.bench.resources import (
+    NO_RESOURCES,
+    Resources,
+)
 from meshwit.codec import LargeBytes
 from meshwit.model.activity_warnings import ActivityWarning
 from meshwit.peer.exec.messages import TaskFailure
@@ -77,6 +81,8 @@ class OpenStep(msgspec.Struct, frozen=True, array_like=True, tag=1):
         memory_bytes: memory per task; 0 if unspecified.
         failed_before: the job was resumed after this call failed, so its work is not done yet.
         start: the job's `RunStart`, only for a peer's own jobs.
+        resources: the GPUs and named resources per task.
+        programs: conditions on installed programs, which the worker checks.
     """
 
     step: int
@@ -104,6 +110,8 @@ class OpenStep(msgspec.Struct, frozen=True, array_like=True, tag=1):
     memory_bytes: int = 0
     failed_before: bool = False
     start: tuple[str, int] | None = None
+    resources: Resources = NO_RESOURCES
+    programs: str = ""
 
     @property
     def needed(self) -> list[BlobRef]:

@@ -39,6 +39,7 @@ class SubmitBatch(msgspec.Struct, frozen=True):
     step: int
     batch: AssignBatch
     buffers: Sequence[Buffer]
+    gpus: tuple[str, ...] = ()
 
 
 class FetchBlobs(msgspec.Struct, frozen=True):
@@ -47,6 +48,8 @@ class FetchBlobs(msgspec.Struct, frozen=True):
     key: int
     blobs: Sequence[BlobRef]
     holders: Sequence[PeerId]
+    programs_of: int = 0
+    """The step whose `OpenStep.programs` the shell checks first; 0 for none."""
 
 
 class RecallFromPool(msgspec.Struct, frozen=True):

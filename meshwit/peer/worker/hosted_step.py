@@ -13,6 +13,7 @@ from meshwit.model.ids import PeerId
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.tasks import AssignBatch, OpenStep
 
+TASKS_UNLIMITED: Final = 1_000_000
 JOB_CHARS_MAX: Final = 256
 PATH_LENGTH_MAX: Final = 1024
 """Steps with longer names do not outlive their leader: names are remembered for long, so they must be short."""
@@ -53,9 +54,10 @@ class RunningBatch:
         wanted: False if a new leader adopted the step without this batch.
     """
 
-    __slots__ = ("begun", "items", "number", "settled", "wanted")
+    __slots__ = ("begun", "gpus", "items", "number", "settled", "wanted")
 
-    def __init__(self, number: int, items: Sequence[int]) -> None:
+    def __init__(self, number: int, items: Sequence[int], gpus: tuple[str, ...] = ()) -> None:
+        self.gpus = gpus
         self.number = number
         self.items = items
         self.begun = False
@@ -80,12 +82,29 @@ class HostedStep:
         missing: blobs of its captured values are being fetched.
         orphaned_at: time at which it lost its leader; None if it has one.
         opening: number of this opening of the step; it tells the numbered results of one leader from another's.
+        scarce: the kinds of resources that it takes besides cores and memory.
+        capacity: the most tasks for which the device has those.
+        is_counted: its batches never queue in the pool, since they hold resources or start processes of their own.
         sent: count of results that were numbered since then.
     """
 
     __slots__ = (
-        "active_at", "before", "exclusive", "granted", "leader", "missing", "number", "opened", "opening",
-        "orphaned_at", "queue", "running", "sent",
+        "active_at",
+        "before",
+        "capacity",
+        "exclusive",
+        "granted",
+        "is_counted",
+        "leader",
+        "missing",
+        "number",
+        "opened",
+        "opening",
+        "orphaned_at",
+        "queue",
+        "running",
+        "scarce",
+        "sent",
     )  # fmt: skip
 
     def __init__(self, number: int, leader: PeerId, opened: OpenStep, now: float) -> None:
@@ -94,6 +113,8 @@ class HostedStep:
         self.queue: deque[WaitingBatch] = deque()
         self.running: dict[int, RunningBatch] = {}
         self.missing = False
+        self.capacity = TASKS_UNLIMITED
+        self.is_counted = False
         self.led_by(leader, opened, number, now)
 
     def led_by(self, leader: PeerId, opened: OpenStep, opening: int, now: float) -> None:
@@ -101,6 +122,8 @@ class HostedStep:
         self.leader = leader
         self.opened = opened
         self.exclusive = frozenset(opened.exclusive)
+        self.scarce = opened.resources.kinds
+        self.is_counted |= bool(self.scarce)
         self.granted = -1
         self.active_at = now
         self.orphaned_at: float | None = None
@@ -110,7 +133,7 @@ class HostedStep:
     @property
     def slots_max(self) -> int:
         """Most slots that it can use."""
-        return 1 if self.opened.one_at_a_time or self.exclusive else 1_000_000
+        return 1 if self.opened.one_at_a_time or self.exclusive else self.capacity
 
     @property
     def cores(self) -> int:

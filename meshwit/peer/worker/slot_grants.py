@@ -17,6 +17,7 @@ from meshwit.model.ids import PeerId
 from meshwit.peer.protocol.tasks import OpenStep, SlotsGranted
 from meshwit.peer.worker.effects import Effect, SendToLeader
 from meshwit.peer.worker.hosted_step import HostedStep
+from meshwit.peer.worker.resource_ledger import ResourceLedger
 
 TURN_S: Final = 1.0
 """Length of a turn if there are more steps than slots: shorter costs messages, longer makes steps wait."""
@@ -46,6 +47,7 @@ class SlotGrants:
         self.resting = False
         self._me = me
         self._steps = steps
+        self.resources = ResourceLedger(steps)
         self._turn = 0
         self._turned_at = 0.0
 
@@ -68,6 +70,8 @@ class SlotGrants:
             return f"offers {self.slots} of its cores, a task needs {step.cores}"
         if step.memory_bytes > self.memory_bytes:
             return f"offers {rough_size(self.memory_bytes)} of memory, a task needs {rough_size(step.memory_bytes)}"
+        if not self.resources.capacity(step.resources):
+            return f"lacks the resources for one task: {step.resources.requirement}"
         return ""
 
     def next_step(self) -> HostedStep | None:
@@ -80,7 +84,9 @@ class SlotGrants:
         if not any(step.queue for step in steps):
             return None
         busy = frozenset[str]().union(*(step.exclusive for step in steps if step.running))
-        exact = self.slots < self._slots_max or any(step.cores > 1 or step.memory_bytes for step in steps if step.busy)
+        exact = self.slots < self._slots_max or any(
+            step.cores > 1 or step.memory_bytes or step.is_counted for step in steps if step.busy
+        )
         cores = self.slots - sum(len(step.running) * step.cores for step in steps) if exact else 1
         memory = self.memory_bytes - sum(len(step.running) * step.memory_bytes for step in steps) if exact else 0
         ready = [
@@ -93,6 +99,7 @@ class SlotGrants:
             and not (step.opened.one_at_a_time and step.running)
             and not (exact and (step.cores > cores or step.memory_bytes > memory or len(step.running) >= step.granted))
         ]
+        ready = self.resources.admitted(ready)
         return min(
             ready, key=lambda step: (-step.opened.priority, len(step.running) / max(0.5, step.granted)), default=None
         )

@@ -274,10 +274,11 @@ class TaskHost:
 
     def _begin(self, leader: PeerId, opened: OpenStep, buffers: Sequence[Buffer], now: float) -> HostedStep:
         step = HostedStep(next(self._numbers), leader, opened, now)
+        step.capacity = self.slot_grants.resources.capacity(opened.resources)
         self._steps[leader, opened.step] = step
         self._by_number[step.number] = step
         self._effects.append(PreparePoolStep(step.number, leader, opened, buffers))
-        if opened.needed:
+        if opened.needed or opened.programs:
             self._effects.append(self._fetching.fetch(step, None, opened.needed, opened.holders))
         return step
 
@@ -334,7 +335,8 @@ class TaskHost:
             if step is None:
                 break
             waiting = next(each for each in step.queue if not each.missing)
-            self._effects.append(self.batches.submit(step, waiting))
+            gpus = self.slot_grants.resources.free_gpus(step.opened.resources)
+            self._effects.append(self.batches.submit(step, waiting, gpus))
             room -= 1
         return self._take_effects()
 
@@ -453,7 +455,8 @@ class AwaitedBlobs:
         (step if waiting is None else waiting).missing = True
         key = next(self._numbers)
         self._fetches[key] = (step, waiting)
-        return FetchBlobs(key, blobs, [PeerId(each) for each in (*holders, step.leader)])
+        programs_of = step.number if waiting is None and step.opened.programs else 0
+        return FetchBlobs(key, blobs, [PeerId(each) for each in (*holders, step.leader)], programs_of)
 
     def refetch_missing(self, step: HostedStep, needed: Sequence[tuple[str, int]]) -> list[Effect]:
         """Fetch again what a step still misses, since the running fetches may ask a leader that is gone.
@@ -491,12 +494,12 @@ class PoolBatches:
     def __len__(self) -> int:
         return len(self._steps)
 
-    def submit(self, step: HostedStep, waiting: WaitingBatch) -> SubmitBatch:
+    def submit(self, step: HostedStep, waiting: WaitingBatch, gpus: tuple[str, ...]) -> SubmitBatch:
         """Move a batch from its step's queue to the pool."""
         step.queue.remove(waiting)
-        step.running[waiting.number] = RunningBatch(waiting.batch.batch, waiting.batch.items.numbers)
+        step.running[waiting.number] = RunningBatch(waiting.batch.batch, waiting.batch.items.numbers, gpus)
         self._steps[waiting.number] = step
-        return SubmitBatch(waiting.number, step.number, waiting.batch, waiting.buffers)
+        return SubmitBatch(waiting.number, step.number, waiting.batch, waiting.buffers, gpus)
 
     def step_number(self, number: int) -> int:
         """Number in the pool of a batch's step; 0 if the batch is gone."""

@@ -81,6 +81,17 @@ class TaskPrograms:
         if len(self._caller_environment) > ENVIRONMENTS_MAX:
             del self._caller_environment[next(iter(self._caller_environment))]
 
+    def search_path(self, opened: OpenStep) -> str | None:
+        """The `PATH` of whoever started a step that is led here; None if unknown."""
+        if opened.calling is not None:
+            return opened.calling.environment.get("PATH")
+        return self._caller_environment.get(opened.job, CallerEnvironment()).variables.get("PATH")
+
+    def runs_code(self, *, own: bool, same_person: bool) -> bool:
+        """True if such a leader may run any code here without a sandbox."""
+        granted = permissions_of(is_self=own, same_owner=same_person, pickles_allowed=self._pickles)
+        return Permission.SEND_PICKLES in granted
+
     def make(self, opened: OpenStep, buffers: Sequence[Buffer], *, own: bool, same_person: bool = False) -> TaskProgram:
         """Build a step's program.
 

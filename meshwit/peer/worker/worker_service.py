@@ -4,15 +4,21 @@ from __future__ import annotations
 
 import array
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
-from typing import Any, Protocol, assert_never
+from typing import Any, assert_never
 
+from meshwit.bench.resources import (
+    NO_SUPPLY,
+    ResourceSupply,
+)
 from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.events import Lane
 from meshwit.model.activity_warnings import as_output
 from meshwit.model.ids import PeerId
-from meshwit.peer.exec.batches import BatchResults, EncodedItems, OnDeath, OnResults, OnStarted, TaskBatch
+from meshwit.peer.exec.batches import BatchResults, EncodedItems, TaskBatch
+from meshwit.peer.exec.dedicated.pool_set import PoolSet, TaskPool
+from meshwit.peer.exec.pool import WorkerPool
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.sending import MessageSender
 from meshwit.peer.protocol.tasks import (
@@ -34,8 +40,10 @@ from meshwit.peer.protocol.tasks import (
 )
 from meshwit.peer.worker import effects as do
 from meshwit.peer.worker.early_outputs import EarlyOutputs
+from meshwit.peer.worker.hosted_step import HostedStep
 from meshwit.peer.worker.task_host import TaskHost
 from meshwit.peer.worker.task_program import StepRefusedError, TaskPrograms
+from meshwit.plugins.programs.versions import run_unconfined, unmet_programs
 from meshwit.plugins.registry import Registry
 
 Fetch = Callable[[Sequence[BlobRef], Sequence[PeerId]], Awaitable[str]]
@@ -45,36 +53,6 @@ BEGUN_AFTER_S = 0.002
 """Delay before reporting that a batch started. A short batch's results arrive first and make the report unnecessary."""
 WARM_AFTER_S = 0.1
 """Delay before killed worker processes are replaced; they are gone by then."""
-
-
-class TaskPool(Protocol):
-    """Worker processes, as in `exec.pool`, where the methods are described."""
-
-    @property
-    def size(self) -> int: ...
-    @property
-    def memory_max_bytes(self) -> int: ...
-    def prepare(
-        self,
-        step_id: int,
-        program: object,
-        *,
-        timeout_s: float | None = None,
-        memory_max_bytes: int | None = None,
-        once: bool = False,
-        tenant: str = "",
-        tasks_max: int = 0,
-        on_death: OnDeath | None = None,
-    ) -> None: ...
-    def release(self, step_id: int) -> None: ...
-    def cancel(self, step_id: int) -> None: ...
-    def submit(self, batch: TaskBatch, on_results: OnResults, on_started: OnStarted | None = None) -> None: ...
-    async def take_back(self, batch_id: int, numbers: Iterable[int] | None = None) -> list[int]: ...
-    def drop(self, batch_id: int, numbers: Iterable[int]) -> None: ...
-    def wants_more(self) -> int: ...
-    def warm(self) -> None: ...
-    def lanes(self, activity_of: Callable[[int], str]) -> list[Lane]: ...
-    def printed_by(self, slot: int, start: int, size: int, stderr: bool) -> bytes: ...
 
 
 class WorkerService:
@@ -91,6 +69,8 @@ class WorkerService:
         pickles: tasks may carry pickles, which can run arbitrary code.
         bytes_of: reads a local blob. Raises OSError.
         package_change: how these controllers' packages changed since loading; empty if unchanged.
+        supply: GPUs and named resources.
+        make_pool: makes a pool of one process, for a step that cannot share `pool`.
         is_own: true for same-owner devices, whose steps may run any function and pickle.
     """
 
@@ -109,13 +89,17 @@ class WorkerService:
         bytes_of: Callable[[str], Buffer],
         package_change: Callable[[Sequence[str]], str] = lambda _: "",
         is_own: Callable[[PeerId], bool] = lambda _: False,
+        supply: ResourceSupply = NO_SUPPLY,
+        make_pool: Callable[..., WorkerPool] | None = None,
     ) -> None:
         self.host = TaskHost(me, pool.size, pool.memory_max_bytes)
         self._me = me
         self._is_own = is_own
-        self._pool = pool
+        self.host.slot_grants.resources.supply = supply
+        self.pools = PoolSet(pool)
+        self._make_pool = make_pool
         self.programs = TaskPrograms(codec, registry, software, functions, pickles, bytes_of, package_change)
-        self._early = EarlyOutputs(partial(pool.lanes, str), pool.printed_by)
+        self._early = EarlyOutputs(partial(self.pools.lanes, str), self.pools.printed_by)
         self._fetch = fetch
         self._send = send
         self._loop = asyncio.get_running_loop()
@@ -213,7 +197,7 @@ class WorkerService:
     def _progress_by_leader(self) -> dict[PeerId, list[TaskProgress]]:
         """Progress reported by running tasks, by leader."""
         found: dict[PeerId, list[TaskProgress]] = {}
-        for lane in self._pool.lanes(str):
+        for lane in self.pools.lanes(str):
             step = self.host.hosted(int(lane.activity)) if lane.fraction is not None else None
             if step is not None and lane.item is not None and lane.fraction is not None:
                 activity = self._activities.get(step.number, "")
@@ -223,13 +207,13 @@ class WorkerService:
 
     def feed(self) -> None:
         """Give the pool as many batches as it has room for."""
-        room = self._pool.wants_more()
+        room = self.pools.shared.wants_more()
         if room > 0:
             self._perform(self.host.next_batches(room))
 
     def lanes(self) -> list[Lane]:
         """Current task of each worker process."""
-        return self._pool.lanes(lambda step: self._activities.get(step, ""))
+        return self.pools.lanes(lambda step: self._activities.get(step, ""))
 
     # --- effects -----------------------------------------------------------------------------------------------
 
@@ -250,7 +234,7 @@ class WorkerService:
                 case do.RecallFromPool():
                     self._recall(effect)
                 case do.ForgetItems(number=number, items=items):
-                    self._pool.drop(number, items)
+                    self.pools.pool_of(number).drop(number, items)
                 case do.EndPoolStep(number=number, cancel=cancel, replace=replace):
                     self._end_step(number, cancel=cancel)
                     if replace:
@@ -265,9 +249,19 @@ class WorkerService:
         return task
 
     async def _fetch_blobs(self, effect: do.FetchBlobs) -> None:
-        reason = await self._fetch(effect.blobs, effect.holders)
+        step = self.host.hosted(effect.programs_of)
+        if step is not None and (reason := await self._unmet_programs(step)):
+            self._refuse(step.number, reason)
+        else:
+            reason = await self._fetch(effect.blobs, effect.holders)
         self._perform(self.host.fetched(effect.key, reason, self._loop.time()))
         self.feed()
+
+    async def _unmet_programs(self, step: HostedStep) -> str:
+        own = step.leader == self._me
+        path = self.programs.search_path(step.opened) if own else None
+        may_run = self.programs.runs_code(own=own, same_person=self._is_own(step.leader))
+        return await asyncio.to_thread(unmet_programs, step.opened.programs, path, run_unconfined if may_run else None)
 
     # --- steps in the pool -------------------------------------------------------------------------------------
 
@@ -279,9 +273,10 @@ class WorkerService:
                 raise StepRefusedError(reason)
             program = self.programs.make(opened, effect.buffers, own=own, same_person=self._is_own(effect.leader))
             self._activities[effect.number] = program.activity
-            self._pool.prepare(
+            self.pools.prepare(
                 effect.number,
                 program.fields,
+                self._make_pool if opened.resources.gpu_count else None,
                 timeout_s=opened.timeout_s,
                 memory_max_bytes=opened.memory_max_bytes,
                 once=opened.once,
@@ -302,10 +297,10 @@ class WorkerService:
         if self._unprepared.pop(number, None) is not None:
             return
         if cancel:
-            self._pool.cancel(number)
+            self.pools.cancel(number)
         else:
             # The pool closes the last batch only after it has delivered it.
-            self._loop.call_soon(partial(_release, self._pool, number))
+            self._loop.call_soon(self.pools.release, number)
 
     def _warm_soon(self) -> None:
         if self._warming is None:
@@ -313,7 +308,7 @@ class WorkerService:
 
     def _warm(self) -> None:
         self._warming = None
-        self._pool.warm()
+        self.pools.shared.warm()
 
     def _process_died(self, step: int, worker: int, cause: str) -> None:
         self._early.died(worker)
@@ -332,10 +327,10 @@ class WorkerService:
         self._left[effect.number] = len(numbers)
         self._step_of[effect.number] = effect.step
         items = EncodedItems(effect.batch.header, effect.buffers, len(numbers))
-        batch = TaskBatch(effect.step, effect.number, items, numbers)
+        batch = TaskBatch(effect.step, effect.number, items, numbers, effect.gpus, effect.batch.blobs)
         try:
-            self._pool.submit(batch, self._results, self._begun)
-        except ValueError as reason:  # the pool does not have the step
+            self.pools.submit(batch, self._results, self._begun)
+        except (ValueError, CodecError, OSError) as reason:  # no pool has the step, or none can be made
             self._forget(effect.number)
             self._loop.call_soon(self._refuse, effect.step, str(reason))
 
@@ -413,16 +408,9 @@ class WorkerService:
         wanted = set(effect.items)
         for number in effect.batches if wanted else ():
             if number in self._left:
-                taken = await self._pool.take_back(number, wanted)
+                taken = await self.pools.pool_of(number).take_back(number, wanted)
                 self.host.batches.taken_back(number, taken)
                 self._count_ended(number, len(taken))
                 back += taken
         self._perform(self.host.recalled(effect.step, back, self._loop.time()))
         self.feed()
-
-
-def _release(pool: TaskPool, number: int) -> None:
-    try:
-        pool.release(number)
-    except ValueError:
-        pool.cancel(number)  # a batch of it was never finished

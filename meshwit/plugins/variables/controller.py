@@ -298,6 +298,9 @@ class Variables(Controller):
         MemoryLimit: Object = None,
         Cores: Int | None = None,
         Memory: Object = None,
+        Gpus: Int | None = None,
+        GpuMemory: Object = None,
+        Resources: String | None = None,
     ) -> Options:
         """Options for the distribution of a Grid step."""
         return make_options(
@@ -312,6 +315,9 @@ class Variables(Controller):
             MemoryLimit=MemoryLimit,
             Cores=Cores,
             Memory=Memory,
+            Gpus=Gpus,
+            GpuMemory=GpuMemory,
+            Resources=Resources,
         )
 
     @activity(inline=True)

@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 
 from meshwit.bench.requirements import parse_requirement
+from meshwit.bench.resources import Resources, parse_resources
 from meshwit.bench.sizes import parse_size
 from meshwit.codec import WireType
 from meshwit.lang.hints.suggestions import did_you_mean
@@ -32,6 +33,7 @@ class ProcessingOptions(msgspec.Struct, frozen=True, rename="pascal"):
         memory_limit: bytes for a task's worker process; 0 for the device's limit.
         cores: cores per task; 0 for one, or the activity's setting.
         memory: bytes needed per task; 0 if unspecified.
+        gpus, gpu_memory, resources: see `bench.resources`.
     """
 
     strategy: str = "Adaptive"
@@ -45,9 +47,17 @@ class ProcessingOptions(msgspec.Struct, frozen=True, rename="pascal"):
     memory_limit: int = 0
     cores: int = 0
     memory: int = 0
+    gpus: int = 0
+    gpu_memory: int = 0
+    resources: str = ""
 
     def __post_init__(self) -> None:
         parse_requirement(self.requires)
+        self.taken()
+
+    def taken(self) -> Resources:
+        """What each task takes."""
+        return parse_resources(self.cores, self.memory, self.gpus, self.gpu_memory, self.resources)
 
     def __str__(self) -> str:
         given = msgspec.to_builtins(self)
@@ -61,12 +71,12 @@ def make_options(**given: Any) -> ProcessingOptions:
         raise ValueError(_unknown("strategy", given["Strategy"], STRATEGIES))
     if given.get("OnError") not in (None, *ON_ERROR):
         raise ValueError(_unknown("OnError", given["OnError"], ON_ERROR))
-    for field in ("MaxClients", "Retries", "TimeLimit", "MemoryLimit", "Cores", "Memory"):
+    for field in ("MaxClients", "Retries", "TimeLimit", "MemoryLimit", "Cores", "Memory", "Gpus", "GpuMemory"):
         if isinstance(given.get(field), (int, float)) and given[field] < 0:
             raise ValueError(f"{field} must not be negative, it is {given[field]}")
     if isinstance(given.get("Requires"), str):
         parse_requirement(given["Requires"])
-    for field in ("MemoryLimit", "Memory"):
+    for field in ("MemoryLimit", "Memory", "GpuMemory"):
         if isinstance(given.get(field), str):
             given[field] = parse_size(given[field])
     try:
@@ -93,7 +103,22 @@ class ProcessingOptionsType(ScriptType):
         field.encode_name: Member(kind, operator.attrgetter(field.name))
         for field, kind in zip(
             msgspec.structs.fields(ProcessingOptions),
-            ("String", "Int", "Bool", "Int", "String", "String", "Int", "Double", "Long", "Int", "Long"),
+            (
+                "String",
+                "Int",
+                "Bool",
+                "Int",
+                "String",
+                "String",
+                "Int",
+                "Double",
+                "Long",
+                "Int",
+                "Long",
+                "Int",
+                "Long",
+                "String",
+            ),
             strict=True,
         )
     }

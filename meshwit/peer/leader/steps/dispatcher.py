@@ -22,7 +22,7 @@ from meshwit.outcome import TaskFault
 from meshwit.peer.leader.effects import Effect, PrepareStep, SendToWorker, StepOver
 from meshwit.peer.leader.script.journal_effects import JournalEffects
 from meshwit.peer.leader.script.recovered_work import RecoveredBatch, RecoveredWork
-from meshwit.peer.leader.steps.eligibility import eligible_workers
+from meshwit.peer.leader.steps.eligibility import eligible_workers, left_to_worker, with_programs
 from meshwit.peer.leader.steps.step_run import StepRun
 from meshwit.peer.leader.steps.step_settings import StepSettings
 from meshwit.peer.leader.worker_peer import WorkerPeer
@@ -89,6 +89,8 @@ class Dispatcher:
         A single call stays with its current peer. A new one goes to the leader's device if it has a free slot,
         otherwise to the peer with the shortest wait.
         """
+        if step.number not in self.steps:
+            step.settings = with_programs(step.settings, activities, self.workers.values())
         willing = (each for each in self.workers.values() if each.id not in step.refused)
         eligible, step.left_out = eligible_workers(willing, activities, step.settings, self._owners)
         step.left_out |= {self.names.get(peer, peer): reason for peer, reason in step.refused.items()}
@@ -133,6 +135,7 @@ class Dispatcher:
 
     def held_items(self, path: Path, activities: Sequence[Activity], settings: StepSettings) -> set[int]:
         """Items of a future step that eligible peers hold already."""
+        settings = with_programs(settings, activities, self.workers.values())
         eligible, _ = eligible_workers(self.workers.values(), activities, settings, self._owners)
         batches = [batch for worker in eligible for batch in self.recovered.batches(path, worker.id)]
         return {number for batch in batches for number in batch.items.numbers}
@@ -215,6 +218,8 @@ class Dispatcher:
             return False
         step.refused[peer] = step.left_out[self.names.get(peer, peer)] = reason
         step.opened.discard(peer)
+        if step.settings.once and peer not in step.begun_on and peer not in step.done_by:
+            self._reclaim(step, peer, step.held_by(peer), now)
         self._leave(step, peer, now)
         return True
 
@@ -277,9 +282,11 @@ class Dispatcher:
             self._calls[worker.id] += 1
         step.workers[worker.id] = worker.slots
         step.away.discard(worker.id)
+        if isinstance(memory := (worker.capabilities or {}).get("memory"), int):
+            step.memory_of[worker.id] = memory
         usable = self._usable(step, worker.id, worker.slots)
         prior = worker.speed_at(step.activity)
-        if step.settings.cores >= ALL_CORES and prior.error >= BENCHMARK_ERROR:  # measured for one core
+        if step.settings.resources.cores >= ALL_CORES and prior.error >= BENCHMARK_ERROR:  # measured for one core
             prior = msgspec.structs.replace(prior, per_s=prior.per_s * max(1, worker.slots))
         held = self.recovered.take_batches(step.path, worker.id)
         if not held:
@@ -330,9 +337,14 @@ class Dispatcher:
     def _prepare(self, step: StepRun, peer: PeerId, adopted: list[tuple[int, int]]) -> None:
         step.opened.add(peer)
         step.given_to.add(peer)
+        if adopted:
+            step.begun_on.add(peer)
+        worker = self.workers.get(peer)
+        programs = worker and left_to_worker(worker, self._activities[step.number], step.settings)
         self._effects.append(
             PrepareStep(
-                peer, step.number, step.task, step.captured, step.settings, step.path, step.since, adopted
+                peer, step.number, step.task, step.captured, step.settings, step.path, step.since, adopted,
+                programs=str(programs or ""),
             )
         )  # fmt: skip
 
@@ -342,6 +354,7 @@ class Dispatcher:
         """Note that a worker began batches."""
         step = self.steps.get(number)
         if step is not None:
+            step.begun_on.add(peer)
             for batch in batches:
                 self.carry_out(step, step.scheduler.batch_started(peer, batch, now), now)
 
@@ -426,7 +439,10 @@ class Dispatcher:
 
     def _withdraw_intents(self, step: StepRun, peer: PeerId, now: float) -> None:
         """Return batches that were held back for a lost peer to the scheduler: they did not begin there."""
-        numbers = self._pending_intents.withdraw(step.number, peer)
+        self._reclaim(step, peer, self._pending_intents.withdraw(step.number, peer), now)
+
+    def _reclaim(self, step: StepRun, peer: PeerId, numbers: Sequence[int], now: float) -> None:
+        """Return items that never began on a departing peer to the scheduler."""
         if numbers:
             effects = step.scheduler.slots_changed(peer, 0, now)
             effects += step.scheduler.taken_back(peer, numbers, now)

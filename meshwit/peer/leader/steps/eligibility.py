@@ -6,11 +6,15 @@ activities run only on the leader's device. `steps.ineligibility_messages` expla
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
+import msgspec
+
+from meshwit.bench.program_requirements import FINDS_PROGRAMS, conditions, undecided, with_program_names
+from meshwit.bench.requirements import NOTHING, Has, Requirement, parse_requirement
 from meshwit.bench.unmet_requirements import unmet_conditions
 from meshwit.lang.offer import Activity
-from meshwit.peer.leader.steps.step_settings import StepSettings
+from meshwit.peer.leader.steps.step_settings import StepSettings, required
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.software import ControllerVersion, unlike
 
@@ -62,6 +66,28 @@ def _ineligibility_reason(
                 return f"has no controller {activity.controller}, or lacks its dependencies"
             if reason := unlike({owner.package: there}, {owner.package: owner.version}):
                 return reason
-    if (offered := worker.offered) is not None:
+    if (offered := worker.offered) is not None and left_to_worker(worker, activities, settings) is None:
         return " and ".join(unmet_conditions(settings.requires, offered))
     return ""
+
+
+def with_programs(
+    settings: StepSettings, activities: Sequence[Activity], workers: Collection[WorkerPeer]
+) -> StepSettings:
+    """Take the names in a step's requirement for programs if no activity declares them and no peer advertises them."""
+
+    def is_capability(name: str) -> bool:
+        known = [each.capabilities or {} for each in workers]
+        if not any(FINDS_PROGRAMS in each for each in known) or any(name in each for each in known):
+            return True
+        return any(each.name == name for each in conditions(required(activities)))
+
+    return msgspec.structs.replace(settings, requires=with_program_names(settings.requires, is_capability))
+
+
+def left_to_worker(worker: WorkerPeer, activities: Sequence[Activity], settings: StepSettings) -> Requirement | None:
+    """The conditions on programs that a peer must check itself; None if it fails the requirement in any case."""
+    if settings.requires == NOTHING or (offered := worker.offered) is None:
+        return NOTHING
+    declared = (each for one in activities for each in conditions(parse_requirement(one.requires)))
+    return undecided(settings.requires, offered, {each for each in declared if isinstance(each, Has)})

@@ -46,9 +46,13 @@ class FailureAttribution:
         """Note that an item failed on a peer."""
         self._failed_on.setdefault(item, {})[peer] = fault.message.split("\n", 1)[0][:200]
 
+    def tried(self, item: int) -> Set[PeerId]:
+        """The peers on which an item has failed."""
+        return self._failed_on.get(item, {}).keys()
+
     def unfit(self, item: int, peers: Set[PeerId]) -> Set[PeerId]:
         """Return the peers that should not retry a failed item."""
-        tried = self._failed_on.get(item, {}).keys()
+        tried = self.tried(item)
         return tried if self.judge is None or self.judge in tried else peers - {self.judge}
 
     def is_open(self, item: int, fault: TaskFault, done_by: Mapping[PeerId, int]) -> bool:

@@ -35,6 +35,8 @@ from meshwit.peer.sched.grid import GridScheduler
 from meshwit.peer.sched.ledger import ItemState
 
 SAMPLES_PER_BATCH: Final = 64
+LARGER_MEMORY_RATIO: Final = 1.05
+"""Devices of one model report slightly different sizes; a task should not fail on each of them in turn."""
 LENGTHS_ITEMS_MAX: Final = 5_000
 """Item durations are recorded for the next run, unless the step has estimates or more items than this."""
 SCHEDULING: Final = SchedulerConfig(beats=True, silence_min_s=1.0)
@@ -57,6 +59,8 @@ class StepRun:
         fault: the item that ended the step, and why.
         workers: eligible peers and the slots they grant; `away` holds the lost ones.
         opened: peers that know of the step; `given_to` holds those that ever got items.
+        begun_on: peers that have reported the start of a batch.
+        memory_of: bytes of memory of each peer, where known.
         done_by: number of accepted outcomes per peer.
         left_out: excluded peers by name, with the reason.
         refused: excluded peers that refused the step, by id.
@@ -108,6 +112,9 @@ class StepRun:
         self.away: set[PeerId] = set()
         self.opened: set[PeerId] = set()
         self.given_to: set[PeerId] = set()
+        self.begun_on: set[PeerId] = set()
+        self.memory_of: dict[PeerId, int] = {}
+        self._too_small: dict[int, Set[PeerId]] = {}
         self.done_by: dict[PeerId, int] = {}
         self.left_out: dict[str, str] = {}
         self.refused: dict[PeerId, str] = {}
@@ -177,7 +184,7 @@ class StepRun:
 
     def slots_of(self, granted: int) -> int:
         """Slots that this step may use, of those that a peer granted."""
-        alone = self.settings.one_at_a_time or self.settings.exclusive or self.settings.cores >= ALL_CORES
+        alone = self.settings.one_at_a_time or self.settings.exclusive or self.settings.resources.cores >= ALL_CORES
         return min(granted, 1) if alone else granted
 
     @property
@@ -192,6 +199,12 @@ class StepRun:
     def pending(self, number: int) -> bool:
         """True if the item exists, no peer has it, and it has no outcome."""
         return 0 <= number < len(self.items) and self.scheduler.ledger.states[number] == ItemState.PENDING
+
+    def held_by(self, peer: PeerId) -> list[int]:
+        """The items that are assigned to a peer."""
+        ledger = self.scheduler.ledger
+        held = (item for item, state in enumerate(ledger.states) if state == ItemState.HELD)
+        return [item for item in held if ledger.run_of(item, peer) is not None]
 
     # --- outcomes ----------------------------------------------------------------------------------------------
 
@@ -269,6 +282,7 @@ class StepRun:
             effects += self.scheduler.finished(peer, [number for number, _ in good], [took for _, took in good], now)
         if retried:
             effects += self.scheduler.try_elsewhere(peer, retried, self._unfit, now)
+            self._too_small.clear()
         if final:
             effects += self.scheduler.failed(peer, final, False, now)
             self._give_up(final, faults)
@@ -280,14 +294,25 @@ class StepRun:
         self._attribution.failed(number, peer, fault)
         if peer != self.judge and self.scheduler.runs_elsewhere(number, peer):
             return True
-        if self._retries.again(number, fault):
+        if self._needs_larger_peer(number, peer, fault) or self._retries.again(number, fault):
             return True
         self._attribution.judge = self.judge if self.judge in self.workers else None  # also while it has no free slot
         is_open = not self.settings.once and self._attribution.is_open(number, fault, self.done_by)
         return is_open and (self._attribution.judge is not None or self.scheduler.has_other(self._unfit(number)))
 
+    def _needs_larger_peer(self, number: int, peer: PeerId, fault: TaskFault) -> bool:
+        """True if an item exceeded its device's memory, not the step's own limit, and another peer has more."""
+        had = self.memory_of.get(peer)
+        if fault.kind != "memory" or had is None or self.settings.once or self.settings.memory_max_bytes:
+            return False
+        unfit = {each for each in self.workers if self.memory_of.get(each, 0) <= had * LARGER_MEMORY_RATIO}
+        unfit |= self._attribution.tried(number)
+        if self.scheduler.has_other(unfit):
+            self._too_small[number] = unfit
+        return number in self._too_small
+
     def _unfit(self, number: int) -> Set[PeerId]:
-        return self._attribution.unfit(number, self.workers.keys())
+        return self._too_small.get(number) or self._attribution.unfit(number, self.workers.keys())
 
     def _give_up(self, numbers: Iterable[int], faults: dict[int, TaskFault]) -> None:
         for number in numbers:

@@ -8,6 +8,10 @@ from typing import Any
 import msgspec
 
 from meshwit.bench.requirements import NOTHING, Requirement, all_of, parse_requirement
+from meshwit.bench.resources import (
+    NO_RESOURCES,
+    Resources,
+)
 from meshwit.lang import program as ir
 from meshwit.lang.offer import Activity
 from meshwit.lang.runtime.commands import Grouping
@@ -25,7 +29,7 @@ class StepSettings(msgspec.Struct, frozen=True):
         exclusive: activities of which a device runs no two at a time.
         once: no task is tried again, whatever became of it.
         peers_max: use no more peers than that; 0 for all.
-        cores, memory_bytes: that each task needs, see `OpenStep`.
+        resources: that each task takes.
         changes_files: of the leader's device; so all that the script has read before must be on record first.
     """
 
@@ -40,8 +44,7 @@ class StepSettings(msgspec.Struct, frozen=True):
     memory_max_bytes: int | None = None
     requires: Requirement = NOTHING
     peers_max: int = 0
-    cores: int = 0
-    memory_bytes: int = 0
+    resources: Resources = NO_RESOURCES
     changes_files: bool = False
     sends_files: bool = False
     """Its `local` activities can run on any device; see `TaskFolder`."""
@@ -50,9 +53,10 @@ class StepSettings(msgspec.Struct, frozen=True):
     """See `Context.takes_columns`."""
 
 
-def required(activities: Sequence[Activity], expression: str = "") -> Requirement:
+def required(activities: Sequence[Activity], expression: str = "", asked: Resources = NO_RESOURCES) -> Requirement:
     """Join the requirements of activities with the script's own `expression`. Raises ValueError if that is invalid."""
-    return all_of(parse_requirement(text) for text in (expression, *(one.requires for one in activities)))
+    texts = expression, *(one.requires for one in activities), _resources(activities, asked).requirement
+    return all_of(map(parse_requirement, texts))
 
 
 def grid_settings(calls: Sequence[ir.Invoke], options: Any, defaults: StepSettings) -> StepSettings:
@@ -68,10 +72,9 @@ def grid_settings(calls: Sequence[ir.Invoke], options: Any, defaults: StepSettin
         once=any(one.once for one in activities),
         timeout_s=options.time_limit or _shortest(activities) or defaults.timeout_s,
         memory_max_bytes=options.memory_limit or _smallest(activities) or defaults.memory_max_bytes,
-        requires=required(activities, options.requires),
+        requires=required(activities, options.requires, options.taken()),
         peers_max=options.max_clients,
-        cores=options.cores or _cores(activities) or 1,
-        memory_bytes=options.memory or _memory(activities),
+        resources=_resources(activities, options.taken()),
         changes_files=any(one.local and one.effect for one in activities),
     )
 
@@ -85,8 +88,7 @@ def call_settings(activity: Activity, defaults: StepSettings) -> StepSettings:
         timeout_s=activity.timeout_s or defaults.timeout_s,
         memory_max_bytes=activity.memory_max_bytes or defaults.memory_max_bytes,
         requires=required([activity]),
-        cores=activity.cores,
-        memory_bytes=activity.memory_bytes,
+        resources=_resources([activity], NO_RESOURCES, cores_min=0),
         changes_files=activity.local and activity.effect,
     )
 
@@ -105,18 +107,26 @@ def stream_settings(calls: Sequence[ir.Invoke], needs: StreamNeeds, defaults: St
             (one.memory_max_bytes for one in activities if one.memory_max_bytes is not None),
             default=defaults.memory_max_bytes,
         ),
-        requires=required(activities, needs.requires),
-        cores=needs.cores or _cores(activities) or 1,
-        memory_bytes=needs.memory_bytes or _memory(activities),
+        requires=required(activities, needs.requires, needs.resources),
+        resources=_resources(activities, needs.resources),
     )
 
 
-def _cores(activities: Sequence[Activity]) -> int:
-    return max((one.cores for one in activities), default=0)
-
-
-def _memory(activities: Sequence[Activity]) -> int:
-    return max((one.memory_bytes for one in activities), default=0)
+def _resources(activities: Sequence[Activity], asked: Resources, cores_min: int = 1) -> Resources:
+    """What the user has asked for, and otherwise the most that any of the activities takes."""
+    gpus, gpu_memory_bytes = asked.gpus, asked.gpu_memory_bytes
+    if not asked.gpu_count and (users := [one for one in activities if one.gpus or one.gpu_memory_bytes]):
+        gpus = max(one.gpus for one in users)
+        parts = [one.gpu_memory_bytes for one in users]
+        gpu_memory_bytes = max(parts) if all(parts) else 0
+    named = dict(sorted(each for one in activities for each in one.resources)) | dict(asked.named)
+    return Resources(
+        asked.cores or max([cores_min, *(one.cores for one in activities)]),
+        asked.memory_bytes or max([0, *(one.memory_bytes for one in activities)]),
+        gpus,
+        gpu_memory_bytes,
+        tuple(sorted(named.items())),
+    )
 
 
 def _shortest(activities: Sequence[Activity]) -> float | None:

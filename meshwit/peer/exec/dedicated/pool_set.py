@@ -1,0 +1,177 @@
+"""The worker processes of a peer: a shared pool, and dedicated processes for steps that cannot use it.
+
+CUDA reads `CUDA_VISIBLE_DEVICES` once per process and keeps its memory until the process ends, and a sandbox must hold
+nothing of other steps. So such a step runs each batch in a **dedicated** pool of one process, which later batches with
+the same GPUs reuse, and which ends with the step. The caller limits the batches that run at once.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import Any, Protocol
+
+import msgspec
+
+from meshwit.events import Lane
+from meshwit.peer.exec.batches import BatchResults, OnDeath, OnResults, OnStarted, TaskBatch
+from meshwit.peer.exec.pool import WorkerPool
+
+
+class TaskPool(Protocol):
+    """Worker processes, as in `exec.pool`, where the methods are described."""
+
+    @property
+    def size(self) -> int: ...
+    @property
+    def memory_max_bytes(self) -> int: ...
+    def prepare(
+        self,
+        step_id: int,
+        program: object,
+        *,
+        timeout_s: float | None = None,
+        memory_max_bytes: int | None = None,
+        once: bool = False,
+        tenant: str = "",
+        tasks_max: int = 0,
+        on_death: OnDeath | None = None,
+    ) -> None: ...
+    def release(self, step_id: int) -> None: ...
+    def cancel(self, step_id: int) -> None: ...
+    def submit(self, batch: TaskBatch, on_results: OnResults, on_started: OnStarted | None = None) -> None: ...
+    async def take_back(self, batch_id: int, numbers: Iterable[int] | None = None) -> list[int]: ...
+    def drop(self, batch_id: int, numbers: Iterable[int]) -> None: ...
+    def wants_more(self) -> int: ...
+    def warm(self) -> None: ...
+    def lanes(self, activity_of: Callable[[int], str]) -> list[Lane]: ...
+    def printed_by(self, slot: int, start: int, size: int, stderr: bool) -> bytes: ...
+
+
+@dataclass(slots=True)
+class _DedicatedStep:
+    make_pool: Callable[[], WorkerPool]
+    program: dict[str, Any]
+    on_death: OnDeath
+    options: dict[str, Any]
+
+
+@dataclass(slots=True)
+class _Dedicated:
+    pool: WorkerPool
+    step_id: int
+    gpus: tuple[str, ...]
+    batch_id: int = 0
+
+    @property
+    def is_idle(self) -> bool:
+        return not self.pool.has_batch(self.batch_id)
+
+
+class PoolSet:
+    """Routes each step to its pools. Dedicated processes get the slot numbers after those of the `shared` pool."""
+
+    def __init__(self, shared: TaskPool) -> None:
+        self.shared = shared
+        self._steps: dict[int, _DedicatedStep] = {}
+        self._dedicated: dict[int, _Dedicated] = {}
+        self._closing: set[asyncio.Task[None]] = set()
+
+    def prepare(
+        self,
+        step_id: int,
+        program: dict[str, Any],
+        make_pool: Callable[[], WorkerPool] | None,
+        on_death: OnDeath,
+        **options: Any,
+    ) -> None:
+        """As `WorkerPool.prepare`; with `make_pool` the step gets dedicated processes."""
+        if make_pool is None:
+            self.shared.prepare(step_id, program, on_death=on_death, **options)
+        else:
+            self._steps[step_id] = _DedicatedStep(make_pool, program, on_death, options)
+
+    def release(self, step_id: int) -> None:
+        """Forget a step, and cancel it if a batch is unfinished."""
+        if step_id in self._steps:
+            self.cancel(step_id)
+            return
+        try:
+            self.shared.release(step_id)
+        except ValueError:
+            self.shared.cancel(step_id)
+
+    def cancel(self, step_id: int) -> None:
+        """As `WorkerPool.cancel`."""
+        if self._steps.pop(step_id, None) is None:
+            self.shared.cancel(step_id)
+        self.interrupt(step_id)
+
+    def interrupt(self, step_id: int) -> None:
+        """End the dedicated processes of a step and drop their batches; later batches start new ones."""
+        for slot in [slot for slot, each in self._dedicated.items() if each.step_id == step_id]:
+            self._close(slot)
+
+    def submit(self, batch: TaskBatch, on_results: OnResults, on_started: OnStarted) -> None:
+        """As `WorkerPool.submit`. Also raises OSError and CodecError if a dedicated pool cannot be set up."""
+        if batch.step_id not in self._steps:
+            self.shared.submit(batch, on_results, on_started)
+            return
+        slot = self._slot_for(batch)
+
+        def renumbered(results: BatchResults) -> None:
+            results.worker = slot
+            on_results(results)
+
+        self._dedicated[slot].batch_id = batch.batch_id
+        self._dedicated[slot].pool.submit(batch, renumbered, on_started)
+
+    def pool_of(self, batch_id: int) -> TaskPool:
+        """The pool that has a batch."""
+        return next((each.pool for each in self._dedicated.values() if each.batch_id == batch_id), self.shared)
+
+    def lanes(self, activity_of: Callable[[int], str]) -> list[Lane]:
+        """As `WorkerPool.lanes`."""
+        return self.shared.lanes(activity_of) + [
+            msgspec.structs.replace(each.pool.lanes(activity_of)[0], worker=slot)
+            for slot, each in self._dedicated.items()
+        ]
+
+    def printed_by(self, slot: int, start: int, size: int, stderr: bool) -> bytes:
+        """As `WorkerPool.printed_by`."""
+        if slot in self._dedicated:
+            return self._dedicated[slot].pool.printed_by(0, start, size, stderr)
+        return self.shared.printed_by(slot, start, size, stderr)
+
+    async def close(self) -> None:
+        """End all dedicated processes."""
+        for step_id in list(self._steps):
+            self.cancel(step_id)
+        await asyncio.gather(*self._closing)
+
+    def _slot_for(self, batch: TaskBatch) -> int:
+        idle = {slot: each for slot, each in self._dedicated.items() if each.is_idle}
+        own = [slot for slot, each in idle.items() if (each.step_id, each.gpus) == (batch.step_id, batch.gpus)]
+        for slot, each in idle.items():
+            is_crowded = not own and len(self._dedicated) >= self.shared.size
+            if slot not in own and (is_crowded or set(each.gpus) & set(batch.gpus)):  # it may hold GPU memory
+                self._close(slot)
+        if own:
+            return own[0]
+        step = self._steps[batch.step_id]
+        free = next(slot for slot in itertools.count(self.shared.size) if slot not in self._dedicated)
+        pool = step.make_pool()
+        pool.open()
+        self._dedicated[free] = _Dedicated(pool, batch.step_id, batch.gpus)
+        program = {**step.program, "gpus": list(batch.gpus)}
+        pool.prepare(batch.step_id, program, on_death=lambda _, cause: step.on_death(free, cause), **step.options)
+        return free
+
+    def _close(self, slot: int) -> None:
+        closed = self._dedicated.pop(slot)
+        closed.pool.cancel(closed.step_id)
+        task = asyncio.create_task(closed.pool.__aexit__(None, None, None))
+        self._closing.add(task)
+        task.add_done_callback(self._closing.discard)
