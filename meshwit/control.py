@@ -21,7 +21,17 @@ from meshwit.lang.program import Program
 from meshwit.lang.syntax.formatter import format_source
 from meshwit.lazy import lazy_module
 from meshwit.peer.control.api import PeerError
-from meshwit.peer.control.views import Finding, InviteKind, InviteView, MeshEvent, MeshView, PeerView
+from meshwit.peer.control.views import (
+    Finding,
+    InviteKind,
+    InviteView,
+    MeshEvent,
+    MeshView,
+    PeerView,
+    PersonChange,
+    PersonView,
+    RoleName,
+)
 from meshwit.plugins.discovery import installed
 
 if TYPE_CHECKING:
@@ -89,14 +99,33 @@ def limit(slots: int) -> str:
     return running_peer().limit(slots)
 
 
-def invite(kind: InviteKind = "code", hours: float = 24.0, *, mine: bool = False) -> InviteView:
+def invite(
+    kind: InviteKind = "code", hours: float = 24.0, *, mine: bool = False, role: RoleName | None = None
+) -> InviteView:
     """Create a join code or token; set `mine` for your own devices."""
-    return running_peer().invite(kind, hours, mine=mine)
+    return running_peer().invite(kind, hours, mine=mine, role=role)
 
 
-def approve(name: str, *, mine: bool = False) -> str:
+def approve(name: str, *, mine: bool = False, role: RoleName | None = None) -> str:
     """Admit a device that waits to join; `mine` if it is yours."""
-    return running_peer().approve(name, mine=mine)
+    return running_peer().approve(name, mine=mine, role=role)
+
+
+def people() -> list[PersonView]:
+    """The people of the mesh, with their roles and devices."""
+    return running_peer().people()
+
+
+def set_person(
+    name: str, *, role: RoleName | None = None, weight: float | None = None, slots: int | None = None
+) -> str:
+    """Set a person's role, the weight of their share, or their slot limit (0 for none)."""
+    return running_peer().change_person(PersonChange(name, role, weight, slots))
+
+
+def remove_person(name: str) -> str:
+    """Remove a person and all their devices permanently."""
+    return running_peer().remove_person(name)
 
 
 def mine(name: str = "", *, end: bool = False) -> str:

@@ -26,6 +26,7 @@ from meshwit.peer.control.api import (
 from meshwit.peer.control.options import JoinPrompt, RunnablePeer, UpError, UpOptions
 from meshwit.peer.control.runtime_file import read
 from meshwit.peer.control.server import ControlLimits, ControlServer
+from meshwit.peer.control.views import RoleName
 
 DEN = PeerView(
     id="den4" + "a" * 28,
@@ -114,12 +115,14 @@ class FakePeer:
         for queue in self.subscribers:
             queue.put_nowait(event)
 
-    async def invite(self, kind: InviteKind, hours: float, mine: bool = False) -> InviteView:
+    async def invite(
+        self, kind: InviteKind, hours: float, mine: bool = False, role: RoleName | None = None
+    ) -> InviteView:
         self.asked.append(f"invite {kind} {hours:g}{' mine' if mine else ''}")
         text = "41-otter-violin" if kind == "code" else "meshwit1" + "x" * 300
         return InviteView(kind=kind, text=text, expires_in_s=600 if kind == "code" else hours * 3600, mesh="anna@den")
 
-    async def approve(self, name: str, mine: bool = False) -> str:
+    async def approve(self, name: str, mine: bool = False, role: RoleName | None = None) -> str:
         self.asked.append(f"approve {name}{' mine' if mine else ''}")
         return f"{name} is admitted"
 

@@ -66,7 +66,7 @@ PEER_FLOORS = {
     "blobs": "",
     "exec": "blobs",
     "device": "exec",
-    "trust": "system",
+    "trust": "policy system",
     "wire": "trust",
     "protocol": "exec wire",
     "control": "protocol system",
@@ -75,7 +75,8 @@ PEER_FLOORS = {
     "worker": "exec policy protocol",
     "replication": "leader protocol system trust",
     "remote_jobs": "control leader protocol",
-    "mesh": "control rates system trust wire",
+    "bulletin": "control trust wire",
+    "mesh": "control policy rates system trust wire",
 }
 """The packages of a peer, each with those that it may import: leader and worker meet in the protocol and nowhere else.
 The modules beside them put a peer together, and may import all."""
@@ -124,6 +125,8 @@ CORE_MODULES = (
         )
     ),
     "meshwit/peer/device/messages.py",
+    "meshwit/peer/bulletin/board.py",
+    "meshwit/peer/people/mesh_policy.py",
     "meshwit/peer/rates/peer_speeds.py",
     "meshwit/peer/rates/item_durations.py",
     *(
@@ -137,7 +140,7 @@ CORE_MODULES = (
         f"meshwit/peer/trust/{name}.py"
         for name in (
             "certificates", "expulsions", "membership", "join_tokens", "join_codes", "words", "joiner", "admitter",
-            "join_effects", "join_messages", "join_proofs", "joining", "persons", "ownership_book",
+            "join_effects", "join_messages", "join_proofs", "joining", "persons", "ownership_book", "role_table",
         )
     ),
     *(

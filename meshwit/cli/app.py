@@ -60,6 +60,7 @@ COMMANDS = {
     "limit": "Let this device run fewer tasks at the same time.",
     "peers": "List the peers of the mesh.",
     "peer": "Show all details of one peer.",
+    "people": "List, invite, change and remove people.",
     "invite": "Show a code with which another device can join.",
     "approve": "Admit a device that waits to join.",
     "mine": "Mark a device as yours.",

@@ -53,3 +53,11 @@ def confirmed(question: str, yes: bool) -> None:
         raise CommandError("nobody answered, so nothing was done", "to confirm beforehand: --yes") from None
     if not sure:
         raise CommandError("nothing was done", code=ExitCode.CANCELLED)
+
+
+def print_answer(text: str, as_json: bool) -> None:
+    """Print the peer's reply to a command: as JSON on stdout, or as a message."""
+    if as_json:
+        print(json.dumps({"text": text}))
+    else:
+        print(sanitize(text), file=sys.stderr)

@@ -6,6 +6,7 @@ A record is replaced only by one with the same owner and topic and a higher vers
 
 from __future__ import annotations
 
+from hashlib import sha256
 from typing import Final, Protocol
 
 import msgspec
@@ -65,6 +66,11 @@ def signed_record(signer: Signer, topic: str, version: int, payload: bytes, expi
     owner = peer_id(signer.public_key)
     message = _message(owner, topic, version, payload, expires_at)
     return Record(owner, topic, version, payload, expires_at, signer.public_key, signer.sign(message))
+
+
+def content_topic(kind: str, payload: bytes) -> str:
+    """A topic that identifies its payload."""
+    return f"{kind}:{sha256(payload).hexdigest()[:40]}"
 
 
 def record_error(record: Record, verify: Verifier) -> str:

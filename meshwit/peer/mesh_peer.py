@@ -30,12 +30,14 @@ from meshwit.peer.control.api import (
     RateView,
 )
 from meshwit.peer.control.options import JoinPrompt, RunnablePeer, UpError, UpOptions
+from meshwit.peer.control.views import RoleName
 from meshwit.peer.install_watch import InstallWatch
 from meshwit.peer.jobs.interrupted_jobs import InterruptedJobs
 from meshwit.peer.mesh.event_feed import EventFeed
 from meshwit.peer.mesh.network_checks import diagnose
 from meshwit.peer.mesh.peer_views import KnownPeer, named, peer_views
 from meshwit.peer.peer_parts import Parts
+from meshwit.peer.policy.roles import Right
 from meshwit.peer.rates.activity_rates import RateError
 from meshwit.peer.startup import running_parts
 from meshwit.peer.trust.certificates import expelled_in
@@ -263,21 +265,26 @@ class MeshPeer:
 
     # --- commands ----------------------------------------------------------------------------------------------------
 
-    async def invite(self, kind: InviteKind, hours: float, mine: bool = False) -> InviteView:
+    async def invite(
+        self, kind: InviteKind, hours: float, mine: bool = False, role: RoleName | None = None
+    ) -> InviteView:
         """Make a new invitation: a code or a token."""
         parts = self.parts
         mesh = parts.keeper.membership.mesh_name
+        granted = parts.people.invited_role(role, own=mine)
         try:
             if kind == "code":
-                code, expires_in_s = parts.admissions.new_code(own=mine)
-                return InviteView(kind="code", text=code, expires_in_s=expires_in_s, mesh=mesh)
-            token = parts.admissions.new_token(hours, parts.listening_at(), own=mine)
+                code, expires_in_s = parts.admissions.new_code(own=mine, role=granted)
+                return InviteView(kind="code", text=code, expires_in_s=expires_in_s, mesh=mesh, role=role or "")
+            token = parts.admissions.new_token(hours, parts.listening_at(), own=mine, role=granted)
         except ValueError as error:
             raise PeerError(str(error)) from error
-        return InviteView(kind="token", text=token, expires_in_s=hours * 3600, mesh=mesh)
+        return InviteView(kind="token", text=token, expires_in_s=hours * 3600, mesh=mesh, role=role or "")
 
-    async def approve(self, name: str, mine: bool = False) -> str:
+    async def approve(self, name: str, mine: bool = False, role: RoleName | None = None) -> str:
         """Admit a waiting device, given by its name, id or words."""
+        self.parts.people.require(Right.MANAGE)
+        granted = self.parts.people.invited_role(role, own=mine)
         wanted = name.strip().lower()
         found = [
             (holder, each)
@@ -296,8 +303,10 @@ class MeshPeer:
         if by and mine:  # only that member knows who shows the words
             hint = "let it in there, or leave out --mine here and run `meshwit mine` later"
             raise PeerError(f"{pending.name} is waiting at {by}, which cannot prove here who it is", hint)
+        if by and granted is not None:
+            await self.parts.people.assign([pending.id], granted)
         if not by:
-            self.parts.admissions.approve(pending.id, own=mine)
+            self.parts.admissions.approve(pending.id, own=mine, role=granted)
         elif not self.parts.news.ask_to_approve(holder, pending.id):
             raise PeerError(f"{pending.name} is waiting at {by}, which cannot be reached now")
         return f"{by} lets {pending.name} in" if by else f"{pending.name} is admitted"
@@ -310,10 +319,7 @@ class MeshPeer:
     async def expel(self, name: str) -> str:
         """Expel a member from the mesh for good."""
         target = self._find_peer(name)
-        try:
-            self.parts.keeper.expel(PeerId(target.id), self.parts.contact.chains())
-        except TrustError as error:
-            raise PeerError(error.message, error.hint) from error
+        await self.parts.people.expel([PeerId(target.id)])
         return f"{target.name} is expelled: no peer of the mesh talks to it any more"
 
     async def forget(self, name: str) -> str:
@@ -324,6 +330,8 @@ class MeshPeer:
                 f"{target.name} is {target.state}: it would be back at once",
                 f"to shut it out permanently: meshwit expel {target.name}",
             )
+        if not target.own:
+            self.parts.people.require(Right.MANAGE)
         self.parts.contact.forget(PeerId(target.id))
         return f"{target.name} is forgotten; it remains a member and comes back when it runs again"
 
@@ -332,6 +340,7 @@ class MeshPeer:
         name = self.parts.keeper.membership.mesh_name
         is_copied = self.parts.keeper.key_is_copied  # then this device drops the key and the other keeps the identity
         if not is_copied:
+            await self.parts.people.leave()
             self.parts.persons.release(None)  # or it would keep its owner after being given away
         self._leaving = True
         asyncio.get_running_loop().call_later(LEAVE_AFTER_S, self.end)
@@ -413,7 +422,7 @@ class MeshPeer:
         parts = self.parts
         here = [(parts.me, each) for each in parts.admissions.pending()]
         known = {each.id for _, each in here}
-        alive = {member.id for member in parts.gossip.alive()}
+        alive = {member.id for member in parts.gossip.alive() if parts.policy.may(member.id, Right.MANAGE)}
         return here + [one for one in parts.roster.pending() if one[0] in alive and one[1].id not in known]
 
     def _find_peer(self, name: str) -> PeerView:

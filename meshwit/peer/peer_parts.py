@@ -26,7 +26,9 @@ from meshwit.gossip.effects import (
     MemberSuspected,
 )
 from meshwit.gossip.swim import Gossip
-from meshwit.model.ids import PeerId, short
+from meshwit.model.ids import PeerId
+from meshwit.model.job_options import JobTicket
+from meshwit.peer.bulletin.bulletin_service import BulletinService
 from meshwit.peer.control.api import PeerError
 from meshwit.peer.control.options import UpOptions
 from meshwit.peer.device_events import DeviceEvents
@@ -57,9 +59,12 @@ from meshwit.peer.mesh.own_member import OwnMember
 from meshwit.peer.mesh.protocol_violations import ProtocolViolations
 from meshwit.peer.mesh.roster import Roster
 from meshwit.peer.mesh.saved_state import note_freed_name
+from meshwit.peer.people.mesh_policy import MeshPolicy
+from meshwit.peer.people.people_service import PeopleService
+from meshwit.peer.policy.roles import Right
 from meshwit.peer.remote_jobs.leader_lookup import LeaderLookup
 from meshwit.peer.system.memory_release import release_memory
-from meshwit.peer.trust.certificates import expelled_in
+from meshwit.peer.trust.certificates import decode_chain, expelled_in
 from meshwit.peer.trust.join_effects import Joined
 from meshwit.peer.trust.keys import verify
 from meshwit.peer.trust.membership import Membership
@@ -150,12 +155,22 @@ class Parts:
             lambda peer: self.jobs.person_changed(peer),
         )  # fmt: skip
         self.is_own, self.knows_me = self.persons.is_own, self.persons.knows_me
+        self.bulletin = BulletinService(keeper.signer, keeper.mesh, keeper.folder, links)
+        self.policy = MeshPolicy(self.bulletin.board, keeper.mesh, verify, self.persons.owners, self._known_name)
+        self.persons.on_owners = self.policy.refresh
+        self.people = PeopleService(keeper, self.bulletin, self.policy, self.contact.chains, self.online)
+        self._role = self.people.role
         self.news = MembershipNews(keeper, links, self._approve_on_request, self.complaints.add)
         self._job_news = JobNews(self.me, self.gossip_service.publish, event_feed.tell, self.name_of)
         self.job_changed = self._job_news.changed
         self._pending = PendingNews(lambda: self.admissions.pending(), self.gossip_service.publish, event_feed.tell)
         self.admissions: Admissions = Admissions(
-            keeper, self._names_of, self.listening_at, self._pending.changed, self.persons.admitted
+            keeper,
+            self._names_of,
+            self.listening_at,
+            self._pending.changed,
+            self.persons.admitted,
+            lambda: self.policy.table.assigned,
         )
         self.benchmark_service = BenchmarkService(
             self.contact.publish, self.when, lambda: own.profile.capabilities
@@ -190,6 +205,7 @@ class Parts:
     async def start(self, jobs: JobRequests, contacts: Sequence[Address]) -> None:
         """Start all parts. `contacts` are addresses where members may be found, besides those in the address book."""
         self.jobs = jobs
+        self.policy.on_roles = self._roles_changed
         self.links.on_join = self.admissions.serve
         self.datagrams.on_datagram(DatagramKind.DIRECTORY, self.directory.received)
         self.keeper.on_change.append(self._membership_changed)
@@ -205,7 +221,7 @@ class Parts:
         )  # fmt: skip
         advertiser = Advertiser(self.me, self.directory, self.listening_at, self._offers)
         own = self.device_watch.run(), self._save_experience(), self.benchmark_service.run()
-        of_mesh = self.mesh_merger.run(), self.contact.note_presence(), advertiser.run()
+        of_mesh = self.mesh_merger.run(), self.contact.note_presence(), advertiser.run(), self.bulletin.run()
         for work in (*of_mesh, *own, release_memory(lambda: self.jobs.is_busy or self.jobs.undelivered > 0)):
             self.spawn(work)
 
@@ -227,6 +243,7 @@ class Parts:
         for task in list(self._tasks):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
+        await self.bulletin.flush()
         await self.jobs.save_experience()
         await self.contact.finder.close()
         await self.directory.close()
@@ -294,8 +311,15 @@ class Parts:
 
     def name_of(self, peer: PeerId) -> str:
         """Display name of a peer."""
+        return self.policy.name_of(peer)
+
+    def _known_name(self, peer: PeerId) -> str:
         entry = self.book.peers.get(peer)  # of a member that is away
-        return self.roster.name(peer) or (entry.name if entry else "") or short(peer)
+        return self.roster.name(peer) or (entry.name if entry else "")
+
+    def online(self) -> set[PeerId]:
+        """The members that are alive or linked, including this one."""
+        return {self.me, *self.links.links, *(each.id for each in self.gossip.alive())}
 
     def misbehaved(self, peer: PeerId, why: str) -> None:
         """Note a complaint about a peer that broke the rules."""
@@ -325,16 +349,19 @@ class Parts:
             return False
         if link.info.addresses:
             self.directory.add_contact(link.peer, (link.address[0], link.info.addresses[0][1]))
+        self.policy.meet(link.peer, decode_chain(link.info.chain))
         self.news.greet(link)
         return True
 
     def link_up(self, link: Link) -> None:
         """A peer is linked."""
         self.notices.accepted()
+        self.bulletin.link_up(link)
         self.jobs.link_up(link)
 
     def link_down(self, peer: PeerId) -> None:
         """The link to a peer has ended."""
+        self.bulletin.link_down(peer)
         self.jobs.link_down(peer)
 
     def other_mesh_seen(self, sighting: Sighting) -> None:
@@ -359,6 +386,9 @@ class Parts:
 
     def record_changed(self, owner: PeerId, topic: str, payload: bytes) -> None:
         """Pass a changed record to the parts that use it."""
+        if topic == topics.MEMBER and (member := self.roster.member(owner)) is not None:
+            self.policy.meet(owner, decode_chain(member.chain))
+            self.policy.refresh()
         self.jobs.record_changed(owner, topic)
         self.persons.record_changed(owner, topic, payload)
         if topic == topics.FORGOTTEN:
@@ -372,7 +402,7 @@ class Parts:
                 self.directory.add_contact(owner, addresses[0])
         elif topic == topics.PENDING:
             self._pending.waiting_at(owner, [each for at, each in self.roster.pending() if at == owner])
-        elif topic == job_announcements.TOPIC:
+        elif topic == job_announcements.TOPIC and self.policy.may_see(self.me, JobTicket(owner)):
             self._job_news.record_changed(owner, payload)
 
     def _show(self, kind: str, peer: PeerId, text: str) -> None:
@@ -416,11 +446,20 @@ class Parts:
                 link.close("expelled")
         self.gossip_service.run(lambda gossip, now: gossip.recheck(now))
 
+    def _roles_changed(self) -> None:
+        self.keeper.add_expulsions(())
+        self.jobs.roles_changed()
+        before, self._role = self._role, self.people.role
+        if before != self._role:
+            self._event_feed.tell("role", f"the role of this device is now {self._role}")
+
     def _names_of(self, joiner: PeerId) -> set[str]:
         others: Iterable[str] = (self.roster.name(peer) for peer in self.gossip.members if peer != joiner)
         return {self._own.profile.name, *others} - {""}
 
     def _approve_on_request(self, waiting: str, by: PeerId) -> None:
+        if not self.policy.may(by, Right.MANAGE):
+            return
         try:
             self.admissions.approve(waiting)
         except PeerError as error:

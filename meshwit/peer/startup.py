@@ -40,6 +40,7 @@ from meshwit.peer.mesh.own_member import OwnMember
 from meshwit.peer.mesh.profile import MemberProfile, encode, plain
 from meshwit.peer.mesh.saved_state import device_id, load_state, ports_of_other_profiles, rest_of_device, save_state
 from meshwit.peer.peer_parts import Parts
+from meshwit.peer.people.routes import people_routes
 from meshwit.peer.trust.certificates import NAME_LENGTH_MAX, clean_name, expelled_in
 from meshwit.peer.trust.join_effects import Joined
 from meshwit.peer.trust.join_tokens import read_token
@@ -156,12 +157,16 @@ async def running_parts(
         stack.push_async_callback(parts.close)
         local_peers = [(LOOPBACK, each) for each in ports_of_other_profiles(profile.folder)]
         await parts.start(jobs, [*place.contacts, *contacts, *local_peers])
+        if options.person and parts.persons.undecided:
+            parts.persons.name_owner(options.person)
         parts.notices.happened(
             "started",
             f"this peer started{', after it had ended without notice, as in a power cut' if cut_off else ''}",
             time.strftime("%H:%M"),
         )
-        control = ControlServer(api, profile.folder, jobs=jobs, for_command=options.for_command)
+        control = ControlServer(
+            api, profile.folder, jobs=jobs, for_command=options.for_command, routes=people_routes(parts.people)
+        )
         await control.start()
         stack.push_async_callback(control.close)
         yield parts

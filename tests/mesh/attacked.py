@@ -118,6 +118,10 @@ class Person:
         self.asked.append(words)
         return self.agrees
 
+    async def person(self, default: str) -> str:
+        """Empty: not interactive."""
+        return ""
+
     async def mine(self, name: str) -> bool:
         return False
 

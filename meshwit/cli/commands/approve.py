@@ -9,6 +9,7 @@ from typing import Annotated
 import msgspec
 
 from meshwit.cli.command_line import Argument, CommandLine, Option
+from meshwit.cli.commands.invite import InvitedRole, default_role
 from meshwit.cli.commands.mine import is_mine
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 from meshwit.cli.output.columns import format_table
@@ -29,6 +30,7 @@ def approve(
     mine: Annotated[
         bool, Option("--mine", help="Mark it as your device: each can then run any code on the other.")
     ] = False,
+    role: InvitedRole = None,
     as_json: AsJson = False,
     on: On = "",
     home: Home = None,
@@ -43,8 +45,9 @@ def approve(
         if not waiting:
             raise CommandError("no device is waiting to join", "on that device: meshwit up")
         one = pick_waiting(name, waiting)
-        mine = mine or (not (as_json or one.elsewhere) and is_mine(shown(one.name)))
-        answer = found.client.approve(one.id or one.name, mine=mine)
+        mine = mine or (not (as_json or role or one.elsewhere) and is_mine(shown(one.name)))
+        role = role or (None if mine or as_json else default_role(found.client))
+        answer = found.client.approve(one.id or one.name, mine=mine, role=role)
         if as_json:
             print(json.dumps({"approved": one.name, "id": one.id, "text": answer}))
         else:

@@ -12,13 +12,19 @@ from meshwit.cli.command_line import CommandLine, Option
 from meshwit.cli.commands.mine import is_mine
 from meshwit.cli.local_peer import AsJson, Home, On, errors_reported
 from meshwit.cli.output.terminal import colorize, duration_text, is_terminal
+from meshwit.client.connection.control_client import ControlClient, OtherVersionError
 from meshwit.client.device.local_peer import reach
 from meshwit.client.device.peer_names import shown
 from meshwit.peer.control.api import InviteView
+from meshwit.peer.control.views import RoleName
 
 app = CommandLine()
 
 HOURS_MAX = 24 * 365
+
+InvitedRole = Annotated[
+    RoleName | None, Option(help="Role of the invited person; by default member at a terminal, otherwise trusted.")
+]
 
 
 @app.command()
@@ -31,6 +37,7 @@ def invite(
     mine: Annotated[
         bool, Option("--mine", help="For your own devices: each can then run any code on the others.")
     ] = False,
+    role: InvitedRole = None,
     as_json: AsJson = False,
     on: On = "",
     home: Home = None,
@@ -40,14 +47,30 @@ def invite(
         raise click.BadParameter("--hours needs --token; a code is always valid for ten minutes")
     with errors_reported(as_json):
         client = reach(home, on).client
-        mine = mine or (not (token or as_json) and is_mine("the new device"))
-        made = client.invite("token" if token else "code", hours or 24.0, mine=mine)
+        mine = mine or (not (token or as_json or role) and is_mine("the new device"))
+        role = role or (None if mine or as_json else default_role(client))
+        made = client.invite("token" if token else "code", hours or 24.0, mine=mine, role=role)
     if as_json:
         print(msgspec.json.encode(made).decode())
     elif token:
         _show_token(made, mine=mine)
     else:
         _show_code(made, mine=mine)
+
+
+def default_role(client: ControlClient) -> RoleName | None:
+    """`member` at a terminal. Scripts, and a peer that was started before there were roles, name none."""
+    if not all(map(is_terminal, (sys.stdin, sys.stdout, sys.stderr))):
+        return None
+    try:
+        client.people()
+    except OtherVersionError:
+        return None
+    return "member"
+
+
+def _destination(made: InviteView) -> str:
+    return shown(made.mesh) + (f" as {made.role}" if made.role else "")
 
 
 def _show_code(made: InviteView, *, mine: bool) -> None:
@@ -57,7 +80,7 @@ def _show_code(made: InviteView, *, mine: bool) -> None:
     else:
         print("\n".join(["", *(f"    {colorize(line, 'bold', sys.stdout)}" for line in framed(made.text)), ""]))
     valid = duration_text(made.expires_in_s)
-    print(f"admits one device{' of yours' if mine else ''} to {shown(made.mesh)} within {valid}", file=sys.stderr)
+    print(f"admits one device{' of yours' if mine else ''} to {_destination(made)} within {valid}", file=sys.stderr)
     print("on that device run `meshwit up`, and type this code when it asks", file=sys.stderr)
     if not mine:
         print("if it is yours, too, use `meshwit invite --mine`: both then run all your programs", file=sys.stderr)
@@ -76,7 +99,7 @@ def _show_token(made: InviteView, *, mine: bool) -> None:
     valid = duration_text(made.expires_in_s)
     devices, do = ("devices of yours", "run any code on them") if mine else ("devices", "join")
     print(
-        f"admits {devices} to {shown(made.mesh)} within {valid}; keep it secret: everybody who has it can {do}",
+        f"admits {devices} to {_destination(made)} within {valid}; keep it secret: everybody who has it can {do}",
         file=sys.stderr,
     )
     print(f"on a device: MESHWIT_INVITE=<token> meshwit up --background{' --mine' if mine else ''}", file=sys.stderr)

@@ -101,6 +101,7 @@ def up(
     mine: Annotated[
         bool, Option("--mine", help="When joining, give this device the same owner as the one that admits it.")
     ] = False,
+    person: Annotated[str, Option(metavar="NAME", help="Your name, if this device has no owner yet.")] = "",
     port: Annotated[
         int,
         Option(
@@ -136,6 +137,7 @@ def up(
             open=open,
             new=new,
             mine=mine,
+            person=person.strip(),
             port=port,
         )
         if background and (plain or log):

@@ -6,6 +6,7 @@ user. It then closes both and writes to its log.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
 import sys
@@ -113,14 +114,30 @@ class AskingChildPrompt(TerminalPrompt):
         super().__init__()
         self._child = child
         self._lines = LineReader(0, self._nobody_answers)
+        self._input_ended = asyncio.Event()
+        self._has_default = False
 
     def report_found(self, text: str) -> None:
         """Report the text, and that nobody has to wait."""
         super().report_found(text)
         self.say("an empty line lets it wait in the background")
 
+    async def person(self, default: str) -> str:
+        """Ask for the owner's name. An empty line ends the parent's input, and accepts the default."""
+        if self._input_ended.is_set():
+            return ""
+        answer, ended = asyncio.create_task(super().person(default)), asyncio.create_task(self._input_ended.wait())
+        self._has_default = True
+        try:
+            await asyncio.wait((answer, ended), return_when=asyncio.FIRST_COMPLETED)
+            return answer.result() if answer.done() else default
+        finally:
+            answer.cancel()
+            ended.cancel()
+
     def _nobody_answers(self) -> None:
-        if self._questions:
+        self._input_ended.set()
+        if self._questions and not self._has_default:
             self._questions.clear()
             self._child.waits("")
 

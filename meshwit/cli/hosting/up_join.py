@@ -50,6 +50,10 @@ class PlainPrompt:
         self.say(f"{shown(name)} admits this device; if nobody there approved the words {words}, run: meshwit leave")
         return True
 
+    async def person(self, default: str) -> str:
+        """Empty: not interactive."""
+        return ""
+
     async def mine(self, name: str) -> bool:
         """False: not interactive."""
         return False
@@ -98,18 +102,22 @@ class TerminalPrompt(PlainPrompt):
         """Ask whose this device is."""
         return await self._agrees(f"is this device yours, like {shown(name)}? Each can then run any code on the other")
 
+    async def person(self, default: str) -> str:
+        """Ask for the name that others see on this device's jobs."""
+        return await self._answer(f"your name [{shown(default)}]: ", default)
+
     async def _agrees(self, question: str) -> bool:
         while True:
             answer = (await self._answer(f"{question} (y/n) ")).casefold()
             if answer in ("y", "yes", "n", "no"):
                 return answer.startswith("y")
 
-    async def _answer(self, question: str) -> str:
+    async def _answer(self, question: str, default: str = "") -> str:
         self._questions.append(question)
         try:
             self._ask_soon()
             while True:
-                line = (await self._lines.next_line()).strip()
+                line = (await self._lines.next_line()).strip() or default
                 self._asked = False
                 if line:
                     return line

@@ -31,7 +31,7 @@ from meshwit.peer.control.api import (
     RateView,
 )
 from meshwit.peer.control.runtime_file import RuntimeFile
-from meshwit.peer.control.views import May, SharedLink, ShareView
+from meshwit.peer.control.views import May, PersonChange, PersonView, RoleName, SharedLink, ShareView
 
 if TYPE_CHECKING:
     from http import client as http_client
@@ -87,13 +87,33 @@ class ControlClient:
         """Reasons that keep devices from seeing each other."""
         return self._get("doctor", list[Finding], LONG_TIMEOUT_S)
 
-    def invite(self, kind: InviteKind = "code", hours: float = 24.0, *, mine: bool = False) -> InviteView:
+    def invite(
+        self, kind: InviteKind = "code", hours: float = 24.0, *, mine: bool = False, role: RoleName | None = None
+    ) -> InviteView:
         """Create an invitation; `mine` if it is for the same owner's devices."""
-        return self._post("invite", {"kind": kind, "hours": hours, "mine": mine}, InviteView)
+        return self._post("invite", {"kind": kind, "hours": hours, "mine": mine, **self._role(role)}, InviteView)
 
-    def approve(self, name: str, *, mine: bool = False) -> str:
+    def approve(self, name: str, *, mine: bool = False, role: RoleName | None = None) -> str:
         """Admit a waiting device; `mine` if it has the same owner."""
-        return self._post("approve", {"name": name, "mine": mine}, str, LONG_TIMEOUT_S)
+        return self._post("approve", {"name": name, "mine": mine, **self._role(role)}, str, LONG_TIMEOUT_S)
+
+    def _role(self, role: RoleName | None) -> dict[str, str]:
+        if role is None:
+            return {}
+        self.people()  # raises for an older peer, which would ignore the role
+        return {"role": role}
+
+    def people(self) -> list[PersonView]:
+        """The people of the mesh."""
+        return self._get("people", list[PersonView])
+
+    def change_person(self, change: PersonChange) -> str:
+        """Set a person's role, weight or slot limit."""
+        return self._post("people/set", msgspec.to_builtins(change), str, LONG_TIMEOUT_S)
+
+    def remove_person(self, name: str) -> str:
+        """Expel all devices of a person."""
+        return self._post("people/remove", {"name": name}, str, LONG_TIMEOUT_S)
 
     def mine(self, name: str = "", *, end: bool = False) -> str:
         """Mark a member, or this device, as the owner's; `end` clears this device's owner."""

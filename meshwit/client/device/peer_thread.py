@@ -68,6 +68,10 @@ class NullPrompt:
         """False: not interactive."""
         return False
 
+    async def person(self, default: str) -> str:
+        """Empty: not interactive."""
+        return ""
+
     async def mine(self, name: str) -> bool:
         """False: not interactive."""
         return False

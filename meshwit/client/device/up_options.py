@@ -91,6 +91,8 @@ def as_arguments(options: UpOptions) -> list[str]:
         arguments += ["--home", str(options.home.absolute())]
     if options.name:
         arguments += ["--name", options.name]
+    if options.person:
+        arguments += ["--person", options.person]
     if options.slots is not None:
         arguments += ["--slots", str(options.slots)]
     if options.properties is not None:

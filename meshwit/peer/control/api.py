@@ -25,6 +25,7 @@ from meshwit.peer.control.views import (
     PendingView,
     PictureView,
     RateView,
+    RoleName,
     Sign,
 )
 from meshwit.peer.protocol.job_script import JobScript
@@ -98,18 +99,22 @@ class PeerApi(Protocol):
         The buffer is small: the iterator ends if events are not consumed.
         """
 
-    async def invite(self, kind: InviteKind, hours: float, mine: bool = False) -> InviteView:
+    async def invite(
+        self, kind: InviteKind, hours: float, mine: bool = False, role: RoleName | None = None
+    ) -> InviteView:
         """Create an invitation; a code is valid for ten minutes, a token for `hours`.
 
         Args:
             mine: it is for the same owner's devices.
+            role: of the invited person; None for `trusted`.
         """
 
-    async def approve(self, name: str, mine: bool = False) -> str:
+    async def approve(self, name: str, mine: bool = False, role: RoleName | None = None) -> str:
         """Admit a waiting device by name, id or words; returns a message.
 
         Args:
             mine: it has the same owner.
+            role: as for `invite`.
         """
 
     async def mine(self, name: str, end: bool) -> str:

@@ -30,6 +30,7 @@ class UpOptions(msgspec.Struct, frozen=True, kw_only=True):
         open: admit every device that asks.
         new: create a new mesh even if others are near.
         mine: the device that lets this one in is of the same person.
+        person: name of the owner, if the device has none yet.
         port: port for other peers; 0 for the previous one, or any.
         for_command: it runs inside another command, and ends with it.
     """
@@ -47,6 +48,7 @@ class UpOptions(msgspec.Struct, frozen=True, kw_only=True):
     open: bool = False
     new: bool = False
     mine: bool = False
+    person: str = ""
     port: int = 0
     for_command: bool = False
 
@@ -75,6 +77,9 @@ class JoinPrompt(Protocol):
 
     async def mine(self, name: str) -> bool:
         """Ask whether this device has the same owner as the named one. False if not interactive."""
+
+    async def person(self, default: str) -> str:
+        """Ask for the name of this device's owner. Empty if not interactive."""
 
     def say(self, text: str) -> None:
         """Report progress."""

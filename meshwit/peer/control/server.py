@@ -8,7 +8,7 @@ from __future__ import annotations
 import logging
 import os
 import socket
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -37,6 +37,7 @@ from meshwit.peer.control.json_routes import NoRoute, get_route, job_get_route, 
 from meshwit.peer.control.metrics import metrics_route
 from meshwit.peer.control.openapi import DescribedRoute, description_route
 from meshwit.peer.control.shared_page import SharedPage
+from meshwit.peer.control.views import RoleName
 from meshwit.peer.protocol.timeline import TimelineWindow
 
 _log = logging.getLogger(__name__)
@@ -54,11 +55,13 @@ class _Invite(msgspec.Struct):
     kind: InviteKind = "code"
     hours: float = 24.0
     mine: bool = False
+    role: RoleName | None = None
 
 
 class _Approve(msgspec.Struct):
     name: str
     mine: bool = False
+    role: RoleName | None = None
 
 
 class _Rate(msgspec.Struct):
@@ -114,6 +117,7 @@ class ControlServer:
         limits: limits for clients.
         jobs: the jobs of the peer; None if it offers none.
         for_command: see `RuntimeFile`.
+        routes: further routes to serve.
     """
 
     def __init__(
@@ -124,7 +128,9 @@ class ControlServer:
         jobs: JobsApi | None = None,
         *,
         for_command: bool = False,
+        routes: Sequence[BaseRoute] = (),
     ) -> None:
+        self._routes = routes
         self._for_command = for_command
         self.api = api
         self.jobs = jobs
@@ -218,9 +224,13 @@ class ControlServer:
                 "invite",
                 _Invite,
                 PeerApi.invite,
-                lambda asked: api.invite(asked.kind, min(max(asked.hours, 0.0), HOURS_MAX), asked.mine),
+                lambda asked: api.invite(
+                    asked.kind, min(max(asked.hours, 0.0), HOURS_MAX), asked.mine, role=asked.role
+                ),
             ),
-            post_route("approve", _Approve, PeerApi.approve, lambda asked: api.approve(asked.name, asked.mine)),
+            post_route(
+                "approve", _Approve, PeerApi.approve, lambda asked: api.approve(asked.name, asked.mine, role=asked.role)
+            ),
             post_route("mine", _Mine, PeerApi.mine, lambda asked: api.mine(asked.name, asked.end)),
             post_route("expel", _Name, PeerApi.expel, lambda asked: api.expel(asked.name)),
             post_route("forget", _Name, PeerApi.forget, lambda asked: api.forget(asked.name)),
@@ -233,7 +243,7 @@ class ControlServer:
             post_route("need", _Need, PeerApi.need, lambda asked: api.need(asked.activities)),
             self._events("events", PeerApi.subscribe, mesh_events),
         ]
-        routes += [metrics_route(api, self.jobs), *page_routes(access, shared)]
+        routes += [metrics_route(api, self.jobs), *page_routes(access, shared), *self._routes]
         jobs = self.jobs
         if jobs is not None:
             ends = self.ends = JobNotifier(jobs, self.folder)

@@ -11,6 +11,7 @@ from typing import Final, Literal
 import msgspec
 
 InviteKind = Literal["code", "token"]
+RoleName = Literal["admin", "member", "guest", "viewer"]
 May = Literal["look", "steer", "all"]
 """A dashboard link's permissions: view; also start and control one's own jobs; or full access."""
 Sign = Literal["ok", "warn", "fail"]
@@ -75,6 +76,44 @@ class PeerView(msgspec.Struct, frozen=True, kw_only=True):
     person: str = ""
     own: bool = False
     load_known: bool = True
+
+
+class PersonDevice(msgspec.Struct, frozen=True):
+    """One of a person's devices; `enforces` is False for a release that does not know roles."""
+
+    id: str
+    name: str
+    role: str
+    online: bool
+    enforces: bool
+
+
+class PersonView(msgspec.Struct, frozen=True, kw_only=True):
+    """A person, or a device without an owner.
+
+    Attributes:
+        role: the highest among the devices: `admin`, `trusted`, `member`, `guest` or `viewer`.
+        weight: relative size of the person's share.
+        slots_max: limit for the person's tasks in the whole mesh; 0 for none.
+        me: the person owns this device.
+    """
+
+    id: str = ""
+    name: str = ""
+    role: str = ""
+    weight: float = 1.0
+    slots_max: int = 0
+    me: bool = False
+    devices: list[PersonDevice] = []
+
+
+class PersonChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """New settings for a person; None keeps one. `name` is an id, a name, a device's name, or `guest:NAME`."""
+
+    name: str
+    role: RoleName | None = None
+    weight: float | None = None
+    slots_max: int | None = None
 
 
 class OfferView(msgspec.Struct, frozen=True, kw_only=True):
@@ -184,12 +223,14 @@ class InviteView(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         text: the code or the token.
         mesh: name of the mesh.
+        role: the role that it grants; empty if it names none.
     """
 
     kind: InviteKind = "code"
     text: str = ""
     expires_in_s: float = 0.0
     mesh: str = ""
+    role: str = ""
 
 
 class RateView(msgspec.Struct, frozen=True, kw_only=True):
@@ -256,6 +297,15 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
         picture: the latest result of the step, if that is a file.
         older: number of jobs that ended earlier and are left out of the list, in the last of those that are in it.
         program: it is the calls of a Python program, which has their results.
+        owner: name of the person whose job it is; `owner_id` identifies whose share it uses.
+        submitter_id: id of the peer to which it was submitted; empty from older releases.
+        guest: name of the guest without a device who submitted it.
+        may_steer: this device may pause, resume, cancel and change it.
+        has_tasks: its script is waiting for tasks.
+        slots: its tasks that are running.
+        waiting: why none are; empty if it does not wait.
+        starts_at: when a waiting or `scheduled` job should start, in seconds since 1970; None if unknown.
+        note: for a scheduled job, where it is stored and which runs were missed.
     """
 
     id: str = ""
@@ -279,6 +329,18 @@ class JobView(msgspec.Struct, frozen=True, kw_only=True):
     remaining_high_s: float | None = None
     picture: PictureView | None = None
     program: bool = False
+    title: str = ""
+    priority: int = 0
+    owner: str = ""
+    owner_id: str = ""
+    submitter_id: str = ""
+    guest: str = ""
+    may_steer: bool = True
+    has_tasks: bool = False
+    slots: int = 0
+    waiting: str = ""
+    starts_at: float | None = None
+    note: str = ""
 
 
 def begins_name(name: str, start: str) -> bool:

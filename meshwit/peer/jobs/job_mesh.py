@@ -7,12 +7,17 @@ from collections.abc import Sequence
 from typing import Protocol
 
 from meshwit.model.ids import PeerId, short
+from meshwit.peer.policy.job_policy import JobPolicy
 
 _log = logging.getLogger(__name__)
 
 
 class JobMesh(Protocol):
     """The mesh operations that jobs need; implemented by `parts.Parts` and `NoMesh`."""
+
+    @property
+    def policy(self) -> JobPolicy:
+        """Who may do what with a job."""
 
     def name_of(self, peer: PeerId) -> str:
         """A peer's display name."""
@@ -44,6 +49,8 @@ class JobMesh(Protocol):
 
 class NoMesh:
     """Null implementation for a peer that is in no mesh."""
+
+    policy = JobPolicy()
 
     def name_of(self, peer: PeerId) -> str:
         """Its short id: nobody publishes a name."""

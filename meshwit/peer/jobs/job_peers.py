@@ -85,7 +85,7 @@ class JobPeers:
         ranked: list[tuple[bool, bool, bool, float, PeerId]] = []
         for peer in self._linked_peers():
             member = self._roster.member(peer)
-            if member is not None and member.meshwit:
+            if member is not None and member.meshwit and self._services.policy.may_stand_by(peer):
                 known = self._roster.known_peer(peer)
                 load = known.load
                 steady = load is None or (not load.resting and load.plugged_in is not False)

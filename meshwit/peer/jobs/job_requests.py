@@ -29,6 +29,7 @@ from meshwit.lang.runtime.job_tasks import grid_tasks
 from meshwit.lang.runtime.task_packing import activities_in
 from meshwit.model.ids import PeerId
 from meshwit.model.job_environment import CallerEnvironment
+from meshwit.model.job_options import JobTicket
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.control.api import JobView, PeerError, Submission
 from meshwit.peer.control.job_messages import OpenStream
@@ -131,6 +132,11 @@ class JobRequests:
         """Use a new record of a peer."""
         self._peers.record_changed(owner, topic)
 
+    def roles_changed(self) -> None:
+        """Stop the tasks of people who may no longer submit, and choose standbys again."""
+        self.engine.services.worker_service.apply_policy()
+        self._peers.record_changed(self.engine.me, MEMBER)
+
     def person_changed(self, peer: PeerId) -> None:
         """Handle a device gaining or losing the same owner as this one."""
         if not self.engine.mesh.is_own(peer):
@@ -194,6 +200,8 @@ class JobRequests:
         return stream
 
     def _check_takes_work(self) -> None:
+        if refusal := self.engine.mesh.policy.run_refusal(JobTicket(self.engine.me)):
+            raise PeerError(refusal, "ask an admin for another role, or run on this device alone with --here")
         if self.refuses:
             raise PeerError("the peer is restarting to use what was installed", "try again in a few seconds")
 
@@ -293,6 +301,11 @@ class JobRequests:
         if replicated is None:
             raise PeerError("this peer stores no jobs")
         self._check_takes_work()
+        try:
+            self.known_jobs.check_steering(self.known_jobs.ticket(job), "resume", self.engine.me, leads=True)
+        except PeerError:  # any standby may continue a job that was only interrupted
+            if again is not None or replicated.replication.is_over(job) or await self.needs_person(job):
+                raise
         await replicated.resume(job, again, items)
         return job
 
@@ -317,6 +330,7 @@ class JobRequests:
         """Record a job that no peer leads as cancelled; False if a peer leads it. Raises PeerError."""
         if self.engine.replicated is None:
             raise PeerError("this peer stores no jobs")
+        self.known_jobs.check_steering(self.known_jobs.ticket(job), "cancel", self.engine.me, leads=True)
         is_ended = await self.engine.replicated.abandon(job)
         for view in self.known_jobs.views(job) if is_ended else ():
             self.engine.mesh.job_changed(view.id, view.name, view.state)

@@ -22,7 +22,7 @@ from meshwit.peer.leader.leader_service import LeaderService
 from meshwit.peer.leader.running_job import RunningJob
 from meshwit.peer.leader.worker_peer import WorkerPeer
 from meshwit.peer.protocol.messages import PeerMessage
-from meshwit.peer.protocol.replication import Term
+from meshwit.peer.protocol.replication import LeaderNotice, StandbyRequest, Term
 from meshwit.peer.protocol.software import installed
 from meshwit.peer.remote_jobs.client import RemoteJobsClient
 from meshwit.peer.worker.worker_service import WorkerService
@@ -65,13 +65,14 @@ class JobServices:
         self._mesh = mesh
         self._types = types
         self.me = device.me
+        self.policy = mesh.policy
         self.mailbox = Mailbox(device.me, device.send, lambda *message: self.router.received(*message))
         self.say = self.mailbox.say
         blobs = self.blobs = device.blobs
         self.worker_service = types.worker(
             device.me, device.pool, device.codec, device.registry, installed(device.owners), blobs.fetch, self.say,
             functions=device.functions, pickles=device.allow_pickle, bytes_of=blobs.view,
-            package_change=device.package_change, is_own=mesh.is_own,
+            package_change=device.package_change, is_own=mesh.is_own, policy=mesh.policy,
             supply=device.supply, make_pool=device.make_pool,
         )  # fmt: skip
         self.leader_service = types.leader(
@@ -87,7 +88,7 @@ class JobServices:
         replication = self.replicated.replication if self.replicated is not None else None
         self._pictures = JobThumbnails(device.find_file, replication)
         self.known_jobs = KnownJobs(
-            device.me, device.name, self.leader_service, self.replicated, self._name_of, self._pictures
+            device.me, device.name, self.leader_service, self.replicated, self._name_of, self._pictures, mesh.policy
         )
         self.remote_jobs = RemoteJobsClient(
             device.me, device.codec, self.say, device.linked_peers, blobs.fetch, mesh.find_leader, self.known_jobs,
@@ -150,7 +151,16 @@ class JobServices:
 
     def received(self, peer: PeerId, message: PeerMessage, buffers: Sequence[Buffer]) -> None:
         """Handle a message from another peer."""
+        if isinstance(message, LeaderNotice | StandbyRequest) and not self._may_lead(peer, message.job, message.term):
+            return
         self.router.received(peer, message, buffers)
+
+    def _may_lead(self, sender: PeerId, job: str, term: Term) -> bool:
+        """False if a guest or viewer announces a new term of someone else's job that is led or stored here."""
+        if self.replicated is None or self.policy.may_stand_by(sender):
+            return True
+        known, ticket = self.replicated.replication.term(job), self.known_jobs.ticket(job)
+        return known is None or ticket is None or not term > known or self.policy.owns(sender, ticket)
 
     def _job_changed(self, job: RunningJob) -> None:
         begun = "continued" if job.epoch > 1 else "started"

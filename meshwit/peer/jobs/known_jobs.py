@@ -15,6 +15,7 @@ from meshwit.events import Cancelled, JobEvent, Progressed
 from meshwit.lang.lines import LineIndex
 from meshwit.lazy import lazy_module
 from meshwit.model.ids import PeerId
+from meshwit.model.job_options import JobTicket
 from meshwit.outcome import JobError, JobState, Outcome
 from meshwit.peer.control.api import JobView, PeerError, PictureView
 from meshwit.peer.control.views import OF_A_PROGRAM
@@ -25,7 +26,7 @@ from meshwit.peer.leader.process.leader_proxy import ScriptLeader
 from meshwit.peer.leader.progress.event_log import EventLog
 from meshwit.peer.leader.progress.recorded_events import recorded_events
 from meshwit.peer.leader.running_job import RunningJob
-from meshwit.peer.policy.permissions import Permission, permissions_of
+from meshwit.peer.policy.job_policy import JobPolicy
 from meshwit.peer.protocol.event_encoding import decode_event
 from meshwit.peer.protocol.job_account import JobAccount
 from meshwit.peer.protocol.job_script import JobScript
@@ -63,7 +64,9 @@ class KnownJobs:
         replicated: ReplicatedJobs | None,
         name_of: Callable[[PeerId], str],
         pictures: JobThumbnails,
+        policy: JobPolicy,
     ) -> None:
+        self._policy = policy
         self.pictures = pictures
         self._me = me
         self._name = name
@@ -91,7 +94,11 @@ class KnownJobs:
         ]
         views = sorted([*led, *stored, *self.programs.views(self._name)], key=lambda view: -view.started)
         if like:
-            views = [view for view in views if view.id.startswith(like) or view.name.casefold() == like]
+            views = [
+                view
+                for view in views
+                if view.id.startswith(like) or like in (view.name.casefold(), view.title.casefold())
+            ]
         ended = [at for at, view in enumerate(views) if view.state not in UNFINISHED]
         older = set(ended[VIEWS_MAX:])
         if older:
@@ -180,15 +187,29 @@ class KnownJobs:
         for stream in self.programs.streams(job):
             self._control(stream, what, by)
 
+    def check_steering(self, ticket: JobTicket | None, what: str, by: PeerId, *, leads: bool = False) -> None:
+        """Raise PeerError unless a device may steer the job with this ticket; None stands for a job of this device."""
+        ticket = ticket or JobTicket(self._me)
+        if not self._policy.may_steer(by, ticket, leads=leads):
+            device = self._name_of(PeerId(ticket.device))
+            raise PeerError(f"only the owner of {device}, which submitted the job, or an admin may {what[:40]} it")
+
+    def ticket(self, job: str) -> JobTicket | None:
+        """The ticket of a job that is led or stored here."""
+        if (running := self._led(job)) is not None:
+            return running.ticket
+        spec = self._replicated.replication.stored_jobs.specs.get(job) if self._replicated is not None else None
+        return None if spec is None else spec.ticket
+
+    def is_visible(self, job: str, to: PeerId) -> bool:
+        """True if a device may list and follow a job."""
+        return self._policy.may_see(to, None) or self._policy.may_see(to, self.ticket(job))
+
     def _control(self, job: str, what: str, by: PeerId) -> None:
         running = self.running(job)
         if running is None:
             raise PeerError("this peer does not lead that job now", "try again in a moment")
-        if Permission.CONTROL_JOB not in permissions_of(is_self=by == self._me, submitter=by == running.submitter):
-            who = f"{self._name}, which leads the job"
-            if running.submitter not in (None, self._me):
-                who = f"{self._name_of(running.submitter)}, which submitted the job, or {who}"
-            raise PeerError(f"only {who}, may {what} it")
+        self.check_steering(running.ticket, what, by, leads=by == self._me)
         leader_service = self._leader_service
         if running.leader.state is JobState.RUNNING:
             match what:
@@ -279,6 +300,7 @@ class KnownJobs:
         tracked = self._tracked(job.id)
         failure, file = job.leader.failure, job.latest_file
         done, total, done_by = (progress.done, progress.total, progress.peers) if progress is not None else (0, 0, {})
+        ticket = job.ticket or JobTicket(self._me)
         expected = {}
         if state is JobState.RUNNING:
             if progress is not None:
@@ -302,6 +324,8 @@ class KnownJobs:
             held_question=failure.message if state is JobState.HELD and failure is not None else "",
             to_decide=isinstance(job.leader, ScriptLeader) and bool(job.leader.questions),
             picture=None if file is None else PictureView(file.hash, file.size, file.media_type),
+            has_tasks=self._leader_service.has_tasks(job),
+            **ticket_fields(ticket),
             **expected,
         )
 
@@ -324,6 +348,11 @@ class KnownJobs:
         return msgspec.structs.replace(view, leader=self._name_of(tracked.term.leader), standbys=standbys)
 
 
+def ticket_fields(ticket: JobTicket) -> dict[str, Any]:
+    """The fields of a `JobView` that come from the job's ticket."""
+    return {"submitter_id": ticket.device, "title": ticket.title, "priority": ticket.priority, "guest": ticket.guest}
+
+
 def _recorded_view(spec: JobSpec, account: JobAccount, state: str, until: float) -> JobView:
     """A job's view from its records, even if its results are gone."""
     return JobView(
@@ -338,6 +367,7 @@ def _recorded_view(spec: JobSpec, account: JobAccount, state: str, until: float)
         elapsed_s=max(0.0, until - spec.started_at),
         failed=account.failed,
         submitter=spec.submitter_name,
+        **ticket_fields(spec.ticket),
     )
 
 
@@ -380,4 +410,4 @@ def _rank(view: JobView) -> tuple[int, bool, int]:
     else:
         state = 0 if view.state == INTERRUPTED else 1 if view.state == HELD else 2
     # For a held job the view with the question is better, for a running one the leader's, which has numbers.
-    return state, bool(view.held_question), view.done + bool(view.peers)
+    return state, bool(view.held_question), view.done + bool(view.peers) + view.has_tasks

@@ -200,7 +200,7 @@ class ReplicatedJobs:
             leader.on_effects = partial(self._leader_service.perform, running)
             leader.on_process_lost = partial(self._restart, spec.id)
         running.started = spec.started_at
-        running.submitter = spec.submitter
+        running.submitter, running.ticket = spec.submitter, spec.ticket
         running.epoch, running.rank = term.epoch, term.rank
         assert leader.timeline is not None
         self.replication.record_progress_from(spec.id, leader.timeline.news, running.feed.recorded.news)

@@ -22,6 +22,7 @@ from meshwit.events import Lane
 from meshwit.lang import program as ir
 from meshwit.lang.limits import JobLimits
 from meshwit.model.ids import PeerId
+from meshwit.model.job_options import JobTicket
 from meshwit.outcome import JobState, Outcome
 from meshwit.peer.leader.effects import (
     DeliverOutcomes,
@@ -241,6 +242,8 @@ class LeaderService:
             new_id(), leader, None, roots,
             name=leader.program.filename, on_outcomes=on_outcomes, calling=calling,
         )  # fmt: skip
+        title = calling.name if calling is not None else ""
+        running.ticket = JobTicket(self.me, title=title, interactive=True)
         self.jobs.append(running)
         self.perform(running, leader.start(self._loop.time()))
         return running
@@ -270,6 +273,10 @@ class LeaderService:
     def fail(self, job: RunningJob, reason: str) -> None:
         """Fail a job that this device cannot continue."""
         self.perform(job, job.leader.fail(reason, self._loop.time()))
+
+    def has_tasks(self, job: RunningJob) -> bool:
+        """True if a job has a step open on any worker."""
+        return job in self._steps.values()
 
     def outcome(self, job: RunningJob) -> Outcome:
         """Outcome of a job."""

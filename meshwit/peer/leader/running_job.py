@@ -11,6 +11,7 @@ from typing import Any, Protocol
 
 from meshwit import events
 from meshwit.model.ids import PeerId
+from meshwit.model.job_options import JobTicket
 from meshwit.outcome import JobState, TaskFault
 from meshwit.peer.leader.effects import Effect, RecordEffect, WorkerReport
 from meshwit.peer.leader.process.leader_proxy import LeaderProxy, ScriptLeader
@@ -65,6 +66,7 @@ class RunningJob:
         latest_file: the latest file result of a Grid step.
         epoch: of this leadership, with its `rank`; 0 if the job ends with its leader.
         submitter: the peer it was submitted on.
+        ticket: its place in the queue; None on a peer that stores no jobs.
         failed_before: commands that failed before the job was resumed.
         released: its values are dropped; the outcome is read from the records.
         limits: by log, the last `since` for which results computed for that leader are valid.
@@ -96,6 +98,7 @@ class RunningJob:
         self.epoch = self.rank = 0
         self.released = False
         self.submitter: PeerId | None = None
+        self.ticket: JobTicket | None = None
         self.failed_before: set[tuple[int, ...]] = set()
         self.limits: dict[tuple[int, PeerId], int] = {}
         self.feed = self.shown = JobFeed()

@@ -149,7 +149,7 @@ class WorkerMessenger:
             software=encoded.software, calling=calling,
             cores=settings.resources.cores, memory_bytes=settings.resources.memory_bytes,
             resources=settings.resources, programs=effect.programs, failed_before=effect.path in job.failed_before,
-            start=job.run_start if own else None,
+            start=job.run_start if own else None, ticket=job.ticket,
         )  # fmt: skip
         if not own and not encoded.stored:
             self._share(encoded)

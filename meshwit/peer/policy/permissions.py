@@ -1,6 +1,6 @@
 """The table of what one device may do on another. Core.
 
-Workers look up the leader of a step; leaders look up the workers that they send to, and whoever controls a job.
+Workers look up the leader of a step; leaders look up the workers that they send to.
 """
 
 from __future__ import annotations
@@ -15,8 +15,6 @@ class Relation(enum.Flag):
 
     SAME_OWNER = enum.auto()
     SELF = enum.auto()
-    SUBMITTER = enum.auto()
-    """It submitted the job in question."""
     PICKLES_ALLOWED = enum.auto()
     """This device was started with `--allow-pickle`."""
 
@@ -32,8 +30,6 @@ class Permission(enum.Enum):
     """Have this device load its pickles, as calls or as results. A pickle can run any code."""
     SHARE_ENVIRONMENT = enum.auto()
     """Exchange the caller's environment variables, which may hold secrets."""
-    CONTROL_JOB = enum.auto()
-    """Pause, resume or cancel a job that this device leads."""
 
 
 GRANTED_TO: Final = {
@@ -41,19 +37,17 @@ GRANTED_TO: Final = {
     Permission.RUN_ANY_CODE: Relation.SELF | Relation.SAME_OWNER,
     Permission.SEND_PICKLES: Relation.SELF | Relation.SAME_OWNER | Relation.PICKLES_ALLOWED,
     Permission.SHARE_ENVIRONMENT: Relation.SELF | Relation.SAME_OWNER,
-    Permission.CONTROL_JOB: Relation.SELF | Relation.SUBMITTER,
 }
 
 
 @cache
 def permissions_of(
-    *, is_self: bool = False, same_owner: bool = False, submitter: bool = False, pickles_allowed: bool = False
+    *, is_self: bool = False, same_owner: bool = False, pickles_allowed: bool = False
 ) -> frozenset[Permission]:
     """The permissions of a member with these relations."""
     relations = {
         Relation.SELF: is_self,
         Relation.SAME_OWNER: same_owner,
-        Relation.SUBMITTER: submitter,
         Relation.PICKLES_ALLOWED: pickles_allowed,
     }
     return frozenset(each for each, granted in GRANTED_TO.items() if any(relations[one] for one in granted))

@@ -21,6 +21,7 @@ from meshwit.bench.resources import (
 )
 from meshwit.codec import LargeBytes
 from meshwit.model.activity_warnings import ActivityWarning
+from meshwit.model.job_options import JobTicket
 from meshwit.peer.exec.messages import TaskFailure
 from meshwit.peer.protocol.calling_program import CallingProgram
 
@@ -112,6 +113,8 @@ class OpenStep(msgspec.Struct, frozen=True, array_like=True, tag=1):
     start: tuple[str, int] | None = None
     resources: Resources = NO_RESOURCES
     programs: str = ""
+    ticket: JobTicket | None = None
+    """Whose job it is; None from older releases."""
 
     @property
     def needed(self) -> list[BlobRef]:

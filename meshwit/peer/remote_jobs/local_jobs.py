@@ -38,6 +38,9 @@ class LocalJobs(Protocol):
     def views(self, like: str = "") -> list[JobView]:
         """List the jobs that this peer leads or stores; `like` is a full or partial id as typed by a user."""
 
+    def is_visible(self, job: str, to: PeerId) -> bool:
+        """True if a device may list and follow a job."""
+
     def running(self, job: str) -> RunningJob | None:
         """A job that this peer leads, or led."""
 

@@ -41,6 +41,7 @@ from meshwit.peer.remote_jobs.outcome_messages import outcome_message
 
 SEND_INTERVAL_S: Final = 0.05
 """Events within this interval share one message."""
+_HIDDEN: Final = "a guest may not see other people's jobs"
 WATCHERS_MAX: Final = 1024
 WAITING_MAX: Final = 20_000
 """Maximum queued events per watcher; more means its peer is not reading them."""
@@ -82,7 +83,12 @@ class RemoteJobsServer:
         """Answer another peer."""
         match message:
             case JobListQuery(key=key, like=like):
-                self._send(peer, JobList(key, msgspec.msgpack.encode(self._local.views(like))))
+                views = [each for each in self._local.views(like) if self._local.is_visible(each.id, peer)]
+                self._send(peer, JobList(key, msgspec.msgpack.encode(views)))
+            case WatchJob(key=key, job=job) if not self._local.is_visible(job, peer):
+                self._send(peer, JobOutcome(key, why=_HIDDEN))
+            case ExplainQuery(key=key, job=job, picture=None) if not self._local.is_visible(job, peer):
+                self._send(peer, JobReply(key, why=_HIDDEN))
             case WatchJob():
                 self._watch(peer, message)
             case UnwatchJob(key=key):

@@ -18,6 +18,7 @@ from meshwit.codec import Buffer, ViewedBytes
 from meshwit.lang.control import Failure
 from meshwit.lang.runtime.commands import Path
 from meshwit.model.ids import PeerId
+from meshwit.model.job_options import JobTicket
 from meshwit.outcome import JobState
 from meshwit.peer.protocol.job_account import JobAccount
 from meshwit.peer.protocol.tasks import BlobRef, Span
@@ -202,6 +203,14 @@ class JobSpec(msgspec.Struct, frozen=True, kw_only=True):
     software: dict[str, str] | None = None
     file_tasks: bool = False
     """See `Program.file_tasks`."""
+    title: str = ""
+    priority: int = 0
+    guest: str = ""
+
+    @property
+    def ticket(self) -> JobTicket:
+        """The job's place in the queue, as submitted."""
+        return JobTicket(self.submitter, self.started_at, self.title, self.priority, self.guest)
 
     @property
     def listed(self) -> JobSpec:

@@ -12,7 +12,7 @@ shared by all connections. Pure; `now` is seconds since 1970. Messages after `Ad
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from enum import Enum, auto
 from typing import Final
 
@@ -20,6 +20,7 @@ import msgspec
 
 from meshwit.model.ids import PeerId, peer_id
 from meshwit.model.records import Signer
+from meshwit.peer.policy.roles import MeshRole, Right
 from meshwit.peer.trust.certificates import (
     DEPTH_MAX,
     CertificateKind,
@@ -63,9 +64,10 @@ from meshwit.peer.trust.join_proofs import (
     mesh_hash,
     token_message,
 )
-from meshwit.peer.trust.join_tokens import Address, same_owner_issuer
+from meshwit.peer.trust.join_tokens import Address, same_owner_issuer, token_role
 from meshwit.peer.trust.keys import Entropy, verify
 from meshwit.peer.trust.membership import Membership
+from meshwit.peer.trust.role_table import expiry_for, role_in
 
 STEP_S: Final = 15.0
 """Timeout for each automatic message from the joiner."""
@@ -80,11 +82,13 @@ class Handout(msgspec.Struct, frozen=True):
         membership: of this member.
         addresses: of members, the most stable first.
         taken: names in use, without the joiner's own if it was a member before.
+        roles: see `RoleTable.assigned`.
     """
 
     membership: Membership
     addresses: tuple[Address, ...] = ()
     taken: frozenset[str] = frozenset()
+    roles: Mapping[str, MeshRole] = {}
 
 
 class AdmitterState(Enum):
@@ -159,7 +163,7 @@ class Admitter:
             return [refused_by_other(message)]
         return self._step(message, raw, now)
 
-    def approve(self, now: float, *, own: bool = False) -> list[Effect]:
+    def approve(self, now: float, *, own: bool = False, role: MeshRole | None = None) -> list[Effect]:
         """Handle a user's approval; `own` also declares that the device has the same owner.
 
         Raises:
@@ -168,7 +172,7 @@ class Admitter:
         self._require_pending()
         if now >= self._deadline:
             return self.tick(now)
-        return self._admit(JoinMethod.APPROVAL, now, self._me if own else None)
+        return self._admit(JoinMethod.APPROVAL, now, self._me if own else None, role)
 
     def deny(self, now: float) -> list[Effect]:
         """Handle a user's refusal. Raises TrustError if the joiner is not awaiting approval."""
@@ -221,6 +225,8 @@ class Admitter:
             return self._admit(JoinMethod.OPEN, now)
         if self.joiner in membership.expelled:
             return self._refuse_expelled(membership)
+        if not role_in(membership.chain, self._handout().roles).may(Right.MANAGE):
+            return self._refuse(RefusalKind.DENIED, "only an admin's device can approve: looking for one")
         self._other, self._nonce = message.commitment, self._entropy(NONCE_BYTES)
         self._enter(AdmitterState.NONCE_SENT, now + STEP_S)
         return [SendMessage(encode(Nonce(self._nonce, membership.mesh_name)))]
@@ -275,7 +281,8 @@ class Admitter:
             return self._refuse(
                 RefusalKind.WRONG_CODE, "the code is wrong", "compare it with the one on the other device"
             )
-        return self._admit(JoinMethod.CODE, now, self._me if self._codes.is_for_own(self._code) else None)
+        host = self._me if self._codes.is_for_own(self._code) else None
+        return self._admit(JoinMethod.CODE, now, host, self._codes.role_for(self._code))
 
     def _closed(self, now: float) -> list[Effect]:
         closed_s = self._codes.closed_s(now)
@@ -309,11 +316,13 @@ class Admitter:
         signed = token_message(self.name, self._other, self._nonce, self)
         if not verify(key, signed, message.signature):
             return self._refuse(RefusalKind.PROTOCOL, "the other device does not hold the key of its invite")
-        return self._admit(JoinMethod.TOKEN, now, same_owner_issuer(chain))
+        return self._admit(JoinMethod.TOKEN, now, same_owner_issuer(chain), token_role(chain), chain[:-1])
 
     # --- outcome -------------------------------------------------------------------------------------------------
 
-    def _admit(self, way: JoinMethod, now: float, host: PeerId | None = None) -> list[Effect]:
+    def _admit(
+        self, way: JoinMethod, now: float, host: PeerId | None = None, role: MeshRole | None = None, inviter: Chain = ()
+    ) -> list[Effect]:
         handout = self._handout()
         membership = handout.membership
         if self.joiner in membership.expelled:
@@ -322,8 +331,15 @@ class Admitter:
             return self._refuse(
                 RefusalKind.FULL, "this member's certificate chain is too long to admit others", "ask another one"
             )
+        inviter_role = role_in(inviter or membership.chain, handout.roles)
+        if refusal := inviter_role.refusal(Right.MANAGE if host is None else Right.ADD_OWN_DEVICES):
+            return self._refuse(RefusalKind.INVITE if inviter else RefusalKind.DENIED, refusal, "ask an admin")
+        granted = inviter_role if host is not None else min(inviter_role, MeshRole.TRUSTED if role is None else role)
+        # A trusted device has always been able to redeem the tokens for the founder's own devices.
+        if role_in(membership.chain, handout.roles) < (min(granted, MeshRole.TRUSTED) if role is None else granted):
+            return self._refuse(RefusalKind.DENIED, f"a device with at least the role `{granted}` must be online")
         name = unique_name(self.name, handout.taken | {membership.name})
-        certificate = issue(self._signer, membership.mesh, self.joiner_key, name, now)
+        certificate = issue(self._signer, membership.mesh, self.joiner_key, name, now, expiry_for(granted))
         chain: Chain = (*membership.chain, certificate)
         body = encode(_body(way, handout, chain, own=host is not None))
         proof = self._exchange.admitter_proof(body) if way is JoinMethod.CODE and self._exchange else b""

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections import deque
 from typing import Final
 
+from meshwit.peer.policy.roles import MeshRole
 from meshwit.peer.trust.keys import Entropy
 from meshwit.peer.trust.words import code_number, make_code, with_number
 
@@ -28,11 +29,12 @@ class CodeBook:
     def __init__(self) -> None:
         self._codes: dict[int, tuple[str, float]] = {}
         self._for_own: set[str] = set()
+        self._roles: dict[int, MeshRole | None] = {}
         self._wrong = 0
         self._closed_until = float("-inf")
         self._begun: deque[float] = deque(maxlen=BEGUN_MAX)
 
-    def new(self, now: float, entropy: Entropy, *, own: bool = False) -> str:
+    def new(self, now: float, entropy: Entropy, *, own: bool = False, role: MeshRole | None = None) -> str:
         """Create a code; `own` marks it for a device with the same owner.
 
         Raises:
@@ -44,6 +46,7 @@ class CodeBook:
         code = with_number(make_code(entropy), self._codes)
         self._codes[code_number(code)] = (code, now + CODE_LIFETIME_S)
         self._for_own = {each for each, _ in self._codes.values() if each in self._for_own or (own and each == code)}
+        self._roles[code_number(code)] = role
         return code
 
     def begin(self, now: float, number: int) -> str | None:
@@ -71,6 +74,10 @@ class CodeBook:
     def is_for_own(self, code: str) -> bool:
         """True if the code is for a device with the same owner."""
         return code in self._for_own
+
+    def role_for(self, code: str) -> MeshRole | None:
+        """The role that a valid code grants, if it names one."""
+        return self._roles.get(code_number(code))
 
     def count_wrong(self, now: float) -> None:
         """Counts a wrong proof. The third closes all codes for a minute."""

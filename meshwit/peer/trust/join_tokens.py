@@ -19,6 +19,7 @@ import msgspec
 
 from meshwit.model.ids import MeshId, PeerId, mesh_id
 from meshwit.model.records import Signer
+from meshwit.peer.policy.roles import MeshRole
 from meshwit.peer.trust.certificates import (
     CLOCK_TOLERANCE_S,
     CertificateKind,
@@ -94,6 +95,7 @@ def make_token(
     entropy: Entropy,
     *,
     own: bool = False,
+    role: MeshRole | None = None,
 ) -> str:
     """Issue a token; `own` marks it for devices with the same owner.
 
@@ -103,8 +105,9 @@ def make_token(
     if not 0 < hours <= HOURS_MAX:
         raise ValueError(f"a token is good for up to {HOURS_MAX} hours, not {hours:g}")
     seed = entropy(KEY_BYTES)
+    name = _NAME_OF_OWN if own else _NAME if role is None else f"{_NAME}-{role}"
     certificate = issue(
-        signer, membership.mesh, DeviceKey(seed).public_key, _NAME_OF_OWN if own else _NAME, now, now + hours * 3600,
+        signer, membership.mesh, DeviceKey(seed).public_key, name, now, now + hours * 3600,
         CertificateKind.INVITE,
     )  # fmt: skip
     chain = encode_chain((*membership.chain, certificate))
@@ -114,6 +117,11 @@ def make_token(
 def same_owner_issuer(chain: Chain) -> PeerId | None:
     """The issuer of the token with this chain, if the token is for same-owner devices."""
     return chain[-2].id if len(chain) > 1 and chain[-1].name == _NAME_OF_OWN else None
+
+
+def token_role(chain: Chain) -> MeshRole | None:
+    """The role that the token with this chain grants, if it names one."""
+    return next((each for each in MeshRole if chain[-1].name == f"{_NAME}-{each}"), None)
 
 
 def read_token(text: str, now: float) -> Token:

@@ -29,6 +29,7 @@ class Channel(IntEnum):
     BLOB = 6
     JOIN = 7
     DEVICE = 8
+    BULLETIN = 12
 
 
 HEADER_BYTES: Final = 5

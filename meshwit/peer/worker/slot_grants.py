@@ -14,6 +14,7 @@ import msgspec
 
 from meshwit.bench.sizes import rough_size
 from meshwit.model.ids import PeerId
+from meshwit.peer.policy.job_policy import JobPolicy
 from meshwit.peer.protocol.tasks import OpenStep, SlotsGranted
 from meshwit.peer.worker.effects import Effect, SendToLeader
 from meshwit.peer.worker.hosted_step import HostedStep
@@ -45,11 +46,16 @@ class SlotGrants:
         self.slots = self._slots_max = slots
         self.memory_bytes = memory_bytes
         self.resting = False
+        self.policy = JobPolicy()
         self._me = me
         self._steps = steps
         self.resources = ResourceLedger(steps)
         self._turn = 0
         self._turned_at = 0.0
+
+    def hosted(self) -> list[HostedStep]:
+        """All steps at this peer."""
+        return list(self._steps())
 
     def limit(self, slots: int) -> None:
         """Limit the slots offered, between one and the initial count."""

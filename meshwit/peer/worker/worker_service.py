@@ -16,9 +16,11 @@ from meshwit.codec import Buffer, Codec, CodecError
 from meshwit.events import Lane
 from meshwit.model.activity_warnings import as_output
 from meshwit.model.ids import PeerId
+from meshwit.model.job_options import JobTicket
 from meshwit.peer.exec.batches import BatchResults, EncodedItems, TaskBatch
 from meshwit.peer.exec.dedicated.pool_set import PoolSet, TaskPool
 from meshwit.peer.exec.pool import WorkerPool
+from meshwit.peer.policy.job_policy import JobPolicy
 from meshwit.peer.protocol.replication import Term
 from meshwit.peer.protocol.sending import MessageSender
 from meshwit.peer.protocol.tasks import (
@@ -89,10 +91,12 @@ class WorkerService:
         bytes_of: Callable[[str], Buffer],
         package_change: Callable[[Sequence[str]], str] = lambda _: "",
         is_own: Callable[[PeerId], bool] = lambda _: False,
+        policy: JobPolicy | None = None,
         supply: ResourceSupply = NO_SUPPLY,
         make_pool: Callable[..., WorkerPool] | None = None,
     ) -> None:
         self.host = TaskHost(me, pool.size, pool.memory_max_bytes)
+        self._policy = self.host.slot_grants.policy = policy or JobPolicy()
         self._me = me
         self._is_own = is_own
         self.host.slot_grants.resources.supply = supply
@@ -152,6 +156,24 @@ class WorkerService:
         """Stop running code from a leader that no longer has the same owner."""
         self._perform(self.host.disown(leader, DISOWNED, self._loop.time()))
         self.feed()
+
+    def apply_policy(self) -> None:
+        """End the steps whose owners may no longer submit jobs."""
+        for step in self.host.slot_grants.hosted():
+            if reason := self._refusal(step.leader, step.opened):
+                self._refuse(step.number, reason)
+        self.feed()
+
+    def _relation(self, leader: PeerId, opened: OpenStep) -> tuple[bool, bool]:
+        """Whether a step has the rights of this device, and of its owner. A guest's job, or one that the leader took
+        over from someone else, does not gain the leader's rights."""
+        ticket = opened.ticket or JobTicket(leader)
+        if ticket.guest or not (ticket.device == self._me or self._is_own(PeerId(ticket.device))):
+            return False, False
+        return leader == self._me, self._is_own(leader)
+
+    def _refusal(self, leader: PeerId, opened: OpenStep) -> str:
+        return self._policy.run_refusal(self._policy.ticket_from(leader, opened.job, opened.ticket))
 
     def took_over(self, job: str, term: Term) -> None:
         """Hand a job over to the leader of a new term."""
@@ -258,9 +280,9 @@ class WorkerService:
         self.feed()
 
     async def _unmet_programs(self, step: HostedStep) -> str:
-        own = step.leader == self._me
+        own, same_person = self._relation(step.leader, step.opened)
         path = self.programs.search_path(step.opened) if own else None
-        may_run = self.programs.runs_code(own=own, same_person=self._is_own(step.leader))
+        may_run = self.programs.runs_code(own=own, same_person=same_person)
         return await asyncio.to_thread(unmet_programs, step.opened.programs, path, run_unconfined if may_run else None)
 
     # --- steps in the pool -------------------------------------------------------------------------------------
@@ -268,10 +290,10 @@ class WorkerService:
     def _prepare(self, effect: do.PreparePoolStep) -> None:
         opened = effect.opened
         try:
-            own = effect.leader == self._me
-            if reason := self.host.slot_grants.why_never(opened):
+            own, same_person = self._relation(effect.leader, opened)
+            if reason := self._refusal(effect.leader, opened) or self.host.slot_grants.why_never(opened):
                 raise StepRefusedError(reason)
-            program = self.programs.make(opened, effect.buffers, own=own, same_person=self._is_own(effect.leader))
+            program = self.programs.make(opened, effect.buffers, own=own, same_person=same_person)
             self._activities[effect.number] = program.activity
             self.pools.prepare(
                 effect.number,

@@ -63,6 +63,7 @@ class Owner:
         self.asked = 0
         self.confirmed: list[tuple[str, str]] = []
         self.agrees = True
+        self.name = ""
         self.hers = False
         """The answer to whose this device is."""
         self.whose: list[str] = []
@@ -80,6 +81,9 @@ class Owner:
     async def confirm(self, words: str, name: str) -> bool:
         self.confirmed.append((words, name))
         return self.agrees
+
+    async def person(self, default: str) -> str:
+        return self.name
 
     async def mine(self, name: str) -> bool:
         self.whose.append(name)

@@ -35,6 +35,9 @@ class Here:
     def running(self, _job: str) -> None:
         self.asked_since |= self.leads
 
+    def is_visible(self, job: str, to: str) -> bool:
+        return True
+
     def views(self, _like: str = "") -> list[JobView]:
         return self.own
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import Final, assert_never
 
@@ -12,6 +12,7 @@ from meshwit.model.ids import PeerId, peer_id
 from meshwit.peer.control.api import PeerError, PendingView
 from meshwit.peer.mesh.membership.join_conversation import JoinConversation
 from meshwit.peer.mesh.membership.membership_keeper import MembershipKeeper
+from meshwit.peer.policy.roles import MeshRole
 from meshwit.peer.trust.admitter import Admitter, AdmitterState, Handout
 from meshwit.peer.trust.errors import TrustError
 from meshwit.peer.trust.join_codes import CODE_LIFETIME_S, CodeBook
@@ -71,6 +72,7 @@ class Admissions:
         addresses: returns this peer's addresses, which are sent to an admitted device.
         on_change: called with a kind and a message when the waiting list changes.
         on_own: called with an admitted device and the member that invited it as a same-owner device.
+        roles: returns the roles that admins have assigned.
     """
 
     def __init__(
@@ -80,7 +82,9 @@ class Admissions:
         addresses: Callable[[], Sequence[Address]],
         on_change: Callable[[str, str], None],
         on_own: Callable[[PeerId, PeerId], None],
+        roles: Callable[[], Mapping[str, MeshRole]] = dict,
     ) -> None:
+        self._roles = roles
         self._keeper = keeper
         self._taken = taken
         self._addresses = addresses
@@ -92,18 +96,22 @@ class Admissions:
         self._closed = False
         self._reports = TokenBuckets(0.5, REPORT_BURST)
 
-    def new_code(self, *, own: bool = False) -> tuple[str, float]:
+    def new_code(self, *, own: bool = False, role: MeshRole | None = None) -> tuple[str, float]:
         """Create a code for one device (`own`: same owner). Return it and its lifetime in seconds.
 
         Raises:
             ValueError: too many codes are open.
         """
-        return self._codes.new(time.time(), os.urandom, own=own), CODE_LIFETIME_S
+        return self._codes.new(time.time(), os.urandom, own=own, role=role), CODE_LIFETIME_S
 
-    def new_token(self, hours: float, addresses: Sequence[Address], *, own: bool = False) -> str:
+    def new_token(
+        self, hours: float, addresses: Sequence[Address], *, own: bool = False, role: MeshRole | None = None
+    ) -> str:
         """Create a token for many devices (`own`: same owner). Raises ValueError."""
         membership = self._keeper.membership
-        return make_token(membership, self._keeper.signer, time.time(), hours, addresses, os.urandom, own=own)
+        return make_token(
+            membership, self._keeper.signer, time.time(), hours, addresses, os.urandom, own=own, role=role
+        )
 
     def pending(self) -> list[PendingView]:
         """Devices that wait for approval here, the longest wait first."""
@@ -113,13 +121,13 @@ class Admissions:
             if each.admitter.state is AdmitterState.PENDING
         ]
 
-    def approve(self, waiting_id: str, *, own: bool = False) -> None:
+    def approve(self, waiting_id: str, *, own: bool = False, role: MeshRole | None = None) -> None:
         """Admit a waiting device (`own`: same owner). Raises PeerError if it is no longer waiting."""
         found = self._waiting.get(waiting_id)
         try:
             if found is None or found.conversation.ended:
                 raise TrustError("it is no longer waiting here")
-            found.conversation.perform(found.admitter.approve(time.time(), own=own))
+            found.conversation.perform(found.admitter.approve(time.time(), own=own, role=role))
         except TrustError as error:
             raise PeerError(error.message, error.hint) from error
 
@@ -186,4 +194,4 @@ class Admissions:
                 assert_never(effect)
 
     def _handout(self, joiner: PeerId) -> Handout:
-        return Handout(self._keeper.membership, tuple(self._addresses()), frozenset(self._taken(joiner)))
+        return Handout(self._keeper.membership, tuple(self._addresses()), frozenset(self._taken(joiner)), self._roles())

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
-from meshwit.model.ids import PeerId
+from meshwit.model.ids import PeerId, peer_id
 from meshwit.peer.control.api import OfferView, PeerError
 from meshwit.peer.mesh.membership.membership_keeper import MembershipKeeper
 from meshwit.peer.system.home import account_name
@@ -67,6 +67,8 @@ class PersonKeeper:
         self.is_own = self._book.is_own
         self.knows_me = self._book.knows_me
         self.names = self._book.names
+        self.on_owners: Callable[[], None] = lambda: None
+        """Called when any device's owner may have changed."""
 
     def begin(self) -> None:
         """Announce whose device this is, once gossip has started."""
@@ -101,6 +103,15 @@ class PersonKeeper:
         return self._book.own == NOBODY
 
     # --- the owner ---------------------------------------------------------------------------------------------------
+
+    def owners(self) -> dict[PeerId, tuple[str, str]]:
+        """The id and name of each owned device's person."""
+        return {device: (peer_id(self._book.claim_of(device).person), name) for device, name in self.names().items()}
+
+    def name_owner(self, name: str) -> None:
+        """Make an unowned device the first device of a new person."""
+        self._book.found(name, os.urandom, time.time())
+        self._changed()
 
     def offers(self) -> list[OfferView]:
         """Devices that claim the same owner as this one."""
@@ -165,6 +176,7 @@ class PersonKeeper:
         if self._closed:
             return
         self._book.agree(time.time())
+        self.on_owners()
         payload = encode_claim(self._book.own)
         if payload != self._published and (self._published or self._book.own != NOBODY):
             self._published = payload

@@ -14,11 +14,14 @@ from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
+import msgspec
+
 from meshwit.model.ids import MeshId, PeerId, peer_id
 from meshwit.model.records import Record
 from meshwit.peer.mesh.profile import MemberProfile, decode
 from meshwit.peer.trust.certificates import Chain, decode_chain, encode_chain
 from meshwit.peer.trust.errors import TrustError
+from meshwit.peer.trust.expulsions import expulsion_error, merge_expulsions
 from meshwit.peer.trust.keys import DeviceKey, verify
 from meshwit.peer.trust.membership import (
     SECRET_BYTES,
@@ -48,12 +51,15 @@ class MembershipKeeper:
 
     Attributes:
         on_change: called after every change with the new membership.
+        may_expel: true for a well-formed expulsion whose signer had the right.
     """
 
     def __init__(self, profile: Profile, membership: Membership | None) -> None:
         self._profile = profile
         self._membership = membership
         self.on_change: list[Callable[[Membership], None]] = []
+        self.may_expel: Callable[[Record], bool] = lambda _: True
+        self._refused: tuple[Record, ...] = ()
 
     # --- queries -----------------------------------------------------------------------------------------------
 
@@ -124,7 +130,9 @@ class MembershipKeeper:
     @property
     def secret_is_stale(self) -> bool:
         """True if an expelled peer may know the newest secret."""
-        return secret_is_stale(self.membership)
+        # Older releases apply refused expulsions too, and would replace each other secret in turn.
+        theirs = with_expulsions(self.membership, self._refused, verify)
+        return secret_is_stale(self.membership) and secret_is_stale(theirs)
 
     @property
     def key_is_copied(self) -> bool:
@@ -154,8 +162,16 @@ class MembershipKeeper:
         return record
 
     def add_expulsions(self, records: Iterable[Record]) -> bool:
-        """Applies expulsions by other members, all at once; True if they changed anything."""
-        return self._become(with_expulsions(self.membership, records, verify))
+        """Applies expulsions by other members, all at once; True if they changed anything.
+
+        Refused ones are judged again at each call, since their signer's promotion may arrive later.
+        """
+        known = {*self.membership.expulsions, *self._refused}
+        valid = [each for each in records if each not in known and not expulsion_error(each, self.mesh, verify)]
+        verdicts = {each: self.may_expel(each) for each in (*self._refused, *valid)}
+        self._refused = merge_expulsions((), (each for each, allowed in verdicts.items() if not allowed))
+        merged = merge_expulsions(self.membership.expulsions, filter(verdicts.get, verdicts))
+        return self._become(msgspec.structs.replace(self.membership, expulsions=merged))
 
     def add_secrets(self, raw: bytes) -> bool:
         """Applies secrets of another member; True if they are new here. Raises ValueError if they are invalid."""

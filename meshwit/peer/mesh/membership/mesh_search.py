@@ -177,7 +177,7 @@ class MeshSearch:
 
     def _create_mesh(self) -> MeshPlace:
         """Create a mesh named after the user and host, and an owner identity for this device."""
-        user = account_name()
+        user = self._options.person or account_name()
         mesh = clean_name(f"{user}@{clean_name(SYSTEM.host_name().split('.')[0])}")
         membership = found_mesh(
             self._profile.key,
@@ -188,11 +188,13 @@ class MeshSearch:
             open=self._options.open,
         )
         self._profile.save_membership(membership)
-        first = new_person(self._profile.key, membership.mesh, user, os.urandom, time.time())
-        save_ownership(
-            self._profile.folder, PersonMemory(membership.mesh, first, changed_at=time.time_ns() // 1_000_000)
-        )
+        self._create_owner(membership, user)
         return MeshPlace(membership, (), f"created the mesh {mesh}")
+
+    def _create_owner(self, membership: Membership, name: str) -> None:
+        first = new_person(self._profile.key, membership.mesh, name, os.urandom, time.time())
+        memory = PersonMemory(membership.mesh, first, changed_at=time.time_ns() // 1_000_000)
+        save_ownership(self._profile.folder, memory)
 
     async def _request_admission(self) -> MeshPlace:
         """Waits until a member approves, a valid code is typed, or the user gives up."""
@@ -322,7 +324,7 @@ class MeshSearch:
         return MeshPlace(membership, joined.addresses, told, host, joined.way, joined.own)
 
     async def confirm_ownership(self, place: MeshPlace) -> None:
-        """Ask the user to confirm the admitting member's claim that both devices have the same owner.
+        """Ask the user to confirm the admitting member's claim that both devices have the same owner, or for a name.
 
         Confirming lets that member run any code here. `--mine` therefore does not apply to approvals, which an
         impostor can give if nobody compares the words.
@@ -339,6 +341,11 @@ class MeshSearch:
                 self._prompt.say(f"{place.host.name} must confirm: run `meshwit mine` there")
             claim = PersonClaim(offers={place.host.id: PersonOffer()})
             save_ownership(self._profile.folder, PersonMemory(place.membership.mesh, claim))
+        elif not (self._options.person or self._options.mine):
+            with suppress(TimeoutError):
+                async with asyncio.timeout(WHOSE_S):
+                    if name := await self._prompt.person(account_name()):
+                        self._create_owner(place.membership, name)
 
     # --- members to ask ----------------------------------------------------------------------------------------
 

@@ -1,0 +1,74 @@
+"""`meshwit people`: list, invite, change and remove the people of the mesh."""
+
+from __future__ import annotations
+
+import sys
+from typing import Annotated
+
+import click
+import msgspec
+
+from meshwit.cli.command_line import Argument, CommandLine, Option
+from meshwit.cli.commands import invite as invite_command
+from meshwit.cli.local_peer import AsJson, Home, On, Yes, confirmed, errors_reported, print_answer
+from meshwit.cli.output.columns import format_table
+from meshwit.client.device.local_peer import reach
+from meshwit.client.device.peer_names import shown
+from meshwit.model.ids import short
+from meshwit.peer.control.views import PersonChange, PersonDevice, PersonView, RoleName
+
+app = CommandLine()
+
+PersonName = Annotated[str, Argument(metavar="NAME", help="A person's name or id, or one of their devices.")]
+
+
+@app.group(invoke_without_command=True)
+def people(context: click.Context, as_json: AsJson = False, on: On = "", home: Home = None) -> None:
+    """List the people of the mesh with their roles, shares and devices."""
+    if context.invoked_subcommand is not None:
+        context.default_map = {context.invoked_subcommand: {"as_json": as_json, "on": on, "home": home}}
+        return
+    with errors_reported(as_json):
+        found = reach(home, on).client.people()
+    if as_json:
+        print(msgspec.json.encode({"people": found}).decode())
+        return
+    print("\n".join(format_table(("name", "id", "role", "weight", "slots", "devices"), [_cells(one) for one in found])))
+    if older := [shown(each.name) for one in found for each in one.devices if each.online and not each.enforces]:
+        print(f"an older release does not enforce roles or shares: update {', '.join(older)}", file=sys.stderr)
+
+
+def _cells(person: PersonView) -> tuple[str, ...]:
+    def device_text(device: PersonDevice) -> str:
+        notes = [device.role] * (device.role != person.role) + ["offline"] * (not device.online)
+        return shown(device.name) + (f" ({', '.join(notes)})" if notes else "")
+
+    name, devices = shown(person.name) + " (you)" * person.me, ", ".join(map(device_text, person.devices))
+    return name, short(person.id), person.role, f"{person.weight:g}", str(person.slots_max or "any"), devices
+
+
+app.command("invite")(invite_command.invite)
+
+
+@app.command("set")
+def change(
+    name: PersonName,
+    role: Annotated[RoleName | None, Option(help="What the person may do.")] = None,
+    weight: Annotated[float | None, Option(metavar="W", help="Size of the share; everyone starts with 1.")] = None,
+    slots: Annotated[int | None, Option(metavar="N", min=0, help="Most tasks at a time; 0 for no limit.")] = None,
+    as_json: AsJson = False,
+    on: On = "",
+    home: Home = None,
+) -> None:
+    """Change a person's role, weight or slot limit."""
+    with errors_reported(as_json):
+        print_answer(reach(home, on).client.change_person(PersonChange(name, role, weight, slots)), as_json)
+
+
+@app.command("remove")
+def remove(name: PersonName, yes: Yes = False, as_json: AsJson = False, on: On = "", home: Home = None) -> None:
+    """Remove a person and all their devices permanently."""
+    with errors_reported(as_json):
+        client = reach(home, on).client
+        confirmed(f"remove {shown(name)} and expel all devices of that person?", yes)
+        print_answer(client.remove_person(name), as_json)

@@ -1,0 +1,227 @@
+"""Replicate signed records to all peers. Core.
+
+A record is identified by its author and its topic, `kind:name`; the highest version wins. Copies therefore merge in
+any order. Unlike gossip, the board keeps the records of absent devices. It does not judge them: readers check whether
+the author had the right.
+
+An author pushes a new record over all its links. Everything else is pulled: records are hashed into buckets, peers
+announce the digests of their buckets, and a peer whose digest differs asks for what it lacks. Digests go to each new
+link, to all links after a change, and periodically to one link in turn, which repairs lost messages.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from hashlib import blake2b
+from typing import Final, TypeAlias, TypeVar
+
+import msgspec
+
+from meshwit.model.ids import PeerId, peer_id
+from meshwit.model.records import Record, Signer, Verifier, content_topic, record_error, signed_record
+
+BUCKETS: Final = 256
+REPAIR_EVERY_S: Final = 15.0
+RECORDS_PER_MESSAGE: Final = 48
+"""Even the largest records then fit into one frame."""
+AUTHOR_BYTES_MAX: Final = 8 * 1024 * 1024
+"""Limit for one author's records of one kind: a year of usage at 150 jobs a day."""
+KIND_BYTES_MAX: Final = 128 * 1024 * 1024
+"""Limit for each kind, so that a flood of one kind cannot displace role changes."""
+KINDS: Final = frozenset(("role", "device", "limits", "job", "plan", "keep", "done", "usage"))
+"""The kinds with a limit of their own. Those of later releases are relayed too, and share one."""
+_OVERHEAD_BYTES: Final = 512
+
+T = TypeVar("T")
+
+
+class BucketDigests(msgspec.Struct, frozen=True, array_like=True, tag=1):
+    """The digests of some of the sender's buckets."""
+
+    digests: dict[int, int]
+
+
+class BucketRequest(msgspec.Struct, frozen=True, array_like=True, tag=2):
+    """Asks for the records of a bucket, except those with the fingerprints in `held`."""
+
+    bucket: int
+    held: list[int]
+
+
+class PostedRecords(msgspec.Struct, frozen=True, array_like=True, tag=3):
+    """Records that the receiver may lack."""
+
+    records: list[Record]
+
+
+BoardMessage: TypeAlias = BucketDigests | BucketRequest | PostedRecords
+
+
+class Board:
+    """One peer's copy of the bulletin. `now` is seconds since 1970.
+
+    Attributes:
+        outbox: messages to send; the caller empties it.
+        unsaved: records to store; the caller empties it.
+    """
+
+    def __init__(self, signer: Signer, verify: Verifier, stored: Iterable[Record] = ()) -> None:
+        self.me = peer_id(signer.public_key)
+        self.outbox: list[tuple[PeerId, BoardMessage]] = []
+        self.unsaved: list[Record] = []
+        self._signer = signer
+        self._verify = verify
+        self._records: dict[str, dict[str, dict[PeerId, Record]]] = {}
+        self._buckets: dict[int, dict[int, Record]] = {}
+        self._digests: dict[int, int] = {}
+        self._bytes: Counter[tuple[str, str]] = Counter()
+        self._links: list[PeerId] = []
+        self._changed: set[int] = set()
+        self._repaired_at = 0.0
+        self._readers: list[tuple[str, Callable[[list[Record]], None]]] = []
+        for record in stored:
+            self._put(record)
+
+    def subscribe(self, kind: str, reader: Callable[[list[Record]], None]) -> None:
+        """Call `reader` with the records of a kind: now with those held, and later with new ones."""
+        self._readers.append((kind, reader))
+        reader(list(self.records(kind)))
+
+    def records(self, kind: str) -> Iterator[Record]:
+        """All records of a kind."""
+        for by_author in self._records.get(kind, {}).values():
+            yield from by_author.values()
+
+    def read(self, topic: str, form: type[T]) -> dict[PeerId, T]:
+        """Each author's value under a topic, the latest last; malformed ones are left out."""
+        records = sorted(self._under(topic).values(), key=lambda each: (each.version, each.owner))
+        return {each.owner: value for each in records if (value := payload_of(each, form)) is not None}
+
+    def publish(self, topic: str, value: object, now: float, expires_at: float = 0) -> None:
+        """Sign a value, or an encoded one, as the latest under a topic. Raises ValueError if there is no room."""
+        versions = (each.version + 1 for each in self._under(topic).values() if each.version < 2**62)
+        payload = value if isinstance(value, bytes) else msgspec.msgpack.encode(value)
+        record = signed_record(self._signer, topic, max([int(now * 1000), *versions]), payload, int(expires_at))
+        if not self._put(record):
+            raise ValueError(f"the mesh stores no more `{_kind_of(topic)}` records of this device")
+        self.outbox += [(peer, PostedRecords([record])) for peer in self._links]
+        self._report([record])
+
+    def linked(self, peer: PeerId) -> None:
+        """Start exchanging records with a peer."""
+        self.unlinked(peer)
+        self._links.append(peer)
+        self.outbox.append((peer, BucketDigests(dict(self._digests))))
+
+    def unlinked(self, peer: PeerId) -> None:
+        """Stop sending to a peer."""
+        self._links = [each for each in self._links if each != peer]
+
+    def receive(self, peer: PeerId, message: BoardMessage, now: float) -> None:
+        """Handle a linked peer's message."""
+        match message:
+            case BucketDigests(digests=digests):
+                self.outbox += [
+                    (peer, BucketRequest(bucket, list(self._buckets.get(bucket, ()))))
+                    for bucket, digest in digests.items()
+                    if 0 <= bucket < BUCKETS and digest != self._digests.get(bucket, 0)
+                ]
+            case BucketRequest(bucket=bucket):
+                held = set(message.held)
+                lacking = [record for mark, record in self._buckets.get(bucket, {}).items() if mark not in held]
+                for start in range(0, len(lacking), RECORDS_PER_MESSAGE):
+                    self.outbox.append((peer, PostedRecords(lacking[start : start + RECORDS_PER_MESSAGE])))
+            case PostedRecords(records=records):
+                added = [each for each in records[:RECORDS_PER_MESSAGE] if self._is_news(each, now) and self._put(each)]
+                self._changed.update(map(_bucket_of, added))
+                self._report(added)
+
+    def tick(self, now: float) -> None:
+        """Announce what was learned since the last call. The interval between calls is the delay per relay."""
+        if self._changed:
+            news = BucketDigests({bucket: self._digests[bucket] for bucket in sorted(self._changed)})
+            self.outbox += [(peer, news) for peer in self._links]
+            self._changed.clear()
+        if abs(now - self._repaired_at) >= REPAIR_EVERY_S:
+            self._repaired_at = now
+            for bucket in self._buckets.values():
+                for record in [each for each in bucket.values() if 0 < each.expires_at < now]:
+                    self._remove(record)
+            if self._links:
+                self.linked(self._links[0])
+
+    def _under(self, topic: str) -> Mapping[PeerId, Record]:
+        return self._records.get(_kind_of(topic), {}).get(topic, {})
+
+    def _is_news(self, record: Record, now: float) -> bool:
+        held = self._under(record.topic).get(record.owner)
+        if held is not None and _precedence(record) <= _precedence(held):
+            return False
+        return not 0 < record.expires_at < now and not record_error(record, self._verify)
+
+    def _put(self, record: Record) -> bool:
+        kind, held = _kind_of(record.topic), self._under(record.topic).get(record.owner)
+        growth = _size(record) - (0 if held is None else _size(held))
+        if (
+            self._bytes[kind, record.owner] + growth > AUTHOR_BYTES_MAX
+            or self._bytes[kind, ""] + growth > KIND_BYTES_MAX
+        ):
+            return False
+        if held is not None:
+            self._remove(held)
+        self._records.setdefault(kind, {}).setdefault(record.topic, {})[record.owner] = record
+        self._buckets.setdefault(_bucket_of(record), {})[_fingerprint(record)] = record
+        self._count(record, 1)
+        return True
+
+    def _remove(self, record: Record) -> None:
+        topics = self._records[_kind_of(record.topic)]
+        del topics[record.topic][record.owner]
+        if not topics[record.topic]:
+            del topics[record.topic]
+        self._buckets[_bucket_of(record)].pop(_fingerprint(record), None)
+        self._count(record, -1)
+
+    def _count(self, record: Record, sign: int) -> None:
+        bucket = _bucket_of(record)
+        self._digests[bucket] = self._digests.get(bucket, 0) ^ _fingerprint(record)
+        for author in (record.owner, ""):
+            self._bytes[_kind_of(record.topic), author] += sign * _size(record)
+
+    def _report(self, records: list[Record]) -> None:
+        self.unsaved += records
+        for kind, reader in self._readers:
+            if found := [each for each in records if _kind_of(each.topic) == kind]:
+                reader(found)
+
+
+def payload_of(record: Record, form: type[T]) -> T | None:
+    """A record's value; None if it is malformed."""
+    try:
+        return msgspec.msgpack.decode(record.payload, type=form)
+    except (msgspec.MsgspecError, ValueError, RecursionError):
+        return None
+
+
+def _precedence(record: Record) -> tuple[bool, int, bytes]:
+    """A permanent record that is named by its content cannot be replaced by other content, or withdrawn."""
+    is_final = not record.expires_at and record.topic == content_topic(_kind_of(record.topic), record.payload)
+    return is_final, record.version, record.signature
+
+
+def _kind_of(topic: str) -> str:
+    kind = topic.partition(":")[0]
+    return kind if kind in KINDS else ""
+
+
+def _bucket_of(record: Record) -> int:
+    return blake2b(f"{record.owner} {record.topic}".encode(), digest_size=1).digest()[0]
+
+
+def _fingerprint(record: Record) -> int:
+    return int.from_bytes(blake2b(record.signature, digest_size=8).digest())
+
+
+def _size(record: Record) -> int:
+    return len(record.payload) + _OVERHEAD_BYTES

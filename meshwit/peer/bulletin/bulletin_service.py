@@ -1,0 +1,155 @@
+"""Connect the board to the links and the disk. Shell.
+
+Older releases ignore its channel. The channel also carries each peer's current status, which is neither signed,
+stored nor relayed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import sqlite3
+import time
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from meshwit.model.ids import PeerId
+from meshwit.model.records import Record, Signer
+from meshwit.peer.bulletin.board import Board, BoardMessage
+from meshwit.peer.control.api import PeerError
+from meshwit.peer.trust.keys import verify
+from meshwit.peer.wire.frames import Channel
+from meshwit.peer.wire.links import Link, Links
+
+FILE: Final = "bulletin.sqlite"
+TICK_S: Final = 1.0
+_SCHEMA: Final = """CREATE TABLE IF NOT EXISTS records (
+    mesh TEXT, author TEXT, topic TEXT, expires_at INTEGER, record BLOB, PRIMARY KEY (mesh, author, topic))"""
+
+_log = logging.getLogger(__name__)
+
+
+class PeerStatus(msgspec.Struct, frozen=True, array_like=True, tag=4):
+    """What the sender is doing, valid until its next status or the end of the link."""
+
+    payload: bytes
+
+
+_DECODER: Final = msgspec.msgpack.Decoder(BoardMessage | PeerStatus)
+
+
+class BulletinService:
+    """The bulletin of one mesh. Reads its file at once, since roles must be known before the first link.
+
+    Attributes:
+        on_status: called with a peer and its status, which is empty when its link ends.
+    """
+
+    def __init__(self, signer: Signer, mesh: str, folder: Path, links: Links) -> None:
+        self._path = folder / FILE
+        self._mesh = mesh
+        self._links = links
+        self._status = b""
+        self._saving = asyncio.Lock()
+        self.board = Board(signer, verify, self._load())
+        self.on_status: Callable[[PeerId, bytes], None] = lambda peer, payload: None
+        links.on_message(Channel.BULLETIN, self._receive)
+
+    async def run(self) -> None:
+        """Relay and store records until cancelled."""
+        while True:
+            await asyncio.sleep(TICK_S)
+            self.board.tick(time.time())
+            await self.flush()
+
+    async def publish(self, topic: str, value: object, expires_at: float = 0) -> None:
+        """Publish a record and wait until it is on the disk. Raises PeerError."""
+        try:
+            self.board.publish(topic, value, time.time(), expires_at)
+        except ValueError as error:
+            raise PeerError(str(error)) from None
+        await self.flush()
+
+    async def flush(self) -> None:
+        """Send and store what the board has queued. If the disk is full, the next call tries again."""
+        self._send()
+        async with self._saving:
+            records = list(self.board.unsaved)
+            if len(records) > 0 and await asyncio.to_thread(self._save, records):
+                del self.board.unsaved[: len(records)]
+
+    def set_status(self, payload: bytes) -> None:
+        """Send this peer's status to all links, if it has changed."""
+        if payload != self._status:
+            self._status = payload
+            for link in self._links.links.values():
+                self._send_status(link)
+
+    def link_up(self, link: Link) -> None:
+        """Compare records with a new link."""
+        self.board.linked(link.peer)
+        self._send()
+        self._send_status(link)
+
+    def link_down(self, peer: PeerId) -> None:
+        """Forget a link and its status."""
+        self.board.unlinked(peer)
+        self.on_status(peer, b"")
+
+    def _send_status(self, link: Link) -> None:
+        if not link.send(Channel.BULLETIN, msgspec.msgpack.encode(PeerStatus(self._status))):
+            self._status = b""  # the link is full: the next status counts as changed
+
+    def _send(self) -> None:
+        outbox, self.board.outbox = self.board.outbox, []
+        for peer, message in outbox:
+            if (link := self._links.links.get(peer)) is not None:
+                with contextlib.suppress(ValueError):  # larger than a frame
+                    link.send(Channel.BULLETIN, msgspec.msgpack.encode(message))
+
+    def _receive(self, link: Link, raw: bytes) -> None:
+        try:
+            message = _DECODER.decode(raw)
+        except (msgspec.MsgspecError, ValueError, RecursionError):
+            return  # perhaps a message of a later release
+        if isinstance(message, PeerStatus):
+            self.on_status(link.peer, message.payload)
+        else:
+            self.board.receive(link.peer, message, time.time())
+            self._send()
+
+    @contextlib.contextmanager
+    def _transaction(self) -> Iterator[sqlite3.Connection]:
+        self._path.touch(0o600)
+        with contextlib.closing(sqlite3.connect(self._path)) as database, database:
+            database.execute(_SCHEMA)
+            yield database
+
+    def _load(self) -> list[Record]:
+        if not self._path.exists():
+            return []
+        try:
+            with self._transaction() as database:
+                rows = database.execute("SELECT record FROM records WHERE mesh = ?", (self._mesh,)).fetchall()
+            return [msgspec.msgpack.decode(raw, type=Record) for (raw,) in rows]
+        except (OSError, sqlite3.OperationalError) as error:
+            _log.warning("cannot read %s, so other peers must supply its records: %s", self._path, error)
+        except (sqlite3.Error, msgspec.MsgspecError, ValueError, TypeError) as error:
+            _log.warning("%s is damaged, so other peers must supply its records: %s", self._path, error)
+            with contextlib.suppress(OSError):
+                self._path.replace(self._path.with_name(f"{FILE}.damaged"))
+        return []
+
+    def _save(self, records: Sequence[Record]) -> bool:
+        rows = [(self._mesh, each.owner, each.topic, each.expires_at, msgspec.msgpack.encode(each)) for each in records]
+        try:
+            with self._transaction() as database:
+                database.execute("DELETE FROM records WHERE expires_at BETWEEN 1 AND ?", (time.time(),))
+                database.executemany("INSERT OR REPLACE INTO records VALUES (?, ?, ?, ?, ?)", rows)
+        except (OSError, sqlite3.Error):
+            return False
+        return True
